@@ -161,8 +161,9 @@ impl ClientBuilder {
             timeout: self.connect_timeout,
         };
         let inner = Inner {
-            pool: Pool::new(endpoints, self.connections, options),
+            pool: Arc::new(Pool::new(endpoints, self.connections, options)),
             sessions: Sessions::new(),
+            long_sessions: Sessions::new(),
             watches: Watches::default(),
             timeout: self.timeout,
             attempt_timeout: self.attempt_timeout,

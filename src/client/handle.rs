@@ -19,8 +19,10 @@ pub struct Client {
 /// What the clones of a client share.
 #[derive(Debug)]
 pub(super) struct Inner {
-    pub(super) pool: Pool,
+    pub(super) pool: Arc<Pool>,
     pub(super) sessions: Sessions,
+    /// For writes that may take long: the others would wait until the oldest of them has ended.
+    pub(super) long_sessions: Sessions,
     pub(super) watches: Watches,
     /// How long a request may take that does not say it itself.
     pub(super) timeout: Duration,

@@ -6,17 +6,18 @@
 //! for everybody.
 //!
 //! Invariants:
-//! - One connection is opened at a time for each place, whoever waits for it. A failed endpoint
-//!   is not tried again until its backoff passed; whoever asks meanwhile gets the last error.
+//! - One connection is opened at a time for each place, by a task of its own, whoever waits for it: a
+//!   caller that stops waiting stops nobody else. A failed endpoint is not tried again until its backoff
+//!   passed; whoever asks meanwhile gets the last error.
 //! - A connection that is known to be cut is never handed out.
 //! - Every connection is to the cluster of the first one. A write that was sent to one cluster
 //!   and retried at another would be applied by both.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::connection::Connection;
@@ -64,13 +65,14 @@ struct Endpoint {
 #[derive(Debug, Default)]
 struct Place {
     connection: RwLock<Option<Arc<Connection>>>,
-    /// Held by whoever opens the connection.
     opening: Mutex<Opening>,
 }
 
 /// How opening a connection went so far.
 #[derive(Debug, Default)]
 struct Opening {
+    /// Closed when the task that opens the connection has ended.
+    ended: Option<watch::Receiver<()>>,
     failures: u32,
     not_before: Option<Instant>,
     last_error: String,
@@ -149,15 +151,17 @@ impl Pool {
     }
 
     /// A connection to the endpoint: an open one, or a new one. The error says why there is none.
-    pub(super) async fn connection(&self, endpoint: usize) -> Result<Arc<Connection>, String> {
-        let endpoint = &self.endpoints[endpoint];
-        let place = match endpoint.places.len() {
+    pub(super) async fn connection(
+        self: &Arc<Self>,
+        endpoint: usize,
+    ) -> Result<Arc<Connection>, String> {
+        let Endpoint { places, next_place, .. } = &self.endpoints[endpoint];
+        let place = match places.len() {
             1 => 0,
             // What follows each other shares a connection, so that it can share a call.
-            places => endpoint.next_place.fetch_add(1, Ordering::Relaxed) / SHARING_MAX % places,
+            places => next_place.fetch_add(1, Ordering::Relaxed) / SHARING_MAX % places,
         };
-        let place = &endpoint.places[place];
-        match place.open_connection() {
+        match places[place].open_connection() {
             Some(connection) => Ok(connection),
             // Boxed: opening one is rare, and every request would carry room for it.
             None => Box::pin(self.connection_in(endpoint, place)).await,
@@ -170,41 +174,63 @@ impl Pool {
     }
 
     /// Opens every connection to the endpoint.
-    pub(super) async fn connect_all(&self, endpoint: usize) -> Result<(), String> {
-        let endpoint = &self.endpoints[endpoint];
-        for place in &endpoint.places {
-            if place.open_connection().is_none() {
-                self.connection_in(endpoint, place).await?;
-            }
+    pub(super) async fn connect_all(self: &Arc<Self>, endpoint: usize) -> Result<(), String> {
+        for place in 0..self.endpoints[endpoint].places.len() {
+            self.connection_in(endpoint, place).await?;
         }
         Ok(())
     }
 
+    /// The connection in one place, once it is open.
     async fn connection_in(
-        &self,
-        endpoint: &Endpoint,
-        place: &Place,
+        self: &Arc<Self>,
+        endpoint: usize,
+        place: usize,
     ) -> Result<Arc<Connection>, String> {
-        let mut opening = place.opening.lock().await;
-        if let Some(connection) = place.open_connection() {
-            return Ok(connection);
-        }
-        if opening.not_before.is_some_and(|not_before| Instant::now() < not_before) {
-            return Err(opening.last_error.clone());
-        }
+        let waited_for = &self.endpoints[endpoint].places[place];
+        let mut ended = {
+            let mut opening = waited_for.opening();
+            if let Some(connection) = waited_for.open_connection() {
+                return Ok(connection);
+            }
+            match opening.ended.clone().filter(|ended| ended.has_changed().is_ok()) {
+                Some(ended) => ended,
+                None if opening
+                    .not_before
+                    .is_some_and(|not_before| Instant::now() < not_before) =>
+                {
+                    return Err(opening.last_error.clone());
+                }
+                None => {
+                    let (ends, ended) = watch::channel(());
+                    opening.ended = Some(ended.clone());
+                    let pool = Arc::clone(self);
+                    tokio::spawn(async move {
+                        pool.open_in(endpoint, place).await;
+                        drop(ends);
+                    });
+                    ended
+                }
+            }
+        };
+        // It only closes.
+        let _ = ended.changed().await;
+        waited_for.open_connection().ok_or_else(|| waited_for.opening().last_error.clone())
+    }
+
+    /// Opens the connection in one place, and notes how that went.
+    async fn open_in(&self, endpoint: usize, place: usize) {
+        let endpoint = &self.endpoints[endpoint];
+        let place = &endpoint.places[place];
         match self.open(endpoint).await {
             Ok(connection) => {
-                *opening = Opening::default();
-                let connection = Arc::new(connection);
                 endpoint.node_id.store(connection.node_id(), Ordering::Relaxed);
                 let mut current = place.connection.write().unwrap_or_else(PoisonError::into_inner);
-                *current = Some(Arc::clone(&connection));
-                Ok(connection)
+                *current = Some(Arc::new(connection));
+                drop(current);
+                place.opening().succeeded(&endpoint.address);
             }
-            Err(reason) => {
-                opening.failed(reason.clone());
-                Err(reason)
-            }
+            Err(reason) => place.opening().failed(reason),
         }
     }
 
@@ -229,6 +255,11 @@ impl Pool {
 }
 
 impl Place {
+    /// Held for moments only.
+    fn opening(&self) -> MutexGuard<'_, Opening> {
+        self.opening.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn open_connection(&self) -> Option<Arc<Connection>> {
         let current = self.connection.read().unwrap_or_else(PoisonError::into_inner);
         current.as_ref().filter(|connection| connection.is_open()).cloned()
@@ -242,6 +273,13 @@ impl Place {
 }
 
 impl Opening {
+    fn succeeded(&mut self, address: &str) {
+        self.failures = 0;
+        self.not_before = None;
+        // Read by whoever waited, and comes when the connection is gone again.
+        self.last_error = format!("{address}: the connection was cut");
+    }
+
     fn failed(&mut self, reason: String) {
         let wait = backoff(RECONNECT_MIN, RECONNECT_MAX, self.failures, entropy::draw());
         self.failures = self.failures.saturating_add(1);
@@ -252,11 +290,26 @@ impl Opening {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
     fn pool(endpoints: usize) -> Pool {
         let addresses = (1..=endpoints).map(|port| format!("127.0.0.1:{port}")).collect();
         Pool::new(addresses, 1, ConnectOptions::default())
+    }
+
+    #[tokio::test]
+    async fn a_caller_that_stops_waiting_stops_nobody_else() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("bound").to_string();
+        let pool = Arc::new(Pool::new(vec![address], 1, ConnectOptions::default()));
+        // It begins to connect, and is neither polled again nor dropped.
+        let mut frozen = Box::pin(pool.connection(0));
+        assert!(frozen.as_mut().now_or_never().is_none());
+        let refuse = async { drop(listener.accept().await.expect("somebody connects")) };
+        let (refused, ()) = tokio::join!(pool.connection(0), refuse);
+        refused.expect_err("the other side hung up");
     }
 
     #[test]
@@ -274,11 +327,11 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound").to_string();
         drop(listener);
-        let pool = Pool::new(vec![address], 1, ConnectOptions::default());
+        let pool = Arc::new(Pool::new(vec![address], 1, ConnectOptions::default()));
         let first = pool.connection(0).await.expect_err("nobody listens");
-        let failures = pool.endpoints[0].places[0].opening.lock().await.failures;
+        let failures = pool.endpoints[0].places[0].opening().failures;
         let second = pool.connection(0).await.expect_err("still nobody");
         assert_eq!((first, failures), (second, 1));
-        assert_eq!(pool.endpoints[0].places[0].opening.lock().await.failures, 1);
+        assert_eq!(pool.endpoints[0].places[0].opening().failures, 1);
     }
 }

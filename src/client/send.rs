@@ -17,6 +17,7 @@ use super::connection::{Connection, Store, attempt_error};
 use super::error::{Error, Failure};
 use super::handle::Inner;
 use super::retry::{AttemptError, Attempts, Next};
+use super::session::Sessions;
 use crate::entropy;
 use crate::rpc::api::WriteRequest;
 use crate::rpc::transport::call_context;
@@ -54,12 +55,14 @@ impl Inner {
             let request = WriteRequest { request_id, operation: operation.clone() };
             store.share(context, request)
         };
-        self.apply_once(timeout, progress, send).await
+        let sessions = if operation.may_take_long() { &self.long_sessions } else { &self.sessions };
+        self.apply_once(sessions, timeout, progress, send).await
     }
 
-    /// Sends a write under one request id until it is answered.
+    /// Sends a write under one request id of `sessions` until it is answered.
     pub(super) async fn apply_once<T, F, S>(
         &self,
+        sessions: &Sessions,
         timeout: Duration,
         progress: Option<&Progress>,
         send: F,
@@ -70,7 +73,7 @@ impl Inner {
     {
         let mut call = self.call(true, timeout);
         loop {
-            let ticket = timeout_at(call.deadline, self.sessions.begin())
+            let ticket = timeout_at(call.deadline, sessions.begin())
                 .await
                 .map_err(|_| call.attempts.out_of_time("earlier writes of this client"))?;
             loop {
@@ -92,7 +95,7 @@ impl Inner {
                 }
                 if let Some(now_ms) = error.session_expired_at() {
                     self.pool.note_time(now_ms);
-                    self.sessions.replace(&ticket);
+                    sessions.replace(&ticket);
                 }
                 match self.after(&mut call, error).await? {
                     GoOn::SameId => {}
@@ -212,6 +215,11 @@ impl Inner {
             let reason = format!("{address}: too many requests in flight on this connection");
             AttemptError::NotSent { reason }
         })?;
+        if !connection.is_open() {
+            // It went while this request waited for room.
+            let reason = format!("{address}: the connection was cut");
+            return Err(AttemptError::NotSent { reason });
+        }
         let sent_at = Instant::now();
         let left = deadline.saturating_duration_since(sent_at).min(patience);
         if left.is_zero() {

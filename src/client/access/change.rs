@@ -33,7 +33,7 @@ impl Request for AccessChange {
             let request = AccessRequest::Change { request_id, operation };
             async move { store.access(context, request).await }
         };
-        match client.inner.apply_once(timeout, None, send).await? {
+        match client.inner.apply_once(&client.inner.sessions, timeout, None, send).await? {
             AccessResponse::Changed(response) => Ok(response),
             other => Err(unexpected(&other)),
         }
@@ -67,7 +67,7 @@ impl Request for CreateKey {
             };
             async move { store.access(context, request).await }
         };
-        match client.inner.apply_once(timeout, None, send).await? {
+        match client.inner.apply_once(&client.inner.sessions, timeout, None, send).await? {
             AccessResponse::KeyCreated(key) => Ok(key),
             other => Err(unexpected(&other)),
         }

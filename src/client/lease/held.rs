@@ -30,7 +30,8 @@ pub struct HoldFor {
 #[derive(Debug)]
 pub struct HeldLease {
     id: LeaseId,
-    is_held: watch::Receiver<bool>,
+    /// From then on the cluster may have expired it. Closed when nobody keeps it alive any more.
+    until: watch::Receiver<Instant>,
     /// Told that the lease is revoked already; dropped = revoke it.
     release: Option<oneshot::Sender<()>>,
     client: Client,
@@ -44,14 +45,15 @@ impl HeldLease {
 
     /// Whether it is still held, as far as is known.
     pub fn is_held(&self) -> bool {
-        *self.is_held.borrow()
+        // The clock is asked, because a process that was frozen may look before its tasks run again.
+        self.until.has_changed().is_ok() && Instant::now() < *self.until.borrow()
     }
 
     /// Waits until the lease is lost.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + 'static {
-        let mut is_held = self.is_held.clone();
+        let mut until = self.until.clone();
         // An error means that the task has ended: nobody keeps the lease alive.
-        async move { drop(is_held.wait_for(|is_held| !is_held).await) }
+        async move { drop(until.wait_for(|until| *until <= Instant::now()).await) }
     }
 
     /// Ends the lease. The keys attached to it are deleted in one revision.
@@ -78,11 +80,11 @@ impl Request for HoldFor {
         let sent = Instant::now();
         let granted = client.leases().grant(self.ttl).timeout(timeout).await?;
         let ttl = Duration::from_secs(granted.ttl_seconds);
-        let (lost, is_held) = watch::channel(true);
+        let (keeps, until) = watch::channel(sent + ttl);
         let (release, released) = oneshot::channel();
         let keeper = Keeper { client: client.clone(), id: granted.id, ttl, until: sent + ttl };
-        tokio::spawn(keeper.keep(lost, released));
-        Ok(HeldLease { id: granted.id, is_held, release: Some(release), client: client.clone() })
+        tokio::spawn(keeper.keep(keeps, released));
+        Ok(HeldLease { id: granted.id, until, release: Some(release), client: client.clone() })
     }
 }
 
@@ -96,7 +98,7 @@ struct Keeper {
 }
 
 impl Keeper {
-    async fn keep(mut self, lost: watch::Sender<bool>, mut released: oneshot::Receiver<()>) {
+    async fn keep(mut self, keeps: watch::Sender<Instant>, mut released: oneshot::Receiver<()>) {
         let mut next = self.until - self.ttl + self.ttl / RENEWALS;
         loop {
             tokio::select! {
@@ -113,13 +115,12 @@ impl Keeper {
             match renewed.as_deref() {
                 Ok([ttl_seconds]) if *ttl_seconds > 0 => {
                     self.until = sent + Duration::from_secs(*ttl_seconds);
+                    keeps.send_replace(self.until);
                     next = sent + self.ttl / RENEWALS;
                 }
                 Err(_) if Instant::now() < self.until => next = Instant::now() + TRY_AGAIN,
-                _ => {
-                    lost.send_replace(false);
-                    return;
-                }
+                // Whoever waits for the loss hears of it as `keeps` goes.
+                _ => return,
             }
         }
     }

@@ -47,7 +47,7 @@ impl Election {
 
     /// Tells of every leader from now on, beginning with the present one.
     pub fn observe(&self) -> Observer {
-        Observer { election: self.clone(), watch: None, told: None }
+        Observer { election: self.clone(), watch: None, must_look: true, told: None }
     }
 
     /// The leader, and the revision at which it led.
@@ -94,6 +94,8 @@ pub struct Observer {
     election: Election,
     /// The changes after the last look.
     watch: Option<Watch>,
+    /// Whether something changed since the last look that succeeded.
+    must_look: bool,
     told: Option<Leader>,
 }
 
@@ -105,7 +107,7 @@ impl Observer {
     /// As for every read.
     pub async fn next(&mut self) -> Result<Leader, Error> {
         loop {
-            if let Some(watch) = &mut self.watch {
+            if let Some(watch) = self.watch.as_mut().filter(|_| !self.must_look) {
                 match watch.next().await {
                     Ok(_) => {}
                     Err(Error::Failed(Failure::WatchEnded(WatchEnd::Compacted { .. }))) => {
@@ -113,12 +115,14 @@ impl Observer {
                     }
                     Err(error) => return Err(error),
                 }
+                self.must_look = true;
             }
             let (leader, revision) = self.election.look().await?;
             if self.watch.is_none() {
                 let watch = self.election.client.watch(self.election.candidates());
                 self.watch = Some(watch.from_revision(revision + 1).await?);
             }
+            self.must_look = false;
             if let Some(leader) = leader
                 && self.told.as_ref() != Some(&leader)
             {

@@ -131,7 +131,7 @@ impl Line {
                 },
                 Err(reason) => reason,
             };
-            self.endpoint = (self.endpoint + 1) % self.client.inner.pool.len();
+            self.endpoint = self.client.inner.pool.leave(self.endpoint);
             self.interrupted(&reason);
             if self.is_done() {
                 return;
@@ -181,6 +181,10 @@ impl Line {
 
     fn add(&mut self, watch: NewWatch) {
         let NewWatch { create, reports, writer, started } = watch;
+        if writer.is_closed() {
+            // Its caller gave up before anybody could take it.
+            return;
+        }
         let position = Position::before(create.start_revision);
         self.make(Entry {
             create,

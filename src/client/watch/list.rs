@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Call, Client, Error, Failure, Request, Watch, WatchCall, WatchKeys};
-use crate::types::{KeyValue, WatchEnd};
+use crate::types::{KeyValue, OperationError, WatchEnd};
 
 /// What [`WatchCall::list`] sends.
 #[derive(Clone, Debug)]
@@ -35,22 +35,36 @@ impl Request for ListKeys {
     type Response = Listed;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<Listed, Error> {
-        loop {
+        'list: loop {
             let range = self.watch.create.range.clone();
             let mut pages = client.range(range).timeout(timeout).pages();
             let (mut kvs, mut revision) = (Vec::new(), 0);
-            while let Some(page) = pages.next().await? {
-                revision = if revision == 0 { page.revision } else { revision };
-                kvs.extend(page.kvs);
+            loop {
+                match pages.next().await {
+                    Ok(Some(page)) => {
+                        revision = if revision == 0 { page.revision } else { revision };
+                        kvs.extend(page.kvs);
+                    }
+                    Ok(None) => break,
+                    Err(error) if is_too_old(&error) => continue 'list,
+                    Err(error) => return Err(error),
+                }
             }
             let mut watch = self.watch.clone();
             watch.create.start_revision = revision + 1;
             match watch.send(client, timeout).await {
                 Ok(watch) => return Ok(Listed { kvs, revision, watch }),
-                // The history went while the pages were read: what they say is too old.
-                Err(Error::Failed(Failure::WatchEnded(WatchEnd::Compacted { .. }))) => {}
+                Err(error) if is_too_old(&error) => {}
                 Err(error) => return Err(error),
             }
         }
+    }
+}
+
+/// Whether the history went while the pages were read: what they say is too old.
+fn is_too_old(error: &Error) -> bool {
+    match error {
+        Error::Failed(Failure::WatchEnded(WatchEnd::Compacted { .. })) => true,
+        error => matches!(error.operation(), Some(OperationError::Compacted { .. })),
     }
 }
