@@ -77,6 +77,7 @@ async fn hash_of(client: &Client, revision: u64) -> Result<String, Error> {
 
 async fn health(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
     let each = global.client_for_one()?.build()?.cluster().status_of_each().await;
+    let mut failed = 0;
     for (endpoint, status) in &each {
         let served = match status {
             Ok(_) => {
@@ -89,9 +90,13 @@ async fn health(global: &Global, terminal: &mut Terminal) -> Result<(), CommandE
             Ok(_) | Err(Error::Failed(Failure::PermissionDenied { .. })) => {
                 terminal.line(format!("{endpoint} is healthy"))?;
             }
-            Err(error) => terminal.line(format!("{endpoint} is unhealthy: {error}"))?,
+            Err(error) => {
+                failed += 1;
+                terminal.line(format!("{endpoint} is unhealthy: {error}"))?;
+            }
         }
     }
     terminal.flush()?;
-    all_answered(each)
+    all_answered(each)?;
+    if failed == 0 { Ok(()) } else { Err(CommandError::Unhealthy { failed }) }
 }

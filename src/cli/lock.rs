@@ -139,7 +139,7 @@ async fn run_under(lock: Lock, command: &[OsString]) -> Result<(), CommandError>
         key.map_err(|reason| CommandError::Usage(format!("the name is no text: {reason}")))?;
     let token = lock.token().to_string().into();
     let environment = [("CHAINFIRE_LOCK_KEY", key), ("CHAINFIRE_LOCK_TOKEN", token)];
-    let mut child = child::start(command, environment)?;
+    let mut child = child::start_all(command, environment)?;
     let status = tokio::select! {
         status = child.wait() => status?,
         () = lock.lost() => {

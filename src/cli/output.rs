@@ -49,13 +49,15 @@ impl Output {
             }
             seen => seen.map_err(failed)?,
         };
-        let path = fs::canonicalize(path).map_err(failed)?;
-        let found = fs::metadata(&path).map_err(failed)?;
-        let place = if found.is_dir() {
+        let found = fs::metadata(path).map_err(failed)?;
+        if found.is_dir() {
             return Err(failed(io::ErrorKind::IsADirectory.into()));
         } else if !found.is_file() {
-            Place::Stream
-        } else if force {
+            // As it was given: `/dev/stdout` may lead to a pipe, which has no path of its own.
+            return Ok(Self { path: path.to_owned(), place: Place::Stream });
+        }
+        let path = fs::canonicalize(path).map_err(failed)?;
+        let place = if force {
             Place::Taken(found.permissions())
         } else {
             return Err(CommandError::Exists { path });

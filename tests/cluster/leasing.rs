@@ -179,4 +179,20 @@ async fn leases_and_locks_serve_the_command_line() {
     assert_eq!(code, Some(3));
     assert!(printed.starts_with("jobs/"), "{printed}");
     assert_eq!(run(&["get", "--prefix", "jobs/"]).1, "", "the lock is given back");
+
+    // What the command started would write this, and keep the output open until then.
+    let script = "(sleep 60; echo late) & wait";
+    let arguments =
+        ["--endpoints", &endpoints, "lock", "jobs", "--ttl", "2s", "--", "sh", "-c", script];
+    let arguments = arguments.map(str::to_owned);
+    let locked =
+        tokio::task::spawn_blocking(move || chainfire(&arguments.each_ref().map(|it| &**it)));
+    let client = cluster.client();
+    let holder = eventually("somebody has the lock", async || {
+        client.prefix("jobs/").await.expect("read").kvs.pop()
+    });
+    client.leases().revoke(holder.await.lease).await.expect("revoked");
+    let output = locked.await.expect("it has ended");
+    assert_eq!(output.stdout, b"", "it went on without the lock");
+    assert_eq!(output.status.code(), Some(1));
 }

@@ -56,7 +56,15 @@ fn an_export_replaces_nothing_unasked() {
     fs::write(&there, "old").expect("written");
     symlink(&there, &link).expect("made");
     let to_link = format!("export {}", link.display());
-    type_all(&cluster, &[(&to_link, "", 1, "--force"), ("export /dev/null", "", 0, "exported")]);
+    type_all(
+        &cluster,
+        &[
+            (&to_link, "", 1, "--force"),
+            ("export /dev/null", "", 0, "exported"),
+            // A pipe, which has no path of its own.
+            ("export /dev/stdout", "", 0, "exported"),
+        ],
+    );
     assert_eq!(fs::read_to_string(&there).expect("there"), "old");
     type_all(&cluster, &[(&format!("{to_link} --force"), "", 0, "exported")]);
     assert!(fs::symlink_metadata(&link).expect("there").is_symlink());
