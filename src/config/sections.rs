@@ -226,7 +226,7 @@ impl Default for SnapshotConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitsConfig {
-    /// Client connections at one time.
+    /// Client connections at one time, over RPC and as many on the port for etcd's clients.
     pub client_connections_max: u64,
     /// Peer connections at one time.
     pub peer_connections_max: u64,

@@ -23,7 +23,7 @@ pub(super) const ETCD_VERSION: &str = "3.5.30";
 const LOGINS_MAX: usize = 2;
 
 /// Most logins by password under way. Each takes some tens of milliseconds.
-const WAITING_LOGINS_MAX: usize = 256;
+const WAITING_LOGINS_MAX: usize = 4_096;
 
 /// Most bytes in memory of responses that take more than a page.
 const LARGE_RESPONSE_BYTES_MAX: usize = 64 * 1_024 * 1_024;

@@ -65,6 +65,9 @@ impl Failure {
     pub(super) const STOPPED: Self = Self::new(Code::Unavailable, "etcdserver: server stopped");
     pub(super) const TIMED_OUT: Self =
         Self::new(Code::Unavailable, "etcdserver: request timed out");
+    /// Clients try again, as they do not after [`TOO_MANY_REQUESTS`](Self::TOO_MANY_REQUESTS).
+    pub(super) const TOO_MANY_LOGINS: Self =
+        Self::new(Code::Unavailable, "too many log in at the same time; try again");
     /// A write may have been applied.
     pub(super) const OUTCOME_UNKNOWN: Self =
         Self::new(Code::DeadlineExceeded, "context deadline exceeded");

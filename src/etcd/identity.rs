@@ -146,7 +146,7 @@ async fn log_in(
     password: String,
     expires: u64,
 ) -> Result<String, Failure> {
-    let _waits = api.waiting_logins.try_acquire().map_err(|_| Failure::TOO_MANY_REQUESTS)?;
+    let _waits = api.waiting_logins.try_acquire().map_err(|_| Failure::TOO_MANY_LOGINS)?;
     let place = Arc::clone(&api.logins).acquire_owned().await.map_err(|_| Failure::NO_LEADER)?;
     let keyring = Arc::clone(keyring);
     let log_in = move || {

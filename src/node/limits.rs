@@ -63,9 +63,10 @@ pub(super) fn gateway_budget(limits: &LimitsConfig) -> Admission {
 
 /// Returns the limits of the listener for etcd's clients.
 #[cfg(feature = "etcd")]
-pub(super) fn etcd_limits(http: &HttpConfig) -> ConnectionLimits {
+pub(super) fn etcd_limits(limits: &LimitsConfig, http: &HttpConfig) -> ConnectionLimits {
     ConnectionLimits {
-        connections_max: to_usize(http.connections_max),
+        // Programs keep one each, as they do to the port for RPC.
+        connections_max: to_usize(limits.client_connections_max),
         setup_timeout: Duration::from_millis(http.request_timeout_ms),
         unacknowledged_max: None,
     }

@@ -107,6 +107,20 @@ fn operation(message: RequestOp, left: usize) -> Result<TxnOperation, Failure> {
     }
 }
 
+/// Returns a comparison with the same outcome whose number is not negative, as no version and no revision
+/// is.
+fn with_number(number: i64, operator: CompareOperator) -> (u64, CompareOperator) {
+    match (u64::try_from(number), operator) {
+        (Ok(number), operator) => (number, operator),
+        // Never.
+        (Err(_), CompareOperator::Equal | CompareOperator::Less) => (0, CompareOperator::Less),
+        // Always.
+        (Err(_), CompareOperator::NotEqual | CompareOperator::Greater) => {
+            (u64::MAX, CompareOperator::NotEqual)
+        }
+    }
+}
+
 fn compare(message: CompareMessage) -> Result<Compare, Failure> {
     let operator = match message.result() {
         CompareResult::Equal => CompareOperator::Equal,
@@ -116,19 +130,16 @@ fn compare(message: CompareMessage) -> Result<Compare, Failure> {
     };
     let target = message.target();
     // What is not given, or is given for another field, is 0 or empty.
+    let (number, operator) = match (target, &message.target_union) {
+        (Target::Version, Some(TargetUnion::Version(number)))
+        | (Target::Create, Some(TargetUnion::CreateRevision(number)))
+        | (Target::Mod, Some(TargetUnion::ModRevision(number))) => with_number(*number, operator),
+        _ => (0, operator),
+    };
     let target = match (target, message.target_union) {
-        (Target::Version, Some(TargetUnion::Version(version))) => {
-            CompareTarget::Version(to_u64(version))
-        }
-        (Target::Version, _) => CompareTarget::Version(0),
-        (Target::Create, Some(TargetUnion::CreateRevision(revision))) => {
-            CompareTarget::CreateRevision(to_u64(revision))
-        }
-        (Target::Create, _) => CompareTarget::CreateRevision(0),
-        (Target::Mod, Some(TargetUnion::ModRevision(revision))) => {
-            CompareTarget::ModRevision(to_u64(revision))
-        }
-        (Target::Mod, _) => CompareTarget::ModRevision(0),
+        (Target::Version, _) => CompareTarget::Version(number),
+        (Target::Create, _) => CompareTarget::CreateRevision(number),
+        (Target::Mod, _) => CompareTarget::ModRevision(number),
         (Target::Value, Some(TargetUnion::Value(value))) => CompareTarget::Value(value),
         (Target::Value, _) => CompareTarget::Value(Bytes::new()),
         (Target::Lease, Some(TargetUnion::Lease(lease))) => CompareTarget::Lease(lease),

@@ -45,8 +45,8 @@ pub(super) async fn status(
     })
 }
 
-/// Lists the alarm of this node. It ends by itself when there is room again, so that there is nothing
-/// to switch off.
+/// Lists the alarms of all members that answer. An alarm ends by itself when there is room again, so that
+/// there is nothing to switch off.
 pub(super) async fn alarm(
     api: &Api,
     context: &Context,
@@ -57,10 +57,11 @@ pub(super) async fn alarm(
         api.administer(context)?;
         return Ok(AlarmResponse { header, alarms: Vec::new() });
     }
-    let NodeStatus { space, node_id, .. } =
-        api.service.status(context.caller()?, context.within).await?;
-    let alarm = || AlarmMember { member_id: node_id, alarm: AlarmType::Nospace.into() };
-    Ok(AlarmResponse { header, alarms: space.is_full.then(alarm).into_iter().collect() })
+    let reports = api.service.nodes(context.caller()?, context.within).await?;
+    let full = reports.into_iter().filter_map(|it| it.status).filter(|it| it.space.is_full);
+    let alarm =
+        |it: NodeStatus| AlarmMember { member_id: it.node_id, alarm: AlarmType::Nospace.into() };
+    Ok(AlarmResponse { header, alarms: full.map(alarm).collect() })
 }
 
 /// Gives free room back to the disk, while the node goes on. Nobody has to: free room is used again.

@@ -153,8 +153,9 @@ impl Conversation {
                     }
                 },
                 updated = &mut updates => {
+                    let said = self.on_updated(updated).await;
                     updates = self.updates();
-                    self.on_updated(updated).await
+                    said
                 }
             };
             if said.is_err() {
@@ -331,7 +332,6 @@ impl Conversation {
             Ok(response) => response,
             Err(error) => return self.end(interrupted(error)).await,
         };
-        let is_quiet = updates.is_empty();
         for update in updates {
             match update {
                 WatchUpdate::Events { id, mut events, is_part } => {
@@ -354,16 +354,12 @@ impl Conversation {
                 WatchUpdate::Created { .. } => {}
             }
         }
-        if progress_revision.is_some() {
-            // Nothing more was to come.
-            for id in std::mem::take(&mut self.parts) {
-                self.tell_events(id, progress_revision).await?;
-            }
+        let Some(revision) = progress_revision else { return Ok(()) };
+        // Nothing more was to come.
+        for id in std::mem::take(&mut self.parts) {
+            self.tell_events(id, progress_revision).await?;
         }
-        match progress_revision {
-            Some(revision) if is_quiet => self.on_progress(revision).await,
-            _ => Ok(()),
-        }
+        self.on_progress(revision).await
     }
 
     /// Tells a watch the events that were gathered for it. `reached`: the revision up to which every

@@ -186,7 +186,8 @@ impl Running {
             range_bytes_max: config.etcd.range_bytes_max,
             metrics: metrics.clone(),
         });
-        EtcdServer::start(listener, api, limits::etcd_limits(&config.http), metrics.clone())
+        let limits = limits::etcd_limits(&config.limits, &config.http);
+        EtcdServer::start(listener, api, limits, metrics.clone())
     }
 
     fn serve_http(
