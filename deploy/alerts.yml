@@ -201,6 +201,16 @@ groups:
           action: At the limit the node stops. Delete keys, compact, or raise storage.state_map_bytes and restart the nodes one by one.
           runbook: docs/operations/alerts.md#chainfiredatabasenearlyfull
 
+      - alert: ChainfireSpaceNearlyFull
+        expr: chainfire_space_used_bytes / chainfire_space_limit_bytes > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its space."
+          action: At the limit the cluster refuses writes that add. Delete keys and compact, raise storage.quota_bytes on every member, or give the disk more room.
+          runbook: docs/operations/alerts.md#chainfirespacenearlyfull
+
       - alert: ChainfireNoSpace
         expr: chainfire_no_space == 1
         labels:
@@ -219,6 +229,15 @@ groups:
           summary: "{{ $labels.instance }} has taken no backup for {{ $value | humanizeDuration }}."
           action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
           runbook: docs/operations/alerts.md#chainfirebackupold
+
+      - alert: ChainfireBackupsFail
+        expr: increase(chainfire_backups_failed_total[1h]) > 2
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot take its backups, or hand them on."
+          action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
+          runbook: docs/operations/alerts.md#chainfirebackupsfail
 
       - alert: ChainfireDamageFound
         expr: increase(chainfire_damage_found_total[1h]) > 0

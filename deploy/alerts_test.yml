@@ -277,6 +277,10 @@ tests:
         values: 90x100
       - series: chainfire_database_limit_bytes{job="chainfire", instance="a", environment="state"}
         values: 100x100
+      - series: chainfire_space_used_bytes{job="chainfire", instance="a"}
+        values: 90x100
+      - series: chainfire_space_limit_bytes{job="chainfire", instance="a"}
+        values: 100x100
       - series: chainfire_no_space{job="chainfire", instance="a"}
         values: 1x100
       - series: chainfire_tls_certificate_not_after_seconds{job="chainfire", instance="a", listener="client"}
@@ -346,6 +350,14 @@ tests:
               summary: The state database of a is at 90% of its limit.
               action: At the limit the node stops. Delete keys, compact, or raise storage.state_map_bytes and restart the nodes one by one.
               runbook: docs/operations/alerts.md#chainfiredatabasenearlyfull
+      - eval_time: 20m
+        alertname: ChainfireSpaceNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chainfire, instance: a}
+            exp_annotations:
+              summary: a uses 90% of its space.
+              action: At the limit the cluster refuses writes that add. Delete keys and compact, raise storage.quota_bytes on every member, or give the disk more room.
+              runbook: docs/operations/alerts.md#chainfirespacenearlyfull
       - eval_time: 20m
         alertname: ChainfireNoSpace
         exp_alerts:
@@ -435,12 +447,23 @@ tests:
         values: 0x800
       - series: chainfire_backup_interval_seconds{job="chainfire", instance="a"}
         values: 3600x800
+      - series: chainfire_backups_failed_total{job="chainfire", instance="a"}
+        values: 0x400 1x40 2x40 3x320
       - series: chainfire_backup_last_seconds{job="chainfire", instance="b"}
         values: 0x800
       - series: chainfire_backup_interval_seconds{job="chainfire", instance="b"}
         values: 0x800
     alert_rule_test:
       - {eval_time: 1h, alertname: ChainfireBackupOld, exp_alerts: []}
+      - {eval_time: 1h, alertname: ChainfireBackupsFail, exp_alerts: []}
+      - eval_time: 130m
+        alertname: ChainfireBackupsFail
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chainfire, instance: a}
+            exp_annotations:
+              summary: a cannot take its backups, or hand them on.
+              action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
+              runbook: docs/operations/alerts.md#chainfirebackupsfail
       - eval_time: 3h
         alertname: ChainfireBackupOld
         exp_alerts:
