@@ -205,6 +205,23 @@ async fn a_member_that_decided_otherwise_gives_no_snapshot_of_it() {
     is_whole(&mut cluster, 2).await;
 }
 
+/// The guide says to save the state of each member then, to find out which one is right.
+#[cfg(debug_assertions)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_is_saved_of_each_member_when_none_has_a_majority() {
+    let mut cluster = Cluster::new(2);
+    cluster.nodes[1].set_environment("CHAINFIRE_DECIDES_OTHERWISE", "wrong");
+    cluster.start_all();
+    cluster.client().put("wrong", "right").await.expect("written");
+    for (place, value) in [(0, "right"), (1, "otherwise")] {
+        let saved = cluster.directory().join(format!("{place}.snap"));
+        let asked = cluster.nodes[place].client.to_string();
+        done(&["--endpoints", &asked, "--timeout", "60s", "snapshot", "save", text(&saved)]);
+        let saved = fs::read(&saved).expect("saved");
+        assert!(saved.windows(value.len()).any(|bytes| bytes == value.as_bytes()), "{value}");
+    }
+}
+
 async fn make_leader(cluster: &Cluster, place: usize) {
     let client = cluster.client();
     eventually("the node leads", async || {

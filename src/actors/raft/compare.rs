@@ -94,32 +94,26 @@ impl Core {
         verdict == Verdict::Agree && all_answered
     }
 
-    /// Makes sure that the others, as far as they can be asked, hold the state that this node
-    /// holds: before it is given to anybody.
+    /// Makes sure that no majority of the others, as far as they can be asked, holds another state than
+    /// this node: before it is given to anybody. Returns false when nobody can tell which is right.
     ///
     /// # Errors
-    /// They hold another. Then this node trusts its own no longer, or nobody can tell which is
-    /// right.
-    pub(super) async fn check_agrees(&self) -> Result<(), RequestError> {
+    /// This node trusts its own state no longer.
+    pub(super) async fn is_agreed(&self) -> Result<bool, RequestError> {
         self.trust.check_gives()?;
         let me = self.node.node_id;
         let index = self.applied_log_id().map_or(0, |applied| applied.index);
-        let Some(mine) = self.state.hash_at(index) else { return Ok(()) };
+        let Some(mine) = self.state.hash_at(index) else { return Ok(true) };
         let answered = self.ask_hashes(&self.member_addresses(), index).await.into_iter();
         let answered = answered.filter_map(|(node, hash)| Some((node, hash?)));
         match compare(&answered.chain([(me, mine)]).collect()) {
             Verdict::Differ(nodes) if nodes.contains(&me) => {
                 self.trust.distrust(Distrust::StateDiffers { index });
-                self.trust.check_gives()
+                self.trust.check_gives().map(|()| false)
             }
             // Whoever differs is told by the leader.
-            Verdict::Agree | Verdict::Differ(_) => Ok(()),
-            Verdict::NoMajority => {
-                let reason = format!(
-                    "the members' states differ after entry {index} and no majority holds one"
-                );
-                Err(RequestError::Unavailable { reason })
-            }
+            Verdict::Agree | Verdict::Differ(_) => Ok(true),
+            Verdict::NoMajority => Ok(false),
         }
     }
 

@@ -95,10 +95,20 @@ impl RaftSnapshots {
         self.core.install_snapshot(vote, file).await
     }
 
-    /// Makes sure that the other members hold the state that this node holds, before it is given to
-    /// anybody.
+    /// Makes sure that the other members hold the state that this node holds, before a member begins
+    /// with it.
     pub(in crate::actors) async fn check_agrees(&self) -> Result<(), RequestError> {
-        self.core.check_agrees().await
+        if self.core.is_agreed().await? {
+            return Ok(());
+        }
+        let reason = "the members' states differ, and no majority holds one".to_owned();
+        Err(RequestError::Unavailable { reason })
+    }
+
+    /// Makes sure that no majority contradicts this node, before people save its state. When nobody can
+    /// tell which state is right, they save that of each member to find out.
+    pub(in crate::actors) async fn check_not_contradicted(&self) -> Result<(), RequestError> {
+        self.core.is_agreed().await.map(drop)
     }
 
     /// On the leader: the voters that answered lately, the one with the longest log first.

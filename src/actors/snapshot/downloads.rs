@@ -141,13 +141,13 @@ impl Downloads {
     }
 }
 
-/// Returns a snapshot that contains the entry `least`, which the other members agree with.
+/// Returns a snapshot that contains the entry `least`, and that no majority contradicts.
 pub(super) async fn export(raft: RaftSnapshots, least: u64) -> Result<SnapshotFile, RequestError> {
     let holds = |last: Option<LogId>| last.is_some_and(|last| last.index >= least);
     let exported = raft.state().export(|file| holds(name_of(file).last_log_id)).await;
     let file = exported.map_err(|error| raft.unreadable(&error))?;
     // After it was written: so the others confirm everything that is in it.
-    raft.check_agrees().await?;
+    raft.check_not_contradicted().await?;
     Ok(file)
 }
 
