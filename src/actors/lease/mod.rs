@@ -17,7 +17,7 @@ use std::time::Duration;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::mailbox::{Mailbox, Slot};
 use super::raft::RaftHandle;
@@ -32,6 +32,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 const EXPIRED_AT_ONCE_MAX: usize = 64;
 /// How long a proposal of this actor may take.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
+/// The wait after renewals that failed.
+const RENEW_AGAIN: Duration = Duration::from_millis(50);
 /// How far the replicated clock may run ahead of the log while there are leases: so much longer may
 /// one live when the leader dies.
 const UNWRITTEN_TIME_MAX_MS: u64 = 1_000;
@@ -161,11 +163,21 @@ fn begin_batch(state: &mut LeaseState, myself: &ActorRef<LeaseMessage>) {
     });
 }
 
-/// Renews all leases of a batch with one entry, and gives each caller its part of the response.
+/// Renews all leases of a batch with one entry, and gives each caller its part of the response. Renewing
+/// again does no harm, so a change of the leader is waited for.
 async fn renew(raft: &RaftHandle, batch: Vec<(Renewal, Slot)>) {
     let ids: Vec<LeaseId> =
         batch.iter().flat_map(|(renewal, _)| renewal.ids.iter().copied()).collect();
-    let renewed = match propose(raft, Operation::RenewLeases { ids }).await {
+    let deadline = Instant::now() + PROPOSAL_MAX;
+    let renewed = loop {
+        let renewed = propose(raft, Operation::RenewLeases { ids: ids.clone() }, deadline).await;
+        let is_passing = renewed.as_ref().is_err_and(RequestError::is_retryable);
+        if !is_passing || Instant::now() + RENEW_AGAIN >= deadline {
+            break renewed;
+        }
+        sleep(RENEW_AGAIN).await;
+    };
+    let renewed = match renewed {
         Ok(OperationResponse::RenewLeases(renewed)) => Ok(renewed.ttl_seconds),
         Ok(_) => Err(RequestError::OutcomeUnknown {
             reason: "the renewal was answered as another command".to_owned(),
@@ -196,7 +208,8 @@ fn on_look(state: &mut LeaseState, myself: ActorRef<LeaseMessage>) {
         state.is_expiring = true;
         tokio::spawn(async move {
             // Nothing but the time is written. A failure is tried again at the next look.
-            let _ = propose(&raft, Operation::RenewLeases { ids: Vec::new() }).await;
+            let deadline = Instant::now() + PROPOSAL_MAX;
+            let _ = propose(&raft, Operation::RenewLeases { ids: Vec::new() }, deadline).await;
             let _ = myself.send_message(LeaseMessage::Expired);
         });
         return;
@@ -215,9 +228,9 @@ fn on_look(state: &mut LeaseState, myself: ActorRef<LeaseMessage>) {
 async fn expire(raft: &RaftHandle, due: Vec<(LeaseId, u64)>) -> bool {
     let mut proposals = JoinSet::new();
     for (id, deadline_ms) in due {
-        let raft = raft.clone();
-        proposals
-            .spawn(async move { propose(&raft, Operation::ExpireLease { id, deadline_ms }).await });
+        let (raft, deadline) = (raft.clone(), Instant::now() + PROPOSAL_MAX);
+        let operation = Operation::ExpireLease { id, deadline_ms };
+        proposals.spawn(async move { propose(&raft, operation, deadline).await });
     }
     let mut all = true;
     while let Some(ended) = proposals.join_next().await {
@@ -232,9 +245,10 @@ async fn expire(raft: &RaftHandle, due: Vec<(LeaseId, u64)>) -> bool {
 async fn propose(
     raft: &RaftHandle,
     operation: Operation,
+    deadline: Instant,
 ) -> Result<OperationResponse, RequestError> {
     let write = ForwardedWrite::of_cluster(operation);
-    raft.propose(&write, Instant::now() + PROPOSAL_MAX).await
+    raft.propose(&write, deadline).await
 }
 
 /// The way to the actor.

@@ -114,4 +114,19 @@ mod tests {
         assert!(changes.rests_within().is_none());
         assert!(follow(&path) >= 4);
     }
+
+    #[test]
+    fn the_chain_goes_on_when_the_file_was_moved_away_before_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit.log");
+        let line = |number: u64| Stamped(Duration::from_secs(number), record("x"));
+        for number in 0..2 {
+            let mut changes = Changes::open(path.clone(), &AuditConfig::default()).unwrap();
+            changes.write(&[line(number)]).expect("written");
+            if number == 0 {
+                std::fs::rename(&path, path.with_extension("log.1")).expect("moved");
+            }
+        }
+        assert_eq!(follow(&path), 2);
+    }
 }

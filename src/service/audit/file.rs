@@ -33,18 +33,19 @@ impl AuditFile {
     }
 
     /// Returns the last line without its line break; none when there is none. What a crash has cut off
-    /// after it is removed.
+    /// after it is removed. While the file is empty, it is that of the file before.
     pub(super) fn last_line(&mut self) -> io::Result<Option<String>> {
-        let bytes = self.file.metadata()?.len();
-        let from = bytes.saturating_sub(LAST_LINE_BYTES_MAX);
-        let mut end = vec![0; usize::try_from(bytes - from).unwrap_or_default()];
-        self.file.read_exact_at(&mut end, from)?;
-        let whole = end.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-        if whole < end.len() {
-            self.file.set_len(from + whole as u64)?;
+        let (line, whole) = last_line(&self.file)?;
+        if whole < self.file.metadata()?.len() {
+            self.file.set_len(whole)?;
         }
-        let text = String::from_utf8_lossy(&end[..whole]);
-        Ok(text.lines().last().map(str::to_owned))
+        if line.is_some() {
+            return Ok(line);
+        }
+        match File::open(before(&self.path)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            file => Ok(last_line(&file?)?.0),
+        }
     }
 
     /// Waits until everything is on the disk.
@@ -89,6 +90,17 @@ pub(super) fn before(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".1");
     PathBuf::from(name)
+}
+
+/// Returns the last complete line of a file, and where it ends.
+fn last_line(file: &File) -> io::Result<(Option<String>, u64)> {
+    let bytes = file.metadata()?.len();
+    let from = bytes.saturating_sub(LAST_LINE_BYTES_MAX);
+    let mut end = vec![0; usize::try_from(bytes - from).unwrap_or_default()];
+    file.read_exact_at(&mut end, from)?;
+    let whole = end.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+    let text = String::from_utf8_lossy(&end[..whole]);
+    Ok((text.lines().last().map(str::to_owned), from + whole as u64))
 }
 
 fn open(path: &Path) -> io::Result<File> {
