@@ -192,7 +192,7 @@ fn visit_access<'a, E>(
         | AccessOperation::RemoveRole { .. }
         | AccessOperation::GrantPermission { .. }
         | AccessOperation::RevokePermission { .. }
-        | AccessOperation::CreateKey(_)
+        | AccessOperation::CreateKey { .. }
         | AccessOperation::SetKeyActive { .. }
         | AccessOperation::RemoveKey { .. }
         | AccessOperation::SetPassword { .. }

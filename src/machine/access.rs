@@ -24,15 +24,14 @@ use super::key_rules::validate_key_range;
 type Edits = Result<Vec<AccessEdit>, AccessError>;
 
 /// Returns the response to a change of `tables`, and the edits that it makes. There are none when
-/// the tables are already as requested. `now_ms` is the replicated time.
+/// the tables are already as requested.
 pub(super) fn change(
     tables: &AccessTables,
     operation: &AccessOperation,
-    now_ms: u64,
 ) -> Result<(AccessOperationResponse, Option<Change>), AccessError> {
-    let edits = edits(tables, operation, now_ms)?;
+    let edits = edits(tables, operation)?;
     let key_id = match operation {
-        AccessOperation::CreateKey(key) => key.id.clone(),
+        AccessOperation::CreateKey { key, .. } => key.id.clone(),
         _ => String::new(),
     };
     if edits.is_empty() {
@@ -50,7 +49,9 @@ pub(super) fn change(
 /// Checks everything that can be checked without the tables.
 pub(super) fn validate(operation: &AccessOperation) -> Result<(), AccessError> {
     match operation {
-        AccessOperation::Bootstrap(key) | AccessOperation::CreateKey(key) => validate_key(key),
+        AccessOperation::Bootstrap(key) | AccessOperation::CreateKey { key, .. } => {
+            validate_key(key)
+        }
         AccessOperation::AddUser { name }
         | AccessOperation::RemoveUser { name }
         | AccessOperation::SetUserActive { name, .. } => validate_name("user", name),
@@ -150,7 +151,7 @@ fn validate_key(key: &AccessKey) -> Result<(), AccessError> {
     Ok(())
 }
 
-fn edits(tables: &AccessTables, operation: &AccessOperation, now_ms: u64) -> Edits {
+fn edits(tables: &AccessTables, operation: &AccessOperation) -> Edits {
     match operation {
         AccessOperation::Bootstrap(key) => Ok(bootstrap(tables, key)),
         AccessOperation::AddUser { name } => add_user(tables, name),
@@ -183,7 +184,7 @@ fn edits(tables: &AccessTables, operation: &AccessOperation, now_ms: u64) -> Edi
             }
             Ok(vec![AccessEdit::SetRole(role)])
         }
-        AccessOperation::CreateKey(key) => create_key(tables, key, now_ms / 1_000),
+        AccessOperation::CreateKey { key, now_seconds } => create_key(tables, key, *now_seconds),
         AccessOperation::SetKeyActive { id, active } => {
             let key = key(tables, id)?;
             if key.active == *active {

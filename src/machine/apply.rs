@@ -129,7 +129,7 @@ fn execute<V: StateView>(
             return Ok(Ok((OperationResponse::RegisterMember, vec![change])));
         }
         Operation::Access(operation) => {
-            let changed = access::change(&view.access(), operation, now_ms);
+            let changed = access::change(&view.access(), operation);
             return Ok(changed
                 .map(|(response, change)| {
                     (OperationResponse::Access(response), change.into_iter().collect())

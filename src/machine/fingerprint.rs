@@ -20,7 +20,7 @@ pub(super) fn fingerprint(command: &Command) -> u64 {
     let principal = command.principal.0.as_str();
     match &command.operation {
         // Each attempt draws a new access key, so only the user that the key is for is hashed.
-        Operation::Access(AccessOperation::CreateKey(key)) => {
+        Operation::Access(AccessOperation::CreateKey { key, .. }) => {
             let key = AccessKey {
                 id: String::new(),
                 user: key.user.clone(),
@@ -30,7 +30,10 @@ pub(super) fn fingerprint(command: &Command) -> u64 {
                 limits: key.limits.clone(),
                 used_day: 0,
             };
-            of(&(principal, &Operation::Access(AccessOperation::CreateKey(key.into()))))
+            of(&(
+                principal,
+                &Operation::Access(AccessOperation::CreateKey { key: key.into(), now_seconds: 0 }),
+            ))
         }
         // Each attempt seals the password anew, so only whose it is is hashed.
         Operation::Access(AccessOperation::SetPassword { user, password, adds_user }) => {
@@ -236,7 +239,7 @@ mod tests {
                 limits: Default::default(),
                 used_day: 0,
             };
-            Operation::Access(AccessOperation::CreateKey(key.into()))
+            Operation::Access(AccessOperation::CreateKey { key: key.into(), now_seconds: 0 })
         };
         let of = |operation| fingerprint(&command("root", operation));
         assert_eq!(of(key("K1", "ann")), of(key("K2", "ann")));

@@ -108,12 +108,13 @@ pub(super) fn revoke<V: StateView>(
     if view.lease(id).is_none() {
         return Err(OperationError::LeaseNotFound { lease: id }.into());
     }
-    check_may_write_keys(view, command, id, limits)?;
+    check_may_write_keys(view, command, id, limits.keys_visited_max)?;
     take_away(view, id, limits)
 }
 
 /// Refuses to attach keys to a lease of somebody else, unless the user may write every key that the
-/// lease has. Its owner could not revoke it otherwise.
+/// lease has. Its owner could not revoke it otherwise. Every such write looks at these keys, so all
+/// its foreign leases together may have only as many as one command deletes at once.
 pub(super) fn check_attaches<V: StateView>(
     view: &V,
     command: &Command,
@@ -130,10 +131,11 @@ pub(super) fn check_attaches<V: StateView>(
     let is_foreign = |id: &LeaseId| {
         *id != 0 && view.lease(*id).is_some_and(|lease| lease.owner != command.principal)
     };
-    leases
-        .into_iter()
-        .filter(is_foreign)
-        .try_for_each(|id| check_may_write_keys(view, command, id, limits))
+    let mut left = limits.delete_keys_at_once_max;
+    for id in leases.into_iter().filter(is_foreign) {
+        left -= check_may_write_keys(view, command, id, left)?;
+    }
+    Ok(())
 }
 
 /// The leases that the puts of a transaction name, in both branches.
@@ -147,22 +149,23 @@ fn collect_leases(txn: &TxnRequest, leases: &mut Vec<LeaseId>) {
     }
 }
 
+/// Returns how many keys it looked at: fewer than `max`, or the command is refused.
 fn check_may_write_keys<V: StateView>(
     view: &V,
     command: &Command,
     id: LeaseId,
-    limits: &ApplyLimits,
-) -> Result<(), OperationError> {
+    max: u64,
+) -> Result<u64, OperationError> {
     if command.principal.is_builtin() {
-        return Ok(());
+        return Ok(0);
     }
     let grants = Grants::of_user(&view.access(), &command.principal.0).unwrap_or_default();
     if grants.is_everything() {
-        return Ok(());
+        return Ok(0);
     }
-    let max = limits.keys_visited_max;
     let keys = view.leased_keys(id, &[], usize::try_from(max).unwrap_or(usize::MAX));
-    if keys.len() as u64 == max {
+    let visited = keys.len() as u64;
+    if visited == max {
         return Err(OperationError::TooManyKeysVisited { max });
     }
     for key in keys {
@@ -174,7 +177,7 @@ fn check_may_write_keys<V: StateView>(
             return Err(OperationError::PermissionDenied { reason });
         }
     }
-    Ok(())
+    Ok(visited)
 }
 
 /// Takes a lease away, and its keys with it.

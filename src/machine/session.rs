@@ -23,7 +23,8 @@
 //! - A session is not removed to make room while its client may still retry, that is, during its
 //!   own window and [`SESSION_GRACE_MS`](crate::types::limits::SESSION_GRACE_MS). Only overdue
 //!   sessions make room for a new one; when a user has reached its own limit, only overdue sessions
-//!   of that user do. Without an overdue session the new one is refused with an error that says so.
+//!   of that user do. Without an overdue session the new one is refused with an error that says so. The
+//!   same holds for the bytes of responses.
 //!   So a flood of clients cannot remove the responses of others.
 //! - A request id stands for one operation. Its response is returned only for that operation.
 //! - The number of sessions and the bytes of their responses are bounded for each client, for each
@@ -49,8 +50,8 @@ use super::conclusion::Conclusion;
 use super::fingerprint::fingerprint;
 use super::signature;
 use super::{
-    ApplyLimits, Change, KeptResponse, Recorded, ResponseBytes, SessionLimits, StateView,
-    StoredResponse, kept_bytes,
+    ApplyLimits, Change, KeptResponse, Recorded, ResponseBytes, SessionLimits, SessionLookup,
+    StateView, StoredResponse, kept_bytes,
 };
 
 /// What to do with a write, given its session.
@@ -73,10 +74,9 @@ pub(super) enum Writer {
 
 /// A write whose response will be recorded in a session.
 pub(super) struct ClientWrite {
+    /// Its `lowest_unanswered` is the session's once the response is recorded.
     id: RequestId,
     fingerprint: u64,
-    /// The session keeps responses from this sequence on once the response is recorded.
-    lowest_unanswered: u64,
     /// The session's last activity. For a session that begins with this write, the time at which
     /// the client says it began.
     last_active_ms: u64,
@@ -140,6 +140,21 @@ pub(super) fn admit<V: StateView>(
     if sequence < lowest_unanswered.max(1) {
         return Ok(unknown);
     }
+    let id = RequestId { lowest_unanswered, ..id };
+    resume(view, id, &session, command, fingerprint, now_ms, limits)
+}
+
+/// Takes a new write into its session, if there is room for one more response.
+fn resume<V: StateView>(
+    view: &V,
+    id: RequestId,
+    session: &SessionLookup,
+    command: &Command,
+    fingerprint: u64,
+    now_ms: u64,
+    limits: &SessionLimits,
+) -> Result<Admission, V::Error> {
+    let RequestId { client, lowest_unanswered, .. } = id;
     let mut kept = session.kept;
     let is_full = session.responses_kept >= limits.responses
         || kept.plus(KEPT_ANSWER_OVERHEAD_BYTES * 2).exceeds(&limits.response_bytes);
@@ -151,18 +166,19 @@ pub(super) fn admit<V: StateView>(
         }
         kept = kept.minus(left.freed_bytes);
     }
-    if let Some(refusal) = no_room_for_an_outcome(&kept, limits) {
-        return Ok(Admission::Answered(Err(refusal)));
-    }
+    let Room { kept, makes_room } = match room_for_an_outcome(view, command, now_ms, kept, limits)?
+    {
+        Ok(room) => room,
+        Err(refusal) => return Ok(Admission::Answered(Err(refusal))),
+    };
     Ok(Admission::Apply(Writer::Client(Box::new(ClientWrite {
         id,
         fingerprint,
-        lowest_unanswered,
         last_active_ms: session.last_active_ms,
         begins: false,
         kept,
         is_without_dropped: is_full,
-        makes_room: Vec::new(),
+        makes_room,
     }))))
 }
 
@@ -195,13 +211,16 @@ fn begin<V: StateView>(
     }
     let ResponseBytes { user, store, .. } = totals.kept;
     let kept = ResponseBytes { session: 0, user, store };
-    if let Some(refusal) = no_room_for_an_outcome(&kept, limits) {
-        return Ok(Admission::Answered(Err(refusal)));
-    }
+    let kept = match room_for_an_outcome(view, command, now_ms, kept, limits)? {
+        Ok(room) => {
+            makes_room.extend(room.makes_room);
+            room.kept
+        }
+        Err(refusal) => return Ok(Admission::Answered(Err(refusal))),
+    };
     Ok(Admission::Apply(Writer::Client(Box::new(ClientWrite {
         id,
         fingerprint,
-        lowest_unanswered: id.lowest_unanswered,
         last_active_ms: id.begun_ms,
         begins: true,
         kept,
@@ -210,13 +229,52 @@ fn begin<V: StateView>(
     }))))
 }
 
-/// Returns the refusal for a write when there is no room even for the revision of its response.
-fn no_room_for_an_outcome(kept: &ResponseBytes, limits: &SessionLimits) -> Option<OperationError> {
-    let max_bytes = limits.response_bytes.user;
+/// Room for one more outcome.
+struct Room {
+    /// What is kept then.
+    kept: ResponseBytes,
+    /// The overdue sessions that go for it, each with its last activity.
+    makes_room: Vec<(ClientId, u64)>,
+}
+
+/// Finds room for at least the revision of a write's response, at the cost of overdue sessions if need
+/// be. Refuses the write when there is none.
+fn room_for_an_outcome<V: StateView>(
+    view: &V,
+    command: &Command,
+    now_ms: u64,
+    kept: ResponseBytes,
+    limits: &SessionLimits,
+) -> Result<Result<Room, OperationError>, V::Error> {
+    let max = &limits.response_bytes;
     // An outcome takes a few bytes more than the overhead. Twice the overhead is always enough.
-    kept.plus(KEPT_ANSWER_OVERHEAD_BYTES * 2)
-        .exceeds(&limits.response_bytes)
-        .then_some(OperationError::TooManyResponsesKept { max_bytes })
+    let with_outcome = |kept: &ResponseBytes| kept.plus(KEPT_ANSWER_OVERHEAD_BYTES * 2);
+    let mut room = Room { kept, makes_room: Vec::new() };
+    if !with_outcome(&kept).exceeds(max) {
+        return Ok(Ok(room));
+    }
+    // No other session makes room in the client's own.
+    if with_outcome(&kept).session <= max.session {
+        let is_user_full = with_outcome(&kept).user > max.user;
+        let of = is_user_full.then_some(&command.principal);
+        for overdue in view.overdue_sessions(of, now_ms, SESSIONS_EXPIRED_PER_COMMAND_MAX)? {
+            let client = overdue.0;
+            if matches!(&command.request_id, Some(RequestName::Session(id)) if id.client == client)
+            {
+                continue;
+            }
+            let freed = view.session_lookup(client, 0)?.map_or(0, |session| session.kept.session);
+            room.kept.store = room.kept.store.saturating_sub(freed);
+            if is_user_full {
+                room.kept.user = room.kept.user.saturating_sub(freed);
+            }
+            room.makes_room.push(overdue);
+            if !with_outcome(&room.kept).exceeds(max) {
+                return Ok(Ok(room));
+            }
+        }
+    }
+    Ok(Err(OperationError::TooManyResponsesKept { max_bytes: max.user }))
 }
 
 /// What remains of a session's responses from `lowest` on, and the bytes of the dropped ones.
@@ -298,8 +356,8 @@ fn record<V: StateView>(
 ) -> Result<Change, V::Error> {
     let Conclusion { command, now_ms, response, limits } = conclusion;
     let limits = &limits.sessions;
-    let ClientWrite { id, fingerprint, lowest_unanswered, last_active_ms, begins, kept, .. } =
-        write;
+    let ClientWrite { id, fingerprint, last_active_ms, begins, kept, .. } = write;
+    let lowest_unanswered = id.lowest_unanswered;
     let bytes = kept_bytes(response);
     let mut fits = !kept.plus(bytes).exceeds(&limits.response_bytes);
     if !fits && !write.is_without_dropped {

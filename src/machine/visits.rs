@@ -7,8 +7,8 @@
 //! # What counts
 //! Every member must count the same number of visits, however far compaction has progressed on its
 //! disk. A key therefore counts only when its record certainly exists on every member: when it
-//! exists at the revision that is read, when it was deleted after the last compaction, or when it
-//! has a later version. A key that compaction will remove is skipped without being counted.
+//! exists at the revision that is read, when it was deleted at the last compaction's revision or after it,
+//! or when it has a later version. A key that compaction will remove is skipped without being counted.
 
 use std::cell::{Cell, RefCell};
 use std::ops::ControlFlow;

@@ -17,7 +17,6 @@ use crate::access::Action;
 use crate::actors::Keyring;
 use crate::auth::Credentials;
 use crate::auth::password::PASSWORD_BYTES_MAX;
-use crate::entropy;
 use crate::machine::StateView;
 use crate::types::access::{AccessPage, CreatedKey, KeyRecord, Listing, NewPassword, WhoAmI};
 use crate::types::{
@@ -25,6 +24,7 @@ use crate::types::{
     AccessResponse, AccessTables, KeyRange, Operation, OperationError, OperationResponse,
     RequestError, RequestId, User,
 };
+use crate::{clock, entropy};
 
 /// Most bytes of records in one page. A page always contains at least one record. The largest
 /// record, a role with all the permissions it may have, takes about half of this.
@@ -149,7 +149,8 @@ impl Session {
         deadline: Instant,
     ) -> Result<CreatedKey, RequestError> {
         let user = key.user.clone();
-        let operation = AccessOperation::CreateKey(key.into());
+        let now_seconds = clock::wall().as_secs();
+        let operation = AccessOperation::CreateKey { key: key.into(), now_seconds };
         let AccessOperationResponse { auth_revision, key_id } =
             self.change(request_id, operation, action, deadline).await?;
         if key_id != credentials.access_key_id {
@@ -201,7 +202,7 @@ fn refuse_sealing(operation: &AccessOperation) -> Result<(), RequestError> {
     if matches!(
         operation,
         AccessOperation::Bootstrap(_)
-            | AccessOperation::CreateKey(_)
+            | AccessOperation::CreateKey { .. }
             | AccessOperation::SetPassword { .. }
             | AccessOperation::Reseal { .. }
             | AccessOperation::NoteUse { .. }
@@ -327,9 +328,10 @@ mod tests {
     #[test]
     fn a_client_cannot_send_a_sealed_key() {
         let key = tables(1, 1).keys["K0"].as_ref().clone();
-        for operation in
-            [AccessOperation::Bootstrap(key.clone().into()), AccessOperation::CreateKey(key.into())]
-        {
+        for operation in [
+            AccessOperation::Bootstrap(key.clone().into()),
+            AccessOperation::CreateKey { key: key.into(), now_seconds: 0 },
+        ] {
             assert!(matches!(refuse_sealing(&operation), Err(RequestError::Invalid { .. })));
         }
     }

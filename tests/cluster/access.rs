@@ -316,7 +316,7 @@ async fn a_key_that_is_asked_for_twice_is_made_once_and_told_once() {
         used_day: 0,
     };
     let request_id = RequestId { sequence: 2, ..request_id };
-    let operation = AccessOperation::CreateKey(key.into());
+    let operation = AccessOperation::CreateKey { key: key.into(), now_seconds: 0 };
     let sealed = AccessRequest::Change { request_id, operation: operation.clone() };
     assert!(matches!(ask(sealed).await, Err(RequestError::Invalid { .. })));
     let write = WriteRequest { request_id, operation: Operation::Access(operation) };

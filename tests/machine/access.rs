@@ -76,7 +76,7 @@ fn with_ann() -> MemoryView {
     let mut store = begun();
     change(&mut store, AccessOperation::AddUser { name: name("ann") });
     change(&mut store, AccessOperation::GrantRole { user: name("ann"), role: name(ROOT) });
-    change(&mut store, AccessOperation::CreateKey(key("A1", "ann").into()));
+    change(&mut store, AccessOperation::CreateKey { key: key("A1", "ann").into(), now_seconds: 0 });
     store
 }
 
@@ -121,40 +121,39 @@ fn the_last_administrator_stays_whatever_way_it_would_go() {
 #[test]
 fn a_user_has_two_keys_at_most_active_or_not() {
     let mut store = begun();
-    change(&mut store, AccessOperation::CreateKey(key("R2", ROOT).into()));
+    change(&mut store, AccessOperation::CreateKey { key: key("R2", ROOT).into(), now_seconds: 0 });
     change(&mut store, AccessOperation::SetKeyActive { id: name("R1"), active: false });
-    let third = AccessOperation::CreateKey(key("R3", ROOT).into());
+    let third = AccessOperation::CreateKey { key: key("R3", ROOT).into(), now_seconds: 0 };
     let max = KEYS_PER_USER_MAX as u64;
     let error = AccessError::TooManyKeys { user: name(ROOT), max };
     assert_eq!(refused(&mut store, third.clone()), error);
     change(&mut store, AccessOperation::RemoveKey { id: name("R1") });
     change(&mut store, third);
-    let taken = AccessOperation::CreateKey(key("R3", ROOT).into());
+    let taken = AccessOperation::CreateKey { key: key("R3", ROOT).into(), now_seconds: 0 };
     assert_eq!(refused(&mut store, taken), AccessError::KeyExists { id: name("R3") });
-    let nobody = AccessOperation::CreateKey(key("N1", "nobody").into());
+    let nobody = AccessOperation::CreateKey { key: key("N1", "nobody").into(), now_seconds: 0 };
     assert_eq!(refused(&mut store, nobody), AccessError::UserNotFound { name: name("nobody") });
 }
 
 #[test]
 fn temporary_keys_have_a_limit_of_their_own_and_make_room_when_they_have_ended() {
     let mut store = begun();
-    let temporary = |id: &str, ends_seconds| {
+    let temporary = |id: &str, ends_seconds, now_seconds| {
         let mut key = key(id, ROOT);
         (key.limits.is_temporary, key.limits.ends_seconds) = (true, ends_seconds);
-        AccessOperation::CreateKey(key.into())
+        AccessOperation::CreateKey { key: key.into(), now_seconds }
     };
     for number in 0..TEMPORARY_KEYS_PER_USER_MAX {
-        change(&mut store, temporary(&format!("T{number}"), 100));
+        change(&mut store, temporary(&format!("T{number}"), 100, 99));
     }
     let max = TEMPORARY_KEYS_PER_USER_MAX as u64;
     let error = AccessError::TooManyKeys { user: name(ROOT), max };
-    assert_eq!(refused(&mut store, temporary("T", 200)), error);
-    change(&mut store, AccessOperation::CreateKey(key("R2", ROOT).into()));
-    store.leader_time_ms = 100_000;
-    change(&mut store, temporary("T", 200));
+    assert_eq!(refused(&mut store, temporary("T", 200, 99)), error);
+    change(&mut store, AccessOperation::CreateKey { key: key("R2", ROOT).into(), now_seconds: 0 });
+    change(&mut store, temporary("T", 200, 100));
     let left: Vec<_> = store.access.keys.keys().map(String::as_str).collect();
     assert_eq!(left, ["R1", "R2", "T"]);
-    let endless = refused(&mut store, temporary("E", 0));
+    let endless = refused(&mut store, temporary("E", 0, 100));
     assert!(matches!(endless, AccessError::Invalid { .. }), "{endless}");
 }
 
@@ -237,9 +236,9 @@ fn what_is_malformed_is_refused() {
         AccessOperation::AddUser { name: name("") },
         AccessOperation::AddUser { name: name("@cluster") },
         AccessOperation::AddRole { name: "r".repeat(129) },
-        AccessOperation::CreateKey(key("K/1", ROOT).into()),
-        AccessOperation::CreateKey(empty.into()),
-        AccessOperation::CreateKey(long.into()),
+        AccessOperation::CreateKey { key: key("K/1", ROOT).into(), now_seconds: 0 },
+        AccessOperation::CreateKey { key: empty.into(), now_seconds: 0 },
+        AccessOperation::CreateKey { key: long.into(), now_seconds: 0 },
         grant("r", PermissionKind::Read, KeyRange::single("")),
         grant("r", PermissionKind::Read, KeyRange::single("k".repeat(1_025))),
     ] {
@@ -269,7 +268,7 @@ fn with_bob() -> MemoryView {
     change(&mut store, AccessOperation::AddRole { name: name("r") });
     change(&mut store, grant("r", PermissionKind::Write, KeyRange::prefix("b/")));
     change(&mut store, AccessOperation::GrantRole { user: name("bob"), role: name("r") });
-    change(&mut store, AccessOperation::CreateKey(key("B1", "bob").into()));
+    change(&mut store, AccessOperation::CreateKey { key: key("B1", "bob").into(), now_seconds: 0 });
     store
 }
 
@@ -325,7 +324,7 @@ fn a_change_that_takes_nothing_away_refuses_nothing() {
     let mut store = with_bob();
     let acceptor = store.access.revision;
     change(&mut store, AccessOperation::AddUser { name: name("eve") });
-    change(&mut store, AccessOperation::CreateKey(key("B2", "bob").into()));
+    change(&mut store, AccessOperation::CreateKey { key: key("B2", "bob").into(), now_seconds: 0 });
     change(&mut store, AccessOperation::SetKeyActive { id: name("B1"), active: false });
     assert!(bobs(&mut store, 1, acceptor, put("b/1", "v")).is_ok(), "B2 is active");
     assert!(is_denied(&bobs(&mut store, 2, acceptor, put("c", "v"))));

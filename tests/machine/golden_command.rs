@@ -236,7 +236,10 @@ fn access_operations() -> [(AccessOperation, &'static str); 15] {
         (AccessOperation::RemoveRole { name: text("r") }, "070172"),
         (AccessOperation::GrantPermission { role: text("r"), permission }, "0801720101610162"),
         (AccessOperation::RevokePermission { role: text("r"), range }, "09017201610162"),
-        (AccessOperation::CreateKey(key.into()), "0a014b0175ac02010209080000000000"),
+        (
+            AccessOperation::CreateKey { key: key.into(), now_seconds: 300 },
+            "0a014b0175ac02010209080000000000ac02",
+        ),
         (AccessOperation::SetKeyActive { id: text("K"), active: false }, "0b014b00"),
         (AccessOperation::RemoveKey { id: text("K") }, "0c014b"),
         (

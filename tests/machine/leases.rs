@@ -242,7 +242,7 @@ fn a_key_is_attached_to_a_foreign_lease_by_whoever_may_write_its_keys() {
             AccessOperation::AddRole { name: role.clone() },
             AccessOperation::GrantPermission { role: role.clone(), permission },
             AccessOperation::GrantRole { user, role },
-            AccessOperation::CreateKey(key.into()),
+            AccessOperation::CreateKey { key: key.into(), now_seconds: 0 },
         ] {
             at(&mut store, 0, Operation::Access(operation)).unwrap();
         }

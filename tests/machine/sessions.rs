@@ -343,6 +343,32 @@ fn of_an_answer_that_does_not_fit_the_revision_is_kept() {
 }
 
 #[test]
+fn overdue_sessions_make_room_for_outcomes_of_others() {
+    let max = ResponseBytes { session: 400, user: 700, store: 900 };
+    let sessions = SessionLimits { response_bytes: max, ..SessionLimits::REPLICATED };
+    let limits = ApplyLimits { sessions, ..ApplyLimits::default() };
+    let mut store = MemoryView::new();
+    let nothing = || delete(KeyRange::single("none"));
+    let full = OperationError::TooManyResponsesKept { max_bytes: max.user };
+    let clients = (1..).take_while(|client| {
+        let response = store.apply_within(&command(*client, 1, 1, 0, nothing()), &limits).response;
+        assert!(response.is_ok() || response == Err(full.clone()), "{response:?}");
+        response.is_ok()
+    });
+    let clients = clients.count() as u128;
+    assert!(clients > 1);
+    let now_ms = due_ms(0, 0) + 1;
+    // One that is known, and a new one: neither costs more sessions than it needs, nor its own.
+    let known = store.apply_within(&command(1, 2, 1, now_ms, nothing()), &limits);
+    assert!(known.response.is_ok(), "{:?}", known.response);
+    assert!(store.sessions.contains_key(&ClientId(1)));
+    assert_eq!(store.sessions.len() as u128, clients - 1);
+    let new = begun(now_ms, command(100, 1, 1, now_ms, nothing()));
+    assert!(store.apply_within(&new, &limits).response.is_ok());
+    assert_eq!(store.sessions.len() as u128, clients - 1);
+}
+
+#[test]
 fn the_same_command_on_the_same_state_is_the_same_outcome() {
     let mut store = MemoryView::new();
     store.apply(&command(1, 1, 1, 0, put("a", "1"))).response.unwrap();

@@ -31,8 +31,8 @@ fn operations() -> Vec<Operation> {
         AccessOperation::AddUser { name: bob.clone() },
         AccessOperation::AddRole { name: "reader".to_owned() },
         AccessOperation::GrantRole { user: bob.clone(), role: "reader".to_owned() },
-        AccessOperation::CreateKey(key("A").into()),
-        AccessOperation::CreateKey(key("B").into()),
+        AccessOperation::CreateKey { key: key("A").into(), now_seconds: 0 },
+        AccessOperation::CreateKey { key: key("B").into(), now_seconds: 0 },
         AccessOperation::RemoveKey { id: "A".to_owned() },
         AccessOperation::RemoveUser { name: bob },
     ];

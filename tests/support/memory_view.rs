@@ -270,7 +270,7 @@ impl MemoryView {
         let seen = versions.iter().rfind(|(revision, _)| revision.main <= at);
         versions.last().is_some_and(|(newest, _)| newest.main > at)
             || seen.is_some_and(|(revision, meta)| {
-                meta.is_some() || revision.main > self.compact_revision
+                meta.is_some() || revision.main >= self.compact_revision
             })
     }
 

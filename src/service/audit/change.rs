@@ -104,7 +104,7 @@ fn access_action(operation: &AccessOperation) -> &'static str {
         AccessOperation::RemoveRole { .. } => "role_remove",
         AccessOperation::GrantPermission { .. } => "role_grant",
         AccessOperation::RevokePermission { .. } => "role_revoke",
-        AccessOperation::CreateKey(_) => "key_create",
+        AccessOperation::CreateKey { .. } => "key_create",
         AccessOperation::SetKeyActive { active: true, .. } => "key_activate",
         AccessOperation::SetKeyActive { active: false, .. } => "key_deactivate",
         AccessOperation::RemoveKey { .. } => "key_remove",
@@ -177,7 +177,7 @@ fn keys(action: Action<'_>) -> String {
 
 fn access_target(operation: &AccessOperation) -> String {
     match operation {
-        AccessOperation::Bootstrap(key) | AccessOperation::CreateKey(key) => {
+        AccessOperation::Bootstrap(key) | AccessOperation::CreateKey { key, .. } => {
             format!("{} of {}", key.id, key.user)
         }
         AccessOperation::AddUser { name }

@@ -89,7 +89,7 @@ pub(crate) fn scan<'a>(
 fn counts(seen: SeenKey, compact_revision: u64) -> bool {
     seen.has_later
         || seen.visible.is_some_and(|version| {
-            version.live.is_some() || version.revision.main > compact_revision
+            version.live.is_some() || version.revision.main >= compact_revision
         })
 }
 

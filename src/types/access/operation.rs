@@ -66,9 +66,13 @@ pub enum AccessOperation {
         /// The range.
         range: KeyRange,
     },
-    /// Create an access key, whose id must be new.
-    /// Boxed, as in `Bootstrap`: it is rare, and every operation would carry room for it.
-    CreateKey(Box<AccessKey>),
+    /// Create an access key, whose id must be new. Temporary keys of its user that have ended make room.
+    CreateKey {
+        /// Boxed, as in `Bootstrap`: it is rare, and every operation would carry room for it.
+        key: Box<AccessKey>,
+        /// The time by the clock of the node that proposes it, in seconds since 1970.
+        now_seconds: u64,
+    },
     /// Activate or deactivate an access key.
     SetKeyActive {
         /// The key.
