@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
 
 use chainfire::consensus::{RaftEntry, RaftVote};
 use chainfire::storage::{LogOptions, LogStore, StorageHooks};
@@ -113,6 +114,27 @@ async fn what_was_written_is_there_after_a_reopen() {
     assert_eq!(log.reader().read_vote().await.unwrap(), Some(vote));
     let state = log.get_log_state().await.unwrap();
     assert_eq!(state.last_log_id, Some(log_id(2, 289)));
+}
+
+#[tokio::test]
+async fn a_busy_log_fills_its_tables_before_a_segment_is_full() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = LogOptions {
+        journal_segment_bytes: 32 << 20,
+        checkpoint_when_idle_for: Duration::from_secs(3600),
+        ..SMALL
+    };
+    let steps = Arc::new(Steps::default());
+    let (log, _watch) = open_with_hooks(directory.path(), options, steps.clone()).unwrap();
+    let mut end = 0;
+    while steps.checkpoints.load(Ordering::SeqCst) < 3 {
+        assert!(end < 8_000, "the tables wait for a full segment");
+        append(&log, entries(1, end..end + 1)).await.unwrap();
+        end += 1;
+    }
+    drop(log);
+    let (log, _watch) = open(directory.path(), options).unwrap();
+    assert_eq!(read(&log, 0..end).await.unwrap(), entries(1, 0..end));
 }
 
 #[tokio::test]

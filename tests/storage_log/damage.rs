@@ -116,7 +116,11 @@ async fn damage_that_a_read_found_is_named_at_the_next_start_before_anything_is_
 /// A directory as a crash leaves it: the journal holds three appends that the tables do not.
 async fn crashed() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
-    let slow = LogOptions { checkpoint_when_idle_for: Duration::from_secs(3600), ..SMALL };
+    let slow = LogOptions {
+        checkpoint_bytes: usize::MAX,
+        checkpoint_when_idle_for: Duration::from_secs(3600),
+        ..SMALL
+    };
     let (log, _watch) = open(directory.path(), slow).unwrap();
     for batch in [0..5, 5..10, 10..15] {
         append(&log, entries(7, batch)).await.unwrap();

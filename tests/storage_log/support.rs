@@ -28,6 +28,7 @@ pub(crate) const SMALL: LogOptions = LogOptions {
     queue_bytes_max: 1 << 20,
     read_bytes_max: 16 << 10,
     journal_segment_bytes: 64 << 10,
+    checkpoint_bytes: 16 << 10,
     checkpoint_when_idle_for: Duration::from_millis(5),
     purge_entries_per_commit: 16,
 };

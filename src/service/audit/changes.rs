@@ -17,6 +17,9 @@ const PART_BYTES: usize = 256 * 1_024;
 /// How long a line may wait for the disk.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
 
+/// So many bytes are synced without waiting longer: a large sync would hold up the log on the same disk.
+const SYNC_BYTES: usize = 1_024 * 1_024;
+
 /// See the module.
 pub(super) struct Changes {
     file: AuditFile,
@@ -24,19 +27,21 @@ pub(super) struct Changes {
     text: String,
     /// Since when something waits for the disk.
     unsynced: Option<Instant>,
+    unsynced_bytes: usize,
 }
 
 impl Changes {
     pub(super) fn open(path: PathBuf, config: &AuditConfig) -> io::Result<Self> {
         let mut file = AuditFile::open(path, config)?;
         let chain = file.last_line()?.and_then(|line| Chain::of(&line)).unwrap_or_default();
-        Ok(Self { file, chain, text: String::new(), unsynced: None })
+        Ok(Self { file, chain, text: String::new(), unsynced: None, unsynced_bytes: 0 })
     }
 
     fn write_part(&mut self, chain: Chain) -> io::Result<()> {
         self.file.append(self.text.as_bytes())?;
         self.chain = chain;
         self.unsynced.get_or_insert_with(monotonic);
+        self.unsynced_bytes += self.text.len();
         Ok(())
     }
 }
@@ -61,9 +66,9 @@ impl Sink for Changes {
 
     fn rest(&mut self, is_last: bool) -> io::Result<()> {
         let is_due = |since: Instant| is_last || since.elapsed() >= SYNC_EVERY;
-        if self.unsynced.is_some_and(is_due) {
+        if self.unsynced.is_some_and(is_due) || self.unsynced_bytes >= SYNC_BYTES {
             self.file.sync()?;
-            self.unsynced = None;
+            (self.unsynced, self.unsynced_bytes) = (None, 0);
         }
         Ok(())
     }
@@ -113,6 +118,21 @@ mod tests {
         changes.rest(true).expect("synced");
         assert!(changes.rests_within().is_none());
         assert!(follow(&path) >= 4);
+    }
+
+    #[test]
+    fn many_lines_are_synced_before_their_time() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit.log");
+        let mut changes = Changes::open(path.clone(), &AuditConfig::default()).unwrap();
+        // The time is not up, however slow the machine is.
+        changes.unsynced = Some(monotonic() + Duration::from_secs(3_600));
+        while path.metadata().unwrap().len() < SYNC_BYTES as u64 {
+            assert!(changes.rests_within().is_some());
+            changes.write(&[Stamped(Duration::ZERO, record("x"))]).expect("written");
+            changes.rest(false).expect("synced");
+        }
+        assert_eq!((changes.rests_within(), changes.unsynced_bytes), (None, 0));
     }
 
     #[test]

@@ -16,10 +16,12 @@ pub struct LogOptions {
     pub queue_bytes_max: usize,
     /// Bytes of entries a limited read answers, unless its first entry alone is larger.
     pub read_bytes_max: usize,
-    /// Bytes of each of the journal's two segments, made when the log is first opened. Writes are
-    /// put into the tables when one is full: larger means fewer and longer transactions, and more
-    /// to replay after a crash. 0 = no journal: every batch is a transaction of the tables.
+    /// Bytes of each of the journal's two segments, made when the log is first opened. Writes wait
+    /// for the tables when both are full. 0 = no journal: every batch is a transaction of the tables.
     pub journal_segment_bytes: usize,
+    /// After so many bytes of entries, what the journal holds is put into the tables. The disk holds
+    /// up the journal while it syncs them, so more means longer pauses for writes (ADR 0039).
+    pub checkpoint_bytes: usize,
     /// After so long without a write, what the journal holds is put into the tables.
     pub checkpoint_when_idle_for: Duration,
     /// Purged entries deleted from the disk in one transaction. Twice the entries the same
@@ -35,6 +37,7 @@ impl Default for LogOptions {
             queue_bytes_max: 64 << 20,
             read_bytes_max: 1 << 20,
             journal_segment_bytes: 8 << 20,
+            checkpoint_bytes: 1 << 20,
             checkpoint_when_idle_for: Duration::from_millis(500),
             purge_entries_per_commit: 1024,
         }

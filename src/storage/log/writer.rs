@@ -4,10 +4,11 @@
 //! threads never wait. While it waits, the queue fills, and the next batch takes everything in it.
 //! This is the group commit: the slower the disk, the more entries share a sync.
 //!
-//! The thread hands the journal's writes to the checkpointer when a segment is full, when there was
-//! nothing to write for a while, and at the end. A batch that does not fit into a segment goes to
-//! the checkpointer at once, together with everything before it. A vote is written before the rest
-//! of its batch: it may be ahead of the log, never behind it.
+//! The thread offers the journal's writes to the checkpointer when enough have gathered, and when there
+//! was nothing to write for a while. It waits until they are taken only when a segment is full, and at
+//! the end. A batch that does not fit into a segment goes to the checkpointer at once, together with
+//! everything before it. A vote is written before the rest of its batch: it may be ahead of the log,
+//! never behind it.
 //!
 //! On failure, or after a panic, the batch and everything queued fail with the error, the node is
 //! told through its [`FatalSink`](crate::storage::FatalSink), and the thread ends.
@@ -40,6 +41,8 @@ pub(super) struct Writer {
     pending: Vec<Write>,
     /// The number of the last of them, as the memory counts.
     pending_sequence: u64,
+    /// Bytes of entries written since the checkpointer was last offered any.
+    unoffered_bytes: usize,
     /// Scratch: of a record, and of an entry in it.
     buffer: Vec<u8>,
     scratch: Vec<u8>,
@@ -70,6 +73,7 @@ impl Writer {
             checkpoints,
             pending: Vec::new(),
             pending_sequence: 0,
+            unoffered_bytes: 0,
             buffer: Vec::new(),
             scratch: Vec::new(),
         }
@@ -110,6 +114,10 @@ impl Writer {
                 if !written.checkpointed {
                     self.pending.extend(writes);
                     self.pending_sequence = sequence;
+                    self.unoffered_bytes += written.bytes;
+                }
+                if self.unoffered_bytes >= self.core.options.checkpoint_bytes {
+                    self.offer_pending();
                 }
                 self.hooks.log_committed(written.entries, written.bytes, seconds);
                 true
@@ -191,6 +199,7 @@ impl Writer {
     }
 
     fn pending_checkpoint(&mut self, done: Option<mpsc::Sender<()>>) -> Checkpoint {
+        self.unoffered_bytes = 0;
         Checkpoint {
             writes: std::mem::take(&mut self.pending),
             journal_sequence: self.journal.sequence(),
