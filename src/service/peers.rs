@@ -90,11 +90,16 @@ impl PeerCalls {
     ) -> Result<AppliedWrite, RequestError> {
         let audited = (write.principal != Principal::cluster())
             .then(|| Audited::begin(&self.audit, record(caller, &write)));
-        let applied = self.peers.propose(write, deadline).await;
+        let applied = self.peers.propose(caller.node_id, write, deadline).await;
         if let Some(audited) = audited {
             audited.settle(applied.as_ref().map(|applied| applied.response.made_revision()));
         }
         applied
+    }
+
+    async fn is_founded(&self) -> Result<bool, RequestError> {
+        let founded = self.peers.is_founded().await;
+        founded.map_err(|error| RequestError::Unavailable { reason: error.to_string() })
     }
 
     /// Executes a call of a peer that belongs to the cluster. All but the smallest are boxed: they wait
@@ -119,7 +124,9 @@ impl PeerCalls {
             Request::Propose { request } => {
                 Response::Propose(Box::pin(self.propose(caller, request, deadline)).await)
             }
-            Request::ReadIndex {} => Response::ReadIndex(Box::pin(raft.read_index(deadline)).await),
+            Request::ReadIndex {} => {
+                Response::ReadIndex(Box::pin(raft.read_index(caller.node_id, deadline)).await)
+            }
             Request::SnapshotOffer { request } => {
                 Response::SnapshotOffer(Box::pin(snapshots.offer(request)).await)
             }
@@ -144,13 +151,7 @@ impl PeerCalls {
                 self.members.check_standing();
                 Response::CheckStanding(Ok(()))
             }
-            Request::IsFounded {} => {
-                let founded = Box::pin(raft.is_founded()).await;
-                let unavailable = |error: crate::actors::raft::ConsensusError| {
-                    RequestError::Unavailable { reason: error.to_string() }
-                };
-                Response::IsFounded(founded.map_err(unavailable))
-            }
+            Request::IsFounded {} => Response::IsFounded(Box::pin(self.is_founded()).await),
             Request::SnapshotOpen { request } => {
                 Response::SnapshotOpen(Box::pin(snapshots.open_download(request)).await)
             }

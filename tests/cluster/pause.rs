@@ -82,3 +82,21 @@ async fn a_leader_reads_without_waiting_for_a_paused_follower() {
         cluster.wait_converged().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spare_follower_takes_the_place_of_a_paused_one() {
+    let cluster = Cluster::start(3);
+    let leader = cluster.leader().await;
+    let direct = cluster.client_of(leader);
+    // The quorum relies on one of the two, and the other is spare.
+    for follower in [(leader + 1) % 3, (leader + 2) % 3] {
+        for number in 0..100 {
+            if number == 50 {
+                cluster.nodes[follower].pause();
+            }
+            direct.put("key", number.to_string()).await.expect("two are a majority");
+        }
+        cluster.nodes[follower].resume();
+        cluster.wait_converged().await;
+    }
+}

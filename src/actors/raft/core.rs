@@ -10,12 +10,13 @@ use std::time::Instant;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::RwLock;
 
+use super::acknowledged::AllAcknowledged;
 use super::agreement::Compared;
 use super::clock::ReplicatedClock;
 use super::leader_watch::LeaderWatch;
 use super::long_writes::LongWrites;
-use super::notices::{CommitWaiters, Hurry};
 use super::other_members::OtherMembers;
+use super::pacing::CommitWaiters;
 use super::proposal_queue::ProposalQueue;
 use super::proposals::ProposalCounts;
 use super::read_queue::ReadQueue;
@@ -65,8 +66,8 @@ pub struct Core {
     pub(super) clock: ReplicatedClock,
     /// Who waits on this node for what is committed.
     pub(super) commit_waiters: CommitWaiters,
-    /// Hurries the notices of commits that this node sends.
-    pub(super) hurry: Hurry,
+    /// What each follower acknowledged, and how soon it needs the next append.
+    pub(super) acknowledged: AllAcknowledged,
     /// Linearizable reads that wait for a round.
     pub(super) reads: ReadQueue,
     pub(super) proposals: ProposalCounts,

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::core::{Core, NodeDescription, ServerWatch};
-use super::notices::AwaitsCommits;
+use super::pacing::AwaitsCommits;
 use super::proposals::Proposals;
 use super::status::Progress;
 use crate::actors::trust::Trust;

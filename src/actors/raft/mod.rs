@@ -14,8 +14,8 @@
 //!   `proposal_queue` (what comes together goes together), `read_index` (linearizable
 //!   reads) with `confirm` (whether this node still leads),
 //!   `deletes` (large deletes in steps), `space` (the quota), `formats` (what every member reads);
-//! - what openraft calls on peers: `network`, with `pipeline` (appends over a distance) and
-//!   `notices` (what tells followers of commits);
+//! - what openraft calls on peers: `network`, with `pipeline` (appends over a distance),
+//!   `pacing` (which appends may wait) and `acknowledged` (what each follower holds);
 //! - what peers call on this node: `protocol`, `install` (a snapshot);
 //! - who leads: `heartbeat`, `failover` (standing for election), `timekeeper` (the
 //!   replicated clock), `compare` (the members' states);
@@ -25,6 +25,7 @@
 //!
 //! `actor` keeps consensus healthy; `start` puts everything together.
 
+mod acknowledged;
 mod actor;
 mod agreement;
 mod applied;
@@ -49,8 +50,8 @@ mod long_writes;
 mod members;
 mod membership;
 mod network;
-mod notices;
 mod other_members;
+mod pacing;
 mod pipeline;
 mod proposal_queue;
 mod proposals;
@@ -78,7 +79,7 @@ pub use core::NodeDescription;
 pub use error::ConsensusError;
 pub use handle::{LeadershipWatch, RaftHandle};
 pub(super) use membership::{ChangeError, MembershipChange, MembershipView};
-pub use notices::AwaitsCommits;
+pub use pacing::AwaitsCommits;
 pub use raft_members::RaftMembers;
 pub use raft_peers::RaftPeers;
 pub use raft_snapshots::RaftSnapshots;

@@ -21,9 +21,9 @@ use openraft::raft::{
 };
 use openraft::{EntryPayload, RaftNetworkFactory};
 
-use super::followers::{Acknowledged, AllAcknowledged};
-use super::notices::{Hurry, merged};
-use super::pipeline::Pipeline;
+use super::acknowledged::{Acknowledged, AllAcknowledged};
+use super::pacing::paced;
+use super::pipeline::{FAR, Pipeline};
 use crate::actors::transfer::{self, RateLimiter, SendError};
 use crate::consensus::{
     RaftEntry, RaftVote, TypeConfig, entry_from_openraft, log_id_from_openraft, log_id_to_openraft,
@@ -33,6 +33,7 @@ use crate::rpc::peer::{
     self, AppendRequest, AppendResponse, Lane, PeerCallError, PeerConnection, PeerConnections,
     PeerRefusal,
 };
+use crate::storage::log::LogStore;
 use crate::storage::snapshot::SnapshotFile;
 use crate::types::{NodeId, PeerAddress};
 
@@ -49,13 +50,18 @@ pub(super) struct Network {
     peers: PeerConnections,
     rate_limiter: RateLimiter,
     acknowledged: AllAcknowledged,
-    hurry: Hurry,
+    log: LogStore,
 }
 
 impl Network {
     /// Over these connections; snapshots no faster than `rate_limiter`.
-    pub(super) fn new(peers: PeerConnections, rate_limiter: RateLimiter, hurry: Hurry) -> Self {
-        Self { peers, rate_limiter, acknowledged: AllAcknowledged::default(), hurry }
+    pub(super) fn new(
+        peers: PeerConnections,
+        rate_limiter: RateLimiter,
+        acknowledged: AllAcknowledged,
+        log: LogStore,
+    ) -> Self {
+        Self { peers, rate_limiter, acknowledged, log }
     }
 
     fn connection(&self, target: NodeId, node: &PeerAddress, entries: Lane) -> PeerNetwork {
@@ -66,7 +72,7 @@ impl Network {
             peers: self.peers.clone(),
             rate_limiter: self.rate_limiter.clone(),
             acknowledged: self.acknowledged.by(target),
-            hurry: self.hurry.clone(),
+            log: self.log.clone(),
         }
     }
 }
@@ -92,7 +98,7 @@ pub(super) struct PeerNetwork {
     peers: PeerConnections,
     rate_limiter: RateLimiter,
     acknowledged: Arc<Acknowledged>,
-    hurry: Hurry,
+    log: LogStore,
 }
 
 impl PeerNetwork {
@@ -111,7 +117,7 @@ impl PeerNetwork {
         let sent = self.acknowledged.sends(rpc);
         let response = lane.append(append_request(rpc), limit).await?;
         if let AppendResponse::Success { awaits_commits } = response {
-            self.acknowledged.note_waiters(awaits_commits);
+            self.acknowledged.urgency.set_has_waiters(awaits_commits);
         }
         let response = append_response(response);
         if let Some((acknowledged, lacks)) = self.acknowledged.answered(&sent, &response) {
@@ -228,14 +234,13 @@ impl PeerNetwork {
     {
         // Heartbeats carry nothing and wait for little: they know the distance.
         let control = self.lane(Lane::Control);
-        let acknowledged = Arc::clone(&self.acknowledged);
-        let awaited = move || acknowledged.awaits_commits();
         let is_notice = |rpc: &raft::AppendEntriesRequest<_>| rpc.entries.is_empty();
-        let requests = Box::pin(merged(input, is_notice, awaited, self.hurry.clone()));
+        let requests = Box::pin(paced(input, is_notice, &self.acknowledged.urgency));
         unfold(Some((Pipeline::new(requests), control, true)), move |state| async move {
             let (mut pipeline, control, is_first) = state?;
             let send = |rpc: raft::AppendEntriesRequest<TypeConfig>| {
-                (request_bytes(&rpc), Box::pin(self.append(rpc)))
+                let is_near = control.distance().is_none_or(|distance| distance < FAR);
+                (request_bytes(&rpc), Box::pin(self.append(rpc, is_near)))
             };
             let (done, outcome) = pipeline.next(|| control.distance(), send).await?;
             let outcome = if is_first { outcome } else { behind_another(outcome) };
@@ -247,6 +252,7 @@ impl PeerNetwork {
     async fn append(
         &self,
         rpc: raft::AppendEntriesRequest<TypeConfig>,
+        is_near: bool,
     ) -> (bool, Rpc<StreamAppendResult<TypeConfig>>) {
         let before = rpc.prev_log_id;
         let last = rpc.entries.last().map(|entry| entry.log_id).or(before);
@@ -255,7 +261,17 @@ impl PeerNetwork {
             Err(error) => (false, Err(failed(error))),
             Ok(response) => {
                 let result = response.into_stream_result(before, last);
-                (result.as_ref().is_ok_and(|up_to| *up_to == last), Ok(result))
+                let done = result.as_ref().is_ok_and(|up_to| *up_to == last);
+                // Far followers have several appends under way, so all of them could look spare at once.
+                if done
+                    && is_near
+                    && let Some(last) = rpc.entries.last()
+                {
+                    let then = rpc.leader_commit.map_or(0, |committed| committed.index);
+                    let committed = then..=self.log.committed_index();
+                    self.acknowledged.urgency.acknowledged(last.log_id.index, committed);
+                }
+                (done, Ok(result))
             }
         }
     }

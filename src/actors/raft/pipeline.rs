@@ -30,7 +30,7 @@ const UNDER_WAY_MAX: usize = 16;
 const BYTES_UNDER_WAY_MAX: usize = 8 * 1_024 * 1_024;
 
 /// A round trip from which on a second request is sent behind the first.
-const FAR: Duration = Duration::from_millis(3);
+pub(super) const FAR: Duration = Duration::from_millis(3);
 
 /// The requests of one stream, and those of them that are under way.
 pub(super) struct Pipeline<R, F: Future> {

@@ -62,10 +62,11 @@ impl RaftPeers {
     /// `Unavailable` when it does not lead; `OutcomeUnknown` when the write may have been applied.
     pub async fn propose(
         &self,
+        caller: NodeId,
         write: ForwardedWrite,
         deadline: Instant,
     ) -> Result<AppliedWrite, RequestError> {
-        self.core.propose_local(write, deadline).await
+        self.awaited_by(caller, self.core.propose_local(write, deadline)).await
     }
 
     /// Confirms with a quorum that this node leads, and returns the entry that a node must have
@@ -73,8 +74,22 @@ impl RaftPeers {
     ///
     /// # Errors
     /// When this node does not lead, or no quorum answers in time.
-    pub async fn read_index(&self, deadline: Instant) -> Result<Option<LogId>, RequestError> {
-        self.core.read_index_local(deadline).await
+    pub async fn read_index(
+        &self,
+        caller: NodeId,
+        deadline: Instant,
+    ) -> Result<Option<LogId>, RequestError> {
+        self.awaited_by(caller, self.core.read_index_local(deadline)).await
+    }
+
+    /// Runs a call after which `follower` waits until it has applied an entry, and delays no append to it.
+    async fn awaited_by<T>(&self, follower: NodeId, call: impl Future<Output = T>) -> T {
+        let urgency = &self.core.acknowledged.by(follower).urgency;
+        urgency.set_has_waiters(true);
+        let outcome = call.await;
+        // An older response of the follower may have said otherwise meanwhile.
+        urgency.set_has_waiters(true);
+        outcome
     }
 
     /// How this node voted last; none before its first vote.

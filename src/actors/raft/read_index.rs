@@ -50,11 +50,7 @@ impl Core {
         self.trust.check_serves()?;
         let confirmed = self.confirm_leadership();
         match timeout_at(deadline, confirmed).await {
-            Ok(Ok(read_at)) => {
-                // The peer waits until it has applied that entry.
-                self.hurry.up();
-                Ok(read_at)
-            }
+            Ok(Ok(read_at)) => Ok(read_at),
             Ok(Err(reason)) => Err(RequestError::Unavailable { reason }),
             Err(_) => Err(RequestError::Unavailable { reason: "no quorum answered".to_owned() }),
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 
+use super::acknowledged::AllAcknowledged;
 use super::agreement::Compared;
 use super::clock::ReplicatedClock;
 use super::config::openraft_config;
@@ -15,8 +16,8 @@ use super::handle::RaftHandle;
 use super::leader_watch::LeaderWatch;
 use super::long_writes::LongWrites;
 use super::network::Network;
-use super::notices::{CommitWaiters, Hurry};
 use super::other_members::OtherMembers;
+use super::pacing::CommitWaiters;
 use super::proposal_queue::ProposalQueue;
 use super::proposals::ProposalCounts;
 use super::propose::hand_over;
@@ -76,11 +77,16 @@ pub async fn start(parts: ConsensusParts) -> Result<Consensus, ConsensusError> {
     discard_useless_snapshots(&parts.log, &parts.state)
         .await
         .map_err(|error| ConsensusError::Start(error.to_string()))?;
-    let hurry = Hurry::default();
+    let acknowledged = AllAcknowledged::default();
     let raft = Raft::new(
         parts.node.node_id,
         config,
-        Network::new(parts.peers.clone(), parts.rate_limiter.clone(), hurry.clone()),
+        Network::new(
+            parts.peers.clone(),
+            parts.rate_limiter.clone(),
+            acknowledged.clone(),
+            parts.log.clone(),
+        ),
         parts.log.clone(),
         parts.state.clone(),
     )
@@ -100,7 +106,7 @@ pub async fn start(parts: ConsensusParts) -> Result<Consensus, ConsensusError> {
         clock: ReplicatedClock::default(),
         rate_limiter: parts.rate_limiter,
         commit_waiters: CommitWaiters::default(),
-        hurry,
+        acknowledged,
         reads: ReadQueue::default(),
         proposals: ProposalCounts::default(),
         queue: ProposalQueue::default(),

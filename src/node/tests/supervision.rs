@@ -120,9 +120,9 @@ async fn a_node_that_does_not_trust_its_state_serves_nothing_and_says_so() {
     let write = ForwardedWrite::of_cluster(Operation::Put(request));
     let refusals = [
         raft.read_barrier(soon()).await.expect_err("a linearizable read"),
-        peers.read_index(soon()).await.expect_err("a round of a follower's"),
+        peers.read_index(2, soon()).await.expect_err("a round of a follower's"),
         raft.view().map(drop).expect_err("a serializable read"),
-        peers.propose(write, soon()).await.expect_err("a forwarded write"),
+        peers.propose(2, write, soon()).await.expect_err("a forwarded write"),
     ];
     for refusal in refusals {
         assert!(refusal.is_retryable(), "{refusal}");

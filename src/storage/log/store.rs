@@ -57,6 +57,11 @@ impl LogStore {
         self.running.core.lock().vote.as_ref().map(vote_from_openraft)
     }
 
+    /// The index of the last entry that is known to be committed; 0 when none is.
+    pub fn committed_index(&self) -> u64 {
+        self.running.core.lock().committed.map_or(0, |committed| committed.index)
+    }
+
     /// The node has again whatever it lost. Returns when the disk knows.
     pub async fn made_good(&self) -> Result<(), Arc<StorageError>> {
         match self.running.core.made_good().map_err(Arc::new)?.await {

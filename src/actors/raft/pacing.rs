@@ -1,0 +1,224 @@
+//! When a leader sends the next append to a follower. What nobody waits for waits shortly, so that fewer
+//! messages and syncs carry the same entries.
+//!
+//! - A *commit notice* is an append without entries, by which a follower learns what is committed. The next
+//!   entries tell the same, so a notice waits for them ([`NOTICE_DELAY`], ADR 0030).
+//! - A *spare* follower acknowledged entries that were already committed: the quorum did not need it. Its
+//!   next append waits and gathers entries ([`SPARE_DELAY`], ADR 0038).
+//!
+//! # What must stay true
+//! - Only the moment of an append is decided here. Consensus alone decides what is committed.
+//! - A notice is never lost: it is sent, or a later request takes its place.
+//! - A follower is spare for one append. When the quorum needs it again, it gets entries at once again.
+//! - Nothing waits while somebody on the follower waits for commits: the client of a forwarded write, a
+//!   reader or a watch. The follower says so with each response, and by forwarding a write or a read.
+
+use std::ops::RangeInclusive;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures_util::stream::{Fuse, Stream, StreamExt, unfold};
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+/// How long a notice waits. The runtime's timer adds up to a millisecond to this and the next delay.
+const NOTICE_DELAY: Duration = Duration::from_millis(1);
+
+/// How long the next append to a spare follower waits. When another member stalls, a write may take this
+/// much longer, once.
+const SPARE_DELAY: Duration = Duration::from_millis(4);
+
+/// How urgent the next append to one follower is.
+#[derive(Debug, Default)]
+pub(super) struct Urgency {
+    has_waiters: AtomicBool,
+    waiter_came: Notify,
+    is_spare: AtomicBool,
+}
+
+impl Urgency {
+    /// Records whether somebody on the follower waits for commits. If so, a delayed append leaves now.
+    pub(super) fn set_has_waiters(&self, has_waiters: bool) {
+        self.has_waiters.store(has_waiters, Relaxed);
+        if has_waiters {
+            self.waiter_came.notify_waiters();
+        }
+    }
+
+    /// Records that the follower acknowledged entries up to the index `last`. `committed` is the commit
+    /// index from the moment when they were sent until now.
+    pub(super) fn acknowledged(&self, last: u64, committed: RangeInclusive<u64>) {
+        // Above the range the quorum still needs these entries. Below it the follower has to catch up.
+        self.is_spare.store(committed.contains(&last), Relaxed);
+    }
+
+    /// Waits for `delay`, or until somebody on the follower waits for commits.
+    async fn wait(&self, delay: Duration) {
+        let waiter_came = self.waiter_came.notified();
+        if !self.has_waiters.load(Relaxed) {
+            // Either ends the wait.
+            let _ = timeout(delay, waiter_came).await;
+        }
+    }
+}
+
+/// Counts who waits on this node for what is committed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CommitWaiters(Arc<AtomicUsize>);
+
+impl CommitWaiters {
+    /// Somebody waits from now on, until the result is dropped.
+    pub(super) fn begin(&self) -> AwaitsCommits {
+        self.0.fetch_add(1, Relaxed);
+        AwaitsCommits(self.clone())
+    }
+
+    /// Whether anybody does.
+    pub(super) fn any(&self) -> bool {
+        self.0.load(Relaxed) > 0
+    }
+}
+
+/// Somebody waits on this node for what is committed. While it exists, the leader sends word at once.
+#[derive(Debug)]
+pub struct AwaitsCommits(CommitWaiters);
+
+impl Drop for AwaitsCommits {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Passes on requests in their order, each when it is due, and without the notices that the next request
+/// makes superfluous.
+pub(super) fn paced<R, S>(
+    requests: S,
+    is_notice: fn(&R) -> bool,
+    urgency: &Urgency,
+) -> impl Stream<Item = R> + Send
+where
+    R: Send,
+    S: Stream<Item = R> + Send + Unpin,
+{
+    unfold(requests.fuse(), move |mut requests| async move {
+        let is_spare = urgency.is_spare.swap(false, Relaxed);
+        if is_spare {
+            // openraft reads the log when it is asked for a request, so the request holds all that gathered.
+            urgency.wait(SPARE_DELAY).await;
+        }
+        let mut request = requests.next().await?;
+        if is_notice(&request) && !is_spare {
+            request = overtaken(request, &mut requests, is_notice, urgency).await;
+        }
+        Some((request, requests))
+    })
+}
+
+/// Holds a notice for a while. Returns what is to be sent then: itself, or what came after it.
+async fn overtaken<R, S: Stream<Item = R> + Unpin>(
+    notice: R,
+    requests: &mut Fuse<S>,
+    is_notice: fn(&R) -> bool,
+    urgency: &Urgency,
+) -> R {
+    let mut request = notice;
+    let mut ends = pin!(urgency.wait(NOTICE_DELAY));
+    while is_notice(&request) {
+        tokio::select! {
+            biased;
+            next = requests.next() => match next {
+                Some(next) => request = next,
+                None => break,
+            },
+            () = &mut ends => break,
+        }
+    }
+    request
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::stream;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    /// A request: how many entries it carries, and how far it commits.
+    type Request = (u32, u32);
+
+    fn is_notice((entries, _): &Request) -> bool {
+        *entries == 0
+    }
+
+    /// What is passed on of `count` writes, each of which comes `gap` after the notice of the one
+    /// before, and how long that takes.
+    async fn run(count: u32, gap: Duration, awaited: bool) -> (Vec<Request>, Duration) {
+        let requests = stream::iter(0..count).then(move |write| async move {
+            sleep(gap).await;
+            stream::iter([(1, write), (0, write + 1)])
+        });
+        let requests = requests.flatten().boxed();
+        let began = Instant::now();
+        let urgency = Urgency::default();
+        urgency.set_has_waiters(awaited);
+        let passed = paced(requests, is_notice, &urgency);
+        (passed.collect().await, began.elapsed())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn entries_that_follow_soon_take_the_place_of_a_notice() {
+        let (passed, _) = run(9, Duration::from_micros(100), false).await;
+        let mut expected: Vec<Request> = (0..9).map(|write| (1, write)).collect();
+        expected.push((0, 9));
+        assert_eq!(passed, expected);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_notice_leaves_when_nothing_follows_soon() {
+        let (passed, took) = run(9, NOTICE_DELAY * 5, false).await;
+        assert_eq!(passed.len(), 18);
+        assert_eq!(took, NOTICE_DELAY * 5 * 9, "it is held while the next write is waited for");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_notice_that_somebody_waits_for_is_not_held() {
+        let waiters = CommitWaiters::default();
+        let (one, other) = (waiters.begin(), waiters.begin());
+        drop(one);
+        let (passed, _) = run(9, Duration::from_micros(100), waiters.any()).await;
+        assert_eq!(passed.len(), 18);
+        drop(other);
+        assert!(!waiters.any());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_delayed_append_leaves_as_soon_as_somebody_waits() {
+        for (request, committed) in [((0, 1), 0..=0), ((0, 1), 0..=1), ((1, 1), 0..=1)] {
+            let (began, urgency) = (Instant::now(), Urgency::default());
+            urgency.acknowledged(1, committed);
+            let requests = stream::iter([request]).chain(stream::pending());
+            let mut passed = pin!(paced(requests, is_notice, &urgency));
+            let (first, ()) = tokio::join!(passed.next(), async { urgency.set_has_waiters(true) });
+            assert_eq!((first, began.elapsed()), (Some(request), Duration::ZERO));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_spare_follower_waits_for_entries_and_only_once() {
+        for (case, committed, has_waiters, delay) in [
+            ("the quorum needs it", 5..=6, false, Duration::ZERO),
+            ("others were faster", 6..=7, false, SPARE_DELAY),
+            ("it got all that is committed", 7..=9, false, SPARE_DELAY),
+            ("it catches up", 8..=9, false, Duration::ZERO),
+            ("it has clients that wait", 6..=7, true, Duration::ZERO),
+        ] {
+            let (began, urgency) = (Instant::now(), Urgency::default());
+            urgency.set_has_waiters(has_waiters);
+            urgency.acknowledged(7, committed);
+            let passed = paced(stream::iter([(1, 7); 3]), is_notice, &urgency).count().await;
+            assert_eq!((passed, began.elapsed()), (3, delay), "{case}");
+        }
+    }
+}
