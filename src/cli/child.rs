@@ -25,12 +25,25 @@ pub(super) fn start_all(
 ) -> Result<Group, CommandError> {
     let mut command = prepared(command, environment);
     // Only the terminal's own group may read from it.
-    let is_own = cfg!(unix) && !io::stdin().is_terminal();
-    #[cfg(unix)]
-    if is_own {
-        command.process_group(0);
-    }
-    Ok(Group { child: spawn(command)?, is_own })
+    let guard = if io::stdin().is_terminal() { None } else { start_guard(&mut command) };
+    Ok(Group { child: spawn(command)?, guard })
+}
+
+/// Gives a command a process group of its own. Signals to our group do not reach that one, so it is led by
+/// a shell that kills it when its input closes: when this process ends, even by `kill -9`. Without a
+/// shell the command stays in our group.
+#[cfg(unix)]
+fn start_guard(command: &mut Command) -> Option<Child> {
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", "trap '' HUP INT TERM; read -r line; kill -s KILL 0"]);
+    let guard = shell.stdin(std::process::Stdio::piped()).process_group(0).spawn().ok()?;
+    command.process_group(guard.id()?.cast_signed());
+    Some(guard)
+}
+
+#[cfg(not(unix))]
+fn start_guard(_command: &mut Command) -> Option<Child> {
+    None
 }
 
 fn prepared(
@@ -53,18 +66,23 @@ fn spawn(mut command: Command) -> Result<Child, CommandError> {
 /// A command and what it started.
 pub(super) struct Group {
     child: Child,
-    /// Whether they are a group of processes. One that reads from a terminal belongs to the terminal's.
-    is_own: bool,
+    /// The leader of their process group; none when they are in ours.
+    guard: Option<Child>,
 }
 
 impl Group {
     pub(super) async fn wait(&mut self) -> io::Result<ExitStatus> {
-        self.child.wait().await
+        let status = self.child.wait().await?;
+        // What a command leaves running when it ends by itself is meant to go on.
+        if let Some(mut guard) = self.guard.take() {
+            guard.kill().await?;
+        }
+        Ok(status)
     }
 
     pub(super) async fn kill(&mut self) -> io::Result<()> {
         #[cfg(unix)]
-        if let Some(group) = self.child.id().filter(|_| self.is_own)
+        if let Some(group) = self.guard.as_ref().and_then(Child::id)
             && let Some(group) = i32::try_from(group).ok().and_then(Pid::from_raw)
         {
             // All of it may have ended by itself.

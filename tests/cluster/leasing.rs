@@ -1,12 +1,14 @@
 //! Leases, and the locks and elections that are made of them.
 
+use std::io::Read as _;
+use std::process::Stdio;
 use std::time::Duration;
 
 use chainfire::client::{Client, Error, Failure, Step, Txn};
 use chainfire::clock::monotonic;
 use chainfire::types::{KeyRange, OperationError, PutRequest, TxnOperation};
 
-use crate::harness::{Cluster, PATIENCE, chainfire, eventually};
+use crate::harness::{Cluster, PATIENCE, chainfire, command, eventually};
 
 /// The shortest time for which a lease is granted.
 const TTL: Duration = Duration::from_secs(2);
@@ -195,4 +197,17 @@ async fn leases_and_locks_serve_the_command_line() {
     let output = locked.await.expect("it has ended");
     assert_eq!(output.stdout, b"", "it went on without the lock");
     assert_eq!(output.status.code(), Some(1));
+}
+
+#[test]
+fn a_command_does_not_outlive_the_holder_of_its_lock() {
+    let cluster = Cluster::start(1);
+    let endpoint = cluster.nodes[0].client.to_string();
+    let script = "(printf x; sleep 60; echo late) & wait";
+    let mut holder = command(&["--endpoints", &endpoint, "lock", "jobs", "--", "sh", "-c", script]);
+    let mut holder = holder.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("started");
+    holder.stdout.as_mut().expect("piped").read_exact(&mut [0]).expect("the command runs");
+    holder.kill().expect("killed");
+    let output = holder.wait_with_output().expect("it has ended");
+    assert_eq!(output.stdout, b"", "it went on without the lock");
 }
