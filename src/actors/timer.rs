@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ractor::{ActorRef, Message};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -27,6 +28,17 @@ impl Timer {
                     return;
                 }
             }
+        }))
+    }
+
+    /// Sends the message that `message` makes whenever a watched value has changed.
+    pub(super) fn on_change<T: Send + Sync + 'static, M: Message>(
+        mut watched: watch::Receiver<T>,
+        actor: ActorRef<M>,
+        message: impl Fn() -> M + Send + 'static,
+    ) -> Self {
+        Self(tokio::spawn(async move {
+            while watched.changed().await.is_ok() && actor.send_message(message()).is_ok() {}
         }))
     }
 }

@@ -304,6 +304,27 @@ async fn a_log_that_was_purged_past_the_snapshot_makes_another_snapshot() {
     check_equal(&cluster).await;
 }
 
+#[cfg(debug_assertions)]
+#[tokio::test(flavor = "multi_thread")]
+async fn no_step_begins_until_the_one_before_has_ended() {
+    let mut cluster = Cluster::new(1);
+    let holds = Holds::new(cluster.directory());
+    holds.govern(&mut cluster.nodes[0]);
+    cluster.start_all();
+    holds.hold("join.recorded");
+    holds.hold("join.seed");
+    let joining = cluster.add_joining("n2");
+    cluster.nodes[joining].start();
+    // The registry names the next step, and the task that wrote it there will still ask for that step.
+    holds.wait_reached("join.recorded").await;
+    let several_ticks = Duration::from_millis(500);
+    let begun = tokio::time::timeout(several_ticks, holds.wait_reached("join.seed")).await;
+    assert!(begun.is_err(), "the step would run twice");
+    holds.release("join.seed");
+    holds.release("join.recorded");
+    cluster.nodes[joining].wait_ready();
+}
+
 /// How long the long version of coming and going goes on.
 const SOAK: Duration = Duration::from_secs(300);
 

@@ -1,10 +1,10 @@
 //! The actor that drives joins on the leader, and publishes its own node on every one.
 //!
-//! On each tick the leader looks at every open join. If no step of it is under way, the actor
-//! starts the step that the plan names. The step's outcome comes back as a message with the join's
-//! id. From it follows the join's next record, which is written into the replicated state; then the
-//! next step begins. In the same way the actor completes removals, and changes of the membership
-//! that a dead leader left half done.
+//! The leader looks at every open join when the node registry changes, and on each tick. If no step
+//! of a join is under way, the actor starts the step that the plan names. The step's outcome comes
+//! back as a message with the join's id. From it follows the join's next record, which is written
+//! into the replicated state; then the next step begins. In the same way the actor completes
+//! removals, and changes of the membership that a dead leader left half done.
 //!
 //! # What must stay true
 //! - One step for each join at a time. A join that is cancelled loses its step.
@@ -14,6 +14,7 @@
 //! The steps under way are abandoned with the actor, and its successor starts them again.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -28,6 +29,7 @@ use super::status::{self, STATUS_PAUSE};
 use crate::actors::mailbox::Slot;
 use crate::actors::supervisor_message::SupervisorMessage;
 use crate::actors::timer::Timer;
+use crate::failpoint::crash_point;
 use crate::telemetry::NodeMetrics;
 use crate::types::{
     ClusterOperation, JoinId, JoinPhase, JoinProgress, JoinRecord, MembershipStatus,
@@ -50,6 +52,8 @@ pub enum MembershipMessage {
     Published(Result<(), PublishError>),
     /// Look at the joins. Sent by its own timer; no reply.
     Tick,
+    /// A join may have begun or been cancelled. Sent when the node registry changes; no reply.
+    RegistryChanged,
     /// A step of a join ended. Sent by its task; no reply.
     Stepped {
         /// The join as it was when the step began.
@@ -90,7 +94,7 @@ pub struct MembershipArgs {
 /// What the actor owns.
 pub struct MembershipState {
     args: MembershipArgs,
-    _timer: Timer,
+    _timers: [Timer; 2],
     running: HashMap<JoinId, Running>,
     /// Whether changes that were left half done are being completed.
     completing: bool,
@@ -108,6 +112,17 @@ struct Running {
     task: AbortHandle,
     /// Since when the step has been failing.
     failing: Option<Instant>,
+    /// Whether the step has ended, and `task` writes the next record or pauses before a retry.
+    is_recording: bool,
+}
+
+impl Running {
+    /// Whether the task goes on when the registry has the join in this phase, or does not have it.
+    fn goes_on(&self, phase: Option<JoinPhase>) -> bool {
+        // The registry shows a record before its writer returns. Only the writer's message may begin the
+        // next step, or that step would begin twice.
+        self.is_recording || phase == Some(self.phase)
+    }
 }
 
 impl Drop for MembershipState {
@@ -132,9 +147,13 @@ impl Actor for MembershipActor {
         args: MembershipArgs,
     ) -> Result<MembershipState, ActorProcessingErr> {
         myself.send_message(MembershipMessage::Check)?;
+        let node_registry = args.context.members.watch_node_registry();
         Ok(MembershipState {
             args,
-            _timer: Timer::every(TICK, myself, || MembershipMessage::Tick),
+            _timers: [
+                Timer::every(TICK, myself.clone(), || MembershipMessage::Tick),
+                Timer::on_change(node_registry, myself, || MembershipMessage::RegistryChanged),
+            ],
             running: HashMap::new(),
             completing: false,
             asks_at: None,
@@ -153,6 +172,9 @@ impl Actor for MembershipActor {
             MembershipMessage::Check => on_check(state, myself),
             MembershipMessage::Published(outcome) => on_published(state, outcome, myself),
             MembershipMessage::Tick => on_tick(state, &myself),
+            MembershipMessage::RegistryChanged => {
+                drive_joins(state, state.args.context.members.view().leads, &myself);
+            }
             MembershipMessage::Stepped { join, outcome } => {
                 on_stepped(state, &join, *outcome, myself);
             }
@@ -201,29 +223,32 @@ fn on_published(
 
 fn on_tick(state: &mut MembershipState, myself: &ActorRef<MembershipMessage>) {
     let view = state.args.context.members.view();
+    drive_joins(state, view.leads, myself);
     if !view.leads {
-        for (_, running) in state.running.drain() {
-            running.task.abort();
-        }
         return check_membership(state, myself);
     }
     state.asks_at = None;
     let node_registry = state.args.context.members.node_registry();
-    state.running.retain(|join_id, running| {
-        let join = node_registry.joins.get(join_id);
-        let goes_on = join.is_some_and(|join| join.progress.phase == running.phase);
-        if !goes_on && running.phase != JoinPhase::Undoing {
-            running.task.abort();
-        }
-        goes_on || running.phase == JoinPhase::Undoing && join.is_some_and(JoinRecord::is_open)
-    });
-    for join in node_registry.open_joins() {
-        if !state.running.contains_key(&join.join_id) {
-            begin(state, join, None, myself);
-        }
-    }
     if !state.completing && (view.is_joint() || !node_registry.leaving.is_empty()) {
         complete(state, myself);
+    }
+}
+
+/// Ends the steps that are no longer wanted. On the leader, gives a step to each open join without one.
+fn drive_joins(state: &mut MembershipState, leads: bool, myself: &ActorRef<MembershipMessage>) {
+    let node_registry = state.args.context.members.node_registry();
+    state.running.retain(|join_id, running| {
+        let phase = node_registry.joins.get(join_id).map(|join| join.progress.phase);
+        let goes_on = leads && running.goes_on(phase);
+        if !goes_on {
+            running.task.abort();
+        }
+        goes_on
+    });
+    for join in node_registry.open_joins() {
+        if leads && !state.running.contains_key(&join.join_id) {
+            begin(state, join, None, myself);
+        }
     }
 }
 
@@ -244,7 +269,10 @@ fn begin(
         // When the actor is gone its successor begins the step anew.
         let _ = myself.send_message(MembershipMessage::Stepped { join, outcome });
     });
-    state.running.insert(join_id, Running { phase, task: task.abort_handle(), failing });
+    state.running.insert(
+        join_id,
+        Running { phase, task: task.abort_handle(), failing, is_recording: false },
+    );
 }
 
 fn on_stepped(
@@ -254,7 +282,7 @@ fn on_stepped(
     myself: ActorRef<MembershipMessage>,
 ) {
     let Some(running) = state.running.get_mut(&join.join_id) else { return };
-    if running.phase != join.progress.phase {
+    if running.is_recording || running.phase != join.progress.phase {
         return;
     }
     if let Outcome::Failed { reason } | Outcome::Hopeless { reason } = &outcome {
@@ -273,7 +301,7 @@ fn on_stepped(
         // When the actor is gone its successor looks at the joins itself.
         let _ = myself.send_message(MembershipMessage::Recorded(join.join_id));
     });
-    running.task = task.abort_handle();
+    (running.task, running.is_recording) = (task.abort_handle(), true);
 }
 
 /// Writes how far a join is now. When that fails, pauses before the step is done again.
@@ -285,7 +313,9 @@ async fn record(
 ) {
     let (join_id, node, phase) = (join.join_id, join.node_id, progress.phase);
     let operation = ClusterOperation::AdvanceJoin { join_id, from: join.progress.phase, progress };
-    match propose(context, operation, Instant::now() + TRY_MAX).await {
+    let written = propose(context, operation, Instant::now() + TRY_MAX).await;
+    crash_point("join.recorded");
+    match written {
         Ok(_) if phase.is_over() => {
             tracing::info!(join = join_id, node, outcome = phase.name(), "a join ended");
             metrics.join_ended(phase.name());
@@ -299,7 +329,11 @@ async fn record(
 }
 
 fn on_recorded(state: &mut MembershipState, join_id: JoinId, myself: &ActorRef<MembershipMessage>) {
-    let Some(before) = state.running.remove(&join_id) else { return };
+    let before = match state.running.entry(join_id) {
+        Entry::Occupied(running) if running.get().is_recording => running.remove(),
+        // The message is from an earlier leadership of this node.
+        _ => return,
+    };
     let node_registry = state.args.context.members.node_registry();
     let Some(join) = node_registry.joins.get(&join_id).filter(|join| join.is_open()) else {
         return;

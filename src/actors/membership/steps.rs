@@ -21,7 +21,7 @@ use crate::types::{JoinRecord, LogId, NodeId, PeerAddress};
 /// A learner that receives nothing for this long has stalled.
 const CATCH_UP_STALL_MAX: Duration = Duration::from_secs(60);
 /// How often the metrics are looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(25);
+const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// How long a question to the target may take.
 const ASK_MAX: Duration = Duration::from_secs(3);
 

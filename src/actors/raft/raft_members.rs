@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::continuity::LogGap;
@@ -113,6 +114,11 @@ impl RaftMembers {
     /// The membership now.
     pub(in crate::actors) fn view(&self) -> MembershipView {
         self.core.membership_view()
+    }
+
+    /// Tells of each change of [`node_registry`](Self::node_registry).
+    pub(in crate::actors) fn watch_node_registry(&self) -> watch::Receiver<Arc<NodeRegistry>> {
+        self.core.state.node_registry()
     }
 
     /// Changes the membership that `decided_on` shows, on the leader.
