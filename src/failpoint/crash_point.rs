@@ -8,7 +8,10 @@
 //! `CHAINFIRE_HOLD_DIR=DIR` stops wherever DIR has a file of the place's name, for as long as it has
 //! one: what happens to the others meanwhile is up to the test. `DIR/NAME.reached` says that it has.
 //! `CHAINFIRE_DECIDES_OTHERWISE=KEY` has this member store another value than the others when KEY is
-//! put. In release builds nothing of this exists.
+//! put. `CHAINFIRE_LONG_DELAYS=1` makes the wait of a spare follower an hour long, so that a test sees
+//! who waits for it. In release builds nothing of this exists.
+
+use std::time::Duration;
 
 /// Stops here for ever when the environment asks for it. Debug builds only.
 #[cfg(debug_assertions)]
@@ -40,7 +43,6 @@ pub fn crash_point(name: &'static str) {
 fn hold(name: &'static str) {
     use std::path::PathBuf;
     use std::sync::OnceLock;
-    use std::time::Duration;
 
     const LOOK_EVERY: Duration = Duration::from_millis(10);
     static DIRECTORY: OnceLock<Option<PathBuf>> = OnceLock::new();
@@ -83,6 +85,22 @@ pub fn decides_otherwise(key: &[u8]) -> bool {
 pub fn decides_otherwise(_key: &[u8]) -> bool {
     false
 }
+
+/// Returns `delay`, or an hour when the environment asks for it. Debug builds only.
+#[cfg(debug_assertions)]
+pub fn stretched(delay: Duration) -> Duration {
+    std::env::var_os(LONG_DELAYS_VARIABLE).map_or(delay, |_| Duration::from_secs(3_600))
+}
+
+/// Returns `delay`, in release builds.
+#[cfg(not(debug_assertions))]
+#[inline(always)]
+pub fn stretched(delay: Duration) -> Duration {
+    delay
+}
+
+/// The variable that asks for long delays.
+pub const LONG_DELAYS_VARIABLE: &str = "CHAINFIRE_LONG_DELAYS";
 
 /// The variable that names the key of which this member decides otherwise.
 pub const OTHERWISE_VARIABLE: &str = "CHAINFIRE_DECIDES_OTHERWISE";

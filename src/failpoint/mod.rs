@@ -10,8 +10,8 @@ mod crash_point;
 mod planted;
 
 pub use crash_point::{
-    HOLD_VARIABLE, OTHERWISE_VARIABLE, VARIABLE as CRASH_POINT_VARIABLE, crash_point,
-    decides_otherwise,
+    HOLD_VARIABLE, LONG_DELAYS_VARIABLE, OTHERWISE_VARIABLE, VARIABLE as CRASH_POINT_VARIABLE,
+    crash_point, decides_otherwise, stretched,
 };
 #[cfg(feature = "planted-faults")]
 pub(crate) use planted::is_next_release;

@@ -42,6 +42,8 @@ mod rotation;
 mod shutdown;
 mod signing;
 mod slow;
+#[cfg(debug_assertions)]
+mod spare;
 mod strangers;
 mod together;
 mod watching;

@@ -23,6 +23,8 @@ use futures_util::stream::{Fuse, Stream, StreamExt, unfold};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::failpoint::stretched;
+
 /// How long a notice waits. The runtime's timer adds up to a millisecond to this and the next delay.
 const NOTICE_DELAY: Duration = Duration::from_millis(1);
 
@@ -106,7 +108,7 @@ where
         let is_spare = urgency.is_spare.swap(false, Relaxed);
         if is_spare {
             // openraft reads the log when it is asked for a request, so the request holds all that gathered.
-            urgency.wait(SPARE_DELAY).await;
+            urgency.wait(stretched(SPARE_DELAY)).await;
         }
         let mut request = requests.next().await?;
         if is_notice(&request) && !is_spare {
