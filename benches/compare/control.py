@@ -2,6 +2,7 @@
 
 import re
 import statistics
+import time
 
 from joins import finish_load, start_load
 from measure import run_load, say
@@ -16,6 +17,7 @@ EXPIRING = 10_000
 EXPIRING_TTL_S = 10
 # etcd ends 1,000 leases a second.
 EXPIRING_TAKES_S = 20
+NO_LOAD_S = 30
 
 
 def control(arguments, directory, tools):
@@ -26,7 +28,7 @@ def control(arguments, directory, tools):
         for part in arguments.control:
             for system in SYSTEMS:
                 with system(directory, arguments.nodes, tools) as cluster:
-                    if part != "memory":
+                    if part not in ("memory", "no-load"):
                         warm = ["--seconds", arguments.warmup, *OTHER_KEYS]
                         run_load(cluster, "put", warm)
                     figures = PARTS[part](arguments, cluster)
@@ -203,6 +205,19 @@ def replay(arguments, cluster):
     }
 
 
+def no_load(arguments, cluster):
+    """Nothing happens. The kernel counts in hundredths of a second, so this takes a while."""
+    time.sleep(arguments.warmup)
+    before = [node.cpu_seconds() for node in cluster.nodes]
+    time.sleep(NO_LOAD_S)
+    shares = [
+        100 * (node.cpu_seconds() - then) / NO_LOAD_S for node, then in zip(cluster.nodes, before)]
+    return {
+        "the busiest node, % of a processor": max(shares),
+        "the average node, % of a processor": statistics.mean(shares),
+    }
+
+
 PARTS = {
     "one-watch": one_watch,
     "thousand-watches": thousand_watches,
@@ -212,6 +227,7 @@ PARTS = {
     "leases": leases,
     "expiry": expiry,
     "replay": replay,
+    "no-load": no_load,
 }
 
 

@@ -22,35 +22,50 @@ def say(line):
     print(line, file=sys.stderr, flush=True)
 
 
-def run_load(cluster, workload, options):
-    """Runs the load generator to its end. Answers its figures, with its own CPU seconds."""
+def run_load(cluster, workload, options, generators=1):
+    """Runs so many load generators at once, each with these options, to their ends. Answers their
+    figures, with their own CPU seconds."""
     command = cluster.load_command(workload, [str(option) for option in options])
-    process = subprocess.Popen(
-        command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-        text=True, env=environment(), start_new_session=True, preexec_fn=die_with_parent)
-    before = os.times()
+    before, processes = os.times(), []
     try:
-        output, complaints = process.communicate()
-    except BaseException:
-        process.kill()
-        process.wait()
-        raise
+        for _ in range(generators):
+            processes.append(subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                text=True, env=environment(), start_new_session=True, preexec_fn=die_with_parent))
+        figures = together([figures_of(cluster, process) for process in processes])
+    finally:
+        for process in processes:
+            process.kill()
+            process.wait()
     after = os.times()
-    cluster.check_alive()
-    if process.returncode != 0:
-        raise CompareError(f"{' '.join(command)} failed: {complaints.strip()}")
-    figures = json.loads(output)
-    if figures["errors"]:
-        say(f"{figures['errors']} errors: {complaints.strip()}")
     spent = after.children_user - before.children_user
     figures["client_cpu_seconds"] = spent + after.children_system - before.children_system
     return figures
 
 
-def measure(cluster, workload, options):
+def figures_of(cluster, process):
+    """Waits for the end of a load generator."""
+    output, complaints = process.communicate()
+    cluster.check_alive()
+    if process.returncode != 0:
+        raise CompareError(f"{' '.join(process.args)} failed: {complaints.strip()}")
+    figures = json.loads(output)
+    if figures["errors"]:
+        say(f"{figures['errors']} errors: {complaints.strip()}")
+    return figures
+
+
+def together(parts):
+    """The figures of load generators that ran at once: counts add up, and a latency is the worst."""
+    counts = ("ops", "errors", "ops_per_second")
+    return {
+        name: (sum if name in counts else max)(part[name] for part in parts) for name in parts[0]}
+
+
+def measure(cluster, workload, options, generators=1):
     """A load, what the servers' processes spent on it, and the memory they have at its end."""
     cpu_before, switches_before = cluster.cpu_seconds(), cluster.switches()
-    figures = run_load(cluster, workload[0], [*workload[1:], *options])
+    figures = run_load(cluster, workload[0], [*workload[1:], *options], generators)
     figures["server_cpu_seconds"] = cluster.cpu_seconds() - cpu_before
     figures["server_switches"] = cluster.switches() - switches_before
     figures["server_memory_bytes"] = cluster.memory_bytes()
@@ -98,7 +113,7 @@ def sit(arguments, directory, tools, system, cells):
         for cell in cells:
             warm_up(arguments, cluster, cell)
             options = [*cell_options(arguments, system, cell), "--seconds", arguments.seconds]
-            yield cell, measure(cluster, WORKLOADS[cell[0]], options)
+            yield cell, measure(cluster, WORKLOADS[cell[0]], options, arguments.generators)
 
 
 def warm_up(arguments, cluster, cell):
@@ -110,7 +125,7 @@ def warm_up(arguments, cluster, cell):
 
 def cell_options(arguments, system, cell):
     return [
-        "--clients", cell[1], "--conns", connections(arguments, system),
+        "--clients", cell[1] // arguments.generators, "--conns", connections(arguments, system),
         "--key-space", arguments.key_space, "--key-size", arguments.key_size,
         "--value-size", arguments.value_size,
     ]
