@@ -311,16 +311,19 @@ async fn no_step_begins_until_the_one_before_has_ended() {
     let holds = Holds::new(cluster.directory());
     holds.govern(&mut cluster.nodes[0]);
     cluster.start_all();
-    holds.hold("join.recorded");
-    holds.hold("join.seed");
+    holds.hold("join.seeded");
+    holds.hold("join.before_add");
     let joining = cluster.add_joining("n2");
     cluster.nodes[joining].start();
-    // The registry names the next step, and the task that wrote it there will still ask for that step.
+    holds.wait_reached("join.seeded").await;
+    holds.hold("join.recorded");
+    holds.release("join.seeded");
+    // The registry names the next phase, and the task that wrote it there will still ask for its step.
     holds.wait_reached("join.recorded").await;
     let several_ticks = Duration::from_millis(500);
-    let begun = tokio::time::timeout(several_ticks, holds.wait_reached("join.seed")).await;
+    let begun = tokio::time::timeout(several_ticks, holds.wait_reached("join.before_add")).await;
     assert!(begun.is_err(), "the step would run twice");
-    holds.release("join.seed");
+    holds.release("join.before_add");
     holds.release("join.recorded");
     cluster.nodes[joining].wait_ready();
 }
