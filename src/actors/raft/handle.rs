@@ -79,7 +79,7 @@ impl RaftHandle {
     }
 
     /// Says that somebody waits for what is applied, until the result is dropped. The leader tells
-    /// this node of each commit at once meanwhile, and else within two milliseconds.
+    /// this node of each commit at once meanwhile, and else within a few milliseconds.
     pub fn await_commits(&self) -> AwaitsCommits {
         self.core.commit_waiters.begin()
     }

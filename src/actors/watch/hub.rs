@@ -15,7 +15,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::index::WatchIndex;
 use super::one_watch::{ReadyWatches, Watch};
@@ -38,6 +38,7 @@ pub struct WatchHub {
 struct Shared {
     state: Mutex<HubState>,
     closed: watch::Sender<bool>,
+    first_added: Notify,
 }
 
 #[derive(Default)]
@@ -65,6 +66,11 @@ impl WatchHub {
     pub(crate) async fn closed(&self) {
         // The sender lives as long as the hub.
         let _ = self.shared.closed.subscribe().wait_for(|closed| *closed).await;
+    }
+
+    /// Returns when a hub without watches has got one. Only one task may wait here.
+    pub(super) async fn first_added(&self) {
+        self.shared.first_added.notified().await;
     }
 
     /// How many watches there are.
@@ -105,6 +111,9 @@ impl WatchHub {
             watch.fall_behind(Revision::new(start, 0));
         }
         state.index.add(Arc::clone(&watch));
+        if state.index.len() == 1 {
+            self.shared.first_added.notify_one();
+        }
         Ok(watch)
     }
 

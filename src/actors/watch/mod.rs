@@ -105,6 +105,8 @@ async fn feed(WatchArgs { raft, hub }: WatchArgs) {
         tokio::select! {
             changed = applied.changed() => if changed.is_err() { return },
             changed = deletes.changed() => if changed.is_err() { return },
+            // The leader must hear of the watch before it delays the next entry.
+            () = hub.first_added() => {}
         }
     }
 }
