@@ -4,8 +4,8 @@ import re
 import statistics
 import time
 
-from joins import finish_load, start_load
-from measure import run_load, say
+from joins import finish_load
+from measure import run_load, say, start_load
 from report import MIB, conditions_line, ratio, table
 from servers import SYSTEMS, CompareError
 

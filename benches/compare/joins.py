@@ -9,7 +9,7 @@ import statistics
 import subprocess
 import time
 
-from measure import connections, measure, run_load, say
+from measure import connections, measure, run_load, say, start_load
 from servers import SYSTEMS, CompareError, Node, die_with_parent, environment, free_addresses
 
 JOIN_TIMEOUT_S = 600
@@ -83,13 +83,6 @@ def join_under_load(arguments, cluster, load, lasts):
         f"after {after['ops_per_second']:.0f}/s p99 {after['p99_us']} us")
     return {
         **joined, "load_seconds": seconds, "before": before, "beside": beside, "after": after}
-
-
-def start_load(cluster, workload, options):
-    return subprocess.Popen(
-        cluster.load_command(workload, options), stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment(),
-        start_new_session=True, preexec_fn=die_with_parent)
 
 
 def finish_load(generator):

@@ -22,16 +22,20 @@ def say(line):
     print(line, file=sys.stderr, flush=True)
 
 
+def start_load(cluster, workload, options):
+    return subprocess.Popen(
+        cluster.load_command(workload, options), stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment(),
+        start_new_session=True, preexec_fn=die_with_parent)
+
+
 def run_load(cluster, workload, options, generators=1):
     """Runs so many load generators at once, each with these options, to their ends. Answers their
     figures, with their own CPU seconds."""
-    command = cluster.load_command(workload, [str(option) for option in options])
     before, processes = os.times(), []
     try:
         for _ in range(generators):
-            processes.append(subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                text=True, env=environment(), start_new_session=True, preexec_fn=die_with_parent))
+            processes.append(start_load(cluster, workload, [str(option) for option in options]))
         figures = together([figures_of(cluster, process) for process in processes])
     finally:
         for process in processes:
