@@ -1,0 +1,45 @@
+# shellcheck shell=bash
+# Sourced first by a step. Reports the command that failed, changes to the root of the checkout, and provides
+# $scratch, a directory that is removed on exit. Background jobs are killed on exit.
+set -o errtrace
+shopt -s inherit_errexit
+
+fail() {
+    echo "ci: $*" >&2
+    exit 1
+}
+
+as_root() {
+    if [ "$(id -u)" -eq 0 ]; then "$@"; else sudo "$@"; fi
+}
+
+target_directory() {
+    cargo metadata --format-version 1 --no-deps --locked | sed 's/.*"target_directory":"\([^"]*\)".*/\1/'
+}
+
+clean_up() {
+    local pid
+    for pid in $(jobs -pr); do
+        { kill -KILL "$pid" && wait "$pid"; } 2>/dev/null || true
+    done
+    # Commands that ran under sudo leave files that belong to root.
+    rm -rf "$scratch" 2>/dev/null || as_root rm -rf "$scratch"
+}
+
+if [ -n "${CHAINFIRE_BIN:-}" ]; then
+    [[ -f $CHAINFIRE_BIN && -x $CHAINFIRE_BIN ]] || fail "CHAINFIRE_BIN is not an executable file: $CHAINFIRE_BIN"
+    CHAINFIRE_BIN="$(realpath "$CHAINFIRE_BIN")"
+fi
+cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit
+scratch="$(mktemp -d)"
+trap clean_up EXIT
+trap 'echo "ci: ${BASH_SOURCE[0]##*/}, line $LINENO, failed: $BASH_COMMAND" >&2' ERR
+
+export CARGO_NET_RETRY=5 PYTHONDONTWRITEBYTECODE=1
+# Debian keeps these off the path of ordinary users.
+export PATH="$PATH:/usr/sbin:/sbin"
+# Incremental compilation slows down a build that is not repeated.
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_TERM_COLOR=never
+
+# shellcheck source=.ci/lib/tools.sh
+. .ci/lib/tools.sh
