@@ -29,18 +29,18 @@ def positive(text):
     return number
 
 
-def build(directory):
-    """Builds the release binaries of a package; next to nothing to do when they are there."""
+def build(directory, profile="release"):
+    """Builds the binaries of a package; next to nothing to do when they are there."""
     subprocess.run(
-        ["cargo", "build", "--release", "--locked", "--manifest-path", directory / "Cargo.toml",
-         "--target-dir", directory / "target"],
+        ["cargo", "build", "--profile", profile, "--locked",
+         "--manifest-path", directory / "Cargo.toml", "--target-dir", directory / "target"],
         check=True, stdout=sys.stderr)
-    return directory / "target" / "release"
+    return directory / "target" / profile
 
 
-def chainfire_binary():
+def chainfire_binary(profile="release"):
     """The one that CHAINFIRE names, or a new one from this checkout."""
-    binary = os.environ.get("CHAINFIRE") or str(build(ROOT) / "chainfire")
+    binary = os.environ.get("CHAINFIRE") or str(build(ROOT, profile) / "chainfire")
     if shutil.which(binary) is None:
         raise CompareError(f"{binary} is no binary; mend or unset CHAINFIRE")
     return binary
