@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Sourced first by a step. Reports the command that failed, changes to the root of the checkout, and provides
-# $scratch, a directory that is removed on exit. Background jobs are killed on exit.
+# Sourced first by a step. Changes to the root of the checkout and provides the temporary directory $scratch.
+# Reports the command that failed, and kills the step's background jobs on exit.
 set -o errtrace
 shopt -s inherit_errexit
 
