@@ -7,12 +7,14 @@
 //! follower acknowledged to this leader, and that is answered with a conflict.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use super::pacing::Urgency;
 use crate::consensus::{RaftLogId, RaftVote, TypeConfig};
+use crate::rpc::peer::PeerCallError;
 use crate::types::NodeId;
 
 /// What each follower acknowledged in this leadership.
@@ -33,6 +35,7 @@ impl AllAcknowledged {
 #[derive(Debug, Default)]
 pub(super) struct Acknowledged {
     last: Mutex<Option<(RaftVote, RaftLogId)>>,
+    losses: AtomicU64,
     /// How soon it needs the next append.
     pub(super) urgency: Urgency,
 }
@@ -57,6 +60,20 @@ impl Acknowledged {
         Sent { vote, before, last, acknowledged: self.to(vote) }
     }
 
+    /// Returns how many times the follower was found to have lost entries.
+    pub(super) fn losses(&self) -> u64 {
+        self.losses.load(SeqCst)
+    }
+
+    /// Refuses the response to a call that began before the latest loss was found: it may acknowledge
+    /// the lost entries, and openraft 0.10.0-alpha.37 would count them toward a quorum again.
+    pub(super) fn check_no_loss_since(&self, losses: u64) -> Result<(), PeerCallError> {
+        if self.losses() == losses {
+            return Ok(());
+        }
+        Err(PeerCallError::Lost { reason: "the follower lost entries during the call".to_owned() })
+    }
+
     fn to(&self, vote: RaftVote) -> Option<RaftLogId> {
         let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
         last.filter(|(to, _)| *to == vote).map(|(_, last)| last)
@@ -77,6 +94,7 @@ impl Acknowledged {
                 // A loss is reported once.
                 let acknowledged = sent.acknowledged.min(known)?;
                 let lacks = sent.before.filter(|before| *before <= acknowledged)?;
+                self.losses.fetch_add(1, SeqCst);
                 (None, Some((acknowledged, lacks)))
             }
             AppendEntriesResponse::HigherVote(_) => return None,
@@ -141,6 +159,18 @@ mod tests {
             (acknowledged.sends(&append(4, 6)), acknowledged.sends(&append(6, 8)));
         assert_eq!(acknowledged.answered(&first, &SUCCESS), None);
         assert_eq!(acknowledged.answered(&second, &CONFLICT), None);
+    }
+
+    #[test]
+    fn a_response_that_is_older_than_a_loss_does_not_count() {
+        let acknowledged = Acknowledged::default();
+        acknowledged.answered(&acknowledged.sends(&append(4, 6)), &SUCCESS);
+        let before = acknowledged.losses();
+        acknowledged.answered(&acknowledged.sends(&append(9, 9)), &CONFLICT);
+        assert!(acknowledged.check_no_loss_since(before).is_ok(), "a probe is no loss");
+        acknowledged.answered(&acknowledged.sends(&append(6, 6)), &CONFLICT);
+        assert!(acknowledged.check_no_loss_since(before).is_err());
+        assert!(acknowledged.check_no_loss_since(acknowledged.losses()).is_ok());
     }
 
     #[test]

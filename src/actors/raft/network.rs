@@ -114,8 +114,9 @@ impl PeerNetwork {
         rpc: &raft::AppendEntriesRequest<TypeConfig>,
         limit: Duration,
     ) -> Result<raft::AppendEntriesResponse<TypeConfig>, PeerCallError> {
-        let sent = self.acknowledged.sends(rpc);
+        let (sent, losses) = (self.acknowledged.sends(rpc), self.acknowledged.losses());
         let response = lane.append(append_request(rpc), limit).await?;
+        self.acknowledged.check_no_loss_since(losses)?;
         if let AppendResponse::Success { awaits_commits } = response {
             self.acknowledged.urgency.set_has_waiters(awaits_commits);
         }
@@ -293,8 +294,9 @@ impl PeerNetwork {
             |_| {},
         );
         sent.await.map_err(not_sent)?;
-        let installed = snapshots.snapshot_install(file.digest(), transfer::INSTALL_MAX);
-        match installed.await {
+        let losses = self.acknowledged.losses();
+        let installed = snapshots.snapshot_install(file.digest(), transfer::INSTALL_MAX).await;
+        match self.acknowledged.check_no_loss_since(losses).and(installed) {
             Ok(vote) | Err(PeerCallError::Refused(PeerRefusal::StaleVote { known: vote })) => {
                 Ok(raft::SnapshotResponse::new(vote_to_openraft(&vote)))
             }
@@ -310,6 +312,7 @@ fn append_request(rpc: &raft::AppendEntriesRequest<TypeConfig>) -> AppendRequest
         entries: rpc.entries.iter().map(entry_from_openraft).collect(),
         leader_commit: rpc.leader_commit.as_ref().map(log_id_from_openraft),
     }
+    .without_later_commit()
 }
 
 fn append_response(reply: AppendResponse) -> raft::AppendEntriesResponse<TypeConfig> {
@@ -387,6 +390,20 @@ fn failed(error: PeerCallError) -> RPCError<TypeConfig> {
 mod tests {
     use super::*;
     use crate::types::LogId;
+
+    #[test]
+    fn an_append_never_carries_the_commit_of_a_later_term() {
+        for (term, is_sent) in [(2, true), (3, true), (4, false)] {
+            let commit = LogId { term, index: 9 };
+            let request = append_request(&raft::AppendEntriesRequest {
+                vote: RaftVote::new_committed(3, 1),
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: Some(log_id_to_openraft(&commit)),
+            });
+            assert_eq!(request.leader_commit, is_sent.then_some(commit));
+        }
+    }
 
     #[test]
     fn an_append_that_overtook_another_is_no_conflict() {

@@ -23,6 +23,7 @@ impl Core {
         &self,
         request: AppendRequest,
     ) -> Result<AppendResponse, PeerRefusal> {
+        let request = request.without_later_commit();
         // Messages of a deposed leader do not count as signs of the current one.
         let term = self.server.borrow_watched().vote.leader_id().term;
         if request.vote.term >= term {
