@@ -171,6 +171,12 @@ pub(super) fn attempt_error(address: &str, error: &RpcError) -> AttemptError {
             io::ErrorKind::FileTooLarge => AttemptError::Unanswerable {
                 reason: format!("{address}: the answer does not fit a frame"),
             },
+            io::ErrorKind::Unsupported => AttemptError::Refused(RequestError::Refused {
+                reason: format!("{address}: {}", error.detail),
+            }),
+            io::ErrorKind::InvalidData => {
+                AttemptError::Unanswerable { reason: format!("{address}: {}", error.detail) }
+            }
             _ => AttemptError::Lost { reason: format!("{address}: {}", error.detail) },
         },
         RpcError::DeadlineExceeded => {

@@ -424,6 +424,11 @@ impl PeerConnection {
             Ok(Ok(Ok(response))) => response.map_err(PeerCallError::from),
             // tarpc returns this error only for a message that it could not encode into a frame.
             Ok(Ok(Err(RpcError::Send(error)))) => Err(unreachable(&error.to_string())),
+            Ok(Ok(Err(RpcError::Server(error))))
+                if error.kind == std::io::ErrorKind::Unsupported =>
+            {
+                Err(PeerCallError::Request(RequestError::Refused { reason: error.detail }))
+            }
             Ok(Ok(Err(error))) => Err(PeerCallError::Lost { reason: reason_of(&error) }),
             Err(_elapsed) => Err(PeerCallError::Lost { reason: "no answer in time".into() }),
         }

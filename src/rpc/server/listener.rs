@@ -199,6 +199,8 @@ impl<A: Acceptor> RpcProtocol<A> {
             AcceptError::Unproven { access_key_id, .. } => Some(access_key_id.as_str()),
             // A lack of room, or of users, says nothing about the caller, so it is not audited.
             AcceptError::Refused(Refusal::Full { .. } | Refusal::NotReady) => return,
+            // The caller falls back to this release's version.
+            AcceptError::Refused(Refusal::NewerProtocol { .. }) => return,
             AcceptError::Refused(_) => None,
             // Health checks open connections and close them again; that is not a refused caller.
             AcceptError::Handshake(HandshakeError::Timeout | HandshakeError::Socket(_)) => return,

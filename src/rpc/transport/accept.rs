@@ -12,7 +12,7 @@ use super::frame_authenticator::{
 };
 use super::handshake::{
     HandshakeError, HandshakeResponse, Hello, Identity, PROTOCOL_VERSION, Presence, Proof,
-    Received, body_of, decode_hello, decode_proof, encode, encode_handshake_response, receive,
+    Received, body_of, decode_hello, decode_proof, encode, receive,
 };
 use super::refusal::Refusal;
 use crate::auth::session::{FrameSigner, ResponseMac, Transcript, server_proof};
@@ -183,21 +183,20 @@ async fn challenge<S: AsyncRead + AsyncWrite + Unpin>(
     claim: &Claim<'_>,
     check_hello: &impl HandshakePolicy,
 ) -> Result<(SessionUser, FrameAuthenticator), AcceptError> {
-    let challenge = encode_handshake_response(&HandshakeResponse::Challenge {
-        presence,
-        nonce: entropy::draw(),
-    });
+    let version = claim.received.version;
+    let challenge =
+        encode_at(version, &HandshakeResponse::Challenge { presence, nonce: entropy::draw() });
     say(socket, &challenge).await?;
     let received = receive(socket).await?;
     let transcript = Transcript {
-        version: claim.received.version,
+        version,
         cluster_name: &claim.guard.cluster_name,
         client: &claim.received.body,
         server: body_of(&challenge),
     };
     let proof = decode_proof(&received.body).ok();
     let checked = proof
-        .filter(|_| received.version == PROTOCOL_VERSION)
+        .filter(|_| received.version == version)
         .ok_or(Refusal::Malformed)
         .and_then(|proof| check_proof(claim.guard, &claim.access_key_id, &transcript, &proof))
         .and_then(|proven| {
@@ -205,12 +204,11 @@ async fn challenge<S: AsyncRead + AsyncWrite + Unpin>(
         });
     match checked {
         Ok((user, mac, authenticator)) => {
-            say(socket, &encode_handshake_response(&HandshakeResponse::Confirmed { mac: mac.0 }))
-                .await?;
+            say(socket, &encode_at(version, &HandshakeResponse::Confirmed { mac: mac.0 })).await?;
             Ok((user, authenticator))
         }
         Err(refusal) => {
-            say_goodbye(socket, PROTOCOL_VERSION, &refusal).await?;
+            say_goodbye(socket, version, &refusal).await?;
             let access_key_id = claim.access_key_id.clone();
             Err(AcceptError::Unproven { access_key_id, refusal })
         }
@@ -278,7 +276,7 @@ pub async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rpc::transport::handshake::{MAGIC, greet};
+    use crate::rpc::transport::handshake::{MAGIC, encode_handshake_response, greet};
     use crate::types::{ClusterId, StartClaim};
 
     const WAIT: Duration = Duration::from_secs(3);
@@ -322,7 +320,7 @@ mod tests {
     #[tokio::test]
     async fn a_newer_protocol_is_told_what_we_speak() {
         // The body has an unknown version and must not be decoded.
-        let (response, accepted) = answer_to(&[&MAGIC[..], b"\x00\x03\x00\x03???"].concat()).await;
+        let (response, accepted) = answer_to(&[&MAGIC[..], b"\x00\x63\x00\x03???"].concat()).await;
         let refusal = Refusal::NewerProtocol { newest: PROTOCOL_VERSION };
         assert_eq!(response, encode_handshake_response(&HandshakeResponse::Refused(refusal)));
         assert!(matches!(accepted, Err(AcceptError::Refused(Refusal::NewerProtocol { .. }))));

@@ -1,6 +1,6 @@
 //! Encoding and decoding of values in postcard.
 //!
-//! Trailing bytes are an error, so two different byte strings never mean the same message. A panic
+//! [`decode`] refuses trailing bytes, so two different byte strings never mean the same call. A panic
 //! while decoding is caught: some `Deserialize` implementations panic on certain input (tarpc's own
 //! context does for a deadline beyond the clock's range), and that may end one connection but not
 //! the process.
@@ -38,6 +38,17 @@ pub enum CodecError {
     },
 }
 
+impl CodecError {
+    /// Returns whether a newer release may have written the message: it has an unknown variant, which
+    /// postcard reports as a custom error, or more fields.
+    pub(super) fn may_be_newer(&self) -> bool {
+        matches!(
+            self,
+            Self::Malformed { reason: postcard::Error::SerdeDeCustom } | Self::TrailingBytes { .. }
+        )
+    }
+}
+
 /// Appends the encoding of `value` to `out`. After an error `out` may contain a part of it.
 pub(super) fn encode_into<T: Serialize>(value: &T, out: &mut BytesMut) -> Result<(), CodecError> {
     postcard::serialize_with_flavor(value, Appender(out))
@@ -46,13 +57,17 @@ pub(super) fn encode_into<T: Serialize>(value: &T, out: &mut BytesMut) -> Result
 
 /// Decodes one value, which must fill `bytes` exactly.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    let decoded = catch_unwind(AssertUnwindSafe(|| postcard::take_from_bytes::<T>(bytes)));
-    match decoded {
-        Err(_panic) => Err(CodecError::DecoderPanicked),
-        Ok(Err(reason)) => Err(CodecError::Malformed { reason }),
-        Ok(Ok((value, []))) => Ok(value),
-        Ok(Ok((_, rest))) => Err(CodecError::TrailingBytes { bytes: rest.len() }),
+    match decode_prefix(bytes)? {
+        (value, []) => Ok(value),
+        (_, rest) => Err(CodecError::TrailingBytes { bytes: rest.len() }),
     }
+}
+
+/// Decodes the value that `bytes` begin with, and returns it with the rest.
+pub(super) fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), CodecError> {
+    catch_unwind(AssertUnwindSafe(|| postcard::take_from_bytes::<T>(bytes)))
+        .map_err(|_panic| CodecError::DecoderPanicked)?
+        .map_err(|reason| CodecError::Malformed { reason })
 }
 
 /// Lets postcard append directly to the buffer of the frame.

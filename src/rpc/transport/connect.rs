@@ -10,13 +10,16 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::frame_authenticator::{FrameAuthenticator, PassThrough};
 use super::frames::{AuthenticatedFrames, FrameLimits};
-use super::greet_signed::greet_signed;
-use super::handshake::{HandshakeError, Hello, Identity, Presence, greet};
+use super::greet_signed::greet_signed_in;
+use super::handshake::{
+    HandshakeError, Hello, Identity, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Presence, greet_in,
+};
 use super::limits::{
     ANSWER_FRAME_BYTES_MAX, CLIENT_IN_FLIGHT_MAX, CLIENT_PENDING_MAX, CONNECT_TIMEOUT,
     PEER_CONNECT_MAX, REQUEST_FRAME_BYTES_MAX,
 };
 use super::messages::ClientTransport;
+use super::refusal::Refusal;
 use crate::auth::Signer;
 use crate::entropy;
 use crate::net::{Stream, TlsClient, configure_socket, tls};
@@ -97,8 +100,29 @@ impl StoreConnection {
 
 /// Connects to `address` and performs the handshake with `hello`. Returns the stream and the
 /// authenticator for its frames. With credentials the hello must be a signed one; the node has then
-/// proven its identity too.
+/// proven its identity too. A node of an older release is dialed again in its version of the protocol;
+/// each attempt may take `wait`.
 pub(in crate::rpc) async fn dial(
+    address: &str,
+    hello: &Hello,
+    credentials: Option<Arc<Signer>>,
+    tls: Option<&TlsClient>,
+    wait: Duration,
+) -> Result<(Stream, Presence, FrameAuthenticator), ConnectError> {
+    let mut version = PROTOCOL_VERSION;
+    loop {
+        match dial_in(version, address, hello, credentials.clone(), tls, wait).await {
+            Err(ConnectError::Handshake {
+                source: HandshakeError::Refused(Refusal::NewerProtocol { newest }),
+                ..
+            }) if (PROTOCOL_VERSION_MIN..version).contains(&newest) => version = newest,
+            outcome => return outcome,
+        }
+    }
+}
+
+async fn dial_in(
+    version: u16,
     address: &str,
     hello: &Hello,
     credentials: Option<Arc<Signer>>,
@@ -113,10 +137,10 @@ pub(in crate::rpc) async fn dial(
     };
     let left = deadline.saturating_duration_since(Instant::now());
     let greeted = match credentials {
-        None => greet(&mut stream, hello, left)
+        None => greet_in(version, &mut stream, hello, left)
             .await
             .map(|presence| (presence, FrameAuthenticator::PassThrough(PassThrough::new()))),
-        Some(signer) => greet_signed(&mut stream, hello, signer, left).await,
+        Some(signer) => greet_signed_in(version, &mut stream, hello, signer, left).await,
     };
     match greeted {
         Ok((presence, authenticator)) => Ok((stream, presence, authenticator)),
@@ -222,4 +246,56 @@ pub(in crate::rpc) fn client_config(in_flight_max: usize, pending_max: usize) ->
     config.max_in_flight_requests = in_flight_max;
     config.pending_request_buffer = pending_max;
     config
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::rpc::transport::handshake::{HandshakeResponse, encode, receive};
+    use crate::types::StartClaim;
+
+    /// Connects to a node that speaks `newest` at most. Returns the versions offered, and the outcome.
+    async fn negotiate(newest: u16) -> (Vec<u16>, Result<StoreConnection, ConnectError>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("bound").to_string();
+        let identity = Identity {
+            cluster_id: ClusterId(1),
+            node_id: 2,
+            incarnation: 3,
+            claim: StartClaim::NONE,
+        };
+        let mut offered = Vec::new();
+        let node = async {
+            while let Ok((mut socket, _)) = listener.accept().await {
+                let version = receive(&mut socket).await.expect("a hello").version;
+                offered.push(version);
+                let response = match version > newest {
+                    true => HandshakeResponse::Refused(Refusal::NewerProtocol { newest }),
+                    false => HandshakeResponse::Welcome(identity.into()),
+                };
+                socket.write_all(&encode(version.min(newest), &response)).await.expect("sent");
+            }
+        };
+        let options = ConnectOptions::default();
+        let outcome = tokio::select! {
+            outcome = connect_store(&address, &options) => outcome,
+            () = node => panic!("the listener failed"),
+        };
+        (offered, outcome)
+    }
+
+    #[tokio::test]
+    async fn a_client_falls_back_to_the_newest_version_that_both_ends_speak() {
+        for (newest, expected) in [(4, &[3][..]), (3, &[3]), (2, &[3, 2])] {
+            let (offered, outcome) = negotiate(newest).await;
+            assert_eq!(offered, expected);
+            outcome.expect("connected");
+        }
+        let (offered, outcome) = negotiate(1).await;
+        assert_eq!(offered, [3]);
+        assert!(outcome.expect_err("too old").to_string().contains("version 1 at most"));
+    }
 }

@@ -77,6 +77,12 @@ pub enum FrameError {
     /// What stands in a frame is no message.
     #[error(transparent)]
     Codec(#[from] CodecError),
+    /// A call has a method, variant or field that this release does not know.
+    #[error("call {id} is not supported")]
+    UnsupportedCall {
+        /// The call's number.
+        id: u64,
+    },
     /// A frame did not open.
     #[error(transparent)]
     Seal(#[from] FrameAuthError),
@@ -223,11 +229,11 @@ impl<S> AuthenticatedFrames<S> {
         let left = &self.received[..self.opened_bytes];
         let (prefix, left) = left.split_first_chunk::<LENGTH_BYTES>().ok_or(FrameError::Split)?;
         let length = u32::from_be_bytes(*prefix) as usize;
-        let message = decode(left.get(..length).ok_or(FrameError::Split)?)?;
+        let message = decode(left.get(..length).ok_or(FrameError::Split)?);
         self.received.advance(LENGTH_BYTES + length);
         self.opened_bytes -= LENGTH_BYTES + length;
         if self.opened_bytes > 0 {
-            return Ok(message);
+            return message;
         }
         if let Some(room) = &mut self.room {
             room.give_back();
@@ -235,7 +241,7 @@ impl<S> AuthenticatedFrames<S> {
         if self.received.is_empty() && self.received.capacity() > RECEIVED_KEPT_BYTES {
             self.received = BytesMut::new();
         }
-        Ok(message)
+        message
     }
 }
 

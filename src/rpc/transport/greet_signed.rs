@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::frame_authenticator::{CallerAuthenticator, FrameAuthenticator};
 use super::handshake::{
     HandshakeError, HandshakeResponse, Hello, PROTOCOL_VERSION, Presence, Proof, body_of,
-    decode_handshake_response, encode_hello, encode_proof, receive,
+    decode_handshake_response, encode, receive,
 };
 use crate::auth::session::{FrameSigner, ResponseMac, Transcript, verify_server_proof};
 use crate::auth::{AmzDate, Signature, Signer};
@@ -24,18 +24,27 @@ pub async fn greet_signed<S: AsyncRead + AsyncWrite + Unpin>(
     credentials: Arc<Signer>,
     wait: Duration,
 ) -> Result<(Presence, FrameAuthenticator), HandshakeError> {
+    greet_signed_in(PROTOCOL_VERSION, socket, hello, credentials, wait).await
+}
+
+/// Like [`greet_signed`], in a given version of the protocol.
+pub(super) async fn greet_signed_in<S: AsyncRead + AsyncWrite + Unpin>(
+    version: u16,
+    socket: &mut S,
+    hello: &Hello,
+    credentials: Arc<Signer>,
+    wait: Duration,
+) -> Result<(Presence, FrameAuthenticator), HandshakeError> {
     let exchange = async {
-        let hello = encode_hello(hello);
+        let hello = encode(version, hello);
         socket.write_all(&hello).await?;
         socket.flush().await?;
         let challenge = receive(socket).await?;
-        if challenge.version > PROTOCOL_VERSION {
+        if challenge.version > version {
             return Err(HandshakeError::UnknownVersion { version: challenge.version });
         }
         let presence = match decode_handshake_response(&challenge.body)? {
-            HandshakeResponse::Challenge { presence, .. }
-                if challenge.version == PROTOCOL_VERSION =>
-            {
+            HandshakeResponse::Challenge { presence, .. } if challenge.version == version => {
                 presence
             }
             HandshakeResponse::Refused(refusal) => return Err(HandshakeError::Refused(refusal)),
@@ -47,7 +56,7 @@ pub async fn greet_signed<S: AsyncRead + AsyncWrite + Unpin>(
         let date = AmzDate::from_unix(clock::wall());
         let key = credentials.signing_key(date);
         let transcript = Transcript {
-            version: PROTOCOL_VERSION,
+            version,
             cluster_name: credentials.region(),
             client: body_of(&hello),
             server: &challenge.body,
@@ -56,12 +65,12 @@ pub async fn greet_signed<S: AsyncRead + AsyncWrite + Unpin>(
         let mut signer = FrameSigner::new(channel, credentials.scope(date), key.clone(), date);
         let Signature(signature) = signer.sign_session(date);
         let proof = Proof { unix_seconds: date.unix_seconds(), signature };
-        socket.write_all(&encode_proof(&proof)).await?;
+        socket.write_all(&encode(version, &proof)).await?;
         socket.flush().await?;
         let confirmation = receive(socket).await?;
         match decode_handshake_response(&confirmation.body)? {
             HandshakeResponse::Confirmed { mac }
-                if confirmation.version == PROTOCOL_VERSION
+                if confirmation.version == version
                     && verify_server_proof(&key, &channel, &Signature(mac)) => {}
             HandshakeResponse::Refused(refusal) => return Err(HandshakeError::Refused(refusal)),
             _ => return Err(HandshakeError::Unproven),

@@ -22,9 +22,11 @@
 //! and ends with a line feed. It is compared byte by byte as it arrives, so that other protocols
 //! are detected at once; the connection is then closed.
 //!
-//! The version applies to everything that follows. A node that does not know the requested version
-//! says so in version 1, which every release can read. For this reason the layout above,
-//! [`HandshakeResponse`] and [`Refusal`] may only be extended at their ends.
+//! The version of the hello applies to everything that follows. A client offers its newest. A node
+//! that does not speak it refuses with the newest that it does, and the client connects again with
+//! that one. For this reason the layout above, [`HandshakeResponse`] and [`Refusal`] may only be
+//! extended at their ends. The refusal is not authenticated, so every version from
+//! [`PROTOCOL_VERSION_MIN`] on must be equally secure.
 
 use std::io;
 use std::time::Duration;
@@ -39,8 +41,12 @@ use super::refusal::Refusal;
 use crate::net::TlsError;
 use crate::types::{ClusterId, NodeId, StartClaim};
 
-/// The version of the protocol this release speaks.
-pub const PROTOCOL_VERSION: u16 = 2;
+/// The newest version of the protocol that this release speaks. From version 3 on, a connection
+/// survives unknown calls and responses, and a response may gain fields at its end.
+pub const PROTOCOL_VERSION: u16 = 3;
+
+/// The oldest version that a client falls back to.
+pub(super) const PROTOCOL_VERSION_MIN: u16 = 2;
 
 /// The first bytes of every connection, in both directions.
 pub(super) const MAGIC: [u8; 8] = *b"\x93CHFIRE\n";
@@ -345,11 +351,21 @@ pub async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
     hello: &Hello,
     wait: Duration,
 ) -> Result<Presence, HandshakeError> {
+    greet_in(PROTOCOL_VERSION, socket, hello, wait).await
+}
+
+/// Like [`greet`], in a given version of the protocol.
+pub(super) async fn greet_in<S: AsyncRead + AsyncWrite + Unpin>(
+    version: u16,
+    socket: &mut S,
+    hello: &Hello,
+    wait: Duration,
+) -> Result<Presence, HandshakeError> {
     let exchange = async {
-        socket.write_all(&encode_hello(hello)).await?;
+        socket.write_all(&encode(version, hello)).await?;
         socket.flush().await?;
         let reply = receive(socket).await?;
-        if reply.version > PROTOCOL_VERSION {
+        if reply.version > version {
             return Err(HandshakeError::UnknownVersion { version: reply.version });
         }
         match decode_handshake_response(&reply.body)? {

@@ -3,11 +3,15 @@
 //! [`RequestFrame`] and [`ResponseFrame`] are sent, encoded in postcard. They contain the number of
 //! the call, the remaining time until its deadline, and the request or response of the service.
 //! Both are append only, and golden tests pin their bytes. tarpc's trace context is not sent.
+//!
+//! A message of a newer release costs at most its own call. A call with an unknown method, variant or
+//! field is not executed and gets the response "unsupported". Unknown fields at the end of a response
+//! are ignored, and an unknown variant in it fails the call with an unknown outcome.
 
 use std::io;
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::BytesMut;
 use futures_util::{Sink, Stream};
@@ -16,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tarpc::{ClientMessage, Request, Response, ServerError};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::codec::{CodecError, decode, encode_into};
+use super::codec::{CodecError, decode, decode_prefix, encode_into};
 use super::deadline;
 use super::frames::{AuthenticatedFrames, FrameError};
 use crate::rpc::message::ServiceRequest;
@@ -70,6 +74,8 @@ enum Failure {
     ResponseTooLong,
     /// There were too many calls on the connection. This one was not executed.
     Throttled,
+    /// The node does not know the call, and did not execute it.
+    Unsupported,
 }
 
 impl Failure {
@@ -77,6 +83,7 @@ impl Failure {
         match kind {
             io::ErrorKind::FileTooLarge => Self::ResponseTooLong,
             io::ErrorKind::WouldBlock => Self::Throttled,
+            io::ErrorKind::Unsupported => Self::Unsupported,
             _ => Self::Internal,
         }
     }
@@ -86,6 +93,7 @@ impl Failure {
             Self::Internal => io::ErrorKind::Other,
             Self::ResponseTooLong => io::ErrorKind::FileTooLarge,
             Self::Throttled => io::ErrorKind::WouldBlock,
+            Self::Unsupported => io::ErrorKind::Unsupported,
         }
     }
 }
@@ -116,7 +124,13 @@ impl<M: ServiceRequest> WireMessage for ClientMessage<M> {
 
     fn decode(body: &[u8]) -> Result<Self, FrameError> {
         let mut context = tarpc::context::current();
-        Ok(match decode::<RequestFrame<M>>(body)? {
+        let frame = decode::<RequestFrame<M>>(body).map_err(|error| match decode_prefix(body) {
+            Ok((RequestFrame::Call { id, message: (), .. }, _)) if error.may_be_newer() => {
+                FrameError::UnsupportedCall { id }
+            }
+            _ => error.into(),
+        })?;
+        Ok(match frame {
             RequestFrame::Call { id, remaining_ms, message } => {
                 context.deadline = deadline::from_wire(remaining_ms);
                 Self::Request(Request { context, id, message })
@@ -146,7 +160,18 @@ impl<M: Serialize + DeserializeOwned> WireMessage for Response<M> {
     }
 
     fn decode(body: &[u8]) -> Result<Self, FrameError> {
-        Ok(match decode(body)? {
+        let frame = match decode_prefix(body) {
+            Ok((frame, _newer_fields)) => frame,
+            Err(error) if error.may_be_newer() => {
+                // Every kind of response begins with the number of its call.
+                let ((_kind, request_id), _) = decode_prefix::<(u32, u64)>(body)?;
+                let detail = "the response needs a newer release to be read; upgrade this program";
+                let error = ServerError::new(io::ErrorKind::InvalidData, detail.to_owned());
+                return Ok(Self { request_id, message: Err(error) });
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(match frame {
             ResponseFrame::OperationResponse { id, message } => {
                 Self { request_id: id, message: Ok(message) }
             }
@@ -187,6 +212,8 @@ pub fn decode_response<M: Serialize + DeserializeOwned>(
 #[derive(Debug)]
 pub struct MessageTransport<S, Incoming, Outgoing> {
     frames: AuthenticatedFrames<S>,
+    /// An unsupported call that has no response yet. Nothing is read until there is room for one.
+    unsupported: Option<u64>,
     messages: PhantomData<fn(Outgoing) -> Incoming>,
 }
 
@@ -199,7 +226,7 @@ pub type ServerTransport<S, Req, Resp> = MessageTransport<S, ClientMessage<Req>,
 impl<S, Incoming, Outgoing> MessageTransport<S, Incoming, Outgoing> {
     /// Messages over `frames`.
     pub fn new(frames: AuthenticatedFrames<S>) -> Self {
-        Self { frames, messages: PhantomData }
+        Self { frames, unsupported: None, messages: PhantomData }
     }
 }
 
@@ -211,7 +238,21 @@ where
     type Item = Result<Incoming, FrameError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.frames.poll_next(cx, Incoming::decode)
+        loop {
+            if let Some(id) = self.unsupported {
+                ready!(self.frames.poll_ready(cx))?;
+                let detail =
+                    "unsupported call: the node runs an older release; upgrade it".to_owned();
+                let frame =
+                    ResponseFrame::<()>::Failed { id, failure: Failure::Unsupported, detail };
+                self.frames.push(|out| encode_into(&frame, out))?;
+                self.unsupported = None;
+            }
+            match ready!(self.frames.poll_next(cx, Incoming::decode)) {
+                Some(Err(FrameError::UnsupportedCall { id })) => self.unsupported = Some(id),
+                next => return Poll::Ready(next),
+            }
+        }
     }
 }
 
@@ -246,212 +287,5 @@ where
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use futures_util::{SinkExt, StreamExt};
-    use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
-
-    use super::*;
-    use crate::rpc::message::{Effect, Method, ServiceResponse};
-    use crate::rpc::transport::frames::frame_of;
-    use crate::rpc::transport::{FrameLimits, PassThrough, call_context, remaining};
-    use crate::types::RequestError;
-
-    /// What the tests call.
-    impl ServiceRequest for String {
-        type Response = String;
-        const METHODS: &'static [Method] = &[Method { name: "say", effect: Effect::Reads }];
-
-        fn method_number(&self) -> u8 {
-            0
-        }
-
-        fn bytes(&self) -> usize {
-            self.len()
-        }
-    }
-
-    impl ServiceResponse for String {
-        fn bytes(&self) -> usize {
-            self.len()
-        }
-
-        fn outcome(&self) -> &'static str {
-            "ok"
-        }
-
-        fn refusal(_: u8, error: RequestError) -> Result<Self, ServerError> {
-            Ok(error.to_string())
-        }
-    }
-
-    const LIMITS: FrameLimits =
-        FrameLimits { incoming_bytes_max: 1_024, outgoing_bytes_max: 1_024 };
-
-    type Caller = ClientTransport<DuplexStream, String, String>;
-    type Responder = ServerTransport<DuplexStream, String, String>;
-
-    fn transport<Incoming, Outgoing>(
-        stream: DuplexStream,
-    ) -> MessageTransport<DuplexStream, Incoming, Outgoing> {
-        MessageTransport::new(AuthenticatedFrames::new(stream, PassThrough::new(), LIMITS))
-    }
-
-    fn call(id: u64, message: &str) -> ClientMessage<String> {
-        let context = call_context(Duration::from_millis(300));
-        ClientMessage::Request(Request { context, id, message: message.to_owned() })
-    }
-
-    fn body<M: WireMessage>(message: &M) -> Vec<u8> {
-        let mut out = BytesMut::new();
-        message.encode(&mut out).expect("encodable");
-        out.into()
-    }
-
-    #[test]
-    fn the_bytes_of_a_message_never_change() {
-        let mut late = call(7, "hi");
-        if let ClientMessage::Request(request) = &mut late {
-            request.context.deadline = crate::clock::monotonic();
-        }
-        assert_eq!(body(&late), b"\x00\x07\x00\x02hi");
-        let trace_context = tarpc::context::current().trace_context;
-        let cancel = ClientMessage::<String>::Cancel { trace_context, request_id: 300 };
-        assert_eq!(body(&cancel), b"\x01\xac\x02");
-        let response = Response { request_id: 1, message: Ok("yes".to_owned()) };
-        assert_eq!(body(&response), b"\x00\x01\x03yes");
-        let kinds = [
-            (io::ErrorKind::Other, 0),
-            (io::ErrorKind::FileTooLarge, 1),
-            (io::ErrorKind::WouldBlock, 2),
-        ];
-        for (kind, number) in kinds {
-            let message = Err(ServerError::new(kind, "no".to_owned()));
-            let failed = Response::<String> { request_id: 1, message };
-            assert_eq!(body(&failed), [1, 1, number, 2, b'n', b'o']);
-            assert_eq!(Response::decode(&body(&failed)).expect("decodable"), failed);
-        }
-    }
-
-    #[test]
-    fn an_absurd_deadline_from_the_wire_is_clamped() {
-        let body = [&[0, 7][..], &[0xff; 9], &[0x01, 2, b'h', b'i']].concat();
-        let decoded = decode_call::<String>(&body).expect("decodable");
-        let ClientMessage::Request(request) = decoded else { panic!("not a request") };
-        assert!(remaining(&request.context) <= super::super::limits::DEADLINE_MAX);
-    }
-
-    #[tokio::test]
-    async fn calls_and_answers_cross_a_connection() {
-        // The pipe is smaller than one frame, so frames arrive in pieces.
-        let (near, far) = duplex(10);
-        let (mut caller, mut responder): (Caller, Responder) = (transport(near), transport(far));
-        let asking = async {
-            for id in 0..100 {
-                caller.feed(call(id, &"x".repeat(id as usize))).await.expect("sent");
-            }
-            SinkExt::<ClientMessage<String>>::flush(&mut caller).await.expect("flushed");
-            caller.next().await.expect("an answer").expect("a good answer")
-        };
-        let responding = async {
-            for id in 0..100 {
-                let message = responder.next().await.expect("open").expect("a good call");
-                let ClientMessage::Request(request) = message else { panic!("not a request") };
-                assert_eq!((request.id, request.message.len() as u64), (id, id));
-                assert!(remaining(&request.context) <= Duration::from_millis(300));
-            }
-            responder.send(Response { request_id: 99, message: Ok("done".to_owned()) }).await
-        };
-        let (response, sent) = tokio::join!(asking, responding);
-        sent.expect("sent");
-        assert_eq!(response.message, Ok("done".to_owned()));
-    }
-
-    #[tokio::test]
-    async fn an_announced_4_gib_frame_is_refused_from_its_length() {
-        let (mut near, far) = duplex(64);
-        near.write_all(&[0xff; 4]).await.expect("there is room");
-        let mut responder: Responder = transport(far);
-        let error = responder.next().await.expect("an item").expect_err("an error");
-        assert!(matches!(error, FrameError::TooLong { bytes: 0xffff_ffff, max: 1_024 }));
-    }
-
-    #[tokio::test]
-    async fn a_frame_cut_in_the_middle_is_an_error_and_between_frames_the_end() {
-        for (bytes, cut) in
-            [(&b"\x00\x00\x00\x03\x01\x00"[..], true), (b"\x00\x00", true), (b"", false)]
-        {
-            let (mut near, far) = duplex(64);
-            near.write_all(bytes).await.expect("there is room");
-            drop(near);
-            let mut responder: Responder = transport(far);
-            match responder.next().await {
-                Some(Err(FrameError::Socket(error))) => {
-                    assert!(cut);
-                    assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
-                }
-                None => assert!(!cut),
-                other => panic!("{other:?}"),
-            }
-        }
-    }
-
-    #[tokio::test]
-    async fn trailing_bytes_in_a_frame_are_refused() {
-        let (mut near, far) = duplex(64);
-        near.write_all(&frame_of(b"\x01\x00\x00")).await.expect("there is room");
-        let mut responder: Responder = transport(far);
-        let error = responder.next().await.expect("an item").expect_err("an error");
-        assert!(matches!(error, FrameError::Codec(CodecError::TrailingBytes { bytes: 1 })));
-    }
-
-    #[tokio::test]
-    async fn a_call_that_does_not_fit_is_not_sent_and_the_next_one_is() {
-        let (near, far) = duplex(4_096);
-        let (mut caller, mut responder): (Caller, Responder) = (transport(near), transport(far));
-        let error = caller.feed(call(1, &"x".repeat(1_025))).await.expect_err("too long");
-        assert!(matches!(error, FrameError::MessageTooLong { max: 1_024, .. }));
-        caller.send(call(2, "x")).await.expect("sent");
-        let message = responder.next().await.expect("open").expect("a good call");
-        assert!(matches!(message, ClientMessage::Request(Request { id: 2, .. })));
-    }
-
-    #[tokio::test]
-    async fn an_answer_that_does_not_fit_becomes_a_failure_and_the_connection_lives() {
-        let (near, far) = duplex(4_096);
-        let (mut caller, mut responder): (Caller, Responder) = (transport(near), transport(far));
-        for (request_id, bytes) in [(1, 1_025), (2, 1)] {
-            let message = Ok("x".repeat(bytes));
-            responder.send(Response { request_id, message }).await.expect("sent");
-        }
-        let first = caller.next().await.expect("open").expect("an answer");
-        let error = first.message.expect_err("a failure");
-        assert_eq!((first.request_id, error.kind), (1, io::ErrorKind::FileTooLarge));
-        let second = caller.next().await.expect("open").expect("an answer");
-        assert_eq!(second.message, Ok("x".to_owned()));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_peer_that_stops_reading_fails_the_connection_and_bounds_the_buffer() {
-        let (near, _far) = duplex(64);
-        let mut caller: Caller = transport(near);
-        let error = loop {
-            if let Err(error) = caller.feed(call(1, &"x".repeat(900))).await {
-                break error;
-            }
-        };
-        assert!(matches!(error, FrameError::WriteStalled), "{error}");
-        let most = super::super::limits::WRITE_BACKPRESSURE_BYTES + LIMITS.outgoing_bytes_max;
-        assert!(caller.frames.waiting_bytes() <= most);
-    }
-
-    #[test]
-    fn a_refused_frame_takes_no_place_in_the_sequence() -> Result<(), FrameError> {
-        let mut frames = AuthenticatedFrames::new((), PassThrough::new(), LIMITS);
-        let message = Response { request_id: 1, message: Ok("x".repeat(2_000)) };
-        frames.push(|out| message.encode(out)).expect_err("too long");
-        assert_eq!(frames.authenticator_mut().seal(&mut [], Duration::ZERO)?, 1);
-        Ok(())
-    }
-}
+#[path = "messages_tests.rs"]
+mod tests;

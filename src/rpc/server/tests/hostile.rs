@@ -85,11 +85,11 @@ async fn a_frame_that_announces_4_gib_or_is_no_message_ends_its_connection_only(
         &[0xff; 4],
         // One byte more than allowed.
         &(crate::rpc::transport::limits::REQUEST_FRAME_BYTES_MAX as u32 + 1).to_be_bytes(),
-        // Without a message; with a part of one; of an unknown kind; an unknown method; trailing bytes.
+        // Without a message; with a part of one; of an unknown kind; a truncated call; trailing bytes.
         &[0, 0, 0, 0],
         &[0, 0, 0, 1, 9],
         &frame_of(&[9]),
-        &frame_of(&[0, 1, 1, 99]),
+        &frame_of(&[0, 1, 1, 0]),
         &frame_of(&[1, 0, 0]),
     ];
     for frame in frames {
@@ -97,6 +97,24 @@ async fn a_frame_that_announces_4_gib_or_is_no_message_ends_its_connection_only(
         stream.write_all(frame).await.expect("sent");
         assert_eq!(closed(&mut stream).await, b"", "{frame:?}");
         is_served(&good).await;
+    }
+}
+
+#[tokio::test]
+async fn a_call_of_a_newer_release_is_unsupported_and_the_connection_lives() {
+    let server = EchoServer::start().await;
+    let mut stream = server.raw().await;
+    let mut call = async |request: &[u8]| {
+        // Number 7, with 16 s left.
+        stream.write_all(&frame_of(&[&[0, 7, 0xff, 0x7f], request].concat())).await.expect("sent");
+        let mut frame = vec![0; soon(stream.read_u32()).await.expect("a response") as usize];
+        soon(stream.read_exact(&mut frame)).await.expect("all of it");
+        frame.split_off(4)
+    };
+    // An unknown method, an unknown request of `cluster`, and `members` with an argument.
+    for request in [&[99][..], &[7, 99], &[4, 1]] {
+        assert_eq!(call(request).await[..3], [1, 7, 3], "{request:?}");
+        assert_eq!(call(&[4]).await, [0, 7, 4, 0, 0]);
     }
 }
 
