@@ -73,14 +73,6 @@ pub(crate) const fn planted(_: Fault) -> bool {
     false
 }
 
-/// Whether this process behaves as the release after this one: it reads the next format of commands, and
-/// writes it once the upgrade is finished.
-#[cfg(feature = "planted-faults")]
-pub(crate) fn is_next_release() -> bool {
-    static NEXT: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
-    *NEXT.get_or_init(|| std::env::var_os("CHAINFIRE_NEXT_RELEASE").is_some())
-}
-
 #[cfg(all(test, feature = "planted-faults"))]
 mod tests {
     use super::*;

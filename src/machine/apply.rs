@@ -24,6 +24,7 @@ use super::session::{self, Admission};
 use super::staged_delete;
 use super::txn::txn;
 use super::validate::validate;
+use super::wording;
 use super::{ApplyLimits, Change, StateView, StoredResponse};
 
 /// The result of applying one command.
@@ -54,10 +55,26 @@ pub fn apply_within<V: StateView>(
     command: &Command,
     limits: &ApplyLimits,
 ) -> Result<Applied, V::Error> {
+    apply_in(command.operation.format(), view, command, limits)
+}
+
+/// Like [`apply_within`], by the rules of the [format](crate::types::command_format) that the command
+/// has in the log. The other two use the format of [`Command::encode`].
+///
+/// # Errors
+/// As for [`apply`].
+pub fn apply_in<V: StateView>(
+    format: u8,
+    view: &V,
+    command: &Command,
+    limits: &ApplyLimits,
+) -> Result<Applied, V::Error> {
     let now_ms = command.leader_time_ms.max(view.leader_time_ms());
     let writer = match session::admit(view, command, now_ms, limits)? {
         Admission::Apply(writer) => writer,
-        Admission::Answered(response) => return Ok(Applied { response, changes: Vec::new() }),
+        Admission::Answered(response) => {
+            return Ok(Applied { response: wording::to_replay(response), changes: Vec::new() });
+        }
     };
     let refusal = validate(&command.operation).err();
     let executed = match refusal.or_else(|| permission::refusal(view, command)) {
@@ -68,7 +85,8 @@ pub fn apply_within<V: StateView>(
         Ok((response, changes)) => (Ok(response), changes),
         Err(refusal) => (Err(refusal), Vec::new()),
     };
-    let conclusion = Conclusion { command, now_ms, response: &response, limits };
+    let stored = wording::to_store(format, &response);
+    let conclusion = Conclusion { command, now_ms, response: &stored, limits };
     session::conclude(view, writer, conclusion, &mut changes)?;
     Ok(Applied { response, changes })
 }

@@ -41,8 +41,9 @@ mod txn;
 mod validate;
 mod view;
 mod visits;
+mod wording;
 
-pub use apply::{Applied, apply, apply_within};
+pub use apply::{Applied, apply, apply_in, apply_within};
 pub use event::events;
 pub use folders::{FolderEntry, FolderRequest, FolderResponse, folder_within};
 pub use limits::{ApplyLimits, LeaseLimits, ResponseBytes, SessionLimits, SignatureLimits};

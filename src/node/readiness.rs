@@ -19,5 +19,10 @@ pub(super) async fn check_ready(
     if !handles.auth.is_founded() {
         return not_yet("the cluster has no user yet");
     }
+    // `upgrade finish` may follow as soon as the last restarted node is ready.
+    let members = &handles.members;
+    if members.node_registry().format_of(members.node().node_id) != members.reads_format() {
+        return not_yet("the node has not registered its release yet");
+    }
     Ok(())
 }

@@ -14,6 +14,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StateHash(pub [u8; 16]);
 
+/// The hash of a state that was migrated from a release without hashes. Members migrate at different
+/// entries, so it stays until the first command of format 2, from which all of them hash alike.
+pub const UNHASHED: StateHash = StateHash([0xff; 16]);
+
 impl StateHash {
     /// The hash of an empty store, before the first entry.
     pub const EMPTY: Self = Self([0; 16]);

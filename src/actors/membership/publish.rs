@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use super::context::{StepContext, propose_any};
 use crate::rpc::peer::Lane;
 use crate::types::{
-    ClusterOperation, ClusterRequest, Operation, OperationError, PeerAddress, RequestError,
-    StartClaim,
+    ClusterOperation, ClusterRequest, NodeRegistry, Operation, OperationError, PeerAddress,
+    RequestError, StartClaim,
 };
 
 /// How long one other member, or the original of a copy, may take to answer.
@@ -90,6 +90,10 @@ pub(super) async fn publish(
         let format = ClusterOperation::SetFormat { node_id, command_format };
         propose_any(raft, Operation::Cluster(format), deadline).await?;
     }
+    if is_new_cluster(&members.node_registry(), members.reads_format()) {
+        let format = ClusterOperation::UseFormat { command_format: members.reads_format() };
+        propose_any(raft, Operation::Cluster(format), deadline).await?;
+    }
     if members.node_registry().etcd_urls.get(&node_id).map_or("", |url| url) != etcd_url {
         let url = ClusterOperation::SetEtcdUrl { node_id, url: etcd_url.clone() };
         propose_any(raft, Operation::Cluster(url), deadline).await?;
@@ -102,6 +106,16 @@ pub(super) async fn publish(
     let operation = Operation::RegisterMember { node_id, address, client_addr };
     propose_any(raft, operation, deadline).await?;
     Ok(())
+}
+
+/// Returns whether the cluster can switch to `format` without an administrator: every node that it
+/// ever had reads that format and is on its first start, so there is no older release to go back to.
+fn is_new_cluster(registry: &NodeRegistry, format: u8) -> bool {
+    let is_new = |node| {
+        registry.format_of(node) >= format
+            && registry.claims.get(&node).is_none_or(|claim| claim.counter == 1)
+    };
+    registry.written_format() < format && (1..=registry.last_node_id).all(is_new)
 }
 
 /// Tells the members where this node is, when it moved and hears of no leader.

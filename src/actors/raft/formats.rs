@@ -6,7 +6,7 @@
 //! proposes the newer format, and no member can go back.
 
 use super::core::Core;
-use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use crate::types::command_format::{COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION};
 use crate::types::{NodeId, NodeRegistry, Operation, RequestError};
 
 impl Core {
@@ -15,14 +15,8 @@ impl Core {
     /// # Errors
     /// The upgrade that brings it is not finished.
     pub(super) fn format_for(&self, operation: &Operation) -> Result<u8, RequestError> {
-        let needed = operation.format();
-        self.check_format(needed)?;
-        #[cfg(feature = "planted-faults")]
-        if crate::failpoint::is_next_release() {
-            // It has everything written anew.
-            return Ok(self.node_registry().written_format());
-        }
-        Ok(needed)
+        self.check_format(operation.format())?;
+        Ok(self.node_registry().written_format().min(COMMAND_FORMAT_VERSION))
     }
 
     /// Refuses a format that may not be written yet.

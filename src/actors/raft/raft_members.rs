@@ -147,7 +147,7 @@ impl RaftMembers {
     }
 
     /// The newest format of commands that this node reads.
-    pub(in crate::actors) fn reads_format(&self) -> u8 {
+    pub(crate) fn reads_format(&self) -> u8 {
         self.core.command_format
     }
 

@@ -10,7 +10,7 @@ use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::config::NodeConfig;
 use crate::node::Node;
 use crate::rpc::peer::ForwardedWrite;
-use crate::types::command_format::COMMAND_FORMAT_VERSION;
+use crate::types::command_format::{COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION};
 use crate::types::{ClusterRequest, Operation, PutRequest};
 
 /// Far above what any wait here takes.
@@ -94,6 +94,24 @@ async fn what_a_new_release_adds_is_written_when_every_member_reads_it_and_not_b
     assert!(refused.contains("upgrade the node"), "{refused}");
     for node in [old, other, new] {
         node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_cluster_starts_in_the_newest_format_and_an_upgraded_one_waits() {
+    let directory = tempfile::tempdir().expect("a directory");
+    for first in [COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION] {
+        for (number, reads) in [first, COMMAND_FORMAT_VERSION].into_iter().enumerate() {
+            let mut config = config(directory.path(), &format!("from-{first}"), reads);
+            let address = format!("127.0.0.1:{}", number + 1);
+            config.advertise_client = Some(address.clone());
+            let node = start(config).await;
+            let members = node.handles().members.clone();
+            // A node publishes its addresses last.
+            until("published", || members.list()[0].client_addr == address).await;
+            assert_eq!(members.node_registry().written_format(), first);
+            node.shutdown().await;
+        }
     }
 }
 

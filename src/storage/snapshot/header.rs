@@ -4,8 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::consensus::{RaftStoredMembership, log_id_to_openraft, membership_to_openraft};
 use crate::storage::envelope::{self, EnvelopeError};
+use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
 use crate::storage::layout::meta::StateMeta;
+use crate::types::command_format::{COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION};
 use crate::types::{ClusterId, LogId, MembershipConfig, StateHash};
 
 /// The head of a snapshot file. Fields are only ever appended.
@@ -23,7 +25,7 @@ pub struct SnapshotHeader {
     pub revision: u64,
     /// The oldest readable main revision; 0 = never compacted.
     pub compact_revision: u64,
-    /// The layout of the records, as in the `meta` table.
+    /// The data format that a reader must know: one more than the command format of its cluster.
     pub layout_version: u8,
     /// Records in each table, in the order of the file.
     pub(crate) records: RecordCounts,
@@ -32,14 +34,26 @@ pub struct SnapshotHeader {
     pub hash: StateHash,
 }
 
-/// Records in each table, in the order of the file. A table that the writer did not know has none.
+/// Returns the data format of a state whose cluster writes `command_format`. What a format adds, be it
+/// a table, a key in `meta` or a field, stays out of snapshots until the upgrade to it is finished.
+pub(crate) const fn data_format(command_format: u8) -> u8 {
+    command_format.saturating_add(1)
+}
+
+/// The tables of data format 2. Later ones are listed only when they have records, because that
+/// release refuses a longer list.
+const TABLES_ALWAYS_LISTED: usize = 11;
+
+/// Records in each table, in the order of the file. Writer and reader need not know the same tables,
+/// as long as those that one of them lacks are empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<u64>", into = "Vec<u64>")]
 pub(crate) struct RecordCounts(pub(crate) [u64; Table::ALL.len()]);
 
 impl From<RecordCounts> for Vec<u64> {
     fn from(counts: RecordCounts) -> Self {
-        counts.0.into()
+        let used = counts.0.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
+        counts.0[..used.max(TABLES_ALWAYS_LISTED)].into()
     }
 }
 
@@ -48,8 +62,9 @@ impl TryFrom<Vec<u64>> for RecordCounts {
 
     fn try_from(found: Vec<u64>) -> Result<Self, Self::Error> {
         let mut counts = [0; Table::ALL.len()];
-        let known = counts.get_mut(..found.len()).ok_or("it has tables of a newer release")?;
-        known.copy_from_slice(&found);
+        for (table, count) in found.into_iter().enumerate().filter(|(_, count)| *count > 0) {
+            *counts.get_mut(table).ok_or("it has tables of a newer release")? = count;
+        }
         Ok(Self(counts))
     }
 }
@@ -70,6 +85,20 @@ pub(crate) fn decode_header(bytes: &[u8]) -> Result<SnapshotHeader, EnvelopeErro
     }
 }
 
+/// Refuses the header of a newer data format. Only the fields up to the format are decoded, because the
+/// rest may have changed. Damage is left to [`decode_header`].
+pub(super) fn check_data_format(bytes: &[u8]) -> Result<(), SnapshotError> {
+    type Start = (ClusterId, Option<LogId>, Option<LogId>, MembershipConfig, u64, u64, u8);
+    let newest = data_format(COMMAND_FORMAT_VERSION);
+    if let Ok((VERSION, body)) = envelope::unwrap_body(VERSION, bytes)
+        && let Ok(((.., found), _)) = postcard::take_from_bytes::<Start>(body)
+        && found > newest
+    {
+        return Err(SnapshotError::NewerFormat { found: found.into(), newest: newest.into() });
+    }
+    Ok(())
+}
+
 impl SnapshotHeader {
     /// How many user keys are in it, deleted ones that compaction has not reached included.
     pub fn key_count(&self) -> u64 {
@@ -79,6 +108,14 @@ impl SnapshotHeader {
     /// How many versions of keys are in it.
     pub(crate) fn version_count(&self) -> u64 {
         self.records.0[Table::History as usize]
+    }
+
+    /// Returns the `format_in_use` of the cluster's node registry: 0 until an upgrade was finished.
+    pub(crate) fn format_in_use(&self) -> u8 {
+        self.layout_version
+            .checked_sub(1)
+            .filter(|format| *format > COMMAND_FORMAT_FIRST)
+            .unwrap_or(0)
     }
 
     /// Whether `meta` is the position this header describes.
@@ -96,5 +133,28 @@ impl SnapshotHeader {
     pub(crate) fn stored_membership(&self) -> Option<RaftStoredMembership> {
         let log_id = self.membership_log_id.as_ref().map(log_id_to_openraft);
         Some(RaftStoredMembership::new(log_id, membership_to_openraft(&self.membership)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A header as a release with one more table writes it.
+    fn with_another_table(format: u8, records: u64) -> Vec<u8> {
+        let counts = [&[1; Table::ALL.len()][..], &[records]].concat();
+        let position = (None::<LogId>, None::<LogId>, MembershipConfig::default(), 5_u64, 0_u64);
+        envelope::seal(VERSION, &(ClusterId(7), position, format, counts, StateHash::EMPTY))
+    }
+
+    #[test]
+    fn a_new_table_is_ignored_while_it_is_empty_and_never_dropped() {
+        let newest = data_format(COMMAND_FORMAT_VERSION);
+        let unused = with_another_table(newest, 0);
+        check_data_format(&unused).expect("a known format");
+        assert_eq!(decode_header(&unused).expect("readable").records.0, [1; Table::ALL.len()]);
+        assert!(decode_header(&with_another_table(newest, 9)).is_err());
+        let refused = check_data_format(&with_another_table(newest + 1, 9));
+        assert!(matches!(refused, Err(SnapshotError::NewerFormat { .. })), "{refused:?}");
     }
 }

@@ -39,6 +39,7 @@ pub use file::SnapshotFile;
 pub(crate) use file::UnpackedChunk;
 pub(crate) use header::RecordCounts;
 pub use header::SnapshotHeader;
+pub(crate) use header::data_format;
 #[cfg(fuzzing)]
 pub(crate) use reader::SnapshotReader;
 pub(crate) use snapshot_store::SnapshotStore;

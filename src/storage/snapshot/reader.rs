@@ -4,7 +4,7 @@ use std::io::Read;
 
 use super::chunk::Chunk;
 use super::format::{DIGEST_BYTES, FORMAT_VERSION, PREFIX_BYTES, decode_prefix};
-use super::header::{SnapshotHeader, decode_header};
+use super::header::{SnapshotHeader, check_data_format, decode_header};
 use super::stored::{StoredChunk, read_exact};
 use crate::sha256::Sha256;
 use crate::storage::envelope::EnvelopeError;
@@ -126,6 +126,7 @@ fn read_header(
     let header_bytes = decode_prefix(&prefix)?;
     let mut bytes = vec![0; header_bytes];
     read_exact(input, &mut bytes, place)?;
+    check_data_format(&bytes)?;
     let header = decode_header(&bytes).map_err(|error| match error {
         EnvelopeError::NewerVersion { found, .. } => {
             SnapshotError::NewerFormat { found: found.into(), newest: FORMAT_VERSION }

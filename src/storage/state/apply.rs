@@ -38,6 +38,7 @@ use crate::failpoint::{crash_point, decides_otherwise};
 use crate::machine::{self, Change, StateView as _, StoredResponse};
 use crate::storage::StorageError;
 use crate::storage::page_faults::pages_waited_for;
+use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::entry_commands::commands_of;
 use crate::types::{Command, LogId, MembershipConfig, Operation, StateHash};
 
@@ -182,6 +183,8 @@ struct Effect {
     changes: Vec<Change>,
     membership: Option<RaftStoredMembership>,
     leader_time_ms: u64,
+    /// The format of the command, if there is one.
+    format: Option<u8>,
 }
 
 impl<'a> Applier<'a> {
@@ -221,12 +224,12 @@ impl<'a> Applier<'a> {
         let under_way = (count > 1).then(|| core.whole_entries.begin());
         let mut responses = Vec::with_capacity(count);
         for command in commands_of(commands) {
-            let command = command.and_then(Command::decode);
-            let command = command.map_err(|source| StorageError::UnreadableCommand {
+            let command = command.and_then(|bytes| Ok((Command::decode(bytes)?, bytes[0])));
+            let (command, format) = command.map_err(|source| StorageError::UnreadableCommand {
                 index: log_id.index,
                 source,
             })?;
-            let (response, effect) = self.evaluate(&command)?;
+            let (response, effect) = self.evaluate(format, &command)?;
             responses.push(response);
             self.publish(log_id, effect, responses.len() == count)?;
         }
@@ -259,13 +262,17 @@ impl<'a> Applier<'a> {
         Effect {
             changes: change.into_iter().collect(),
             membership: Some(RaftStoredMembership::new(Some(log_id), membership)),
-            leader_time_ms: 0,
+            ..Effect::default()
         }
     }
 
-    fn evaluate(&self, command: &Command) -> Result<(StoredResponse, Effect), StorageError> {
+    fn evaluate(
+        &self,
+        format: u8,
+        command: &Command,
+    ) -> Result<(StoredResponse, Effect), StorageError> {
         let limits = &self.core.options.apply_limits;
-        let apply = || machine::apply_within(&self.view, command, limits);
+        let apply = || machine::apply_in(format, &self.view, command, limits);
         let is_step = matches!(command.operation, Operation::ContinueDelete { .. });
         let started = is_step.then(monotonic);
         let applied = match command.operation.may_take_long() {
@@ -285,7 +292,10 @@ impl<'a> Applier<'a> {
             }
         }
         let leader_time_ms = command.leader_time_ms;
-        Ok((applied.response, Effect { changes, membership: None, leader_time_ms }))
+        Ok((
+            applied.response,
+            Effect { changes, membership: None, leader_time_ms, format: Some(format) },
+        ))
     }
 
     /// Makes an effect visible, all of it at one moment. The state is at `log_id` once the entry `ends`.
@@ -295,7 +305,9 @@ impl<'a> Applier<'a> {
         let membership: Option<MembershipConfig> =
             membership.map(|stored| membership_from_openraft(stored.membership()));
         let (changes, time_ms) = (&effect.changes, self.leader_time_ms);
-        self.hash = self.hasher.after(self.hash, log_id, time_ms, changes, membership.as_ref());
+        let version = effect.format.unwrap_or(COMMAND_FORMAT_FIRST);
+        self.hash =
+            self.hasher.after(version, self.hash, log_id, time_ms, changes, membership.as_ref());
 
         self.view.recent_keys.note(changes);
 

@@ -3,13 +3,17 @@
 //!
 //! ```text
 //! hash after an entry = SipHash-1-3 of 128 bits, with the hash before it as the key, over
+//!   [version: u8, unless it is 1]
 //!   [term: u64][index: u64][replicated time: u64][changes: u64]
 //!   for each change [kind: u8][its fields]
 //!   and, of an entry that sets the membership, [255][postcard of it]
 //! ```
 //!
 //! Integers are little-endian. The length of a key or value stands before it, that of a postcard
-//! body behind it.
+//! body behind it. The version is the format of the command; an entry without commands has version 1.
+//!
+//! Records of the state are hashed field by field, so that one can gain a field without changing the
+//! hash of a released version. What is hashed whole is pinned by the log or the wire.
 //!
 //! What must stay true: the hash depends on the hash before and on the entry's changes alone. It
 //! does not depend on when changes are flushed, on what compaction has removed, or on a backfill.
@@ -20,9 +24,14 @@ use std::hash::Hasher as _;
 use serde::Serialize;
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 
-use crate::machine::{Change, Recorded};
+use crate::machine::{Change, KeptResponse, KeptSignature, Recorded};
 use crate::storage::layout::access::encode_edit;
-use crate::types::{LogId, MembershipConfig, Revision, StateHash};
+use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use crate::types::state_hash::UNHASHED;
+use crate::types::{
+    Claim, JoinRecord, Lease, LogId, MembershipConfig, NodeRegistry, Revision, StagedDelete,
+    StateHash,
+};
 
 /// How many of the last entries' hashes are kept, to be compared with those of other members.
 const HASHES_KEPT: usize = 4_096;
@@ -41,6 +50,7 @@ impl ChangeHasher {
     /// at replicated time `time_ms`.
     pub(crate) fn after(
         &mut self,
+        version: u8,
         before: StateHash,
         log_id: LogId,
         time_ms: u64,
@@ -50,6 +60,11 @@ impl ChangeHasher {
         let mut hasher = SipHasher13::new_with_key(&before.0);
         let buffer = &mut self.buffer;
         buffer.clear();
+        if version > COMMAND_FORMAT_FIRST {
+            buffer.push(version);
+        } else if before == UNHASHED {
+            return UNHASHED;
+        }
         for number in [log_id.term, log_id.index, time_ms] {
             buffer.extend_from_slice(&number.to_le_bytes());
         }
@@ -124,11 +139,14 @@ fn put_change(buffer: &mut Vec<u8>, change: &Change, hasher: &mut SipHasher13) {
                 recorded;
             put_numbers(buffer, &[*sequence, *lowest_unanswered, *now_ms, *window_ms]);
             buffer.extend_from_slice(&client.0.to_le_bytes());
-            put_postcard(buffer, &(begins, response));
+            let KeptResponse { fingerprint, response } = response;
+            put_postcard(buffer, &(begins, fingerprint, response));
         }
         Change::RefuseBegun { before_ms } => put_numbers(buffer, &[*before_ms]),
         Change::RefuseDated { through_seconds } => put_numbers(buffer, &[*through_seconds]),
-        Change::RecordSignature { key, kept } => put_postcard(buffer, &(key, kept)),
+        Change::RecordSignature { key, kept: KeptSignature { owner, kept_until_ms, response } } => {
+            put_postcard(buffer, &(key, owner, kept_until_ms, response));
+        }
         Change::ForgetSignature(key) => put_postcard(buffer, key),
         Change::ExpireSession(client) => {
             buffer.extend_from_slice(&client.0.to_le_bytes());
@@ -144,11 +162,11 @@ fn put_change(buffer: &mut Vec<u8>, change: &Change, hasher: &mut SipHasher13) {
                 put_postcard(buffer, &(key, value));
             }
         }
-        Change::SetNodeRegistry(node_registry) => put_postcard(buffer, &**node_registry),
-        Change::StageDelete(staged) => put_postcard(buffer, staged),
-        Change::SetLease { id, lease } => {
+        Change::SetNodeRegistry(node_registry) => put_node_registry(buffer, node_registry),
+        Change::StageDelete(staged) => put_staged_delete(buffer, staged),
+        Change::SetLease { id, lease: Lease { owner, ttl_ms, deadline_ms } } => {
             put_numbers(buffer, &[id.cast_unsigned()]);
-            put_postcard(buffer, lease);
+            put_postcard(buffer, &(owner, ttl_ms, deadline_ms));
         }
         Change::RenewLeases { ids, now_ms } => put_postcard(buffer, &(ids, now_ms)),
         Change::RemoveLease(id) => put_numbers(buffer, &[id.cast_unsigned()]),
@@ -168,6 +186,33 @@ fn put_change(buffer: &mut Vec<u8>, change: &Change, hasher: &mut SipHasher13) {
             put_numbers(buffer, &[*revision, *deleted]);
         }
     }
+}
+
+fn put_staged_delete(buffer: &mut Vec<u8>, staged: &StagedDelete) {
+    let StagedDelete { revision, range, lease, cursor, deleted, next_sub, request_id } = staged;
+    put_postcard(buffer, &(revision, range, lease, cursor, deleted, next_sub, request_id));
+}
+
+fn put_node_registry(buffer: &mut Vec<u8>, registry: &NodeRegistry) {
+    let NodeRegistry {
+        last_node_id,
+        last_join_id,
+        incarnations,
+        leaving,
+        joins,
+        formats,
+        claims,
+        etcd_urls,
+        format_in_use,
+    } = registry;
+    let joins = Vec::from_iter(joins.iter().map(|(id, join)| {
+        let JoinRecord { join_id, node_id, request, started_ms, progress, ended_ms } = join;
+        (id, join_id, node_id, request, started_ms, progress, ended_ms)
+    }));
+    let claims =
+        Vec::from_iter(claims.iter().map(|(id, Claim { counter, nonce })| (id, counter, nonce)));
+    let nodes = (incarnations, leaving, joins, formats, claims, etcd_urls);
+    put_postcard(buffer, &(last_node_id, last_join_id, nodes, format_in_use));
 }
 
 fn put_numbers(buffer: &mut Vec<u8>, numbers: &[u64]) {
@@ -230,16 +275,14 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::machine::{KeptResponse, KeptSignature};
     use crate::types::{
-        ClientId, NodeRegistry, OperationResponse, PeerAddress, Principal, PutResponse,
-        SignatureKey, VersionMeta,
+        ClientId, OperationResponse, PeerAddress, Principal, PutResponse, SignatureKey, VersionMeta,
     };
 
     const LOG_ID: LogId = LogId { term: 2, index: 9 };
 
     fn after(changes: &[Change]) -> StateHash {
-        ChangeHasher::default().after(StateHash::EMPTY, LOG_ID, 5, changes, None)
+        ChangeHasher::default().after(1, StateHash::EMPTY, LOG_ID, 5, changes, None)
     }
 
     fn put(key: &'static str, value: &'static str) -> Change {
@@ -291,12 +334,18 @@ mod tests {
         ]
     }
 
-    /// A release that hashes otherwise must not be compared with this one: change the layout's
-    /// version with it.
+    #[test]
+    fn a_migrated_state_is_hashed_from_the_first_command_of_format_2() {
+        let mut hasher = ChangeHasher::default();
+        assert_eq!(hasher.after(1, UNHASHED, LOG_ID, 5, &changes(), None), UNHASHED);
+        assert_ne!(hasher.after(2, UNHASHED, LOG_ID, 5, &changes(), None), UNHASHED);
+    }
+
+    /// Hashing otherwise takes a new command format.
     #[test]
     fn the_hash_is_pinned() {
         assert_eq!(after(&changes()).to_string(), "ba6ee4ed2da3c7f6d97c6171fc83e418");
-        let hash = ChangeHasher::default().after(after(&[]), LOG_ID, 5, &[put("k", "v")], None);
+        let hash = ChangeHasher::default().after(1, after(&[]), LOG_ID, 5, &[put("k", "v")], None);
         assert_eq!(hash.to_string(), "e2c8feda1337d7b5db096258316d314b");
     }
 
@@ -311,12 +360,12 @@ mod tests {
         assert_ne!(after(&[put("kv", "")]), after(&[put("k", "v")]), "between key and value");
         assert_ne!(after(&[put("k", "w")]), after(&[put("k", "v")]), "the value");
         let mut hasher = ChangeHasher::default();
-        let one = hasher.after(StateHash::EMPTY, LOG_ID, 5, &[], None);
+        let one = hasher.after(1, StateHash::EMPTY, LOG_ID, 5, &[], None);
         assert_eq!(one, after(&[]), "a buffer that was used leaves nothing behind");
-        assert_ne!(hasher.after(one, LOG_ID, 5, &[], None), one, "the hash before");
-        assert_ne!(hasher.after(StateHash::EMPTY, LOG_ID, 6, &[], None), one, "the time");
+        assert_ne!(hasher.after(1, one, LOG_ID, 5, &[], None), one, "the hash before");
+        assert_ne!(hasher.after(1, StateHash::EMPTY, LOG_ID, 6, &[], None), one, "the time");
         let next = LogId { index: 10, ..LOG_ID };
-        assert_ne!(hasher.after(StateHash::EMPTY, next, 5, &[], None), one, "the entry");
+        assert_ne!(hasher.after(1, StateHash::EMPTY, next, 5, &[], None), one, "the entry");
         let (revision, deleted, key) = (Revision::new(2, 0), 1, Bytes::from("k"));
         let staged = [
             Change::WriteTombstone { key: key.clone(), revision },
@@ -328,7 +377,7 @@ mod tests {
             staged.iter().map(|change| after(std::slice::from_ref(change)).to_string()).collect();
         assert_eq!(hashes.len(), staged.len(), "steps of a delete");
         let membership = MembershipConfig::default();
-        let set = hasher.after(StateHash::EMPTY, LOG_ID, 5, &[], Some(&membership));
+        let set = hasher.after(1, StateHash::EMPTY, LOG_ID, 5, &[], Some(&membership));
         assert_ne!(set, one, "a membership");
     }
 

@@ -30,7 +30,9 @@ use crate::storage::layout::meta::{
     CompactionProgress, LAYOUT_VERSION, META_KEY, StateMeta, decode_meta, is_local,
 };
 use crate::storage::layout::version::encode_revision;
-use crate::storage::snapshot::{RecordCounts, SnapshotFile, SnapshotHeader, SnapshotWriter};
+use crate::storage::snapshot::{
+    RecordCounts, SnapshotFile, SnapshotHeader, SnapshotWriter, data_format,
+};
 use crate::types::Revision;
 
 /// Bytes written at a time.
@@ -99,7 +101,7 @@ fn base(
     let Some(file) = core.snapshots.current() else { return Ok(None) };
     let header = file.header();
     let Some(added) = versions.checked_sub(header.version_count()) else { return Ok(None) };
-    if header.layout_version != LAYOUT_VERSION || added > header.version_count() {
+    if header.layout_version < LAYOUT_VERSION || added > header.version_count() {
         return Ok(None);
     }
     let nothing_was_taken = match compaction_in(&file) {
@@ -165,7 +167,7 @@ fn header(
         membership: meta.membership.clone(),
         revision: meta.revision,
         compact_revision: meta.compact_revision,
-        layout_version: LAYOUT_VERSION,
+        layout_version: data_format(reader.tables().node_registry(reader.txn())?.written_format()),
         records: RecordCounts(records),
         hash: meta.hash,
     })

@@ -28,8 +28,7 @@ use crate::clock;
 use crate::failpoint::crash_point;
 use crate::storage::StorageError;
 use crate::storage::environment::Durability;
-use crate::storage::error::SnapshotError;
-use crate::storage::layout::meta::{BackfillMark, LAYOUT_VERSION, StateMeta};
+use crate::storage::layout::meta::{BackfillMark, StateMeta};
 use crate::storage::snapshot::SnapshotFile;
 
 /// Builds the next epoch from `file` and keeps it for [`install`], which then only switches. Does
@@ -105,10 +104,6 @@ pub(crate) fn install(core: &StateCore, file: &SnapshotFile) -> Result<(), Stora
 /// `building`.
 fn build_epoch(core: &StateCore, file: &SnapshotFile) -> Result<PreparedEpoch, StorageError> {
     file.check_cluster(core.directory.identity().cluster_id)?;
-    if file.header().layout_version > LAYOUT_VERSION {
-        let (found, newest) = (file.header().layout_version.into(), LAYOUT_VERSION.into());
-        return Err(file.error(SnapshotError::NewerFormat { found, newest }));
-    }
     let epoch = core.flushing().epoch.next()?;
     let built = build(core, &epoch, file);
     crash_point("install.built");

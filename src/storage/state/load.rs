@@ -17,11 +17,10 @@ use crate::storage::StorageError;
 use crate::storage::layout::leases::{StoredLeases, decode_leased_key};
 use crate::storage::layout::members::{decode_member, decode_node};
 use crate::storage::layout::meta::StateMeta;
-use crate::storage::layout::node_registry::{ROSTER_KEY, decode_node_registry};
 use crate::storage::layout::sessions::{decode_client, decode_session};
 use crate::storage::layout::signatures::{decode_signature, decode_signature_key};
 use crate::storage::layout::{self, Table};
-use crate::types::{AccessTables, NodeRegistry};
+use crate::types::AccessTables;
 
 /// What an epoch's tables hold, in memory.
 pub(super) struct Loaded {
@@ -68,10 +67,7 @@ pub(super) fn load(tables: Arc<Tables>, epoch: EpochDirectory) -> Result<Loaded,
         let (key, value) = record?;
         layout::access::load(&mut access, key, value).map_err(corrupt(Table::Access))?;
     }
-    let node_registry = match tables.get(reader.txn(), Table::Meta, ROSTER_KEY)? {
-        Some(bytes) => decode_node_registry(bytes).map_err(corrupt(Table::Meta))?,
-        None => NodeRegistry::default(),
-    };
+    let node_registry = tables.node_registry(reader.txn())?;
     drop(reader);
     let mut hashes = RecentHashes::default();
     if let Some(applied) = meta.applied {

@@ -8,10 +8,9 @@ use super::tables::Tables;
 use super::write::TableWriter;
 use crate::storage::StorageError;
 use crate::storage::environment::Durability;
-use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
 use crate::storage::layout::members::decode_member;
-use crate::storage::layout::meta::{LAYOUT_VERSION, META_KEY, StateMeta, decode_meta};
+use crate::storage::layout::meta::{META_KEY, StateMeta, decode_meta};
 use crate::storage::layout::node_registry::{ROSTER_KEY, encode_node_registry};
 use crate::storage::names::DATABASE;
 use crate::storage::snapshot::SnapshotFile;
@@ -69,10 +68,6 @@ fn fill_epoch(
     file: &SnapshotFile,
     founding: Option<Founding>,
 ) -> Result<Option<LogId>, StorageError> {
-    if file.header().layout_version > LAYOUT_VERSION {
-        let (found, newest) = (file.header().layout_version.into(), LAYOUT_VERSION.into());
-        return Err(file.error(SnapshotError::NewerFormat { found, newest }));
-    }
     let tables = std::sync::Arc::new(Tables::open(&epoch.path(), map_bytes, Durability::OnDemand)?);
     let meta = fill_for(&tables, file, founding.is_some())?;
     let mut meta = meta.ok_or_else(|| file.contradiction("it does not say where it stands"))?;
@@ -82,7 +77,8 @@ fn fill_epoch(
     let mut writer = TableWriter::begin(&tables)?;
     if let Some(Founding { members: initial_members, revision_step }) = founding {
         let last_node_id = initial_members.nodes.keys().next_back().copied().unwrap_or(0);
-        let node_registry = NodeRegistry { last_node_id, ..NodeRegistry::default() };
+        let format_in_use = file.header().format_in_use();
+        let node_registry = NodeRegistry { last_node_id, format_in_use, ..NodeRegistry::default() };
         writer.put(Table::Meta, ROSTER_KEY, &encode_node_registry(&node_registry))?;
         meta.membership = initial_members;
         meta.membership_log_id = meta.applied;

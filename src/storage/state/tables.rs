@@ -19,8 +19,10 @@ use crate::storage::layout::meta::{
     BACKLOG_KEY, META_KEY, StateMeta, TABLES_KEY, TablesRecord, decode_backfill, decode_meta,
     decode_tables,
 };
+use crate::storage::layout::node_registry::{ROSTER_KEY, decode_node_registry};
 use crate::storage::layout::version::encode_revision;
 use crate::storage::layout::{LayoutError, Place, Table};
+use crate::types::NodeRegistry;
 use crate::types::Revision;
 
 /// Most read transactions open at the same time.
@@ -158,6 +160,12 @@ impl Tables {
     fn broken_at(&self, place: Place, reason: String) -> StorageError {
         let path = self.environment.path().to_owned();
         self.damage().report(StorageError::Corrupt { what: place.name(), path, reason })
+    }
+
+    /// The stored node registry.
+    pub(crate) fn node_registry(&self, txn: &RoTxn<'_>) -> Result<NodeRegistry, StorageError> {
+        let stored = self.get(txn, Table::Meta, ROSTER_KEY)?.map(decode_node_registry).transpose();
+        Ok(stored.map_err(|error| self.corrupt(Table::Meta, &error))?.unwrap_or_default())
     }
 
     /// How far the state in the tables is.
