@@ -17,6 +17,7 @@ mod bounded;
 mod defragmenting;
 mod distances;
 mod etcd_clients;
+mod etcd_streams;
 mod failover;
 mod fallen_behind;
 mod files;

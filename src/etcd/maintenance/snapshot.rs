@@ -14,6 +14,7 @@ use futures_util::StreamExt;
 use futures_util::stream::unfold;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
+use tonic::Code;
 
 use crate::etcd::Api;
 use crate::etcd::context::Context;
@@ -22,11 +23,10 @@ use crate::etcd::message::{Requests, Responses};
 use crate::etcd::wire::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use crate::rpc::api::{SnapshotInfo, SnapshotOpenRequest, SnapshotOpened, SnapshotReadRequest};
 use crate::sha256::Sha256;
+use crate::storage::snapshot::trailer::padding_bytes;
 
 /// Bytes in one message.
 const BLOB_BYTES: usize = 32 * 1_024;
-/// The file's length is a multiple of this, without the hash.
-const PAGE_BYTES: u64 = 4_096;
 /// How long to wait until it is looked again whether the snapshot is written.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
@@ -50,7 +50,7 @@ pub(in crate::etcd) fn snapshot(
 
 async fn copy(api: &Api, context: &Context, send: &Sender) -> Result<(), Failure> {
     let SnapshotInfo { digest, size_bytes, .. } = open(api, context).await?;
-    let padding = size_bytes.next_multiple_of(PAGE_BYTES) - size_bytes;
+    let padding = padding_bytes(size_bytes);
     let mut left = size_bytes + padding + 32;
     let mut hasher = Sha256::new();
     let mut offset_bytes = 0;
@@ -59,7 +59,10 @@ async fn copy(api: &Api, context: &Context, send: &Sender) -> Result<(), Failure
         let piece =
             api.service.snapshot_read(context.caller()?, request, context.within).await?.bytes;
         offset_bytes += piece.len() as u64;
-        if piece.is_empty() || !tell(send, piece, &mut left, Some(&mut hasher)).await {
+        if piece.is_empty() {
+            return Err(Failure::new(Code::DataLoss, "the snapshot is truncated; save it again"));
+        }
+        if !tell(send, piece, &mut left, Some(&mut hasher)).await {
             return Ok(());
         }
     }

@@ -73,7 +73,8 @@ impl SnapshotFile {
         let source = Source { file, size_bytes, arrived: None };
         let head = source.head().map_err(failed)?;
         let mut digest = [0; DIGEST_BYTES];
-        let end = size_bytes
+        let end = super::trailer::snapshot_end(&source.file, size_bytes)
+            .map_err(io)?
             .checked_sub(DIGEST_BYTES as u64)
             .ok_or_else(|| failed(SnapshotError::Truncated { place: "its digest".into() }))?;
         source.file.read_exact_at(&mut digest, end).map_err(io)?;

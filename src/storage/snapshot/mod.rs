@@ -7,6 +7,7 @@
 //!   [table: u8][records: u32][raw length: u32][stored length: u32][crc32: u32][stored bytes]
 //! [end: a chunk header of table 255, everything else 0, and its crc32]
 //! [SHA-256 of everything before: 32]
+//! [`trailer`, only in a file saved by etcdctl]
 //! ```
 //!
 //! Integers are big-endian. A chunk's checksum covers its header and its stored bytes, which are
@@ -31,6 +32,7 @@ mod header;
 mod reader;
 mod snapshot_store;
 mod stored;
+pub(crate) mod trailer;
 mod writer;
 
 pub use arriving::{Arrival, Arrived, arrival};

@@ -105,14 +105,13 @@ impl<R: Read> SnapshotReader<R> {
                 return Err(SnapshotError::WrongCount { table: table.name(), found, expected });
             }
         }
-        match self.input.read(&mut [0]) {
-            Ok(0) if self.expected.is_some_and(|expected| expected != found) => {
-                Err(SnapshotError::DigestMismatch)
-            }
-            Ok(0) => Ok(()),
-            Ok(_) => Err(SnapshotError::TrailingBytes),
-            Err(source) => Err(SnapshotError::Io { action: "read", source }),
+        self.digest.update(found);
+        let end = self.head_bytes + self.read_bytes + self.stored.file_bytes() + found.len() as u64;
+        super::trailer::verify(&mut self.input, end, self.digest.clone())?;
+        if self.expected.is_some_and(|expected| expected != found) {
+            return Err(SnapshotError::DigestMismatch);
         }
+        Ok(())
     }
 }
 

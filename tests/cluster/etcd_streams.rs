@@ -1,0 +1,91 @@
+//! Streaming calls of etcd's API, through the JSON gateway.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write as _};
+use std::net::TcpStream;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use chainfire::client::Client;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use serde_json::{Value, json};
+
+use crate::backup::{done, refused, text};
+use crate::harness::{Cluster, Node, PATIENCE, dump, free_address, root_credentials};
+
+fn start(config: &str) -> Cluster {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].etcd = Some(free_address());
+    cluster.nodes[0].set_config(config);
+    cluster.start_all();
+    cluster
+}
+
+/// Puts `keys` random values under `k/`.
+pub async fn fill(client: &Client, keys: usize, value_bytes: usize) {
+    let mut random = StdRng::seed_from_u64(29);
+    for key in 0..keys {
+        let mut value = vec![0; value_bytes];
+        random.fill_bytes(&mut value);
+        client.put(format!("k/{key:04}"), value).await.expect("put");
+    }
+}
+
+/// Returns the lines of the response body. HTTP/1.0 avoids chunked encoding.
+fn post(node: &Node, token: &str, path: &str, body: &Value) -> impl Iterator<Item = Value> + use<> {
+    let mut socket = TcpStream::connect(node.etcd.expect("a listener")).expect("connected");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a valid timeout");
+    let length = body.to_string().len();
+    let head = format!("Host: test\r\nAuthorization: {token}\r\nContent-Length: {length}");
+    write!(socket, "POST {path} HTTP/1.0\r\n{head}\r\n\r\n{body}").expect("sent");
+    let lines = BufReader::new(socket).lines().map(|line| line.expect("a response"));
+    let body = lines.skip_while(|line| !line.is_empty()).skip(1);
+    body.map(|line| serde_json::from_str(&line).expect("JSON"))
+}
+
+/// Calls a streaming method as root, and returns its messages.
+fn stream(node: &Node, path: &str, request: &Value) -> impl Iterator<Item = Value> + use<> {
+    let root = root_credentials();
+    let login = json!({"name": root.access_key_id, "password": root.secret_access_key.expose()});
+    let login = post(node, "", "/v3/auth/authenticate", &login).next().expect("a response");
+    post(node, login["token"].as_str().expect("a token"), path, request).map(|mut line| {
+        assert!(line["result"].is_object(), "{line}");
+        line["result"].take()
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_saved_through_the_etcd_api_restores_unless_it_is_damaged() {
+    let cluster = start("");
+    fill(&cluster.client(), 100, 7_001).await;
+    let blob = |message: Value| {
+        BASE64_STANDARD.decode(message["blob"].as_str().expect("a blob")).expect("base64")
+    };
+    let messages = stream(&cluster.nodes[0], "/v3/maintenance/snapshot", &json!({}));
+    let bytes: Vec<u8> = messages.flat_map(blob).collect();
+    assert_eq!(bytes.len() % 512, 32, "etcdctl requires this");
+    let file = cluster.directory().join("backup.db");
+    fs::write(&file, &bytes).expect("written");
+
+    assert!(done(&["snapshot", "status", text(&file)]).contains("keys        100\n"));
+    assert!(done(&["snapshot", "rehearse", text(&file)]).contains("restored    yes"));
+    let member = cluster.directory().join("member");
+    done(&["snapshot", "restore", text(&file), "--data-dir", text(&member)]);
+    let mut restored = Cluster::new(1);
+    let node = &mut restored.nodes[0];
+    let restore = ["snapshot", "restore", text(&file), "--data-dir", text(&node.data_dir)];
+    done(&[&restore[..], &["--name", &node.name, "--new-cluster"]].concat());
+    node.clear_initial_cluster();
+    restored.start_all();
+    let expected = dump(&cluster.client()).await.expect("read");
+    assert!(dump(&restored.client()).await.expect("read") == expected);
+
+    for at in [bytes.len() / 2, bytes.len() - 33, bytes.len() - 1] {
+        let mut flipped = bytes.clone();
+        flipped[at] ^= 1;
+        for damaged in [&flipped[..], &bytes[..at]] {
+            fs::write(&file, damaged).expect("written");
+            refused(&["snapshot", "status", text(&file)]);
+        }
+    }
+}
