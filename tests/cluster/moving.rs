@@ -8,6 +8,7 @@ use chainfire::types::{KeyRange, Permission, PermissionKind};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
 
+use crate::backup::{done, refused, text};
 use crate::harness::{Cluster, command, dump, free_address, root_credentials};
 
 const TTL: Duration = Duration::from_secs(600);
@@ -115,4 +116,47 @@ async fn a_snapshot_of_etcd_is_imported() {
     let client = to.client();
     let leased = client.get("leased").await.expect("the cluster serves").expect("imported");
     assert_eq!((&leased.value[..], leased.lease), (&b"value"[..], 4_660));
+}
+
+const TRANSACTIONS: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/etcd-transactions.snapshot");
+
+/// Sub-revisions 116 and 372 end with the byte that marks a tombstone.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_put_of_a_large_transaction_is_imported_from_a_snapshot() {
+    let to = Cluster::of_one();
+    done(&["--endpoints", &to.endpoints(), "import", "--from-etcd-snapshot", TRANSACTIONS]);
+    let expected = (0..400).map(|n| (format!("k{n:03}").into(), format!("v{n:03}").into(), 0));
+    assert_eq!(pairs(&to.client()).await, expected.collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_etcd_database_is_refused_before_anything_is_written() {
+    let to = Cluster::of_one();
+    let (endpoints, file) = (to.endpoints(), to.directory().join("etcd.db"));
+    done(&["--endpoints", &endpoints, "snapshot", "save", text(&file)]);
+    let snapshot = std::fs::read(TRANSACTIONS).expect("a fixture");
+    let database = &snapshot[..snapshot.len() - 32];
+    let replaced = |old: &[u8], new: &[u8]| {
+        let mut bytes = database.to_vec();
+        for at in (0..database.len()).filter(|at| database[*at..].starts_with(old)) {
+            bytes[at..at + new.len()].copy_from_slice(new);
+        }
+        bytes
+    };
+    let mut misplaced = database.to_vec();
+    misplaced.chunks_mut(4_096).skip(2).for_each(|page| page[0] ^= 1);
+    for (bytes, reason) in [
+        (std::fs::read(&file).expect("saved"), "chainfire snapshot restore"),
+        (snapshot[..snapshot.len() - 1].to_vec(), "truncated"),
+        (replaced(b"key", b"kez"), "a bucket is missing"),
+        (replaced(b"\0\x04_", b"\0\x01_"), "out of order"),
+        (misplaced, "the ID of another page"),
+    ] {
+        std::fs::write(&file, bytes).expect("written");
+        let line =
+            refused(&["--endpoints", &endpoints, "import", "--from-etcd-snapshot", text(&file)]);
+        assert!(line.contains(reason), "{line}");
+    }
+    assert_eq!(pairs(&to.client()).await, []);
 }

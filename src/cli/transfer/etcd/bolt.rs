@@ -79,7 +79,7 @@ impl<F: Read + Seek> Bolt<F> {
         Ok(Self { file, bytes, page_bytes, root })
     }
 
-    /// Visits the pairs of a bucket in the order of their keys. A bucket that is not there has none.
+    /// Visits the pairs of a bucket in the order of their keys. A missing bucket is an error.
     pub(super) fn visit<E: From<BoltError>>(
         &mut self,
         bucket: &[u8],
@@ -93,7 +93,9 @@ impl<F: Read + Seek> Bolt<F> {
             }
             Ok::<_, E>(())
         })?;
-        let Some(found) = found else { return Ok(()) };
+        let Some(found) = found else {
+            return Err(BoltError::Damaged("a bucket is missing").into());
+        };
         let damaged = || BoltError::Damaged("a bucket is cut off");
         let root = found.first_chunk::<8>().ok_or_else(damaged)?;
         let visit = &mut |_, key: &[u8], value: &[u8]| visit(key, value);
@@ -154,6 +156,9 @@ impl<F: Read + Seek> Bolt<F> {
         self.file.seek(SeekFrom::Start(at))?;
         let mut head = [0; PAGE_HEAD_BYTES];
         self.file.read_exact(&mut head)?;
+        if u64_at(&head, 0)? != id {
+            return Err(BoltError::Damaged("a page has the ID of another page"));
+        }
         let overflow = u64::from(u32_at(&head, 12)?);
         let bytes = (overflow + 1) * self.page_bytes;
         if at.saturating_add(bytes) > self.bytes || bytes > PAGE_BYTES_MAX {

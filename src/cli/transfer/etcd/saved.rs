@@ -26,11 +26,15 @@ use crate::cli::global::Global;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::etcd::wire::mvccpb::KeyValue;
 use crate::sha256::Sha256;
+use crate::storage::snapshot::format::MAGIC;
 use crate::types::KeyRange;
 
 /// Bytes of the checksum at the end of a snapshot. Its database has whole blocks of 512.
 const CHECKSUM_BYTES: u64 = 32;
 const BLOCK_BYTES: u64 = 512;
+
+/// Length of a revision without the tombstone mark.
+const REVISION_BYTES: usize = 17;
 
 /// Pairs read ahead of the writes.
 const PAIRS_AHEAD: usize = 1_024;
@@ -72,27 +76,21 @@ pub(super) async fn import(
 ) -> Result<(), CommandError> {
     let failed = |source| CommandError::File { path: path.clone(), source };
     let mut file = File::open(&path).map_err(failed)?;
-    if !has_valid_checksum(&mut file).map_err(failed)? {
-        let text = format!("{} is damaged: its checksum is wrong; save it again", path.display());
-        return Err(CommandError::Etcd(text));
+    if let Some(reason) = objection(&mut file).map_err(failed)? {
+        return Err(CommandError::Etcd(format!("{} {reason}", path.display())));
     }
     let client = global.client()?.connect().await?;
     let (sender, mut found) = mpsc::channel(PAIRS_AHEAD);
     let wanted = range.clone();
-    std::thread::spawn(move || {
-        let read = read(file, &wanted, |found| sender.blocking_send(Ok(found)).is_ok());
-        if let Err(Stop::Unreadable(error)) = read {
-            // With nobody left to tell, an earlier error was told.
-            let _ = sender.blocking_send(Err(error));
-        }
+    let reader = tokio::task::spawn_blocking(move || {
+        read(file, &wanted, |found| sender.blocking_send(found).is_ok())
     });
 
     let mut target = Target::new(client);
     let mut progress = Progress::start("pairs imported", None);
     let mut summary = Summary::default();
     while let Some(found) = found.recv().await {
-        let unreadable = |error| CommandError::Etcd(format!("{}: {error}", path.display()));
-        match found.map_err(unreadable)? {
+        match found {
             Found::Lease { id, ttl } => target.grant(id, Some(ttl)).await?,
             Found::Pair(pair) => {
                 let revision = pair.mod_revision.unsigned_abs();
@@ -102,6 +100,10 @@ pub(super) async fn import(
         }
         target.renew_when_due().await?;
         progress.set(target.written());
+    }
+    // The channel also closes when the reader fails or panics.
+    if let Err(Stop::Unreadable(error)) = reader.await.map_err(|error| failed(error.into()))? {
+        return Err(CommandError::Etcd(format!("{}: {error}", path.display())));
     }
     target.flush().await?;
     progress.set(target.written());
@@ -117,18 +119,28 @@ pub(super) async fn import(
     Ok(terminal.flush()?)
 }
 
-/// Returns false when the file has a checksum that is not its own. A copy of the database has none.
-fn has_valid_checksum(file: &mut File) -> io::Result<bool> {
+/// Returns why a file cannot be imported, judging by its type, length and checksum. A copy of the
+/// database has no checksum.
+fn objection(file: &mut File) -> io::Result<Option<&'static str>> {
+    let mut magic = Vec::new();
+    (&mut *file).take(MAGIC.len() as u64).read_to_end(&mut magic)?;
+    if magic == MAGIC {
+        return Ok(Some(
+            "was saved from Chainfire, not from etcd; use 'chainfire snapshot restore'",
+        ));
+    }
     let bytes = file.seek(SeekFrom::End(0))?;
     file.seek(SeekFrom::Start(0))?;
-    if bytes % BLOCK_BYTES != CHECKSUM_BYTES {
-        return Ok(true);
+    match bytes % BLOCK_BYTES {
+        0 => return Ok(None),
+        CHECKSUM_BYTES => {}
+        _ => return Ok(Some("is not a database of etcd, or it is truncated; save it again")),
     }
     let mut hash = Sha256::new();
     io::copy(&mut (&mut *file).take(bytes - CHECKSUM_BYTES), &mut HashWriter(&mut hash))?;
     let mut known = [0; CHECKSUM_BYTES as usize];
     file.read_exact(&mut known)?;
-    Ok(hash.finish() == known)
+    Ok((hash.finish() != known).then_some("is damaged: its checksum is wrong; save it again"))
 }
 
 struct HashWriter<'a>(&'a mut Sha256);
@@ -153,26 +165,42 @@ fn read(
 ) -> Result<(), Stop> {
     let damaged = |_| Stop::Unreadable(BoltError::Damaged("a record is not one of etcd's"));
     let mut database = Bolt::open(file)?;
+    // First, so that damage is found before anything is written.
+    let mut last: HashMap<Bytes, Vec<u8>> = HashMap::new();
+    let mut before = Vec::new();
+    database.visit(b"key", |revision, value| {
+        if revision <= &before[..] {
+            return Err(BoltError::Damaged("its revisions are out of order").into());
+        }
+        revision.clone_into(&mut before);
+        let KeyValue { key, .. } = KeyValue::decode(value).map_err(damaged)?;
+        if is_tombstone(revision)? {
+            last.remove(&key);
+        } else if range.contains(&key) {
+            last.insert(key, revision.to_vec());
+        }
+        Ok::<_, Stop>(())
+    })?;
     database.visit(b"lease", |_, value| {
         let Lease { id, ttl } = Lease::decode(value).map_err(damaged)?;
         let ttl = Duration::from_secs(ttl.unsigned_abs());
         if take(Found::Lease { id, ttl }) { Ok(()) } else { Err(Stop::Unwanted) }
-    })?;
-    let mut last: HashMap<Bytes, Vec<u8>> = HashMap::new();
-    database.visit(b"key", |revision, value| {
-        let KeyValue { key, .. } = KeyValue::decode(value).map_err(damaged)?;
-        match revision.last() {
-            Some(b't') => drop(last.remove(&key)),
-            _ if range.contains(&key) => drop(last.insert(key, revision.to_vec())),
-            _ => {}
-        }
-        Ok::<_, Stop>(())
     })?;
     database.visit(b"key", |revision, value| {
         let pair = KeyValue::decode(value).map_err(damaged)?;
         let is_last = last.get(&pair.key).is_some_and(|last| last == revision);
         if !is_last || take(Found::Pair(pair)) { Ok(()) } else { Err(Stop::Unwanted) }
     })
+}
+
+/// Returns whether a revision is marked as a delete. The last byte alone does not decide this: it
+/// may belong to the sub-revision.
+fn is_tombstone(revision: &[u8]) -> Result<bool, BoltError> {
+    match revision.get(REVISION_BYTES..) {
+        Some([]) => Ok(false),
+        Some([b't']) => Ok(true),
+        _ => Err(BoltError::Damaged("a revision is malformed")),
+    }
 }
 
 /// Reads bytes that may be a snapshot.
