@@ -8,7 +8,8 @@
 //! master_key = "64 hex digits"      # secrets at rest are sealed under it
 //! ```
 //!
-//! While its keys are replaced the file has a second pair of them ([`SecondKeys`]).
+//! While its keys are replaced the file has a second pair of them ([`SecondKeys`]). Afterwards it
+//! keeps the old master key, for decryption only (`retired_keys`).
 //!
 //! Two more keys are derived from these, so that a node needs no other file: the first access key
 //! of the user root, which every founding node can store in the state, and the key with which a
@@ -24,6 +25,7 @@ use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use super::private_file::{self, KeyFileError};
+use super::retired_keys;
 use super::seal::{MasterKey, SealedFor, UnsealError};
 use super::token::TokenKey;
 use super::{Credentials, NODE_KEY_ID, PEER_KEY_ID, PEER_SERVICE, SecretKey, Signer, hex};
@@ -140,7 +142,7 @@ impl ClusterKey {
     }
 
     /// Takes the next step of replacing the keys; see [`SecondKeys`].
-    pub fn rotated(self, rng: &mut impl CryptoRng) -> (Self, RotationStep) {
+    pub fn rotated(mut self, rng: &mut impl CryptoRng) -> (Self, RotationStep) {
         match self.second {
             None => {
                 let (peer_secret, master_key) = draw_pair(rng);
@@ -148,7 +150,8 @@ impl ClusterKey {
                 (Self { second: Some(next), ..self }, RotationStep::Announced)
             }
             Some(next) if next.is_next => {
-                let SecondKeys { peer_secret, master_key, .. } = next;
+                let SecondKeys { peer_secret, mut master_key, .. } = next;
+                master_key.retired.append(&mut self.master_key.retired);
                 let previous = SecondKeys {
                     peer_secret: self.peer_secret,
                     master_key: self.master_key,
@@ -157,7 +160,10 @@ impl ClusterKey {
                 let second = Some(previous);
                 (Self { peer_secret, master_key, second, ..self }, RotationStep::Switched)
             }
-            Some(_) => (Self { second: None, ..self }, RotationStep::Finished),
+            Some(previous) => {
+                self.master_key.retired.push(previous.master_key);
+                (Self { second: None, ..self }, RotationStep::Finished)
+            }
         }
     }
 
@@ -191,19 +197,29 @@ impl ClusterKey {
     /// Returns the keys that authenticate the tokens of clients which cannot sign. Tokens are issued
     /// with the first.
     pub fn token_keys(&self) -> Vec<TokenKey> {
-        self.derive_each(TOKEN_LABEL).map(TokenKey::new).collect()
+        let key = |master: &MasterKey| derive(master.expose(), TOKEN_LABEL, self.cluster_id);
+        self.accepted_keys().map(key).map(TokenKey::new).collect()
     }
 
     /// Returns the keys that seal files, the one to seal with first.
     pub(super) fn file_keys(&self) -> Vec<Zeroizing<[u8; 32]>> {
-        self.derive_each(FILE_LABEL).collect()
+        self.all_keys().map(|master| derive(master.expose(), FILE_LABEL, self.cluster_id)).collect()
     }
 
-    /// Derives a key from each master key, the one in use first.
-    fn derive_each(&self, label: &'static [u8]) -> impl Iterator<Item = Zeroizing<[u8; 32]>> {
-        let second = self.second.as_ref().map(|second| &second.master_key);
-        let masters = [&self.master_key].into_iter().chain(second);
-        masters.map(move |master| derive(master.expose(), label, self.cluster_id))
+    /// Returns the master keys that are not retired, the one in use first.
+    fn accepted_keys(&self) -> impl Iterator<Item = &MasterKey> {
+        [&self.master_key].into_iter().chain(self.second.iter().map(|second| &second.master_key))
+    }
+
+    /// Returns every master key, the one in use first.
+    fn all_keys(&self) -> impl Iterator<Item = &MasterKey> {
+        self.accepted_keys().chain(&self.master_key.retired)
+    }
+
+    /// Returns the master keys that were in use before the current one.
+    pub(crate) fn former_keys(&self) -> impl Iterator<Item = &MasterKey> {
+        let previous = self.second.iter().filter(|second| !second.is_next);
+        previous.map(|previous| &previous.master_key).chain(&self.master_key.retired)
     }
 
     /// Opens a secret that was sealed under a master key of this cluster.
@@ -211,11 +227,8 @@ impl ClusterKey {
     /// # Errors
     /// When it was not sealed for this, or under another key.
     pub fn open(&self, sealed: &[u8], of: &SealedFor<'_>) -> Result<SecretKey, UnsealError> {
-        let opened = self.master_key.open(sealed, of);
-        match &self.second {
-            Some(second) => opened.or_else(|_| second.master_key.open(sealed, of)),
-            None => opened,
-        }
+        let opened = self.all_keys().find_map(|master| master.open(sealed, of).ok());
+        opened.map_or_else(|| self.master_key.open(sealed, of), Ok)
     }
 
     /// Returns the signer for frames between nodes.
@@ -259,7 +272,9 @@ impl ClusterKey {
         let digits = "peer_secret and master_key must be 64 lower-case hex digits";
         let pair =
             |peer: &str, master: &str| parse_pair(peer, master).ok_or_else(|| malformed(digits));
-        let (peer_secret, master_key) = pair(&file.peer_secret, &file.master_key)?;
+        let (peer_secret, mut master_key) = pair(&file.peer_secret, &file.master_key)?;
+        master_key.retired = retired_keys::parse(&text)
+            .ok_or_else(|| malformed("retired_key must be 64 lower-case hex digits in quotes"))?;
         let second = match (file.next, file.previous) {
             (None, None) => None,
             (Some(_), Some(_)) => {
@@ -319,6 +334,7 @@ impl ClusterKey {
             });
             write_pair(&mut text, &second.peer_secret, &second.master_key);
         }
+        retired_keys::write(&mut text, &self.master_key.retired);
         text
     }
 }

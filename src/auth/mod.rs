@@ -58,6 +58,8 @@ pub mod key_cache;
 #[doc(hidden)]
 pub mod password;
 #[cfg(feature = "server")]
+mod retired_keys;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod seal;
 #[cfg(feature = "server")]

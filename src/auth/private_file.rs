@@ -85,8 +85,18 @@ pub(crate) fn read(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
         return Err(KeyFileError::ReadableByOthers { path: path.to_owned(), mode });
     }
     let mut text = Zeroizing::new(String::new());
-    file.take(FILE_BYTES_MAX).read_to_string(&mut text).map_err(failed)?;
+    file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text).map_err(failed)?;
+    check_length(path, &text)?;
     Ok(text)
+}
+
+/// Refuses a text that cannot be read back whole.
+fn check_length(path: &Path, text: &str) -> Result<(), KeyFileError> {
+    if text.len() as u64 <= FILE_BYTES_MAX {
+        return Ok(());
+    }
+    let reason = "a key file is limited to 64 KiB; remove the lines that are no longer needed";
+    Err(KeyFileError::Malformed { path: path.to_owned(), reason })
 }
 
 /// Creates a file that only its owner can read. It is on the disk when this returns.
@@ -113,6 +123,7 @@ fn put(
     text: &str,
     name: impl FnOnce(&Path) -> io::Result<()>,
 ) -> Result<(), KeyFileError> {
+    check_length(path, text)?;
     let mut beside = path.as_os_str().to_owned();
     // Nobody can guess it, and so put something there.
     beside.push(format!(".{:016x}.unfinished", entropy::draw::<u64>()));

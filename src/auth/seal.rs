@@ -28,7 +28,11 @@ const DOMAIN: &[u8] = b"chainfire secret v1\0";
 
 /// The key under which secrets are sealed. It is never printed, and wiped when dropped.
 #[derive(Clone)]
-pub struct MasterKey(Zeroizing<[u8; 32]>);
+pub struct MasterKey {
+    bytes: Zeroizing<[u8; 32]>,
+    /// The keys that this one has replaced, oldest first; see `retired_keys`.
+    pub(super) retired: Vec<MasterKey>,
+}
 
 /// What a sealed secret belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,12 +61,12 @@ pub enum UnsealError {
 impl MasterKey {
     /// The key of these bytes.
     pub fn new(bytes: [u8; 32]) -> Self {
-        Self(Zeroizing::new(bytes))
+        Self { bytes: Zeroizing::new(bytes), retired: Vec::new() }
     }
 
     /// The bytes, for the key file.
     pub(super) fn expose(&self) -> &[u8; 32] {
-        &self.0
+        &self.bytes
     }
 
     /// Seals a secret. `nonce` must be random.
@@ -99,7 +103,7 @@ impl MasterKey {
     }
 
     fn cipher(&self) -> XChaCha20Poly1305 {
-        XChaCha20Poly1305::new(&Key::from(*self.0))
+        XChaCha20Poly1305::new(&Key::from(*self.bytes))
     }
 }
 

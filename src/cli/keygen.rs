@@ -86,7 +86,9 @@ fn rotate(file: &Path, terminal: &mut Terminal) -> Result<(), CommandError> {
             "when the leader's log says that every secret is sealed under the new master key, run \
              this command again"
         }
-        RotationStep::Finished => "then the old keys are worth nothing",
+        RotationStep::Finished => {
+            "the file keeps the old master key, only to decrypt earlier data and backups"
+        }
     };
     terminal.line(next)?;
     Ok(terminal.flush()?)

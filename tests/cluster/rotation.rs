@@ -1,6 +1,11 @@
 //! The keys of a cluster are replaced while it runs.
 
-use crate::harness::{Cluster, Load, chainfire, cluster_key_file, dump};
+use std::fs;
+
+use chainfire::auth::ClusterKey;
+
+use crate::backup::{done, refused, text};
+use crate::harness::{Cluster, Load, chainfire, cluster_key_file, dump, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_keys_of_a_cluster_are_replaced_while_it_is_written_to() {
@@ -46,4 +51,73 @@ async fn the_keys_of_a_cluster_are_replaced_while_it_is_written_to() {
     assert!(old.iter().all(|line| !new.contains(line)), "both were replaced");
     // Root signs with the key that it had.
     assert!(!dump(&client).await.expect("read").is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_and_backups_open_after_two_rotations_without_a_restart() {
+    let mut cluster = Cluster::new(1);
+    let [file, backups, opened] =
+        ["cluster-key.toml", "backups", "opened.snap"].map(|name| cluster.directory().join(name));
+    fs::copy(cluster_key_file(), &file).expect("copied with its mode");
+    fs::create_dir(&backups).expect("created");
+    cluster.nodes[0].set_cluster_key(&file);
+    cluster.start_all();
+    cluster.client().put("before", "v").await.expect("put");
+    let expected = dump(&cluster.client()).await.expect("read");
+    let config = format!("[backup]\nevery_seconds = 3600\nseal = true\ndirectory = {backups:?}\n");
+    cluster.nodes[0].set_config(&config);
+    cluster.nodes[0].restart();
+    let sealed = eventually("there is a backup", async || {
+        let mut paths = fs::read_dir(&backups).ok()?.flatten().map(|entry| entry.path());
+        paths.find(|path| path.extension().is_some_and(|it| it == "sealed"))
+    })
+    .await;
+
+    for _ in 0..6 {
+        done(&["keygen", "rotate", text(&file)]);
+    }
+    let key = ClusterKey::load(&file).expect("a key file");
+    assert_eq!((key.peer_secrets().len(), key.token_keys().len()), (1, 1), "only the newest");
+    cluster.nodes[0].restart();
+    assert_eq!(dump(&cluster.client()).await.expect("read"), expected);
+
+    done(&["snapshot", "unseal", text(&sealed), text(&opened), "--cluster-key", text(&file)]);
+    let mut restored = Cluster::new(1);
+    let node = &mut restored.nodes[0];
+    let restore = ["snapshot", "restore", text(&opened), "--data-dir", text(&node.data_dir)];
+    done(&[&restore[..], &["--name", &node.name, "--new-cluster"]].concat());
+    node.clear_initial_cluster();
+    node.set_cluster_key(&file);
+    restored.start_all();
+    assert_eq!(dump(&restored.client()).await.expect("read"), expected);
+
+    // Once the secrets are sealed again, the fields that earlier releases read are sufficient.
+    cluster.nodes[0].wait_logged("every secret is sealed under the new master key").await;
+    assert!(cluster.nodes[0].terminate().success());
+    let fields: toml::Table = fs::read_to_string(&file).expect("read").parse().expect("TOML");
+    assert_eq!(fields.len(), 4);
+    fs::write(&file, fields.to_string()).expect("written");
+    cluster.start_all();
+    assert_eq!(dump(&cluster.client()).await.expect("read"), expected);
+}
+
+#[test]
+fn a_rotation_that_would_lose_a_retired_key_leaves_the_file_unchanged() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("cluster-key.toml");
+    fs::copy(cluster_key_file(), &file).expect("copied with its mode");
+    let keys = fs::read_to_string(&file).expect("read");
+    let line = format!("#retired_key = \"{}\"\n", "ab".repeat(32));
+    let fitting = (64 * 1_024 - keys.len()) / line.len();
+    for (retired, reason) in [
+        (line.replacen("ab", "a", 1), "64 lower-case hex digits"),
+        (line.repeat(fitting), "64 KiB"),
+        (line.repeat(fitting + 1), "64 KiB"),
+    ] {
+        let before = format!("{keys}{retired}");
+        fs::write(&file, &before).expect("written");
+        let error = refused(&["keygen", "rotate", text(&file)]);
+        assert!(error.contains(reason), "{error}");
+        assert!(fs::read_to_string(&file).expect("read") == before);
+    }
 }

@@ -73,7 +73,7 @@ impl Actor for AuthActor {
         match &args.keyring {
             Some(keyring) => {
                 let (keyring, raft) = (Arc::clone(keyring), args.raft.clone());
-                if keyring.is_replacing() {
+                if keyring.has_former_keys() {
                     let (keyring, raft) = (Arc::clone(&keyring), raft.clone());
                     tasks.push(tokio::spawn(reseal::run(keyring, raft, args.access.clone())));
                 }

@@ -189,17 +189,25 @@ impl Keyring {
         self.cluster.second.as_ref().is_some_and(|second| !second.is_next)
     }
 
-    /// What is still sealed under the previous master key, sealed under the one in use; none when
+    /// Whether there is a previous or a retired master key.
+    pub(super) fn has_former_keys(&self) -> bool {
+        self.cluster.former_keys().next().is_some()
+    }
+
+    /// What is still sealed under a former master key, sealed under the one in use; none when
     /// nothing is. No more than one command takes.
     pub(super) fn resealed(
         &self,
         tables: &AccessTables,
         rng: &mut impl CryptoRng,
     ) -> Option<AccessOperation> {
-        let previous = self.cluster.second.as_ref().filter(|second| !second.is_next)?;
         let mut reseal = |of: &str, id: &str, version: u64, sealed: &[u8]| {
             let sealed_for = self.sealed_for(id, version);
-            let secret = previous.master_key.open(sealed, &sealed_for).ok()?;
+            if self.cluster.master_key.open(sealed, &sealed_for).is_ok() {
+                return None;
+            }
+            let secret =
+                self.cluster.former_keys().find_map(|key| key.open(sealed, &sealed_for).ok())?;
             let mut nonce = [0; NONCE_BYTES];
             rng.fill_bytes(&mut nonce);
             let sealed = self.cluster.master_key.seal(&secret, &sealed_for, nonce).into();
@@ -357,7 +365,7 @@ mod tests {
         let (switched, _) = announced.clone().rotated(&mut entropy::source());
         let (finished, _) = switched.clone().rotated(&mut entropy::source());
         let resealed = |cluster| ring_of(cluster).resealed(&tables, &mut entropy::source());
-        assert!(resealed(&announced).is_none() && resealed(&finished).is_none());
+        assert!(resealed(&announced).is_none() && resealed(&finished).is_some());
         let Some(AccessOperation::Reseal { keys, passwords }) = resealed(&switched) else {
             panic!("two secrets are sealed under the previous key")
         };

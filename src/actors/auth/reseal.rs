@@ -1,8 +1,8 @@
 //! Seals secrets under the new master key while the cluster's keys are replaced.
 //!
 //! The leader does it as soon as its own key file says that the new key is used. By then every member
-//! accepts it. When nothing is sealed under the previous key any more, an operator may take that key
-//! out of the files.
+//! accepts it. Secrets under a retired key are sealed again too: they come from an old backup, or from a
+//! rotation whose restarts were skipped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +21,14 @@ const PROPOSAL_MAX: Duration = Duration::from_secs(5);
 /// The pause before this node looks again whether it leads.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs for as long as the node does. Without a previous key there is nothing to do.
+/// Runs for as long as the node does. Without a former key there is nothing to do.
 pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, mut access: AccessWatch) {
-    let mut is_done = false;
+    // Operators wait for the log line in step 2, so an earlier rotation must not produce it.
+    let mut is_done = !keyring.is_replacing();
     loop {
         let tables = Arc::clone(&access.borrow_and_update());
         let rest = keyring.resealed(&tables, &mut entropy::source());
+        is_done &= rest.is_none();
         match rest {
             Some(operation) if raft.leads() => {
                 let write = ForwardedWrite::of_cluster(Operation::Access(operation));
