@@ -311,7 +311,8 @@ pub struct TlsSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct EtcdConfig {
-    /// Most bytes in the response to one range. A larger range is refused.
+    /// Most bytes in the response to one range. A larger range is refused. Also limits the events
+    /// that a watch receives for one revision, though never to less than 16 MiB.
     pub range_bytes_max: u64,
 }
 

@@ -7,7 +7,7 @@ use metrics::Label;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::time::MissedTickBehavior;
 
-use super::catalogue::{Metric, node, peers};
+use super::catalogue::{Metric, node, peers, requests};
 use super::peers::PeerMetrics;
 use super::raft::RaftMetrics;
 use super::rates::Rates;
@@ -69,6 +69,7 @@ impl NodeMetrics {
             metrics.expect(&node::HEALS, [("outcome", outcome)]);
         }
         metrics.expect(&node::BACKUPS_FAILED, []);
+        metrics.expect(&requests::WATCHES_TOO_LARGE, []);
         for outcome in ["joined", "failed", "cancelled"] {
             metrics.expect(&peers::JOINS_ENDED, [("outcome", outcome)]);
         }

@@ -86,6 +86,11 @@ impl NodeMetrics {
         ends.set(seconds.unwrap_or_default() as f64);
     }
 
+    /// Counts a watch that was cancelled because a revision exceeded the response limit.
+    pub(crate) fn watch_too_large(&self) {
+        self.registry().counter(&c::WATCHES_TOO_LARGE, Vec::new()).increment(1);
+    }
+
     /// Sets how many watches clients have on this node.
     pub fn watches(&self, watches: usize) {
         self.registry().gauge(&c::WATCHES, Vec::new()).set(watches as f64);

@@ -6,12 +6,14 @@ use std::net::TcpStream;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use chainfire::client::Client;
+use chainfire::types::KeyRange;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 use crate::backup::{done, refused, text};
 use crate::harness::{Cluster, Node, PATIENCE, dump, free_address, root_credentials};
+use crate::join::metric;
 
 fn start(config: &str) -> Cluster {
     let mut cluster = Cluster::new(1);
@@ -88,4 +90,55 @@ async fn a_snapshot_saved_through_the_etcd_api_restores_unless_it_is_damaged() {
             refused(&["snapshot", "status", text(&file)]);
         }
     }
+}
+
+/// Watches `k/` with previous values, and returns the responses after the creation.
+fn watch(node: &Node, from: u64, fragment: bool) -> impl Iterator<Item = Value> + use<> {
+    let [key, end] = ["k/", "k0"].map(|key| BASE64_STANDARD.encode(key));
+    let create = json!({
+        "key": key, "range_end": end, "prev_kv": true, "start_revision": from, "fragment": fragment
+    });
+    let mut responses = stream(node, "/v3/watch", &json!({"create_request": create}));
+    assert_eq!(responses.next().expect("a response")["created"], true);
+    responses
+}
+
+/// Joins fragments as a client does. Returns the number of messages and of events in a response.
+fn next_response(messages: &mut impl Iterator<Item = Value>) -> (usize, usize) {
+    let mut events = 0;
+    for (index, message) in messages.enumerate() {
+        events += message["events"].as_array().map_or(0, Vec::len);
+        if message["fragment"] != true {
+            return (index + 1, events);
+        }
+    }
+    panic!("the stream ended");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_revision_is_one_watch_response_with_and_without_fragments() {
+    let cluster = start("");
+    let (client, node) = (cluster.client(), &cluster.nodes[0]);
+    fill(&client, 300, 100_000).await;
+    let mut live = watch(node, 0, false);
+    let revision = client.delete_range(KeyRange::prefix("k/")).await.expect("deleted").revision;
+    assert_eq!(next_response(&mut live), (1, 300));
+    let mut replayed = watch(node, revision, true);
+    let (fragments, events) = next_response(&mut replayed);
+    assert!(fragments >= 15 && events == 300, "{events} events in {fragments} fragments");
+    client.put("k/after", "v").await.expect("put");
+    assert_eq!([next_response(&mut live), next_response(&mut replayed)], [(1, 1); 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revision_above_the_limit_cancels_the_watch_and_none_of_it_is_sent() {
+    let cluster = start("[etcd]\nrange_bytes_max = 17000000\n");
+    let (client, node) = (cluster.client(), &cluster.nodes[0]);
+    fill(&client, 18, 1_000_000).await;
+    let mut responses = watch(node, 0, false);
+    client.delete_range(KeyRange::prefix("k/")).await.expect("deleted");
+    let response = responses.next().expect("a response");
+    assert!(response["canceled"] == true && response["events"].is_null());
+    assert!(response["cancel_reason"].to_string().contains("raise range_bytes_max"), "{response}");
+    assert_eq!(metric(node, "chainfire_watches_too_large_total"), 1.0);
 }

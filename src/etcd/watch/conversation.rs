@@ -1,6 +1,6 @@
 //! What is said on one stream.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,16 +21,13 @@ use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::rpc::api;
 use crate::service::Watcher;
-use crate::types::{
-    CreateWatch, KeyRange, KeyValue, RequestError, WatchEnd, WatchEvent, WatchUpdate,
-};
+use crate::types::{CreateWatch, KeyRange, RequestError, WatchEnd, WatchEvent, WatchUpdate};
 
 /// About how much is read for one response, in bytes.
 const UPDATE_BYTES: usize = 4 * 1_024 * 1_024;
 
-/// Most events of one revision that are gathered for one response, and most bytes of them.
-const GATHERED_EVENTS_MAX: usize = 65_536;
-const GATHERED_BYTES_MAX: usize = 4 * UPDATE_BYTES;
+/// Bytes of events in one revision that a watch is sent, however low `range_bytes_max` is.
+const REVISION_BYTES_MIN: usize = 4 * UPDATE_BYTES;
 
 /// How long nothing happens until it is looked whether anybody is to be told so.
 const QUIET: Duration = Duration::from_secs(30);
@@ -56,8 +53,6 @@ pub(super) struct Conversation {
     needs_leader: bool,
     send: mpsc::Sender<Result<WatchResponse, Failure>>,
     watches: HashMap<i64, Watching>,
-    /// Those of them that have events of which more may come.
-    parts: BTreeSet<i64>,
     /// The id for the next watch whose client names none.
     next_id: i64,
     /// Whether the client waits to hear how far all watches are.
@@ -76,10 +71,6 @@ struct Watching {
     wants_progress: bool,
     /// When it was last sent something.
     told: Instant,
-    /// The events of a revision of which more are to come.
-    part: Vec<WatchEvent>,
-    /// Their bytes.
-    part_bytes: usize,
 }
 
 /// The client has gone.
@@ -102,7 +93,10 @@ impl Conversation {
         context: Context,
         send: mpsc::Sender<Result<WatchResponse, Failure>>,
     ) -> Self {
-        let watcher = context.caller().map(|caller| Arc::new(api.service.watcher(caller)));
+        let bytes_max =
+            usize::try_from(api.range_bytes_max).unwrap_or(usize::MAX).max(REVISION_BYTES_MIN);
+        let watcher = context.caller().map(|caller| api.service.watcher(caller));
+        let watcher = watcher.map(|watcher| Arc::new(watcher.with_whole_revisions(bytes_max)));
         Self {
             timeout: api.timeout,
             api,
@@ -110,7 +104,6 @@ impl Conversation {
             needs_leader: context.needs_leader,
             send,
             watches: HashMap::new(),
-            parts: BTreeSet::new(),
             next_id: 0,
             is_progress_asked: false,
         }
@@ -186,9 +179,7 @@ impl Conversation {
         match &self.watcher {
             Ok(watcher) => {
                 let watcher = Arc::clone(watcher);
-                // What is held back waits only for what is there already.
-                let wait = if self.parts.is_empty() { QUIET } else { Duration::ZERO };
-                Box::pin(async move { watcher.next(wait, UPDATE_BYTES).await })
+                Box::pin(async move { watcher.next(QUIET, UPDATE_BYTES).await })
             }
             Err(_) => Box::pin(std::future::pending()),
         }
@@ -255,8 +246,6 @@ impl Conversation {
             takes_fragments: create.fragment,
             wants_progress: create.progress_notify,
             told: Instant::now(),
-            part: Vec::new(),
-            part_bytes: 0,
         };
         let deadline = Instant::now() + self.timeout;
         Ok(Some(Box::pin(async move {
@@ -334,19 +323,8 @@ impl Conversation {
         };
         for update in updates {
             match update {
-                WatchUpdate::Events { id, mut events, is_part } => {
-                    let id = id.cast_signed();
-                    // A watch that was cancelled meanwhile is told nothing more.
-                    let Some(watching) = self.watches.get_mut(&id) else { continue };
-                    watching.part_bytes += events.iter().map(bytes_of).sum::<usize>();
-                    watching.part.append(&mut events);
-                    let is_full = watching.part.len() >= GATHERED_EVENTS_MAX
-                        || watching.part_bytes >= GATHERED_BYTES_MAX;
-                    if !is_part || is_full {
-                        self.tell_events(id, progress_revision).await?;
-                    } else {
-                        self.parts.insert(id);
-                    }
+                WatchUpdate::Events { id, events, .. } => {
+                    self.tell_events(id.cast_signed(), events, progress_revision).await?;
                 }
                 WatchUpdate::Ended { id, reason } => {
                     self.on_ended(id.cast_signed(), reason).await?;
@@ -355,21 +333,20 @@ impl Conversation {
             }
         }
         let Some(revision) = progress_revision else { return Ok(()) };
-        // Nothing more was to come.
-        for id in std::mem::take(&mut self.parts) {
-            self.tell_events(id, progress_revision).await?;
-        }
         self.on_progress(revision).await
     }
 
-    /// Tells a watch the events that were gathered for it. `reached`: the revision up to which every
+    /// Tells a watch the events of some whole revisions. `reached`: the revision up to which every
     /// watch knows everything with them, if there is nothing more.
-    async fn tell_events(&mut self, id: i64, reached: Option<u64>) -> Result<(), Gone> {
+    async fn tell_events(
+        &mut self,
+        id: i64,
+        events: Vec<WatchEvent>,
+        reached: Option<u64>,
+    ) -> Result<(), Gone> {
+        // A watch that was cancelled meanwhile is told nothing more.
         let Some(watching) = self.watches.get_mut(&id) else { return Ok(()) };
         watching.told = Instant::now();
-        watching.part_bytes = 0;
-        let events = std::mem::take(&mut watching.part);
-        self.parts.remove(&id);
         let last = events.last().map_or(0, |event| event.kv.mod_revision);
         let is_history = last < watching.created_at;
         let revision = reached.filter(|_| is_history).unwrap_or(last);
@@ -439,11 +416,6 @@ impl Conversation {
 fn interrupted(error: RequestError) -> Failure {
     let failure = Failure::from(error);
     if failure == Failure::NO_LEADER { Failure::STOPPED } else { failure }
-}
-
-fn bytes_of(event: &WatchEvent) -> usize {
-    let pairs = std::iter::once(&event.kv).chain(&event.prev_kv);
-    pairs.map(|pair| pair.key.len() + pair.value.len() + size_of::<KeyValue>()).sum()
 }
 
 /// The text with which etcd refuses a watch. Clients search in it.

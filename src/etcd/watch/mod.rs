@@ -10,8 +10,8 @@
 //!
 //! # What must stay true
 //! - Requests are answered in order, and no event of a watch comes before it was said to be created.
-//! - The events of one revision are in one response, unless the client takes fragments or they are
-//!   very many.
+//! - The events of one revision are in one response. If the client takes fragments, nothing else is
+//!   sent between those of a response.
 //! - A stream goes on when the client says that it will ask for nothing more.
 //! - What a client does not read is not read from the store either.
 

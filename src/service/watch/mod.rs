@@ -5,7 +5,8 @@
 //!
 //! # What must stay true
 //! - Each watch is told of every change of its keys that its filters let through, once, in the order
-//!   of revisions. A revision that does not fit one update goes on in the next one of the watch.
+//!   of revisions. A revision that does not fit one update goes on in the next one of the watch,
+//!   unless the caller asks for whole revisions.
 //! - The right to read is asked again before each update, and whenever users or roles change, also
 //!   while the caller does not wait.
 //! - A response has a bounded size, whatever was there before each change: it holds one change at
@@ -14,6 +15,7 @@
 //!   gave up on a call makes them anew, from where each was.
 
 mod telling;
+mod whole_revisions;
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -35,10 +37,10 @@ use crate::actors::watch::{ReadyWatches, Watch};
 use crate::machine::{self, StateView as _};
 use crate::rpc::api::{WatchRequest, WatchResponse};
 use crate::types::{
-    CreateWatch, KeyRange, RangeRequest, RequestError, Revision, WatchEnd, WatchEvent, WatchId,
-    WatchUpdate,
+    CreateWatch, KeyRange, RangeRequest, RequestError, Revision, WatchEnd, WatchId, WatchUpdate,
 };
-use telling::{Room, Told, tell, tell_page};
+use telling::{Room, Step, tell, tell_page};
+use whole_revisions::WholeRevisions;
 
 /// How long updates are gathered at a time. Meanwhile no watch is added or ended, and one that reads a long
 /// history must not keep the others silent.
@@ -61,22 +63,20 @@ struct Watches {
     by_id: HashMap<WatchId, Arc<Watch>>,
     /// Whether updates were being made when the caller gave up.
     is_broken: bool,
+    /// Present when no update may end within a revision.
+    whole: Option<WholeRevisions>,
 }
 
 impl Watches {
+    /// The watch whose revision is being joined, and that revision.
+    fn pending(&self) -> Option<(Arc<Watch>, u64)> {
+        self.whole.as_ref()?.pending()
+    }
+
     /// Whether the watch has not ended.
     fn knows(&self, watch: &Arc<Watch>) -> bool {
         self.by_id.get(&watch.id).is_some_and(|known| Arc::ptr_eq(known, watch))
     }
-}
-
-/// What one watch had to tell.
-enum Step {
-    Tell(Vec<WatchEvent>, bool),
-    Nothing,
-    /// What comes next does not fit the response.
-    Full,
-    End(WatchEnd),
 }
 
 impl Session {
@@ -97,6 +97,15 @@ impl Session {
 impl Watcher {
     fn backend(&self) -> &Arc<Backend> {
         &self.session.backend
+    }
+
+    /// Never splits a revision between updates. A watch ends if its events in one revision exceed
+    /// `bytes_max`.
+    #[must_use]
+    pub fn with_whole_revisions(mut self, bytes_max: usize) -> Self {
+        let metrics = self.backend().metrics.clone();
+        self.watches.get_mut().whole = Some(WholeRevisions::new(bytes_max, metrics));
+        self
     }
 
     /// Does what a caller asks over a connection.
@@ -203,6 +212,9 @@ impl Watcher {
         let watch = watches.by_id.remove(&id);
         if let Some(watch) = &watch {
             self.backend().watches.remove(watch);
+            if let Some(whole) = &mut watches.whole {
+                whole.forget(watch);
+            }
             self.ready.forget_ended(watches.by_id.len(), |ready| watches.knows(ready));
         }
         watch.is_some()
@@ -296,12 +308,23 @@ impl Watcher {
         let (mut updates, mut room) = (Vec::new(), Room::new(bytes_max));
         let turn_ends = Instant::now() + TURN_MAX;
         while room.is_left() && Instant::now() < turn_ends {
-            let Some(watch) = self.ready.take() else { break };
+            // A pending watch also stays in the queue, so no progress is reported past it.
+            let (watch, step_room, to) = match watches.pending() {
+                Some((watch, revision)) => (watch, Room::new(bytes_max), revision),
+                None => match self.ready.take() {
+                    Some(watch) => (watch, room, u64::MAX),
+                    None => break,
+                },
+            };
             let id = watch.id;
             if !watches.knows(&watch) {
                 continue;
             }
-            match self.step(&watch, room).await? {
+            let mut step = self.step(&watch, step_room, to).await?;
+            if let Some(whole) = &mut watches.whole {
+                step = whole.join(&watch, step);
+            }
+            match step {
                 Step::Nothing => {}
                 Step::Full => break,
                 Step::Tell(events, is_part) => {
@@ -315,17 +338,22 @@ impl Watcher {
                 }
             }
         }
+        if !self.ready.is_empty() {
+            // The turn may have ended without an update.
+            self.ready.came.notify_one();
+        }
         watches.is_broken = false;
         Ok(updates)
     }
 
-    /// Takes a watch a bounded step further, if its caller may read its keys.
-    async fn step(&self, watch: &Arc<Watch>, room: Room) -> Result<Step, RequestError> {
+    /// Takes a watch a bounded step further, if its caller may read its keys. History is read up
+    /// to main revision `to` at most.
+    async fn step(&self, watch: &Arc<Watch>, room: Room, to: u64) -> Result<Step, RequestError> {
         let decided_by = match self.check_right(&watch.range) {
             Ok(auth_revision) => auth_revision,
             Err(denied) => return Ok(Step::End(denied)),
         };
-        let step = self.advance(watch, room).await?;
+        let step = self.advance(watch, room, to).await?;
         if !matches!(step, Step::Tell(..)) {
             return Ok(step);
         }
@@ -336,9 +364,9 @@ impl Watcher {
         Ok(still.map_or_else(|error| Step::End(denied(&error)), |()| step))
     }
 
-    async fn advance(&self, watch: &Arc<Watch>, room: Room) -> Result<Step, RequestError> {
+    async fn advance(&self, watch: &Arc<Watch>, room: Room, to: u64) -> Result<Step, RequestError> {
         if let Some(from) = watch.behind() {
-            return self.read_history(watch, from, room).await;
+            return self.read_history(watch, from, to, room).await;
         }
         let (hub, raft) = (&self.backend().watches, &self.backend().raft);
         let Some(revision) = watch.next_touched() else { return Ok(Step::Nothing) };
@@ -361,10 +389,11 @@ impl Watcher {
         &self,
         watch: &Arc<Watch>,
         from: Revision,
+        to: u64,
         room: Room,
     ) -> Result<Step, RequestError> {
         let (hub, raft) = (self.backend().watches.clone(), self.backend().raft.clone());
-        let seen = hub.seen();
+        let seen = hub.seen().min(to);
         if from.main > seen {
             hub.catch_up(watch, from.main - 1);
             return Ok(Step::Nothing);
@@ -386,19 +415,6 @@ impl Watcher {
             Ok(told.into())
         });
         read.await.map_err(|_| stopping())?
-    }
-}
-
-impl From<Told> for Step {
-    fn from(told: Told) -> Self {
-        match (told.events.is_empty(), told.is_full) {
-            (false, _) => {
-                let is_part = told.is_part();
-                Self::Tell(told.events, is_part)
-            }
-            (true, true) => Self::Full,
-            (true, false) => Self::Nothing,
-        }
     }
 }
 

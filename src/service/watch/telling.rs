@@ -8,7 +8,9 @@ use crate::rpc::sizes::WireSize as _;
 use crate::service::limits::WATCH_READ_BYTES;
 use crate::storage::StorageError;
 use crate::storage::state::View;
-use crate::types::{Event, EventKind, KeyRange, KeyValue, RangeRequest, Revision, WatchEvent};
+use crate::types::{
+    Event, EventKind, KeyRange, KeyValue, RangeRequest, Revision, WatchEnd, WatchEvent,
+};
 
 /// What the end of a watch counts, in bytes: about its longest reason.
 const END_BYTES: usize = 256;
@@ -67,6 +69,28 @@ impl Told {
     pub(super) fn is_part(&self) -> bool {
         let last = self.events.last().map(|event| event.kv.mod_revision);
         self.next.is_some_and(|next| next.sub > 0 && last == Some(next.main))
+    }
+}
+
+/// What one watch had to tell.
+pub(super) enum Step {
+    Tell(Vec<WatchEvent>, bool),
+    Nothing,
+    /// What comes next does not fit the response.
+    Full,
+    End(WatchEnd),
+}
+
+impl From<Told> for Step {
+    fn from(told: Told) -> Self {
+        match (told.events.is_empty(), told.is_full) {
+            (false, _) => {
+                let is_part = told.is_part();
+                Self::Tell(told.events, is_part)
+            }
+            (true, true) => Self::Full,
+            (true, false) => Self::Nothing,
+        }
     }
 }
 

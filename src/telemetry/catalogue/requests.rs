@@ -73,6 +73,12 @@ pub const ACCESS_KEY_ENDS: Metric = gauge(
 pub const WATCHES: Metric =
     gauge("chainfire_watches", Unit::Count, "Watches of clients on this node; at most 1048576.");
 
+/// No label.
+pub const WATCHES_TOO_LARGE: Metric = counter(
+    "chainfire_watches_too_large_total",
+    "Watches cancelled because the events of one revision exceeded etcd.range_bytes_max.",
+);
+
 /// See ADR 0014.
 pub const SESSIONS: Metric = gauge(
     "chainfire_sessions",
@@ -109,6 +115,7 @@ pub(super) const ALL: &[Metric] = &[
     TLS_RELOADS,
     ACCESS_KEY_ENDS,
     WATCHES,
+    WATCHES_TOO_LARGE,
     SESSIONS,
     SESSION_ANSWER_BYTES,
     SIGNATURES,
