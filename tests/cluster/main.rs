@@ -31,6 +31,7 @@ mod join;
 #[cfg(debug_assertions)]
 mod join_faults;
 mod leasing;
+mod log_limit;
 mod lost_entries;
 mod membership;
 mod messages;

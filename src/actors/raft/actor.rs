@@ -23,7 +23,7 @@ use super::core::Core;
 use super::distance::warn_of_distances;
 use super::handle::RaftHandle;
 use super::heartbeat::send_heartbeats;
-use super::retention::{RetentionInput, is_snapshot_due, purge_up_to};
+use super::retention::{RetentionInput, is_snapshot_due, is_snapshot_recent, purge_up_to};
 use super::silence::Timings;
 use crate::actors::supervisor_message::SupervisorMessage;
 use crate::actors::timer::Timer;
@@ -181,10 +181,7 @@ fn on_tend_log(state: &mut RaftState, myself: ActorRef<RaftMessage>) {
 
 /// Purges the log where that is due. Returns whether a snapshot is due.
 async fn tend_log(core: Arc<Core>, config: RaftConfig) -> bool {
-    let read = Arc::clone(&core);
-    // The sizes are read from the databases, which may block.
-    let input = tokio::task::spawn_blocking(move || retention_input(&read, &config)).await;
-    let Ok(input) = input else { return false };
+    let Some(input) = read_retention_input(&core, config).await else { return false };
     if let Some(up_to) = purge_up_to(&input) {
         tracing::debug!(up_to, "purging the log");
         // An error means that consensus has stopped, which `watch_consensus` reports.
@@ -201,13 +198,13 @@ fn on_snapshot_due(state: &mut RaftState, myself: ActorRef<RaftMessage>) {
     }
     state.building = true;
     let core = state.args.raft.core.clone();
-    let recent_entries = state.args.config.snapshot_every_entries / 2;
+    let config = state.args.config.clone();
     tokio::spawn(async move {
-        let applied = core.applied_log_id().map_or(0, |applied| applied.index);
+        let input = read_retention_input(&core, config).await;
         // One that was written to be given away serves as well.
         let is_recent = |file: &SnapshotFile| {
-            let last = file.header().last_log_id.map_or(0, |last| last.index);
-            applied.saturating_sub(last) < recent_entries
+            let last = file.header().last_log_id.map(|last| last.index);
+            input.as_ref().is_some_and(|input| is_snapshot_recent(input, last))
         };
         let built = core.state.prepare_snapshot(is_recent).await;
         if built.is_ok() {
@@ -237,6 +234,13 @@ fn on_hand_over(state: &RaftState, reply: oneshot::Sender<()>) {
         // The supervisor waits with a limit of its own and may be gone.
         let _ = reply.send(());
     });
+}
+
+/// Returns none when the runtime stops.
+async fn read_retention_input(core: &Arc<Core>, config: RaftConfig) -> Option<RetentionInput> {
+    let core = Arc::clone(core);
+    // The sizes are read from the databases, which may block.
+    tokio::task::spawn_blocking(move || retention_input(&core, &config)).await.ok()
 }
 
 fn retention_input(core: &Core, config: &RaftConfig) -> RetentionInput {

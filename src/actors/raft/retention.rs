@@ -61,6 +61,11 @@ pub(super) fn is_snapshot_due(input: &RetentionInput) -> bool {
         || input.log_bytes >= half + quarter && bytes_since >= quarter
 }
 
+/// Whether an existing snapshot file that ends at `last` makes a new one unnecessary.
+pub(super) fn is_snapshot_recent(input: &RetentionInput, last: Option<u64>) -> bool {
+    !is_snapshot_due(&RetentionInput { snapshot: last, ..input.clone() })
+}
+
 /// The index up to which to purge (inclusive), or none when there is nothing worth purging.
 pub(super) fn purge_up_to(input: &RetentionInput) -> Option<u64> {
     let mut up_to = unneeded(input)?.min(input.snapshot?);
