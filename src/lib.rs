@@ -81,6 +81,9 @@
 //!
 //! Imports only go down; `tests/floors.rs` checks it.
 
+// These macros panic when the stream cannot be written.
+#![cfg_attr(not(test), deny(clippy::print_stderr, clippy::print_stdout))]
+
 // The crate's promise.
 pub mod auth;
 pub mod client;

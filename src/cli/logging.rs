@@ -8,6 +8,8 @@ use std::io::IsTerminal;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{EnvFilter, reload};
 
+use super::log_output::LogOutput;
+
 /// The environment variable that overrides [`DEFAULT_FILTER`].
 pub const FILTER_VARIABLE: &str = "CHAINFIRE_LOG";
 
@@ -67,7 +69,7 @@ pub fn init(filter: Option<&str>, format: LogFormat) -> Result<LogFilter, Loggin
     let is_terminal = std::io::stderr().is_terminal();
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
+        .with_writer(|| LogOutput)
         .with_ansi(is_terminal && format == LogFormat::Text);
     match format {
         LogFormat::Text => {

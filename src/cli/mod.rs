@@ -37,6 +37,7 @@ mod keygen;
 mod keys;
 mod lease;
 mod lock;
+mod log_output;
 pub mod logging;
 mod members;
 mod output;

@@ -13,6 +13,7 @@
 //! where they go (`cli`'s `logging` for the binary, the embedder otherwise).
 
 pub mod catalogue;
+mod dropped_lines;
 mod family;
 mod node;
 mod node_metrics;
@@ -28,6 +29,7 @@ mod storage;
 mod tests;
 mod tls;
 
+pub use dropped_lines::count_dropped_log_line;
 pub use node_metrics::{NodeMetrics, UPKEEP_INTERVAL, UpkeepTask};
 pub use peers::{JoinGauges, PeerProgress};
 pub use raft::RaftGauges;

@@ -8,6 +8,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::time::MissedTickBehavior;
 
 use super::catalogue::{Metric, node, peers, requests};
+use super::dropped_lines::dropped_log_lines;
 use super::peers::PeerMetrics;
 use super::raft::RaftMetrics;
 use super::rates::Rates;
@@ -94,6 +95,7 @@ impl NodeMetrics {
     /// [`on_scrape`](Self::on_scrape): call it where blocking for a moment is allowed.
     pub fn render(&self) -> String {
         self.ask_sources();
+        self.registry().counter(&node::LOG_LINES_DROPPED, Vec::new()).absolute(dropped_log_lines());
         metrics::with_local_recorder(&self.registry().recorder, || self.inner.process.collect());
         self.inner.handle.render()
     }

@@ -32,6 +32,7 @@ mod join;
 mod join_faults;
 mod leasing;
 mod log_limit;
+mod logging;
 mod lost_entries;
 mod membership;
 mod messages;

@@ -67,6 +67,12 @@ pub const BACKUP_INTERVAL: Metric = gauge(
 pub const BACKUPS_FAILED: Metric =
     counter("chainfire_backups_failed_total", "Backups that this node could not take or hand on.");
 
+/// No label.
+pub const LOG_LINES_DROPPED: Metric = counter(
+    "chainfire_log_lines_dropped_total",
+    "Log lines that were dropped because standard error could not be written.",
+);
+
 /// All of them.
 pub(super) const ALL: &[Metric] = &[
     BUILD_INFO,
@@ -79,4 +85,5 @@ pub(super) const ALL: &[Metric] = &[
     BACKUP_LAST,
     BACKUP_INTERVAL,
     BACKUPS_FAILED,
+    LOG_LINES_DROPPED,
 ];

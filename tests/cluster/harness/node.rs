@@ -180,9 +180,14 @@ impl Node {
 
     /// Starts the process. [`wait_ready`](Self::wait_ready) says when it serves.
     pub fn start(&mut self) {
+        let log = File::options().create(true).append(true).open(&self.log);
+        self.start_logging_to(log.expect("a writable directory").into());
+    }
+
+    /// Starts the process with `log` as its standard error.
+    pub fn start_logging_to(&mut self, log: Stdio) {
         assert!(self.process.is_none(), "{} runs already", self.name);
         self.logged_before = self.log_bytes().len();
-        let log = File::options().create(true).append(true).open(&self.log);
         let etcd = self.etcd.map_or("off".to_owned(), |address| address.to_string());
         // A file at its limit is a failed write, not a signal that ends the process.
         let mut command = Command::new("sh");
@@ -207,7 +212,7 @@ impl Node {
         let mut child = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(log.expect("a writable directory"))
+            .stderr(log)
             .spawn()
             .expect("the binary starts");
         let output = Arc::new(Output::default());

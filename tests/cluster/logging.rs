@@ -1,0 +1,43 @@
+//! A node keeps working while its standard error fails.
+
+use std::io::{Read as _, Write as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+
+use crate::backup::{done, text};
+use crate::harness::{Cluster, eventually};
+use crate::join::metric;
+
+const DROPPED: &str = "chainfire_log_lines_dropped_total";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_lines_are_dropped_and_counted_while_standard_error_fails() {
+    // A full non-blocking socket fails every write until it is read.
+    let (mut reader, mut writer) = UnixStream::pair().expect("a socket pair");
+    for socket in [&reader, &writer] {
+        socket.set_nonblocking(true).expect("a socket");
+    }
+    while writer.write(b"\n").is_ok() {}
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].start_logging_to(OwnedFd::from(writer).into());
+    cluster.nodes[0].wait_ready();
+    let (endpoint, file) = (cluster.endpoints(), cluster.directory().join("backup.snap"));
+    assert!(metric(&cluster.nodes[0], DROPPED) > 0.0);
+
+    let mut log = Vec::new();
+    reader.read_to_end(&mut log).expect_err("drained and still open");
+    done(&["--endpoints", &endpoint, "snapshot", "save", text(&file)]);
+    eventually("logging resumes", async || {
+        reader.read_to_end(&mut log).expect_err("drained and still open");
+        String::from_utf8_lossy(&log).contains("wrote a snapshot").then_some(())
+    })
+    .await;
+
+    drop(reader);
+    let before = metric(&cluster.nodes[0], DROPPED);
+    let joined = cluster.join("n2");
+    cluster.client().put("key", "value").await.expect("put");
+    assert!(metric(&cluster.nodes[0], DROPPED) > before);
+    assert_eq!(metric(&cluster.nodes[joined], DROPPED), 0.0);
+    assert!(cluster.nodes[0].terminate().success());
+}
