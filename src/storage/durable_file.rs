@@ -5,12 +5,17 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use super::StorageError;
 
 /// The end of the name of a file still being written; what carries it may be removed at start.
 pub(crate) const UNFINISHED_SUFFIX: &str = ".unfinished";
+
+/// Whether a write with `O_DSYNC` survives a power failure. On macOS it may stay in the drive's
+/// cache until an `F_FULLFSYNC`, which `sync_data`, `sync_all` and LMDB's sync issue there.
+pub(crate) const IS_DSYNC_DURABLE: bool = !cfg!(target_vendor = "apple");
 
 /// Puts `contents` at `path`, in place of what is there, and returns when it is on the disk.
 pub(crate) fn replace(path: &Path, contents: &[u8]) -> Result<(), StorageError> {
@@ -23,6 +28,12 @@ pub(crate) fn replace(path: &Path, contents: &[u8]) -> Result<(), StorageError> 
     write().map_err(|source| StorageError::io("write", &unfinished, source))?;
     fs::rename(&unfinished, path).map_err(|source| StorageError::io("replace", path, source))?;
     sync_parent(path)
+}
+
+/// Overwrites part of a file that was opened with `O_DSYNC`, and returns when it is on the disk.
+pub(crate) fn overwrite(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+    file.write_all_at(bytes, offset)?;
+    if IS_DSYNC_DURABLE { Ok(()) } else { file.sync_data() }
 }
 
 /// The bytes at `path`; none when there is no such file.

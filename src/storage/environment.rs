@@ -91,6 +91,7 @@ pub(crate) struct Environment {
     path: PathBuf,
     map_bytes: u64,
     page_bytes: u64,
+    durability: Durability,
     /// The length of the file, the hole at its end included.
     length: Arc<AtomicU64>,
 }
@@ -126,7 +127,8 @@ impl Environment {
         let page_bytes = PageFile::open(&directory.join(DATABASE))?;
         let page_bytes = page_bytes.map_or(0, |file| file.page_bytes() as u64);
         let (path, length) = (directory.to_owned(), Arc::default());
-        let environment = Self { env, path, map_bytes, page_bytes, length };
+        let durability = options.durability;
+        let environment = Self { env, path, map_bytes, page_bytes, durability, length };
         environment.keep_a_hole();
         Ok(environment)
     }
@@ -197,7 +199,12 @@ impl Environment {
                 self.error("commit to", heed::Error::Io(source))
             }
             source => self.error("commit to", source),
-        })
+        })?;
+        // LMDB syncs the data pages, but relies on `O_DSYNC` for the meta page that commits them.
+        if !durable_file::IS_DSYNC_DURABLE && self.durability == Durability::EveryCommit {
+            self.sync()?;
+        }
+        Ok(())
     }
 
     /// Puts every commit on the disk.
@@ -339,19 +346,9 @@ pub(crate) struct DiskRoom {
 
 /// Asks for the room of the disk that `path`, which exists, lies on.
 pub(crate) fn disk_room(path: &Path) -> Result<DiskRoom, StorageError> {
-    use std::os::unix::ffi::OsStrExt as _;
-    let failed = |source| StorageError::io("ask for the room of", path, source);
-    let name = std::ffi::CString::new(path.as_os_str().as_bytes())
-        .map_err(|_| failed(io::ErrorKind::InvalidInput.into()))?;
-    let mut found = std::mem::MaybeUninit::<libc::statvfs>::uninit();
-    // SAFETY: the name ends with a zero byte and the structure has room for the answer, of which all
-    // is written when the call returns 0.
-    let found = unsafe {
-        if libc::statvfs(name.as_ptr(), found.as_mut_ptr()) != 0 {
-            return Err(failed(io::Error::last_os_error()));
-        }
-        found.assume_init()
-    };
+    // Unlike libc's, rustix's fields are 64 bits wide on every system.
+    let found = rustix::fs::statvfs(path)
+        .map_err(|source| StorageError::io("ask for the room of", path, source.into()))?;
     let block_bytes = found.f_frsize;
     Ok(DiskRoom {
         total_bytes: found.f_blocks.saturating_mul(block_bytes),

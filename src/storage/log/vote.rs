@@ -19,7 +19,7 @@
 //! voted.
 
 use std::fs::{File, OpenOptions};
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::storage::field::Field;
@@ -105,7 +105,7 @@ impl VoteSlots {
         self.number += 1;
         let bytes = encode(&Slot { number: self.number, vote: Some(vote) });
         for (path, file) in &self.files {
-            file.write_all_at(&bytes, 0)
+            durable_file::overwrite(file, &bytes, 0)
                 .map_err(|source| StorageError::io("write", path, source))?;
         }
         Ok(())

@@ -11,7 +11,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::block::{self, BLOCK_BYTES, BODY_BYTES, HEADER_BYTES, Header};
@@ -51,7 +51,7 @@ impl Segment {
         // Some file systems refuse to open a file for direct writes, others to write to it.
         let open = |flags| {
             let file = open_synchronous(&path, flags)?;
-            file.write_all_at(header, 0)?;
+            durable_file::overwrite(&file, header, 0)?;
             Ok(file)
         };
         let file = open(DIRECT)
@@ -63,8 +63,7 @@ impl Segment {
     /// Writes whole blocks at a block's beginning, and returns when they are on the disk. When
     /// this fails nobody knows what is there.
     pub(super) fn write(&self, blocks: &[u8], block: usize) -> Result<(), StorageError> {
-        self.file
-            .write_all_at(blocks, (block * BLOCK_BYTES) as u64)
+        durable_file::overwrite(&self.file, blocks, (block * BLOCK_BYTES) as u64)
             .map_err(|source| StorageError::io("write", &self.path, source))
     }
 }
