@@ -5,12 +5,14 @@ use std::time::Duration;
 use chainfire::client::{Client, Error, Failure, Step, Txn};
 use chainfire::types::KeyRange;
 
-use crate::harness::{Cluster, Load, chainfire, dump, eventually};
+use crate::harness::{Cluster, Holds, Load, chainfire, dump, eventually};
 
 /// Keys deleted at once: many steps.
 const KEYS: u64 = 20_000;
 /// Keys put in one transaction.
 const PUT_AT_ONCE: u64 = 100;
+/// Holds the leader between two steps of a delete.
+const AFTER_STEP: &str = "delete.after_step";
 
 async fn fill(client: &Client, prefix: &str) {
     for first in (0..KEYS).step_by(PUT_AT_ONCE as usize) {
@@ -25,11 +27,15 @@ async fn count(client: &Client, prefix: &str, revision: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
 async fn a_delete_of_many_keys_is_one_revision_and_goes_on_when_its_leader_dies() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::new(3);
+    let holds = Holds::new(cluster.directory());
+    cluster.nodes.iter_mut().for_each(|node| holds.govern(node));
+    holds.hold(AFTER_STEP);
+    cluster.start_all();
     let client = cluster.client();
     fill(&client, "big/").await;
-    let leader = cluster.leader().await;
     let load = Load::start(&client, "load", 4);
     load.wait_for_more(20).await;
 
@@ -37,20 +43,19 @@ async fn a_delete_of_many_keys_is_one_revision_and_goes_on_when_its_leader_dies(
         let delete = client.delete_range(KeyRange::prefix("big/")).progress(|_| {});
         tokio::spawn(async move { delete.await })
     };
-    let staged = eventually("the delete is staged, or over", async || {
-        let status = cluster.status_of(leader).await?;
-        let staged = status.deletes.first().map(|staged| staged.revision);
-        (staged.is_some() || deleting.is_finished()).then_some(staged)
+    let leader = cluster.place_of(holds.wait_reached(AFTER_STEP).await);
+    let staged = eventually("a part of the delete is done", async || {
+        cluster.status_of(leader).await?.deletes.pop().filter(|staged| staged.deleted > 0)
     })
     .await;
-    if let Some(revision) = staged {
-        assert_eq!(count(&client, "big/", 0).await, 0, "all of it is gone at once");
-        assert_eq!(count(&client, "big/", revision - 1).await, KEYS);
-        cluster.nodes[leader].kill();
-    }
+    assert!(staged.deleted < KEYS && !deleting.is_finished());
+    assert_eq!(count(&client, "big/", 0).await, 0, "all of it is gone at once");
+    assert_eq!(count(&client, "big/", staged.revision - 1).await, KEYS);
+    cluster.nodes[leader].kill();
+    holds.release(AFTER_STEP);
     let deleted = deleting.await.expect("no panic").expect("the next leader goes on");
     assert_eq!(deleted.deleted, KEYS);
-    assert_eq!(staged.unwrap_or(deleted.revision), deleted.revision);
+    assert_eq!(staged.revision, deleted.revision);
     assert_eq!(count(&client, "big/", deleted.revision).await, 0);
     assert_eq!(count(&client, "big/", deleted.revision - 1).await, KEYS);
     load.wait_for_more(20).await;
@@ -58,9 +63,7 @@ async fn a_delete_of_many_keys_is_one_revision_and_goes_on_when_its_leader_dies(
     written.check(&client, "load").await;
     assert_eq!(written.failed, Vec::<String>::new());
 
-    if staged.is_some() {
-        cluster.nodes[leader].restart();
-    }
+    cluster.nodes[leader].restart();
     cluster.wait_converged().await;
     let one = dump(&cluster.client_of(leader)).await.expect("it answers");
     let other = dump(&cluster.client_of((leader + 1) % 3)).await.expect("it answers");

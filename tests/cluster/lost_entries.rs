@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use crate::backup::{done, text};
-use crate::harness::{Cluster, Node, eventually, last_for};
+use crate::harness::{Cluster, Holds, Node, eventually, last_for};
 use crate::join::metric;
 
 /// Flips a bit of `value` in the journal of a stopped node. Whether it was there.
@@ -27,13 +27,18 @@ fn says_that_it_lost_entries(node: &Node) -> bool {
     node.log().contains("the log's journal is damaged and acknowledged entries are lost")
 }
 
-/// Waits until the leader knows that the node at `place` has all that was written. The others may have
+/// Waits until the leader knows that the node at `place` has the write of `revision`. The others may have
 /// been enough for the client.
-async fn wait_acknowledged(cluster: &Cluster, place: usize) {
+async fn wait_acknowledged(cluster: &Cluster, place: usize, revision: u64) {
     let leader = cluster.leader().await;
     if leader == place {
         return;
     }
+    // The response to a write can arrive before the status shows it.
+    eventually("the leader shows the write", async || {
+        cluster.status_of(leader).await.filter(|status| status.revision >= revision)
+    })
+    .await;
     let written = cluster.status_of(leader).await.expect("it answers").applied_index;
     let id = cluster.status_of(place).await.expect("it answers").node_id;
     let acknowledged = format!("chainfire_raft_follower_match_index{{peer=\"{id}\"}}");
@@ -51,8 +56,8 @@ async fn lose_the_last_write(cluster: &mut Cluster, place: usize, with: &[usize]
     for round in 0.. {
         assert!(round < 20, "the write is always in the tables already");
         let (key, value) = (format!("key-{round}"), format!("written last in round {round}"));
-        cluster.client().put(key.clone(), value.clone()).await.expect("acknowledged");
-        wait_acknowledged(cluster, place).await;
+        let put = cluster.client().put(key.clone(), value.clone()).await.expect("acknowledged");
+        wait_acknowledged(cluster, place, put.revision).await;
         let mut ended = vec![place];
         ended.extend_from_slice(with);
         for place in &ended {
@@ -112,35 +117,43 @@ async fn a_follower_that_lost_an_acknowledged_write_elects_nobody_without_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
 async fn a_leader_notices_a_follower_that_lost_what_it_acknowledged_and_gives_it_again() {
-    // On a busy machine the leader sometimes gives the entries again without noticing why.
-    for _ in 0..5 {
-        if is_given_again_and_noticed().await {
-            return;
-        }
+    let mut cluster = Cluster::new(3);
+    let holds = ["0", "1", "2"].map(|place| Holds::new(&cluster.directory().join(place)));
+    // Only the leader that received the acknowledgement can notice, so it must stay the leader.
+    for (node, holds) in cluster.nodes.iter_mut().zip(&holds) {
+        holds.govern(node);
+        node.set_config(
+            "[raft]\nelection_timeout_min_ms = 4000\nelection_timeout_max_ms = 5000\n\
+             quorum_loss_probe_interval_ms = 12000\n",
+        );
     }
-    panic!("the leader never notices");
-}
-
-/// Has a follower lose a write, and checks that it gets it again. Whether the leader noticed.
-async fn is_given_again_and_noticed() -> bool {
-    let mut cluster = Cluster::start(3);
+    cluster.start_all();
     let leader = cluster.leader().await;
     let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    let key = lose_the_last_write(&mut cluster, follower, &[]).await;
-    cluster.nodes[follower].wait_ready();
+    cluster.nodes[follower].wait_accepted().await;
+    // The journal must have the only copy: a write in the log's tables or in the state is not lost.
+    let copying = ["log.before_checkpoint", "state.before_commit"];
+    copying.iter().for_each(|place| holds[follower].hold(place));
+    let (key, value) = ("key".to_owned(), "only in the journal");
+    let put = cluster.client().put(key.clone(), value).await.expect("acknowledged");
+    wait_acknowledged(&cluster, follower, put.revision).await;
+    cluster.nodes[follower].kill();
+    copying.iter().for_each(|place| holds[follower].release(place));
+    assert!(flip_in_journal(&cluster.nodes[follower].data_dir, value));
+    cluster.nodes[follower].restart();
+    assert!(says_that_it_lost_entries(&cluster.nodes[follower]));
     cluster.wait_converged().await;
-    let log = cluster.nodes[leader].log();
-    let is_noticed = log.contains("holds less of the log than it acknowledged");
+    cluster.nodes[leader].wait_logged("holds less of the log than it acknowledged").await;
     let id = cluster.status_of(follower).await.expect("it answers").node_id;
     let lost = format!("chainfire_raft_follower_lost_entries_total{{peer=\"{id}\"}}");
-    assert_eq!(metric(&cluster.nodes[leader], &lost), f64::from(is_noticed));
+    assert_eq!(metric(&cluster.nodes[leader], &lost), 1.0);
     // It counts again: with the third one gone, writes need it.
     cluster.nodes[other].kill();
     cluster.client().put("after", "value").await.expect("acknowledged");
     let found = cluster.client_of(follower).get(key.clone()).await.expect("answered");
     assert!(found.is_some(), "it has the write again");
-    is_noticed
 }
 
 /// Nobody else has what it lost: it says so and what to do, and does not go on without it.

@@ -75,6 +75,7 @@ async fn step(core: &Core, revision: u64, keys: u64) -> bool {
         tracing::debug!(revision, %error, "a step of a delete is proposed again");
         return false;
     }
+    crate::failpoint::crash_point("delete.after_step");
     if core.proposals.read().pending > 0 {
         sleep(started.elapsed().min(REST_MAX)).await;
     }

@@ -46,11 +46,12 @@ async fn every_actor_that_panics_is_restarted_and_the_node_goes_on_serving() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = start(directory.path()).await;
     let mut revision = put(&node, "before").await;
-    let children = ["raft", "snapshot", "auth", "membership"];
-    for actor in children {
+    let children: Vec<_> = node.handles().mailbox_depths().map(|(actor, _)| actor).collect();
+    assert!(children.len() >= 7, "{children:?}");
+    for actor in &children {
         counted(&node, &format!("chainfire_actor_restarts_total{{actor=\"{actor}\"}} 0")).await;
     }
-    for child in children {
+    for child in &children {
         make_panic(&node, child).await;
         let next = put(&node, "after").await;
         assert_eq!(next, revision + 1, "{child}");
