@@ -38,6 +38,9 @@ const FLOORS: &[(u8, &[&str])] = &[
 /// Rooms of one floor of which the first lies below the second.
 const BELOW: &[(&str, &str)] = &[("access", "machine"), ("auth", "net"), ("failpoint", "types")];
 
+/// The file that re-exports released names from the higher module to which they have moved.
+const MOVED_UP: (&str, &str) = ("types/deprecated.rs", "access");
+
 /// What the side room sees; of `rpc` only these parts.
 const CLIENT_SEES: &[&str] = &["types", "clock", "entropy", "sha256", "auth", "net"];
 const CLIENT_SEES_OF_RPC: &[&str] = &["api", "transport"];
@@ -126,6 +129,7 @@ fn place(relative: &Path) -> Option<(String, usize)> {
 fn objections(relative: &Path, text: &str) -> Vec<String> {
     let Some((room, depth)) = place(relative) else { return Vec::new() };
     let complaints = targets(text, depth).into_iter().filter_map(|path| match path {
+        Ok((_, target)) if (relative, target.room()) == (Path::new(MOVED_UP.0), MOVED_UP.1) => None,
         Ok((line, target)) => Some((line, objection(&room, &target)?)),
         Err(line) => Some((line, "`super` climbs out of the room; write `crate::`".to_owned())),
     });

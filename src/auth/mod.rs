@@ -26,6 +26,7 @@ pub mod canonical;
 pub mod credentials;
 #[doc(hidden)]
 pub mod date;
+mod deprecated;
 #[doc(hidden)]
 pub mod encode;
 #[doc(hidden)]
@@ -106,6 +107,11 @@ pub use target::Target;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub use verify::{CheckedHead, RequestHead, Verified, VerifiedPrincipal, VerifyRules, verify};
+
+#[cfg(feature = "server")]
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use deprecated::replay::{self, ReplayGuard};
 
 /// The service name in the scope of clients' signatures.
 pub const CLIENT_SERVICE: &str = "chainfire";

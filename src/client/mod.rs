@@ -50,6 +50,7 @@ mod builder;
 mod call;
 mod cluster;
 mod connection;
+mod deprecated;
 mod endpoints;
 mod error;
 mod follow;

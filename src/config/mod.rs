@@ -8,8 +8,10 @@
 //! key is an error, never ignored; every error is one line and says what to change. Nothing here
 //! reads a clock, an environment variable or the network.
 
+mod deprecated;
 mod error;
 mod initial_cluster;
+mod legacy_timings;
 mod optional_listener;
 mod sections;
 mod validate;
@@ -261,11 +263,13 @@ impl NodeConfig {
     /// Reads TOML over the defaults. The error is the line (from 1; 0 = unknown) and what is
     /// wrong there, in one line. Never panics, whatever the text.
     pub fn from_toml(text: &str) -> Result<Self, (usize, String)> {
-        toml::from_str(text).map_err(|error| {
+        let mut config: Self = toml::from_str(text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start));
             let line = before.map_or(0, |before| before.matches('\n').count() + 1);
             (line, error.message().replace('\n', " "))
-        })
+        })?;
+        config.raft = legacy_timings::resolve(&config.raft, text).unwrap_or(config.raft);
+        Ok(config)
     }
 
     /// Lays what the command line says over this configuration.

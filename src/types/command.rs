@@ -4,8 +4,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::Operation;
 use super::command_format::{COMMAND_FORMAT_FIRST, newest_command_format};
-use super::{Operation, Principal};
+
+// Public because release 8844516 has them at this path.
+pub use super::{Principal, command_format::COMMAND_FORMAT_VERSION};
 
 /// Identifies a client, so that its retries are applied once: 128 random bits that the client
 /// library draws when it starts, and again when its session has expired.

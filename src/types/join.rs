@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::command_format::COMMAND_FORMAT_FIRST;
 use super::{Claim, LogId, NodeId, StartClaim};
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use super::deprecated::{ClusterAnswer, Roster};
+
 /// The id of a join, counted from 1 and never reused.
 pub type JoinId = u64;
 

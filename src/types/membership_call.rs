@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterId, JoinRecord, JoinRequest, JoinTarget, JoinTicket, LogId, NodeId};
 
+#[doc(hidden)]
+pub use super::deprecated::{ClusterReply, Standing};
+
 /// A question about members, or a change of them. Nodes are named by id or by name. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterRequest {

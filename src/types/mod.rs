@@ -21,6 +21,7 @@ pub mod command;
 pub mod command_format;
 #[doc(hidden)]
 pub mod consensus;
+mod deprecated;
 #[doc(hidden)]
 pub mod distrust;
 #[doc(hidden)]
@@ -120,3 +121,13 @@ pub use staged_delete::StagedDelete;
 pub use state_hash::StateHash;
 #[doc(hidden)]
 pub use watch::{CreateWatch, WatchId, WatchUpdate};
+
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use deprecated::{
+    AccessAnswer, AccessReply, Asked, ClusterAnswer, ClusterReply, Grants, Roster, Standing,
+    answer::{
+        self, Answer, CompactAnswer, DeleteRangeAnswer, OperationAnswer, PutAnswer, RangeAnswer,
+        TxnAnswer,
+    },
+};

@@ -15,8 +15,11 @@ use crate::node::{REVISION_STEP, Restored, detach_copy, restore_new_cluster, res
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct DetachArguments {
     /// The copy
-    #[arg(value_name = "DIR")]
-    data_dir: PathBuf,
+    #[arg(value_name = "DIR", required = true)]
+    directory: Option<PathBuf>,
+    /// Deprecated: give DIR as an argument
+    #[arg(long, hide = true, value_name = "DIR", conflicts_with = "directory")]
+    data_dir: Option<PathBuf>,
     /// The new member's name
     #[arg(long, default_value = DEFAULT_NAME)]
     name: String,
@@ -78,7 +81,8 @@ pub(super) fn detach(
     arguments: &DetachArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let DetachArguments { data_dir, name, cluster_key } = arguments;
+    let DetachArguments { directory, data_dir, name, cluster_key } = arguments;
+    let data_dir = directory.as_ref().or(data_dir.as_ref()).expect("clap requires one of them");
     let made = detach_copy(data_dir, name)?;
     let next = next_command(&made, data_dir, true, cluster_key.as_deref());
     tell(global, &made, data_dir, &next, terminal)

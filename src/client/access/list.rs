@@ -21,7 +21,7 @@ pub struct List<T> {
 }
 
 impl List<User> {
-    pub(super) fn users(of: Option<String>) -> Self {
+    pub(in crate::client) fn users(of: Option<String>) -> Self {
         let page = |response| match response {
             AccessResponse::Users(page) => Ok(page),
             other => Err(unexpected(&other)),
@@ -31,7 +31,7 @@ impl List<User> {
 }
 
 impl List<Role> {
-    pub(super) fn roles(of: Option<String>) -> Self {
+    pub(in crate::client) fn roles(of: Option<String>) -> Self {
         let page = |response| match response {
             AccessResponse::Roles(page) => Ok(page),
             other => Err(unexpected(&other)),
@@ -41,7 +41,7 @@ impl List<Role> {
 }
 
 impl List<KeyRecord> {
-    pub(super) fn keys(of: Option<String>) -> Self {
+    pub(in crate::client) fn keys(of: Option<String>) -> Self {
         let page = |response| match response {
             AccessResponse::Keys(page) => Ok(page),
             other => Err(unexpected(&other)),

@@ -63,7 +63,7 @@ impl RaftConfig {
     }
 
     /// How the timings relate to each other.
-    fn validate_timings(&self) -> Result<(), ConfigError> {
+    pub(in crate::config) fn validate_timings(&self) -> Result<(), ConfigError> {
         let two_heartbeats = self.heartbeat_ms.saturating_mul(2);
         let election_min = number("raft.election_timeout_min_ms", self.election_timeout_min_ms);
         election_min.must(

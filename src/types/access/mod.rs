@@ -25,6 +25,10 @@ pub use tables::{AccessEdit, AccessTables};
 
 use super::{KeyRange, Principal};
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use super::deprecated::{AccessAnswer, AccessReply, Asked, Grants, KeySpan, Need, visit_needs};
+
 /// The first user of a cluster, and the role that grants everything.
 pub const ROOT: &str = "root";
 

@@ -1,0 +1,13 @@
+//! Configuration methods of release 8844516.
+
+use std::net::SocketAddr;
+
+use super::{InitialCluster, NodeConfig};
+
+#[doc(hidden)]
+impl NodeConfig {
+    #[deprecated = "use `initial_members`"]
+    pub fn founders(&self, bound_peer: SocketAddr) -> InitialCluster {
+        self.initial_members(bound_peer)
+    }
+}
