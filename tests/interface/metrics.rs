@@ -1,0 +1,43 @@
+//! Names, types and labels of metrics.
+
+use std::path::Path;
+
+use tokio::time::{Duration, Instant, sleep};
+
+use crate::program::Running;
+use crate::{Entries, http, read_all};
+
+/// Scrapes until `expected` is complete: some series appear with their first periodic sample.
+pub async fn observe(node: &Running, expected: &Entries) -> Entries {
+    let deadline = Instant::now() + Duration::from_secs(20);
+    let mut found = scrape(node).await;
+    while !expected.is_subset(&found) && Instant::now() < deadline {
+        sleep(Duration::from_millis(100)).await;
+        found.extend(scrape(node).await);
+    }
+    found
+}
+
+async fn scrape(node: &Running) -> Entries {
+    let address = node.address("http").expect("an HTTP listener");
+    let mut found = Entries::new();
+    for line in http::send(address, "GET /metrics", "", "").await.body.lines() {
+        if let Some(typed) = line.strip_prefix("# TYPE ") {
+            found.insert(format!("metric {typed}"));
+        } else if let Some((name, labels)) = line.split_once('{') {
+            let labels = labels.split("\",").filter_map(|label| label.split('=').next());
+            found.extend(labels.map(|label| format!("metric {name}{{{label}}}")));
+        }
+    }
+    // The process metrics depend on the operating system.
+    found.retain(|entry| entry.starts_with("metric chainfire_"));
+    found
+}
+
+/// The metrics in the source of a release, including those that a healthy cluster does not export.
+pub fn declared(source: &Path) -> Entries {
+    let paths = ["telemetry/catalogue", "telemetry/catalogue.rs"];
+    let text = paths.map(|path| read_all(&source.join(path))).concat();
+    let names = text.split('"').filter(|it| it.starts_with("chainfire_") && !it.ends_with('_'));
+    names.map(|name| format!("catalogue {name}")).collect()
+}

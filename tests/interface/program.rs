@@ -1,0 +1,119 @@
+//! Runs a `chainfire` binary of any release in a temporary directory.
+
+use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
+use std::time::Duration;
+
+use chainfire::auth::Credentials;
+use tempfile::TempDir;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
+
+/// Turns a hang into a failure.
+pub const WAIT_MAX: Duration = Duration::from_secs(120);
+
+pub const CREDENTIALS: &str = "a/root-credentials.toml";
+
+pub struct Program {
+    binary: PathBuf,
+    directory: TempDir,
+    endpoint: Option<String>,
+}
+
+/// A process that is killed on drop, and the first line that it printed.
+pub struct Running {
+    pub line: String,
+    _child: Child,
+}
+
+impl Program {
+    pub fn current() -> Self {
+        Self::new(env!("CARGO_BIN_EXE_chainfire").as_ref())
+    }
+
+    pub fn new(binary: &Path) -> Self {
+        let binary = binary.canonicalize().expect("the binary exists");
+        Self { binary, directory: TempDir::new().expect("a directory"), endpoint: None }
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    pub fn credentials(&self) -> Credentials {
+        Credentials::load(&self.path(CREDENTIALS)).expect("the node wrote credentials")
+    }
+
+    pub fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(&self.binary);
+        command.args(line.split_whitespace()).current_dir(&self.directory).kill_on_drop(true);
+        command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        if let Some(endpoint) = &self.endpoint {
+            command.env("CHAINFIRE_ENDPOINTS", endpoint).env("CHAINFIRE_CREDENTIALS", CREDENTIALS);
+        }
+        command
+    }
+
+    pub async fn run(&self, line: &str) -> Output {
+        finish(&mut self.command(line), "").await
+    }
+
+    /// Starts node `a`, to which all later commands connect.
+    pub async fn bootstrap(&mut self) -> Running {
+        let node = self.serve("a", "").await;
+        self.endpoint = node.address("client").map(str::to_owned);
+        node
+    }
+
+    /// Starts node `b`.
+    pub async fn add_learner(&self) -> Running {
+        let leader = self.endpoint.as_ref().expect("a node is running");
+        let flags = format!("--learner --cluster-key a/cluster-key.toml --join {leader}");
+        self.serve("b", &flags).await
+    }
+
+    /// Starts a node that logs to `NAME.log`, and waits until it is ready.
+    pub async fn serve(&self, name: &str, flags: &str) -> Running {
+        let help = text(&self.run("serve --help").await.stdout);
+        let mut command = self.command(&format!("serve --name {name} --data-dir {name} {flags}"));
+        for listener in ["client", "peer", "http", "etcd", "metrics"] {
+            let flag = format!("--listen-{listener}");
+            if help.contains(&flag) {
+                command.args([&flag, "127.0.0.1:0"]);
+            }
+        }
+        let log = self.path(&format!("{name}.log"));
+        command.stderr(std::fs::File::create(&log).expect("a log file"));
+        let node = Running::start(command.env("CHAINFIRE_LOG", "chainfire=debug")).await;
+        assert!(node.line.starts_with("ready"), "{}", crate::read_all(&log));
+        node
+    }
+}
+
+impl Running {
+    pub async fn start(command: &mut Command) -> Self {
+        let mut child = command.spawn().expect("the program starts");
+        let mut stdout = BufReader::new(child.stdout.as_mut().expect("a pipe"));
+        let mut line = String::new();
+        timeout(WAIT_MAX, stdout.read_line(&mut line)).await.expect("a line").expect("text");
+        Self { line, _child: child }
+    }
+
+    /// The address of a listener, from the `ready` line of a node.
+    pub fn address(&self, listener: &str) -> Option<&str> {
+        self.line.split_whitespace().find_map(|it| it.strip_prefix(listener)?.strip_prefix('='))
+    }
+}
+
+pub async fn finish(command: &mut Command, input: &str) -> Output {
+    let mut child = command.spawn().expect("the program starts");
+    child.stdin.take().expect("a pipe").write_all(input.as_bytes()).await.expect("it reads");
+    let output = timeout(WAIT_MAX, child.wait_with_output()).await;
+    output.unwrap_or_else(|_| panic!("{command:?} hangs")).expect("its output")
+}
+
+pub fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
