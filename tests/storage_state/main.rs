@@ -22,6 +22,7 @@ mod generator;
 mod hashes;
 mod histories;
 mod leases;
+mod released_log;
 #[path = "../support/mod.rs"]
 mod shared_support;
 mod snapshots;
