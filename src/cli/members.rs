@@ -7,7 +7,7 @@ use super::cluster::table;
 use super::failure::CommandError;
 use super::global::Global;
 use super::terminal::Terminal;
-use crate::client::{ChangeMember, Cluster};
+use crate::client::{ChangeMember, Cluster, Error, Failure};
 use crate::json::{JoinJson, MemberJson, member_role};
 use crate::types::{JoinStatus, JoinTarget, Member, NodeId};
 
@@ -136,6 +136,15 @@ pub(super) async fn finish_upgrade(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let cluster = global.client_for_one()?.connect().await?.cluster();
+    // A leader of the old release knows no newer format, and would report success.
+    let statuses = cluster.status_of_each().await;
+    let statuses = || statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
+    let newest = statuses().map(|status| status.reads_format).max();
+    if let Some(old) = statuses().find(|status| Some(status.reads_format) < newest) {
+        let reason =
+            format!("member {} runs an older release; upgrade every member first", old.name);
+        return Err(Error::Failed(Failure::Refused { reason }).into());
+    }
     change(global, cluster.finish_upgrade(), "leads, and the upgrade is finished", terminal).await
 }
 
