@@ -32,6 +32,8 @@ pub struct Arguments {
     /// How many, where a command counts.
     pub count: u64,
     pub bin: PathBuf,
+    /// The binary of the previous release. When it is given, the nodes start with it.
+    pub previous: Option<PathBuf>,
     /// `all`, or one workload's name.
     pub workload: String,
     pub client_fault: Option<ClientFault>,
@@ -51,6 +53,7 @@ pub struct Arguments {
 const USAGE: &str = "usage: torture list
        torture NEMESIS [options]       one nemesis
        torture mix [options]           nemeses in turn, drawn from the seed, for --seconds
+       torture upgrade --previous PATH a rolling upgrade from that binary, and back
        torture plan [options]          what `mix` would do
        torture flips [options]         --count single-bit flips in what a node has on its disk
        torture planted [options]       each fault the binary was built with, and the same without
@@ -68,6 +71,7 @@ impl Arguments {
             seconds: 30,
             count: 300,
             bin: std::env::var_os("CHAINFIRE_BIN").unwrap_or_else(|| "chainfire".into()).into(),
+            previous: None,
             workload: "all".into(),
             client_fault: None,
             disk_fault: None,
@@ -86,6 +90,7 @@ impl Arguments {
                 "--count" => parsed.count = number(&value()?)?,
                 "--load" => parsed.load = number(&value()?)?.max(1),
                 "--bin" => parsed.bin = value()?.into(),
+                "--previous" => parsed.previous = Some(value()?.into()),
                 "--workload" => parsed.workload = value()?,
                 "--fault" => parsed.planted = Some(value()?),
                 "--plant" => parsed.plant(&value()?)?,
@@ -100,6 +105,9 @@ impl Arguments {
         }
         if parsed.command.is_empty() {
             return Err(USAGE.into());
+        }
+        if (parsed.command == "upgrade") != parsed.previous.is_some() {
+            return Err(format!("upgrade and --previous require each other\n{USAGE}"));
         }
         Ok(parsed)
     }

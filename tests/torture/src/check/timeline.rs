@@ -63,7 +63,7 @@ impl Timeline {
         let (mut changes, mut time) = (0, 0);
         for (begin, end) in self.gaps.iter().filter(|gap| gap.0 < to && from < gap.1) {
             changes += u64::from(end - begin >= CHANGE_MIN);
-            time += end.min(&to) - begin.max(&from);
+            time += end.min(&to).saturating_sub(*begin.max(&from));
         }
         (changes, time)
     }

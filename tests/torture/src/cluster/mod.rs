@@ -8,7 +8,7 @@ mod questions;
 mod unsynced;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -102,8 +102,8 @@ pub struct Slot {
     pub damaged: Option<String>,
     /// How often it refused since.
     pub refusals: u32,
-    /// Whether its program behaves as the release after this one.
-    pub next_release: bool,
+    /// The binary that its node runs.
+    pub bin: PathBuf,
 }
 
 type Spawn = (Command, mpsc::Sender<std::io::Result<Child>>);
@@ -152,10 +152,11 @@ impl Cluster {
         let (bin, seed, root) = (arguments.bin.clone(), arguments.seed, run::root());
         fs::create_dir_all(&root).map_err(|error| format!("{}: {error}", root.display()))?;
         let keys = root.join("keys");
-        let made = Command::new(&bin).args(["keygen", "--out"]).arg(&keys).output();
+        let first_bin = arguments.previous.as_ref().unwrap_or(&arguments.bin);
+        let made = Command::new(first_bin).args(["keygen", "--out"]).arg(&keys).output();
         match made {
             Ok(output) if output.status.success() => {}
-            other => return Err(format!("{} keygen: {other:?}", bin.display())),
+            other => return Err(format!("{} keygen: {other:?}", first_bin.display())),
         }
         let credentials = Credentials::load(&keys.join("root-credentials.toml"))
             .map_err(|error| error.to_string())?;
@@ -185,12 +186,12 @@ impl Cluster {
             spawner: spawner(),
         };
         for slot in 0..machines.slots {
-            cluster.add_slot(slot, machines)?;
+            cluster.add_slot(slot, machines, first_bin)?;
         }
         Ok(cluster)
     }
 
-    fn add_slot(&mut self, slot: usize, machines: &Machines) -> Result<(), String> {
+    fn add_slot(&mut self, slot: usize, machines: &Machines, bin: &Path) -> Result<(), String> {
         let clock = machines.own_clocks.then(|| Clock::new(&self.root, slot)).transpose()?;
         self.clocks.push(clock);
         let disk_root = self.disk_root(slot);
@@ -204,7 +205,7 @@ impl Cluster {
             frozen: false,
             join: None,
             generation: 0,
-            next_release: false,
+            bin: bin.to_owned(),
             wanted: slot < machines.initial_members,
             down_since: None,
             disk: machines.disk,

@@ -59,7 +59,7 @@ impl Cluster {
         let initial_members: Vec<String> =
             (0..self.initial_members).map(|i| format!("n{i}={}", self.peer_addr(i))).collect();
         let place = &self.slots[slot];
-        let mut command = Command::new(&self.bin);
+        let mut command = Command::new(&place.bin);
         command
             .args(["serve", "--config"])
             .arg(self.root.join("node.toml"))
@@ -79,9 +79,6 @@ impl Cluster {
         let filter = std::env::var("TORTURE_NODE_LOG").unwrap_or("info,openraft=warn".into());
         command.env("CHAINFIRE_LOG", filter).env("RUST_BACKTRACE", "1");
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
-        if self.slots[slot].next_release {
-            command.env("CHAINFIRE_NEXT_RELEASE", "1");
-        }
         let clock = self.clocks[slot].as_ref().map(|clock| clock.path().to_owned());
         let noted = matches!(self.slots[slot].disk, Disk::Noted | Disk::Lying);
         if clock.is_some() || noted {

@@ -65,7 +65,7 @@ pub async fn join_and_compact(c: &mut Cluster, rng: &mut Rng) {
     compact_to(c, 100).await;
 }
 
-async fn await_join(c: &mut Cluster, rng: &mut Rng, slot: usize, learner: bool, upset: Upset) {
+pub async fn await_join(c: &mut Cluster, rng: &mut Rng, slot: usize, learner: bool, upset: Upset) {
     let begun = Instant::now();
     let name = c.slots[slot].name.clone();
     let wanted = if learner { MemberRole::Learner } else { MemberRole::Voter };
@@ -148,7 +148,7 @@ async fn kill_before_history(c: &mut Cluster, rng: &mut Rng, newcomer: usize) {
 }
 
 /// Takes a member out, for a successor if there is one, and waits for its process's end.
-async fn leave(c: &mut Cluster, slot: usize, successor: Option<String>) {
+pub async fn leave(c: &mut Cluster, slot: usize, successor: Option<String>) {
     let old = c.slots[slot].name.clone();
     let why = successor.as_ref().map_or(String::new(), |new| format!(" for {new}"));
     c.fault(format!("{old} in slot {slot} leaves{why}"));

@@ -15,6 +15,7 @@ mod kills;
 mod leadership;
 mod links;
 mod members;
+mod old_client;
 mod operator;
 mod partitions;
 mod power;
@@ -87,9 +88,13 @@ pub const ALL: &[Nemesis] = &[
     nemesis("terminate", "an orderly stop", THREE, |c, r| Box::pin(kills::terminate(c, r))),
     Nemesis {
         once: true,
-        ..nemesis("upgrade", "the next release, one node at a time, and back", THREE, |c, r| {
-            Box::pin(upgrades::roll(c, r))
-        })
+        mixed: false,
+        ..nemesis(
+            "upgrade",
+            "from the previous release, one node at a time, and back",
+            SPARE.configured(SNAPSHOTS_OFTEN),
+            |c, r| Box::pin(upgrades::roll(c, r)),
+        )
     },
     nemesis("freeze-leader", "SIGSTOP of the leader", THREE, |c, r| {
         Box::pin(freezes::leader(c, r))

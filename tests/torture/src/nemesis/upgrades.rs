@@ -1,70 +1,181 @@
-//! An upgrade of the whole cluster, the way back, and the end of the way back.
+//! A rolling upgrade from the real previous release, a rollback, and the finished upgrade.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::operator::first_words;
+use super::members::{Upset, await_join, leave};
+use super::old_client;
+use super::operator::join_anew;
 use crate::cluster::{Cluster, End};
 use crate::random::Rng;
 
-/// A node has this long to serve again after a restart.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long any one step may take.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The slot in which nodes join.
+const SPARE: usize = 3;
+/// What both releases log when members diverge or a node discards its data.
+const DISTRUST: [&str; 2] = ["states differ", "this node does not trust what it holds"];
 
-/// One node after the other gets the next release, then the old one again, then the next one for good.
+type Step = Result<(), String>;
+
+/// Runs the whole journey on three nodes that began with the previous release.
 pub async fn roll(c: &mut Cluster, rng: &mut Rng) {
-    for next_release in [true, false, true] {
-        for slot in 0..c.initial_members {
-            change_release(c, slot, next_release).await;
-            c.rest_between(rng, 0, 300).await;
+    if let Err(finding) = journey(c, rng).await {
+        c.surprise(finding);
+    }
+    for slot in 0..c.slots.len() {
+        check_trusted(c, slot);
+    }
+}
+
+async fn journey(c: &mut Cluster, rng: &mut Rng) -> Step {
+    let (old, new) = (c.slots[0].bin.clone(), c.bin.clone());
+    let mut order = [0, 1, 2];
+    join_and_leave(c, rng, &new).await?;
+    for (round, bin) in [&new, &old, &new].into_iter().enumerate() {
+        rng.shuffle(&mut order);
+        for slot in order {
+            stop(c, slot).await?;
+            start(c, slot, bin).await?;
+            old_client::exercise(c, &old, slot).await?;
+            // Once with a majority of each release.
+            if slot == order[0] && round < 2 {
+                lead_the_other_release(c, slot, order[1]).await?;
+                lead_the_other_release(c, order[2], slot).await?;
+            }
+        }
+        if round == 0 {
+            join_and_leave(c, rng, &old).await?;
         }
     }
-    let client = c.client_of_all(5_000, 2_000, true);
-    if let Err(error) = client.cluster().finish_upgrade().await {
-        return c.surprise(format!("the upgrade is not finished: {error}"));
-    }
-    c.ended("finished");
-    // What is written from now on the old release does not read, and it says so.
-    c.rest_between(rng, 300, 800).await;
-    let slot = rng.index(c.initial_members);
-    stop(c, slot).await;
-    c.slots[slot].next_release = false;
-    c.start(slot);
-    let end = c.wait_exit(slot, PATIENCE).await;
-    let tail = c.log_tail(slot, 1);
-    if end != End::Code(1) || !tail.contains("run the newer release") {
-        c.surprise(format!("the old release in slot {slot} ended with {end:?}: {tail}"));
-    }
-    c.slots[slot].next_release = true;
-    c.start(slot);
-    until_it_serves(c, slot).await;
+    finish(c, order, &old).await?;
+    old_client::exercise(c, &old, order[0]).await?;
+    join_and_leave(c, rng, &new).await
 }
 
-async fn change_release(c: &mut Cluster, slot: usize, next_release: bool) {
-    c.fault(format!("slot {slot} gets the {} release", if next_release { "next" } else { "old" }));
-    stop(c, slot).await;
-    c.slots[slot].next_release = next_release;
-    c.start(slot);
-    until_it_serves(c, slot).await;
+/// `leader` takes over, cannot finish the upgrade, sends `follower` a snapshot, and is killed.
+async fn lead_the_other_release(c: &mut Cluster, leader: usize, follower: usize) -> Step {
+    let cluster = c.client_of_all(5_000, 2_000, true).cluster();
+    c.fault(format!("slot {leader} leads, and slot {follower} falls behind its log"));
+    let lead = async |c: &mut Cluster| {
+        c.world.leadership_moves();
+        cluster.move_leader(Some(c.slots[leader].name.clone())).await.is_ok()
+            && c.leader().await == Some(leader)
+    };
+    until(c, "the leadership to move", lead).await?;
+    let by_call = cluster.finish_upgrade().await.is_ok() && c.slots[leader].bin == c.bin;
+    if by_call || old_client::run(c, &c.bin, &c.live(), &["upgrade", "finish"]).is_ok() {
+        return Err("the upgrade was finished beside an old member".into());
+    }
+    c.kill(follower);
+    let held = applied_index(c).await + 100.0;
+    until(c, "the log to be purged", async |c| {
+        c.metric(leader, "chainfire_raft_purged_log_index").await > Some(held)
+    })
+    .await?;
+    c.start(follower);
+    let installed = "chainfire_snapshots_total{kind=\"installed\"}";
+    until(c, "a snapshot to be installed", async |c| {
+        c.metric(follower, installed).await > Some(0.0)
+    })
+    .await?;
+    c.ended("snapshot:installed");
+    until_states_agree(c).await?;
+    c.kill(leader);
+    until_it_serves(c, follower).await?;
+    start(c, leader, &c.slots[leader].bin.clone()).await
 }
 
-async fn stop(c: &mut Cluster, slot: usize) {
-    let end = c.stop(slot).await;
-    if end != End::Code(0) {
-        let tail = c.log_tail(slot, 4);
-        c.surprise(format!("SIGTERM of slot {slot} ended with {end:?}: {tail}"));
+async fn join_and_leave(c: &mut Cluster, rng: &mut Rng, bin: &Path) -> Step {
+    c.fault(format!("a node of {} joins", bin.display()));
+    c.slots[SPARE].bin = bin.to_owned();
+    join_anew(c, SPARE, false, None);
+    await_join(c, rng, SPARE, false, Upset::Nothing).await;
+    until_it_serves(c, SPARE).await?;
+    until_states_agree(c).await?;
+    leave(c, SPARE, None).await;
+    check_trusted(c, SPARE);
+    Ok(())
+}
+
+/// Finishes the upgrade. The old release then stops by name, whether or not its member saw that.
+async fn finish(c: &mut Cluster, [absent, present, _]: [usize; 3], old: &Path) -> Step {
+    until_states_agree(c).await?;
+    if c.statuses().await.iter().any(|(_, status)| status.written_format >= status.reads_format) {
+        return Err("the upgrade finished by itself".into());
+    }
+    stop(c, absent).await?;
+    let cluster = c.client_of_all(10_000, 2_000, true).cluster();
+    cluster.finish_upgrade().await.map_err(|error| format!("upgrade finish: {error}"))?;
+    for slot in [absent, present] {
+        if slot == present {
+            stop(c, slot).await?;
+        }
+        c.slots[slot].bin = old.to_owned();
+        c.start(slot);
+        let end = c.wait_exit(slot, Duration::from_secs(10)).await;
+        c.kill(slot);
+        // One that needs a snapshot refuses it, and keeps running without serving.
+        let log = c.log_tail(slot, 30);
+        let named =
+            ["run the newer release", "upgrade this node"].iter().any(|it| log.contains(it));
+        if !named || (slot == present && end != End::Code(1)) {
+            return Err(format!("the old release in slot {slot} ended with {end:?}: {log}"));
+        }
+        c.ended(format!("old release after the finish:{end:?}"));
+        start(c, slot, &c.bin.clone()).await?;
+    }
+    Ok(())
+}
+
+async fn stop(c: &mut Cluster, slot: usize) -> Step {
+    c.fault(format!("SIGTERM {slot}"));
+    match c.stop(slot).await {
+        End::Code(0) => Ok(()),
+        end => Err(format!("SIGTERM of slot {slot} ended with {end:?}: {}", c.log_tail(slot, 4))),
     }
 }
 
-/// An operator goes on when the node serves reads that are not old.
-async fn until_it_serves(c: &mut Cluster, slot: usize) {
-    let begun = Instant::now();
+async fn start(c: &mut Cluster, slot: usize, bin: &Path) -> Step {
+    c.say(format!("slot {slot} starts {}", bin.display()));
+    c.slots[slot].bin = bin.to_owned();
+    c.start(slot);
+    until_it_serves(c, slot).await
+}
+
+async fn until_it_serves(c: &mut Cluster, slot: usize) -> Step {
     let client = c.client(&[slot], 1_000, 1_000, false);
-    while begun.elapsed() < PATIENCE {
-        match client.get("upgrade").await {
-            Ok(_) => return,
-            Err(error) => c.ended(format!("waits:{}", first_words(&error))),
+    until(c, &format!("slot {slot} to serve"), async |_| client.get("upgrade").await.is_ok()).await
+}
+
+/// Waits until the leader has compared the state hashes after all that is applied now.
+async fn until_states_agree(c: &mut Cluster) -> Step {
+    let index = applied_index(c).await;
+    let agreed = async |c: &mut Cluster| match c.leader().await {
+        Some(leader) => c.metric(leader, "chainfire_states_agreed_index").await >= Some(index),
+        None => false,
+    };
+    until(c, "the state hashes to agree", agreed).await
+}
+
+async fn applied_index(c: &Cluster) -> f64 {
+    c.statuses().await.iter().map(|(_, status)| status.applied_index).max().unwrap_or(0) as f64
+}
+
+async fn until(c: &mut Cluster, what: &str, is_done: impl AsyncFn(&mut Cluster) -> bool) -> Step {
+    let begun = Instant::now();
+    while !is_done(c).await {
+        if begun.elapsed() > PATIENCE {
+            return Err(format!("waited {PATIENCE:?} for {what}"));
         }
-        c.rest(50).await;
+        c.rest(100).await;
     }
-    let tail = c.log_tail(slot, 4);
-    c.surprise(format!("slot {slot} does not serve {PATIENCE:?} after its upgrade: {tail}"));
+    Ok(())
+}
+
+fn check_trusted(c: &mut Cluster, slot: usize) {
+    let log = std::fs::read_to_string(&c.slots[slot].log).unwrap_or_default();
+    if let Some(line) = log.lines().find(|line| DISTRUST.iter().any(|it| line.contains(it))) {
+        c.surprise(format!("slot {slot}: {line}"));
+    }
 }
