@@ -324,7 +324,7 @@ async fn a_snapshot_that_rots_on_the_disk_becomes_no_backup() {
         .set_config(&format!("[backup]\nevery_seconds = 10\ndirectory = {:?}\n", text(&directory)));
     cluster.start_all();
     let taken = || fs::read_dir(&directory).expect("there").count();
-    eventually("there is a backup", async || (taken() == 1).then_some(())).await;
+    cluster.nodes[0].wait_logged("a backup was taken").await;
     // Nothing is written meanwhile, so the next backup would be a copy of the same snapshot.
     let snapshots = fs::read_dir(cluster.nodes[0].data_dir.join("snapshots")).expect("there");
     for snapshot in snapshots {
