@@ -27,7 +27,7 @@ pub enum ExitReason {
     /// The node is no member any more.
     #[error(
         "this node was removed from the cluster and no longer serves; to use the machine again, \
-         empty the data directory and start it with --join"
+         check that the cluster is healthy, move the data directory aside and start it with --join"
     )]
     Removed,
     /// The cluster knows another data directory under the node's id.

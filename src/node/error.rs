@@ -115,8 +115,8 @@ pub enum StartError {
     Join(#[from] JoinError),
     /// The data directory is a copy, and the original runs.
     #[error(
-        "{path} is a copy of the data of node {node_id}, which runs at {addr}; a copy becomes a \
-         new member when it is empty and started with --join, or stop the original first"
+        "{path} is a copy of the data of node {node_id}, which runs at {addr}; move the copy aside \
+         and start with --join to make a new member, or stop the original first"
     )]
     OriginalRuns {
         /// The directory.
@@ -192,8 +192,8 @@ pub enum HealError {
     /// There is nobody to take a healthy state from.
     #[error(
         "{} cannot be used: {reason}; no other member is known to repair it from: restore a backup \
-         ('chainfire snapshot restore FILE --data-dir NEW'), or, in a cluster, empty the directory \
-         and start the node with --join", path.display()
+         ('chainfire snapshot restore FILE --data-dir NEW'), or, if a healthy majority has the \
+         data, move the directory aside and start the node with --join", path.display()
     )]
     Alone {
         /// The data directory.

@@ -125,8 +125,8 @@ pub enum OperationError {
     },
     /// The node's id belongs to another data directory.
     #[error(
-        "node {node_id} is known with another data directory; remove it with 'chainfire member \
-         remove {node_id}', empty the directory and start it with --join"
+        "node {node_id} is known with another data directory; if a healthy majority has the data, \
+         remove it with 'chainfire member remove {node_id}', move the directory aside and start it with --join"
     )]
     OtherIncarnation {
         /// The node.
@@ -254,8 +254,8 @@ pub(crate) fn stale_start(node_id: u64, counter: u64) -> String {
     format!(
         "this data directory of node {node_id} is a copy, or was put back older: the cluster knows \
          start {counter} of it, which this one does not continue; start the directory that ran last, \
-         or remove the node with 'chainfire member remove {node_id}', empty this directory and start \
-         it with --join"
+         or, if a healthy majority has the data, remove the node with 'chainfire member remove \
+         {node_id}', move this directory aside and start it with --join"
     )
 }
 

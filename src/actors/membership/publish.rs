@@ -159,7 +159,7 @@ async fn refuse_copy(context: &StepContext, own: &Registration) -> Result<(), Pu
     };
     match members.connection_at(node_id, &known.peer_addr).status(ASK_MAX).await {
         Ok(_) => Err(PublishError::NotRecognised(format!(
-            "node {node_id} runs at {} already and this data directory is a copy; empty it and \
+            "node {node_id} runs at {} already and this data directory is a copy; move it aside and \
              start with --join to make a new member, or stop the original first",
             known.peer_addr
         ))),

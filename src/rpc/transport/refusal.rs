@@ -32,7 +32,7 @@ pub enum Refusal {
     },
     /// The connecting node has another data directory than the one known under its id.
     #[error(
-        "node {node_id} is known with another data directory; a node that lost its data is a new one: remove it with 'chainfire member remove {node_id}', empty its directory and start it with --join"
+        "node {node_id} is known with another data directory; a node that lost its data is a new one: if a healthy majority has the data, remove it with 'chainfire member remove {node_id}', move its directory aside and start it with --join"
     )]
     OtherIncarnation {
         /// The id.

@@ -17,6 +17,10 @@ use super::names::STATE;
 use crate::types::Distrust;
 use crate::types::command::CommandDecodeError;
 
+/// The advice for a data directory that cannot be used. It may hold the only copy of the data.
+const REPLACE: &str = "keep this directory; if a healthy majority of the members has the data, \
+    move it aside and rejoin with --join, otherwise restore a backup into a new directory";
+
 /// A failure of the storage.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
@@ -58,7 +62,7 @@ pub enum StorageError {
     },
     /// Something is where a new data directory was to be made.
     #[error(
-        "directory {} is not empty ({found}); choose another, or remove what a restore that was cut short left there",
+        "directory {} is not empty ({found}); choose another, or move it aside if an interrupted restore left it",
         path.display()
     )]
     NotEmpty {
@@ -69,7 +73,7 @@ pub enum StorageError {
     },
     /// A file without which the directory cannot be used is gone.
     #[error(
-        "{} is missing; restore the whole data directory, or wipe it and let the node join anew",
+        "{} is missing; restore the whole data directory, or {REPLACE}",
         path.display()
     )]
     Missing {
@@ -79,7 +83,7 @@ pub enum StorageError {
     /// The directory, or a part of it, was put back older than the rest.
     #[error(
         "{} is older than the state beside it: the data directory is made of parts of different age; \
-         put back the whole of the one that ran last, or wipe it and let the node join anew",
+         put back the whole of the one that ran last, or {REPLACE}",
         path.display()
     )]
     PutBack {
@@ -102,7 +106,7 @@ pub enum StorageError {
         newest: u32,
     },
     /// Bytes that are not what was written.
-    #[error("{what} in {} is corrupt: {reason}; wipe this node and let it join anew", path.display())]
+    #[error("{what} in {} is corrupt: {reason}; {REPLACE}", path.display())]
     Corrupt {
         /// Which record or file.
         what: &'static str,
@@ -124,7 +128,7 @@ pub enum StorageError {
     },
     /// A log entry that is not what was written.
     #[error(
-        "log entry {index} in {} is corrupt: {reason}; wipe this node and let it join anew",
+        "log entry {index} in {} is corrupt: {reason}; {REPLACE}",
         path.display()
     )]
     CorruptEntry {
@@ -136,7 +140,7 @@ pub enum StorageError {
         reason: String,
     },
     /// A log entry that must be there is not.
-    #[error("log entry {index} is missing in {}; wipe this node and let it join anew", path.display())]
+    #[error("log entry {index} is missing in {}; {REPLACE}", path.display())]
     MissingEntry {
         /// The entry's index.
         index: u64,
@@ -147,7 +151,7 @@ pub enum StorageError {
     #[error(
         "the leader's log wants entries from {first} on cut off, and those up to {applied} are \
          applied; a data directory of this cluster was put back older, or damaged: compare the \
-         members' revisions, and wipe the one that is wrong and let it join anew"
+         members' revisions, and on the one that is wrong, {REPLACE}"
     )]
     CutBelowApplied {
         /// The first entry that was to go.
