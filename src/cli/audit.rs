@@ -32,6 +32,9 @@ pub(super) fn run(command: &AuditCommand, terminal: &mut Terminal) -> Result<(),
             follower.check(path, number, &line.map_err(unreadable)?)?;
         }
     }
+    if let unchained @ 1.. = follower.unchained() {
+        terminal.line(format!("{unchained} lines precede the hash chain and are not verified"))?;
+    }
     let (lines, last) = follower.end();
     terminal.line(format!("{lines} lines, unbroken; the last one is {last}"))?;
     Ok(terminal.flush()?)

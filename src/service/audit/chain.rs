@@ -82,6 +82,7 @@ pub enum Broken {
 pub struct Follower {
     last: Option<Chain>,
     lines: u64,
+    unchained: u64,
 }
 
 impl Follower {
@@ -93,6 +94,12 @@ impl Follower {
     pub fn check(&mut self, file: &Path, number: u64, line: &str) -> Result<(), Broken> {
         let (file, line_number) = (file.to_owned(), number);
         let Some((covered, chain)) = Chain::split(line) else {
+            let is_record = line.starts_with("{\"time\":") && line.ends_with('}');
+            if self.lines == 0 && is_record && !line.contains(FIELD) {
+                // The first release wrote no chain. It starts from zero after such lines.
+                (self.last, self.unchained) = (Some(Chain::default()), self.unchained + 1);
+                return Ok(());
+            }
             return Err(Broken::NoLine { file, line: line_number });
         };
         if self.last.is_some_and(|last| last.after(covered) != chain) {
@@ -100,6 +107,11 @@ impl Follower {
         }
         (self.last, self.lines) = (Some(chain), self.lines + 1);
         Ok(())
+    }
+
+    /// Returns how many lines precede the start of the chain, and so cannot be verified.
+    pub fn unchained(&self) -> u64 {
+        self.unchained
     }
 
     /// Returns how many lines were checked, and the value of the last one.
