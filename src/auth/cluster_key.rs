@@ -258,11 +258,14 @@ impl ClusterKey {
         let text = private_file::read(path)?;
         let malformed = |reason| KeyFileError::Malformed { path: path.to_owned(), reason };
         // The parser's message would quote the line, and so reveal a key.
-        let file: File = toml::from_str(&text).map_err(|_| {
-            malformed(
+        let file: File = toml::from_str(&text).map_err(|error| {
+            malformed(private_file::parse_failure(
+                &text,
+                "master_key",
+                &error,
                 "not a cluster key file: it needs cluster_name, cluster_id, peer_secret and \
                  master_key; make one with `chainfire keygen`",
-            )
+            ))
         })?;
         if !is_cluster_name(&file.cluster_name) {
             return Err(malformed("cluster_name must be lower-case letters, digits and dashes"));

@@ -99,6 +99,21 @@ fn check_length(path: &Path, text: &str) -> Result<(), KeyFileError> {
     Err(KeyFileError::Malformed { path: path.to_owned(), reason })
 }
 
+/// Why `text` did not parse, without quoting it. Key files have no version number: one that has
+/// `own_field` and an unknown field is taken for a newer format.
+pub(super) fn parse_failure(
+    text: &str,
+    own_field: &str,
+    error: &toml::de::Error,
+    otherwise: &'static str,
+) -> &'static str {
+    if text.contains(own_field) && error.message().starts_with("unknown field") {
+        return "it has an unknown field; if a newer release wrote it, keep the file and run the \
+                newer release";
+    }
+    otherwise
+}
+
 /// Creates a file that only its owner can read. It is on the disk when this returns.
 ///
 /// # Errors

@@ -77,6 +77,15 @@ impl ClusterKey {
     ) -> Result<(), OpenSealedError> {
         let mut head = [0; MAGIC.len() + 1 + SALT_BYTES];
         from.read_exact(&mut head).map_err(|_| OpenSealedError::Format)?;
+        if let Some(&[found, ..]) = head.strip_prefix(MAGIC)
+            && found > FORMAT
+        {
+            let message = format!(
+                "the sealed file has format {found}, this release reads up to {FORMAT}; run the \
+                 newer release"
+            );
+            return Err(io::Error::new(io::ErrorKind::Unsupported, message).into());
+        }
         let Some(salt) = head.strip_prefix(MAGIC).and_then(|rest| rest.strip_prefix(&[FORMAT]))
         else {
             return Err(OpenSealedError::Format);

@@ -12,6 +12,7 @@ use crate::config::{InitialCluster, NodeConfig};
 use crate::entropy;
 use crate::storage::detached::{NO_NODE, create_open_or_adopt};
 use crate::storage::log::LogStore;
+use crate::storage::migrate::prepare_directory;
 use crate::storage::repair::DistrustMark;
 use crate::storage::state::StateStore;
 use crate::storage::stopped::mark_stopped;
@@ -128,4 +129,14 @@ fn open_stores(
     };
     state.scrub_log_too(log.reader());
     Ok(OpenStorage { state, log, directory })
+}
+
+/// Refuses a data directory of a newer release and migrates one of an older release. Must precede
+/// every other access to its stores.
+pub(super) async fn prepare(config: &NodeConfig) -> Result<(), StartError> {
+    let (path, sizes) = (config.data_dir.clone(), config.storage.clone());
+    let prepared = tokio::task::spawn_blocking(move || {
+        prepare_directory(&path, sizes.log_map_bytes, sizes.state_map_bytes)
+    });
+    Ok(prepared.await.map_err(|error| StartError::Runtime(error.into()))??)
 }

@@ -18,6 +18,7 @@ use std::path::Path;
 
 use super::directory::{is_made, remove_contents};
 use super::log::reset;
+use super::migrate::prepare_directory;
 use super::names::{LOG, STATE};
 use super::repair::DistrustMark;
 use super::snapshot::SnapshotFile;
@@ -59,6 +60,7 @@ pub fn detach(
     incarnation: u128,
     map_bytes: u64,
 ) -> Result<(ClusterId, StateSummary), StorageError> {
+    prepare_directory(path, map_bytes, map_bytes)?;
     let directory = DataDir::open_existing(path)?;
     stopped::check(directory.path())?;
     check_trusted(&directory)?;

@@ -24,7 +24,8 @@
 //!
 //! The folders import each other in one direction: `layout` and `pages` (how records and pages lie),
 //! `directory`, `snapshot`, `log`, `state`, and above them what uses both log and state (`repair`,
-//! `stopped`, `detached`, `salvage`). `tests/floors/corridors.rs` has the whole order.
+//! `stopped`, `newer`, `migrate`, `detached`, `salvage`).
+//! `tests/floors/corridors.rs` has the whole order.
 //!
 //! Failure: a failed write or sync is final, because nobody knows what the disk holds until a new
 //! process reads it. The store reports the failure to its [`FatalSink`] and refuses everything after it.
@@ -43,7 +44,9 @@ pub mod fuzzing;
 pub mod hooks;
 pub(crate) mod layout;
 pub mod log;
+pub mod migrate;
 pub(crate) mod names;
+mod newer;
 pub(crate) mod page_faults;
 pub(crate) mod pages;
 pub(crate) mod read_ahead;

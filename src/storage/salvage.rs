@@ -20,6 +20,7 @@ use openraft::storage::{RaftLogReader as _, RaftLogStorage as _, RaftStateMachin
 
 use super::directory::create_directories;
 use super::log::{LogOptions, LogStore};
+use super::migrate::prepare_directory;
 use super::names::{FORMAT, IDENTITY, INCOMING, LOG, SNAPSHOTS, STATE};
 use super::repair::DistrustMark;
 use super::snapshot::SnapshotFile;
@@ -69,6 +70,7 @@ pub async fn save_from_directory(
     }
     // Held meanwhile: no node may be started on it.
     let original = DataDir::open_existing(data_dir)?;
+    super::newer::refuse(original.path())?;
     let distrusted = DistrustMark::read(original.path())?;
     let copied = copy_parts(original.path(), &copy);
     let saved = match copied {
@@ -112,6 +114,7 @@ async fn save_copy(
     log: LogOptions,
     state: StateOptions,
 ) -> Result<Salvaged, StorageError> {
+    prepare_directory(copy, log.map_bytes, state.map_bytes)?;
     let directory = DataDir::open_existing(copy)?;
     let (fatal, _failure) = FatalSink::channel();
     let log = LogStore::open(&directory, log, fatal.clone(), Arc::new(NoHooks))?;

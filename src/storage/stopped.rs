@@ -22,7 +22,7 @@ use super::state::current_database;
 use super::{DataDir, StorageError, durable_file, envelope};
 
 /// The newest version of the file this release reads, and the one it writes.
-const STOPPED_VERSION: u8 = 1;
+pub(super) const STOPPED_VERSION: u8 = 1;
 
 /// Bytes at the beginning of a database in which LMDB's two meta pages lie, whatever its page size
 /// may be on this system.
@@ -45,7 +45,7 @@ pub fn mark_stopped(directory: &DataDir) -> Result<(), StorageError> {
     mark(directory.path())
 }
 
-fn mark(path: &Path) -> Result<(), StorageError> {
+pub(super) fn mark(path: &Path) -> Result<(), StorageError> {
     let stopped = read_head(path)?;
     durable_file::replace(&path.join(STOPPED), &envelope::seal(STOPPED_VERSION, &stopped))
 }

@@ -37,10 +37,17 @@ const CORRIDORS: &[(&str, &[&str])] = &[(
         // What uses the log and the state.
         "repair",
         "stopped",
+        "newer",
+        "migrate",
         "detached",
         "salvage",
     ],
 )];
+
+/// Imports against the direction. The code for old formats is kept in one folder, and the state
+/// calls it for an old log entry or snapshot record.
+const EXCEPTIONS: [(&str, &str); 2] =
+    [("storage/state/apply.rs", "migrate"), ("storage/state/fill.rs", "migrate")];
 
 /// What a room's `mod.rs` hands on: the name, and the corridor it comes from.
 type HandedOn = BTreeMap<String, String>;
@@ -83,7 +90,9 @@ fn objections(order: &[&str], handed_on: &HandedOn, relative: &Path, text: &str)
                 (Some(from), Some(to)) => to <= from,
                 _ => false,
             };
-            if !is_allowed {
+            let is_excepted =
+                EXCEPTIONS.iter().any(|(file, to)| relative == Path::new(file) && to == target);
+            if !is_allowed && !is_excepted {
                 let (path, line) = (relative.display(), path.line);
                 found.push(format!("{path}:{line}: `{corridor}` may not import `{target}`"));
             }

@@ -10,6 +10,7 @@ use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::terminal::Terminal;
 use crate::node::{restore_new_member, save_from_data_dir};
+use crate::storage::migrate::converted_digest;
 
 const NAME: &str = "rehearsal";
 
@@ -27,7 +28,7 @@ pub(super) async fn run(
     fs::DirBuilder::new().mode(0o700).create(&directory).map_err(failed)?;
     let restored = restore(&path, &directory).await;
     fs::remove_dir_all(&directory).map_err(failed)?;
-    if restored? != file.digest() {
+    if restored? != converted_digest(&file)? {
         let reason = "what is restored from it is not what it contains; take another backup";
         return Err(CommandError::Snapshot(reason.to_owned()));
     }

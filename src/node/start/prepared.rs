@@ -5,6 +5,7 @@ use crate::auth::ClusterKey;
 use crate::config::{InitialCluster, NodeConfig};
 use crate::node::error::StartError;
 use crate::node::origin::Origin;
+use crate::node::storage;
 use crate::node::tls::Certificates;
 use crate::node::{joining, keys};
 use crate::rpc::transport::ConnectOptions;
@@ -43,6 +44,7 @@ impl Prepared {
         let addresses = listeners.addresses();
         let introduction =
             joining::introduction(cluster_key.as_ref(), certificates.to_members.clone());
+        storage::prepare(&config).await?;
         let origin = match given {
             Some(identity) => Origin::Given(identity),
             None => {

@@ -22,7 +22,7 @@ use crate::storage::{StorageError, durable_file, envelope};
 use crate::types::{CLAIMS_CONTINUED_MAX, Claim, StartClaim};
 
 /// The newest version of the file this release reads, and the one it writes.
-const CLAIM_VERSION: u8 = 1;
+pub(in crate::storage) const CLAIM_VERSION: u8 = 1;
 
 /// The starts that this directory knows of.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

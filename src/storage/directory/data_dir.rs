@@ -183,7 +183,7 @@ fn absolute(path: &Path) -> Result<PathBuf, StorageError> {
     fs::canonicalize(path).map_err(|source| StorageError::io("find", path, source))
 }
 
-fn lock(path: &Path) -> Result<File, StorageError> {
+pub(in crate::storage) fn lock(path: &Path) -> Result<File, StorageError> {
     let lock_path = path.join(LOCK);
     let failed = |source| StorageError::io("lock", &lock_path, source);
     let file = File::options()

@@ -24,7 +24,7 @@ pub fn is_made(path: &Path) -> bool {
 ///
 /// # Errors
 /// A newer release wrote it, or the file is damaged.
-pub(super) fn check(path: &Path) -> Result<bool, StorageError> {
+pub(in crate::storage) fn check(path: &Path) -> Result<bool, StorageError> {
     let path = path.join(FORMAT);
     let Some(contents) = durable_file::read(&path)? else { return Ok(false) };
     let what = "the format file";

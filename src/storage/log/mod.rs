@@ -48,8 +48,10 @@
 //! `save_committed` never waits for the disk: the index rides on the next write. After a
 //! crash it may be old, which costs a longer replay and nothing else.
 
+mod builder;
 mod checkpointer;
 mod entry_layout;
+mod formats;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod journal;
@@ -71,6 +73,8 @@ mod writer;
 
 use std::path::Path;
 
+pub(super) use builder::LogBuilder;
+pub(super) use formats::check_formats;
 pub use meta_layout::LostRecord;
 pub use options::LogOptions;
 pub use reader::LogReader;
@@ -78,6 +82,7 @@ pub(crate) use rebuild::{is_log_damage, rebuild};
 pub(super) use reset::reset;
 pub use stats::LogStats;
 pub use store::LogStore;
+pub(super) use vote::FILES as VOTE_FILES;
 
 use super::StorageError;
 use crate::consensus::RaftEntry;

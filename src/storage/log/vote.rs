@@ -28,7 +28,7 @@ use crate::storage::{StorageError, durable_file};
 use crate::types::Vote;
 
 /// The files, in the order in which they are written.
-const FILES: [&str; 2] = ["vote.0", "vote.1"];
+pub(in crate::storage) const FILES: [&str; 2] = ["vote.0", "vote.1"];
 const CHECKSUM: Field<4> = Field::at(0);
 const MAGIC: Field<4> = CHECKSUM.then();
 const NUMBER: Field<8> = MAGIC.then();
@@ -38,7 +38,7 @@ const NODE: Field<8> = TERM.then();
 const SLOT_BYTES: usize = NODE.end();
 
 /// What `MAGIC` holds in a file of this format.
-const CFV1: [u8; 4] = *b"CFV1";
+pub(super) const CFV1: [u8; 4] = *b"CFV1";
 const NO_VOTE: u8 = 0;
 const VOTED: u8 = 1;
 const GRANTED: u8 = 2;

@@ -128,7 +128,7 @@ impl PageFile {
     }
 
     /// The tables, by name.
-    fn tables(&self, used: &mut PageSet) -> Result<Vec<(String, Tree)>, PageError> {
+    pub(super) fn tables(&self, used: &mut PageSet) -> Result<Vec<(String, Tree)>, PageError> {
         let mut tables = Vec::new();
         Walk::new(self, used).tree(NAMES, &self.meta.names, &mut |page, node| {
             let tree = match node.data {

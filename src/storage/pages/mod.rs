@@ -31,6 +31,7 @@ mod file;
 mod meta;
 mod node;
 mod page_set;
+mod records;
 mod walk;
 
 use std::io;
@@ -38,6 +39,7 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use check::{PageCursor, check_length, verify_pages};
 pub(crate) use file::PageFile;
+pub(crate) use records::{read_record, read_table};
 
 use super::StorageError;
 

@@ -10,7 +10,7 @@ use crate::storage::{StorageError, durable_file, envelope};
 use crate::types::Distrust;
 
 /// The newest version of the file this release reads, and the one it writes.
-const MARK_VERSION: u8 = 1;
+pub(in crate::storage) const MARK_VERSION: u8 = 1;
 
 /// The mark in a data directory.
 #[derive(Clone, Copy, Debug)]

@@ -20,5 +20,7 @@ mod peer_book;
 mod replace;
 
 pub use mark::DistrustMark;
+pub(super) use mark::MARK_VERSION;
+pub(super) use peer_book::PEERS_VERSION;
 pub use peer_book::PeerBook;
 pub use replace::{least_index, replace_state};

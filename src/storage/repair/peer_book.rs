@@ -13,7 +13,7 @@ use crate::storage::{StorageError, durable_file, envelope};
 use crate::types::NodeId;
 
 /// The newest version of the file this release reads, and the one it writes.
-const PEERS_VERSION: u8 = 1;
+pub(in crate::storage) const PEERS_VERSION: u8 = 1;
 
 /// The address book in a data directory.
 #[derive(Clone, Copy, Debug)]

@@ -8,6 +8,7 @@ use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
 use crate::storage::layout::meta::StateMeta;
 use crate::types::command_format::{COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION};
+use crate::types::state_hash::UNHASHED;
 use crate::types::{ClusterId, LogId, MembershipConfig, StateHash};
 
 /// The head of a snapshot file. Fields are only ever appended.
@@ -81,6 +82,9 @@ pub(super) fn encode_header(header: &SnapshotHeader) -> Vec<u8> {
 pub(crate) fn decode_header(bytes: &[u8]) -> Result<SnapshotHeader, EnvelopeError> {
     match envelope::unwrap_body(VERSION, bytes)? {
         (VERSION, _) => envelope::unseal(VERSION, bytes),
+        // Version 2 ends before the hash.
+        (2, body) => postcard::from_bytes(&[body, &UNHASHED.0].concat())
+            .map_err(|_| EnvelopeError::Malformed),
         _ => Err(EnvelopeError::Malformed),
     }
 }

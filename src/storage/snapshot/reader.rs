@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use super::chunk::Chunk;
-use super::format::{DIGEST_BYTES, FORMAT_VERSION, PREFIX_BYTES, decode_prefix};
+use super::format::{DIGEST_BYTES, PREFIX_BYTES, decode_prefix};
 use super::header::{SnapshotHeader, check_data_format, decode_header};
 use super::stored::{StoredChunk, read_exact};
 use crate::sha256::Sha256;
@@ -127,8 +127,8 @@ fn read_header(
     read_exact(input, &mut bytes, place)?;
     check_data_format(&bytes)?;
     let header = decode_header(&bytes).map_err(|error| match error {
-        EnvelopeError::NewerVersion { found, .. } => {
-            SnapshotError::NewerFormat { found: found.into(), newest: FORMAT_VERSION }
+        EnvelopeError::NewerVersion { found, newest } => {
+            SnapshotError::NewerFormat { found: found.into(), newest: newest.into() }
         }
         _ => SnapshotError::CorruptHeader { reason: error.to_string() },
     })?;

@@ -37,6 +37,7 @@ use crate::consensus::{
 use crate::failpoint::{crash_point, decides_otherwise};
 use crate::machine::{self, Change, StateView as _, StoredResponse};
 use crate::storage::StorageError;
+use crate::storage::migrate::commands::OldCommand;
 use crate::storage::page_faults::pages_waited_for;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::entry_commands::commands_of;
@@ -218,6 +219,9 @@ impl<'a> Applier<'a> {
         log_id: LogId,
         commands: &[u8],
     ) -> Result<ApplyResponse, StorageError> {
+        if let Some(command) = OldCommand::decode(commands) {
+            return self.apply_migrated(log_id, &command);
+        }
         let core = self.core;
         let count = commands_of(commands).count();
         // A single command is published whole as it is.
@@ -237,6 +241,19 @@ impl<'a> Applier<'a> {
             under_way.complete(|| core.freeze());
         }
         Ok(ApplyResponse(responses))
+    }
+
+    fn apply_migrated(
+        &mut self,
+        log_id: LogId,
+        command: &OldCommand,
+    ) -> Result<ApplyResponse, StorageError> {
+        let machine::Applied { response, changes } = off_the_worker(|| command.apply(&self.view))?;
+        // A member that replays the log from its start must agree with those that were migrated.
+        self.hash = crate::types::state_hash::UNHASHED;
+        let leader_time_ms = command.leader_time_ms();
+        self.publish(log_id, Effect { changes, leader_time_ms, ..Effect::default() }, true)?;
+        Ok(ApplyResponse(vec![response]))
     }
 
     fn check_order(&self, log_id: LogId) -> Result<(), StorageError> {

@@ -39,6 +39,13 @@ impl EpochDirectory {
     /// # Errors
     /// It is not known which is current, or the current one has no environment.
     pub(crate) fn open(state: &Path) -> Result<Self, StorageError> {
+        let epoch = Self::find(state)?;
+        epoch.remove_leftovers()?;
+        Ok(epoch)
+    }
+
+    /// The current epoch. Changes nothing.
+    pub(crate) fn find(state: &Path) -> Result<Self, StorageError> {
         let path = state.join(CURRENT);
         let number = match durable_file::read(&path)? {
             Some(contents) => decode(&contents).ok_or_else(|| StorageError::Corrupt {
@@ -56,7 +63,6 @@ impl EpochDirectory {
         if !Environment::exists(&epoch.path()) {
             return Err(StorageError::Missing { path: epoch.path() });
         }
-        epoch.remove_leftovers()?;
         Ok(epoch)
     }
 

@@ -17,6 +17,7 @@ use super::tables::Tables;
 use super::write::TableWriter;
 use crate::storage::StorageError;
 use crate::storage::layout::Table;
+use crate::storage::migrate::records;
 use crate::storage::snapshot::SnapshotFile;
 
 /// Bytes of records in one transaction, at most (and one chunk).
@@ -76,8 +77,9 @@ fn append_all(
             history_bytes_taken += chunk.raw_bytes();
         }
         while let Some((key, value)) = file.next_record(&mut chunk)? {
-            if takes(table, key, value)? {
-                writer.append(table, key, value)?;
+            let Some(value) = records::of_snapshot(file, table, key, value)? else { continue };
+            if takes(table, key, &value)? {
+                writer.append(table, key, &value)?;
                 bytes += key.len() + value.len();
             }
         }

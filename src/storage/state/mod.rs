@@ -82,6 +82,7 @@ mod write;
 
 pub use defragment::DefragmentError;
 pub use deletes::StagedDeletes;
+pub(super) use epoch::EpochDirectory;
 pub use head::Applied;
 pub use options::StateOptions;
 pub use raft::SnapshotBuilder;
@@ -89,4 +90,6 @@ pub use restore::{Founding, StateSummary};
 pub(super) use restore::{current_database, rebuild, restore, summary_of};
 pub use stats::StateStats;
 pub use store::StateStore;
+pub(super) use tables::Tables;
 pub use view::View;
+pub(super) use write::TableWriter;

@@ -22,7 +22,7 @@ use crate::storage::field::Field;
 use crate::types::LogId;
 
 /// Records begin at multiples of this: at least the block of any file system or disk in use.
-pub(super) const BLOCK_BYTES: usize = 4096;
+pub(in crate::storage::log) const BLOCK_BYTES: usize = 4096;
 
 const CHECKSUM: Field<4> = Field::at(0);
 const MAGIC: Field<4> = CHECKSUM.then();
@@ -39,7 +39,7 @@ pub(super) const HEADER_BYTES: usize = LAST_END.end();
 pub(super) const BODY_BYTES: usize = BLOCK_BYTES - HEADER_BYTES;
 
 /// What `MAGIC` holds in a block of this format.
-const CFJ2: [u8; 4] = *b"CFJ2";
+pub(in crate::storage::log) const CFJ2: [u8; 4] = *b"CFJ2";
 
 /// What a block says of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,7 +32,7 @@
 //! reported a write that it did not make, or the file was put back from an older copy), the record
 //! looks as if it had never been written. The leader that received the acknowledgement can tell.
 
-mod block;
+pub(super) mod block;
 #[cfg(fuzzing)]
 pub(super) mod fuzzing;
 mod position;

@@ -14,6 +14,7 @@
 
 use super::block;
 use crate::consensus::{log_id_from_openraft, log_id_to_openraft};
+use crate::storage::envelope::EnvelopeError;
 use crate::storage::log::entry_layout;
 use crate::storage::log::meta_layout::{decode_log_id, encode_log_id};
 use crate::storage::log::write::Write;
@@ -110,6 +111,23 @@ pub(super) fn decode_body(mut body: &[u8]) -> Option<Vec<Write>> {
         }
     }
     body.is_empty().then_some(writes)
+}
+
+/// The error of the first write in a body whose envelope has a newer version.
+pub(super) fn newer_write(mut body: &[u8]) -> Option<EnvelopeError> {
+    loop {
+        let (&[kind, a, b, c, d], rest) = body.split_first_chunk::<5>()?;
+        let (bytes, rest) = rest.split_at_checked(u32::from_le_bytes([a, b, c, d]) as usize)?;
+        let error = match (kind, entry_layout::decode_any(bytes)) {
+            (ENTRY, Err(entry_layout::EntryError::Envelope(error))) => Some(error),
+            (PURGE | COMMITTED, _) => decode_log_id(bytes).err(),
+            _ => None,
+        };
+        if matches!(error, Some(EnvelopeError::NewerVersion { .. })) {
+            return error;
+        }
+        body = rest;
+    }
 }
 
 fn decode_write(kind: u8, bytes: &[u8]) -> Option<Write> {

@@ -23,6 +23,7 @@ use super::record;
 use super::segment::is_header;
 use crate::failpoint::{Fault, planted};
 use crate::storage::StorageError;
+use crate::storage::envelope::EnvelopeError;
 use crate::storage::log::meta_layout::JournalRecord;
 use crate::storage::log::write::Write;
 use crate::types::LogId;
@@ -73,18 +74,15 @@ pub(in crate::storage::log) fn replay(
         };
         segments.push((path, bytes));
     }
-    read(&segments, held).map_err(|reason| StorageError::Corrupt {
-        what: "the log's journal",
-        path: directory.to_owned(),
-        reason,
-    })
+    read(&segments, held)
+        .map_err(|error| StorageError::envelope("the log's journal", directory, &error))
 }
 
 /// [`replay`] of these segments' bytes.
 pub(super) fn read(
     segments: &[(PathBuf, Vec<u8>)],
     held: &JournalRecord,
-) -> Result<Replay, String> {
+) -> Result<Replay, EnvelopeError> {
     let segments = Segments {
         segments,
         salt: held.salt,
@@ -96,8 +94,9 @@ pub(super) fn read(
         let number = replay.sequence + 1;
         match segments.next(place, number) {
             Next::Record { body, after } => {
-                let writes = record::decode_body(&body)
-                    .ok_or_else(|| format!("record {number} is malformed"))?;
+                let writes = record::decode_body(&body).ok_or_else(|| {
+                    record::newer_write(&body).unwrap_or(EnvelopeError::Malformed)
+                })?;
                 replay.writes.extend(writes);
                 (replay.sequence, place) = (number, after);
             }

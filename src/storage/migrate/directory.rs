@@ -1,0 +1,133 @@
+//! Migrating a data directory.
+//!
+//! 1. Build and verify the new databases in `state/migration/` and `log/migration/`. The old files
+//!    are only read. The staging directories are there because `log/` may be another file system.
+//! 2. Commit: rename the new log database over the old one. The old release can use the directory
+//!    until then, and refuses it as newer afterwards.
+//! 3. Move the other files into place, and remove `state/migration/` last.
+//!
+//! After a crash, an old log means "start again", and a new log beside `state/migration/` means
+//! "repeat step 3".
+
+use std::path::Path;
+use std::{fs, io};
+
+use super::{log, state};
+use crate::failpoint::crash_point;
+use crate::storage::directory::data_dir::lock;
+use crate::storage::directory::{Identity, Joining, create_directories, is_made};
+use crate::storage::log::VOTE_FILES;
+use crate::storage::names::{DATABASE, DISTRUSTED, IDENTITY, JOINING, LOG, STATE};
+use crate::storage::state::EpochDirectory;
+use crate::storage::{StorageError, durable_file, envelope, newer, stopped};
+
+const STAGING: &str = "migration";
+
+/// Prepares the data directory at `path`, if there is one, for being opened: refuses a newer format
+/// and migrates an older one. Blocks.
+pub(crate) fn prepare_directory(
+    path: &Path,
+    log_map_bytes: u64,
+    state_map_bytes: u64,
+) -> Result<(), StorageError> {
+    if !is_made(path) {
+        return convert_joining(path);
+    }
+    let _lock = lock(path)?;
+    newer::refuse(path)?;
+    if is_old(path) {
+        tracing::warn!(path = %path.display(), "migrating the data directory from format 1");
+        if let Err(error) = stage(path, log_map_bytes, state_map_bytes) {
+            // Frees the space. The next attempt removes whatever remains.
+            let _ = remove_staging(path);
+            // Not reported as damage, which would make the node replace its files.
+            let source = io::Error::other(format!("its data is unchanged: {error}"));
+            return Err(StorageError::io("migrate the format 1 data directory", path, source));
+        }
+        crash_point("migrate.verified");
+        move_staged(&path.join(LOG), DATABASE, &path.join(LOG))?;
+    }
+    if path.join(STATE).join(STAGING).exists() && log::format(&path.join(LOG))? > Some(1) {
+        finish(path)?;
+        tracing::info!(path = %path.display(), "migrated the data directory to format 2");
+    }
+    convert_joining(path)
+}
+
+/// The log decides. If it is unreadable, the state does.
+fn is_old(path: &Path) -> bool {
+    match log::format(&path.join(LOG)) {
+        Ok(Some(format)) => format == 1,
+        _ => EpochDirectory::find(&path.join(STATE))
+            .is_ok_and(|epoch| matches!(state::read_meta(&epoch), Ok(Some(_)))),
+    }
+}
+
+fn stage(path: &Path, log_map_bytes: u64, state_map_bytes: u64) -> Result<(), StorageError> {
+    let (old_log, old_state) = (path.join(LOG), path.join(STATE));
+    Identity::read(&path.join(IDENTITY))?;
+    log::format(&old_log)?.ok_or_else(|| StorageError::Missing { path: old_log.join(DATABASE) })?;
+    remove_staging(path)?;
+    let purged = log::build(&old_log, &old_log.join(STAGING), log_map_bytes)?;
+    crash_point("migrate.log_built");
+    let epoch = EpochDirectory::find(&old_state)?;
+    let applied = state::build(&epoch, &old_state.join(STAGING), state_map_bytes)?;
+    if purged > applied {
+        return Err(log::corrupt(&old_log, "it is purged beyond the state"));
+    }
+    Ok(())
+}
+
+fn finish(path: &Path) -> Result<(), StorageError> {
+    let (log, state) = (path.join(LOG), path.join(STATE));
+    // The commit is durable before anything that depends on it, also after a crash.
+    durable_file::sync_directory(&log)?;
+    log::SEGMENTS.iter().try_for_each(|name| durable_file::remove(&log.join(name)))?;
+    VOTE_FILES.iter().try_for_each(|name| move_staged(&log, name, &log))?;
+    let epoch = EpochDirectory::find(&state)?.path();
+    create_directories(&epoch)?;
+    move_staged(&state, DATABASE, &epoch)?;
+    // Format 1 has no such mark: a release without the migration mistook the format for damage.
+    durable_file::remove(&path.join(DISTRUSTED))?;
+    stopped::mark(path)?;
+    crash_point("migrate.before_cleanup");
+    remove_staging(path)
+}
+
+/// Moves a file from the staging directory in `parent` to `target`, unless that is done.
+fn move_staged(parent: &Path, name: &str, target: &Path) -> Result<(), StorageError> {
+    let staged = parent.join(STAGING).join(name);
+    unless_missing("rename", &staged, fs::rename(&staged, target.join(name)))?;
+    crash_point("migrate.file_moved");
+    durable_file::sync_directory(target)
+}
+
+fn remove_staging(path: &Path) -> Result<(), StorageError> {
+    [LOG, STATE].into_iter().try_for_each(|name| {
+        let staging = path.join(name).join(STAGING);
+        unless_missing("remove", &staging, fs::remove_dir_all(&staging))?;
+        durable_file::sync_parent(&staging)
+    })
+}
+
+fn unless_missing(
+    action: &'static str,
+    path: &Path,
+    outcome: io::Result<()>,
+) -> Result<(), StorageError> {
+    match outcome {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        outcome => outcome.map_err(|source| StorageError::io(action, path, source)),
+    }
+}
+
+/// The old record is one field shorter, so a current one never decodes as it. Errors in the file
+/// are left to its reader.
+fn convert_joining(path: &Path) -> Result<(), StorageError> {
+    match fs::read(path.join(JOINING)).map(|bytes| envelope::unseal(1, &bytes)) {
+        Ok(Ok((nonce, contacts, waits, given, discarded))) => {
+            Joining { nonce, contacts, waits, given, empties: false, discarded }.write(path)
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,22 @@
+//! Migration from storage format 1 (log 1, state layout 1, snapshot header 2) to format 2.
+//!
+//! Members of a cluster migrate independently, each at its own position in the log. They converge
+//! because converting a state commutes with applying an old entry: `commands` applies the entry by
+//! the old rules, and writes what `records` would have made of the old release's result
+//! ([ADR 0040](../../../docs/adr/0040-migration-from-format-1.md)).
+//!
+//! - `records`: converts one record of the state. Snapshot files are converted while they are read.
+//! - `commands`, `sessions`: decode and apply the commands that remain in a migrated log.
+//! - `state`, `log`: build and verify the new databases.
+//! - `directory`: the order of the steps on disk.
+
+pub(super) mod commands;
+mod directory;
+mod log;
+pub(super) mod records;
+mod sessions;
+mod snapshot;
+mod state;
+
+pub(crate) use directory::prepare_directory;
+pub use snapshot::converted_digest;
