@@ -1,0 +1,55 @@
+//! Single nodes start on their old directories, with their old key and configuration files.
+
+use crate::expected::{assert_contents, assert_password};
+use crate::site::{Site, wait_for};
+
+fn open(fixture: &str) -> Site {
+    let mut site = Site::unpack(fixture);
+    site.start("a");
+    assert_eq!(site.log('a').contains("migrating"), fixture.starts_with("8844516"));
+    assert_contents(&site, 'a');
+    let written = site.run('a', "put new value");
+    site.kill_all();
+    site.start("a");
+    assert!(!site.log('a').contains("migrating"));
+    assert_eq!(site.run('a', "get new")["kvs"][0]["mod_revision"], written["revision"]);
+    site
+}
+
+#[test]
+fn a_stopped_node_of_8844516_opens_and_continues_its_audit_log() {
+    let site = open("8844516-stopped");
+    site.run('a', "user add audited");
+    let log = || String::from_utf8(site.read("a/audit.log")).expect("text");
+    wait_for("the audit record", || log().contains("audited").then_some(()));
+    let report = site.run('a', "audit verify a/audit.log").to_string();
+    assert!(report.contains("are not verified") && report.contains("unbroken"), "{report}");
+}
+
+#[test]
+fn a_killed_node_of_8844516_applies_its_journal_by_the_old_rules() {
+    open("8844516-killed");
+}
+
+#[test]
+fn a_directory_of_8844516_that_9167f3d_marked_as_damaged_opens() {
+    open("8844516-refused");
+}
+
+#[test]
+fn a_stopped_and_a_killed_node_of_9167f3d_open() {
+    for fixture in ["9167f3d-stopped", "9167f3d-killed"] {
+        let _site = open(fixture);
+        assert_password('a');
+    }
+}
+
+#[test]
+fn a_staged_delete_of_9167f3d_is_completed() {
+    let site = open("9167f3d-staged");
+    // Compaction is refused while a delete is staged.
+    let compact = format!("compact {}", site.run('a', "get new")["revision"]);
+    let attempt = || site.attempt('a', crate::site::ROOT, &compact).status.success().then_some(());
+    wait_for("the delete", attempt);
+    assert_eq!(site.run('a', "get staged/ --prefix")["count"], 0);
+}

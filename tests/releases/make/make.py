@@ -1,0 +1,215 @@
+"""Write the fixtures with the released builds: make.py [BINARY_8844516 BINARY_9167f3d].
+
+The binaries must be debug builds, which have crash points. Needs the zstd program.
+"""
+
+import io
+import shutil
+import subprocess
+import sys
+import tarfile
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+
+from contents import record, write_all, write_bulk, write_history
+from nodes import Site, address, wait_for
+
+RELEASES = Path(__file__).resolve().parents[1]
+FIRST, SECOND = "8844516", "9167f3d"
+
+# The default timings of 8844516, spelled out.
+FIRST_TIMINGS = """heartbeat_ms = 100
+election_timeout_min_ms = 400
+election_timeout_max_ms = 800
+quorum_loss_probe_interval_ms = 1600"""
+BACKUPS = '[backup]\nevery_seconds = 10\ndirectory = "run/backups"\nseal = true'
+
+
+def found(site: Site, names: str, settings: str = "") -> None:
+    """Configure the initial members of a cluster."""
+    members = ",".join(f"{name}={address(name, 1)}" for name in names)
+    for name in names:
+        site.configure(name, f'initial_cluster = "{members}"\n{settings}')
+
+
+def stopped(site: Site) -> None:
+    """Stop a node with a purged log cleanly; save a snapshot and a sealed backup."""
+    raft = "[raft]\nsnapshot_every_entries = 20\nlog_kept_entries = 5\n"
+    found(site, "a", raft + ("" if site.has_etcd else FIRST_TIMINGS))
+    site.start("a")
+    write_all(site)
+    write_history(site, 2)
+    site.run("snapshot save saved.snap")
+    record(site)
+    site.stop("a", kill=False)
+    if site.has_etcd:
+        (site.root / "run/backups").mkdir()
+        found(site, "a", raft + BACKUPS)
+        site.start("a")
+        site.wait_until_written("run/backups/*.sealed")
+        site.stop("a", kill=False)
+        next(site.root.glob("run/backups/*.sealed")).rename(site.root / "backup.sealed")
+
+
+def killed(site: Site) -> None:
+    """Kill a node whose last writes are in its journal only."""
+    found(site, "a")
+    site.start("a")
+    site.run("put flushed yes")
+    site.wait_until_written("a/state/*/data.mdb", "flushed")
+    site.hold("a", "state.before_commit")
+    write_all(site)
+    site.hold("a", "log.before_checkpoint")
+    write_history(site, 2)
+    site.run("put journal-only yes")
+    record(site)
+    site.stop("a")
+    if site.has("a/**/data.mdb", "journal-only"):
+        sys.exit("the journal was flushed")
+
+
+def refused(site: Site, second: Path) -> None:
+    """Restore a snapshot, then let 9167f3d fail to open the directory."""
+    found(site, "a")
+    site.start("a")
+    write_history(site, 3)
+    site.run("snapshot save run/saved.snap")
+    record(site)
+    members = f"--new-cluster --initial-cluster a={address('a', 1)}"
+    site.run(f"snapshot restore run/saved.snap --data-dir run/new --name a {members}")
+    site.stop("a")
+    shutil.rmtree(site.root / "a")
+    (site.root / "run/new").rename(site.root / "a")
+    site.configure("a", "")
+    options = ["--config=a.toml", "--listen-etcd=off", "--listen-metrics=off"]
+    site.spawn([str(second), "serve", *options], "a").wait(120)
+    (site.root / "a/DISTRUSTED").stat()
+
+
+def staged(site: Site) -> None:
+    """Kill a node between a large delete and its first step."""
+    found(site, "a")
+    site.start("a")
+    write_bulk(site, "staged/")
+    applying = site.hold("a", "state.apply")
+    delete = site.spawn(site.command("del staged/ --prefix"), "client")
+    site.wait_until_written("run/a/state.apply.reached")
+    site.wait_until_written("a/log/journal.?", "staged0")
+    writing = site.hold("a", "log.before_commit")
+    applying.unlink()
+    site.wait_until_written("a/state/*/data.mdb", "staged0")
+    delete.kill()
+    site.stop("a")
+    writing.unlink()
+    shutil.copytree(site.root / "a", site.root / "run/killed")
+    site.start("a")
+    record(site)
+    site.stop("a")
+    shutil.rmtree(site.root / "a")
+    (site.root / "run/killed").rename(site.root / "a")
+
+
+def backlog(site: Site) -> None:
+    """Kill two members while part of b's history is still in the snapshot it joined with."""
+    found(site, "a")
+    site.start("a")
+    for version in range(16):
+        site.run("put large", bytes([version]) * (1 << 20))
+    site.run("del large")
+    site.configure("b", f'join = ["{address("a")}"]')
+    settling = site.hold("b", "state.after_settle_commit")
+    site.start("b")
+    site.wait_until_written("run/b/state.after_settle_commit.reached")
+    write_history(site, 4)
+    site.hold("b", "state.after_commit")
+    settling.unlink()
+    site.wait_until_written("run/b/state.after_commit.reached")
+    record(site)
+    site.stop("ab")
+    next(site.root.glob("b/state/*/backlog.snap"))
+
+
+def cluster(site: Site) -> None:
+    """Kill three members at different positions, and d, which waits to be added.
+
+    a has a short log that ends in an uncommitted entry. b and c have the whole log, with a
+    write and its retry in it. b's state is between those two, and c's is empty.
+    """
+    found(site, "abc")
+    site.hold("c", "state.before_commit")
+    site.start("abc")
+    write_all(site)
+    site.stop("c")
+    site.configure("e", f'join = ["{address("a")}"]\nlearner = true')
+    site.start("e")
+    wait_for("e joined", lambda: "joined" in str(site.run("join status")))
+    site.run("member remove e --force")
+    site.stop("e")
+    shutil.rmtree(site.root / "e")
+    (site.root / "e.toml").unlink()
+    site.configure("d", f'bootstrap_from = ["{address("a")}"]')
+    site.start("d", wait=False)
+    wait_for("d waiting", lambda: "waiting" in str(site.run("join status")))
+    site.start("c")
+    site.run("move-leader a")
+    site.run("put leader a")
+
+    site.hold("a", "state.apply")
+    retried = site.spawn(site.command("put retried once"), "client")
+    site.wait_until_written("b/state/*/data.mdb", "retried")
+    site.stop("bc")
+    lost = site.spawn(site.command("put uncommitted lost"), "client")
+    site.wait_until_written("a/log/journal.?", "uncommitted")
+    lost.kill()
+    site.stop("a")
+    site.hold("b", "state.before_commit")
+    site.start("bc")
+    if retried.wait() != 0:
+        sys.exit("the retry failed")
+    write_history(site, 5)
+    record(site)
+    site.stop("bcd")
+
+
+def pack(root: Path, archive: Path) -> None:
+    """Archive a site without its logs, owners and times."""
+
+    def clean(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        entry.uid = entry.gid = entry.mtime = 0
+        entry.uname = entry.gname = ""
+        return None if entry.name == "./run" else entry
+
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w", format=tarfile.USTAR_FORMAT) as tar:
+        tar.add(root, ".", filter=clean)
+    command = ["zstd", "-q", "-12", "--long=25", "-o", str(archive)]
+    subprocess.run(command, input=buffer.getvalue(), check=True)
+
+
+def main() -> None:
+    """Write each fixture that does not exist yet."""
+    build = RELEASES.parents[1] / ".ci/build-release"
+    paths = sys.argv[1:] or [
+        subprocess.check_output([build, commit], text=True).strip() for commit in (FIRST, SECOND)
+    ]
+    binaries = {it: Path(path).resolve() for it, path in zip((FIRST, SECOND), paths, strict=True)}
+    scenarios: list[tuple[str, str, Callable[[Site], None]]] = [
+        *[(SECOND, it.__name__, it) for it in (stopped, killed, staged)],
+        *[(FIRST, it.__name__, it) for it in (stopped, killed, backlog, cluster)],
+        (FIRST, "refused", lambda site: refused(site, binaries[SECOND])),
+    ]
+    for commit, name, scenario in scenarios:
+        archive = RELEASES / "fixtures" / f"{commit}-{name}.tar.zst"
+        if archive.exists():
+            continue
+        # Kept after a failure, with the nodes' logs in run/.
+        root = Path(tempfile.mkdtemp(prefix=f"fixture-{commit}-{name}-"))
+        with Site(binaries[commit], root, has_etcd=commit != FIRST) as site:
+            scenario(site)
+        pack(root, archive)
+        shutil.rmtree(root)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,57 @@
+//! Commands that read an old snapshot file or a stopped node's directory.
+
+use crate::expected::{assert_contents, assert_password};
+use crate::ports::address;
+use crate::site::Site;
+
+fn restore_and_compare(site: &mut Site, file: &str) {
+    assert_eq!(site.run('e', &format!("snapshot status {file}"))["digest_ok"], true);
+    site.run('e', &format!("snapshot rehearse {file}"));
+    let options = format!("--new-cluster --keep-revisions --initial-cluster e={}", address('e', 1));
+    site.run('e', &format!("snapshot restore {file} --data-dir e --name e {options}"));
+    site.configure('e', "");
+    site.start("e");
+    assert_contents(site, 'e');
+}
+
+#[test]
+fn a_snapshot_of_each_release_is_restored() {
+    for fixture in ["8844516-stopped", "9167f3d-stopped"] {
+        restore_and_compare(&mut Site::unpack(fixture), "saved.snap");
+    }
+}
+
+#[test]
+fn a_sealed_backup_of_9167f3d_is_restored() {
+    let mut site = Site::unpack("9167f3d-stopped");
+    site.run('e', "snapshot unseal backup.sealed open.snap --cluster-key keys/cluster-key.toml");
+    restore_and_compare(&mut site, "open.snap");
+    assert_password('e');
+}
+
+#[test]
+fn saving_from_an_old_directory_leaves_it_unchanged() {
+    for fixture in ["8844516-killed", "9167f3d-killed"] {
+        let mut site = Site::unpack(fixture);
+        let before = site.checksums("a");
+        site.run('e', "snapshot save salvaged.snap --from-data-dir a");
+        assert_eq!(site.checksums("a"), before);
+        restore_and_compare(&mut site, "salvaged.snap");
+    }
+}
+
+#[test]
+fn nodes_join_a_migrated_one_from_an_old_copy_an_old_snapshot_and_nothing() {
+    let mut site = Site::unpack("8844516-stopped");
+    let copy =
+        std::process::Command::new("cp").args(["-R", "a", "b"]).current_dir(site.path("")).status();
+    assert!(copy.expect("cp").success());
+    site.run('b', "snapshot detach b --name b");
+    site.run('c', "snapshot restore saved.snap --data-dir c --name c");
+    site.start("a");
+    for name in ['b', 'c', 'd'] {
+        site.configure(name, &format!("join = ['{}']", address('a', 0)));
+        site.start(&name.to_string());
+        assert_contents(&site, name);
+    }
+}
