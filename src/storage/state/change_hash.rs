@@ -129,7 +129,7 @@ fn put_change(buffer: &mut Vec<u8>, change: &Change, hasher: &mut SipHasher13) {
             buffer.clear();
             hasher.write(value);
         }
-        Change::Delete { key, revision } => {
+        Change::Delete { key, revision } | Change::WriteTombstone { key, revision } => {
             put_numbers(buffer, &[revision.main, revision.sub.into()]);
             put_bytes(buffer, key);
         }
@@ -172,10 +172,6 @@ fn put_change(buffer: &mut Vec<u8>, change: &Change, hasher: &mut SipHasher13) {
         Change::RemoveLease(id) => put_numbers(buffer, &[id.cast_unsigned()]),
         Change::AttachKey { lease, key } | Change::DetachKey { lease, key } => {
             put_numbers(buffer, &[lease.cast_unsigned()]);
-            put_bytes(buffer, key);
-        }
-        Change::WriteTombstone { key, revision } => {
-            put_numbers(buffer, &[revision.main, revision.sub.into()]);
             put_bytes(buffer, key);
         }
         Change::AdvanceDelete { revision, cursor, deleted } => {
