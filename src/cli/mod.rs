@@ -62,6 +62,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
+use futures_util::future::{FutureExt as _, LocalBoxFuture};
 
 use alarms::AlarmCommand;
 use arguments::{Arguments, ClusterCommand, Command};
@@ -106,49 +107,55 @@ fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 fn run_on_the_network(global: &Global, command: ClusterCommand) -> Result<(), CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let done = runtime.block_on(dispatch(global, command));
+    let done = runtime.block_on(dispatch(global, command, &mut Terminal::of(global)));
     // A thread may still wait for a line of standard input: it must not hold the process.
     runtime.shutdown_background();
     done
 }
 
-async fn dispatch(global: &Global, command: ClusterCommand) -> Result<(), CommandError> {
+/// Each command is boxed. As one future they are inlined into one function, which is slow to optimize.
+fn dispatch<'a>(
+    global: &'a Global,
+    command: ClusterCommand,
+    terminal: &'a mut Terminal,
+) -> LocalBoxFuture<'a, Result<(), CommandError>> {
     use ClusterCommand as Command;
-    let terminal = &mut Terminal::of(global);
     match command {
-        Command::Put(put) => put::run(global, put, terminal).await,
-        Command::Get(get) => get::run(global, get, terminal).await,
-        Command::Del(delete) => delete::run(global, delete, terminal).await,
-        Command::Txn(txn) => txn::run(global, txn, terminal).await,
-        Command::Watch(watch) => watch::run(global, watch, terminal).await,
-        Command::Lease { command } => lease::run(global, command, terminal).await,
-        Command::Lock(lock) => lock::lock(global, lock, terminal).await,
-        Command::Elect(elect) => lock::elect(global, elect, terminal).await,
-        Command::Compact(compact) => cluster::compact(global, compact, terminal).await,
-        Command::Export(export) => transfer::export(global, export, terminal).await,
-        Command::Import(import) => transfer::import(global, *import, terminal).await,
-        Command::Status(status) => status::run(global, status, terminal).await,
-        Command::Top => top::run(global).await,
-        Command::Doctor(doctor) => doctor::run(global, doctor, terminal).await,
-        Command::Endpoint { command } => endpoint::run(global, command, terminal).await,
-        Command::Alarm { command: AlarmCommand::List } => alarms::list(global, terminal).await,
-        Command::Defragment => defragment::run(global, terminal).await,
-        Command::Member { command } => members::run(global, command, terminal).await,
+        Command::Put(put) => put::run(global, put, terminal).boxed_local(),
+        Command::Get(get) => get::run(global, get, terminal).boxed_local(),
+        Command::Del(delete) => delete::run(global, delete, terminal).boxed_local(),
+        Command::Txn(txn) => txn::run(global, txn, terminal).boxed_local(),
+        Command::Watch(watch) => watch::run(global, watch, terminal).boxed_local(),
+        Command::Lease { command } => lease::run(global, command, terminal).boxed_local(),
+        Command::Lock(lock) => lock::lock(global, lock, terminal).boxed_local(),
+        Command::Elect(elect) => lock::elect(global, elect, terminal).boxed_local(),
+        Command::Compact(compact) => cluster::compact(global, compact, terminal).boxed_local(),
+        Command::Export(export) => transfer::export(global, export, terminal).boxed_local(),
+        Command::Import(import) => transfer::import(global, *import, terminal).boxed_local(),
+        Command::Status(status) => status::run(global, status, terminal).boxed_local(),
+        Command::Top => top::run(global).boxed_local(),
+        Command::Doctor(doctor) => doctor::run(global, doctor, terminal).boxed_local(),
+        Command::Endpoint { command } => endpoint::run(global, command, terminal).boxed_local(),
+        Command::Alarm { command: AlarmCommand::List } => {
+            alarms::list(global, terminal).boxed_local()
+        }
+        Command::Defragment => defragment::run(global, terminal).boxed_local(),
+        Command::Member { command } => members::run(global, command, terminal).boxed_local(),
         Command::Join { command: JoinCommand::Status } => {
-            members::join_status(global, terminal).await
+            members::join_status(global, terminal).boxed_local()
         }
-        Command::User { command } => access::user(global, command, terminal).await,
-        Command::Role { command } => access::role(global, command, terminal).await,
-        Command::Key { command } => access::key(global, command, terminal).await,
-        Command::Ui(ui) => ui::run(global, ui, terminal).await,
-        Command::Whoami => access::whoami(global, terminal).await,
+        Command::User { command } => access::user(global, command, terminal).boxed_local(),
+        Command::Role { command } => access::role(global, command, terminal).boxed_local(),
+        Command::Key { command } => access::key(global, command, terminal).boxed_local(),
+        Command::Ui(ui) => ui::run(global, ui, terminal).boxed_local(),
+        Command::Whoami => access::whoami(global, terminal).boxed_local(),
         #[cfg(feature = "server")]
-        Command::Snapshot { command } => snapshot::run(global, command, terminal).await,
-        Command::MoveLeader { to } => members::move_leader(global, to, terminal).await,
+        Command::Snapshot { command } => snapshot::run(global, command, terminal).boxed_local(),
+        Command::MoveLeader { to } => members::move_leader(global, to, terminal).boxed_local(),
         Command::Upgrade { command: UpgradeCommand::Finish } => {
-            members::finish_upgrade(global, terminal).await
+            members::finish_upgrade(global, terminal).boxed_local()
         }
-        Command::Bench(bench) => bench::run(global, bench, terminal).await,
+        Command::Bench(bench) => bench::run(global, bench, terminal).boxed_local(),
     }
 }
 
