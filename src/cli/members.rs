@@ -126,7 +126,7 @@ fn role(learner: bool) -> JoinTarget {
 /// What to do about an upgrade.
 #[derive(Debug, Subcommand)]
 pub(super) enum UpgradeCommand {
-    /// Use what the new release of all members brings; no member can go back after it
+    /// Switch the cluster to the new data format; no member can be rolled back afterwards
     Finish,
 }
 
@@ -137,7 +137,10 @@ pub(super) async fn finish_upgrade(
 ) -> Result<(), CommandError> {
     let cluster = global.client_for_one()?.connect().await?.cluster();
     // A leader of the old release knows no newer format, and would report success.
-    let statuses = cluster.status_of_each().await;
+    let published = cluster.members().await?.into_iter().map(|member| member.client_addr);
+    let mut endpoints = global.endpoints.clone();
+    endpoints.extend(published.filter(|it| !it.is_empty() && !global.endpoints.contains(it)));
+    let statuses = global.at(endpoints).client_for_one()?.build()?.cluster().status_of_each().await;
     let statuses = || statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
     let newest = statuses().map(|status| status.reads_format).max();
     if let Some(old) = statuses().find(|status| Some(status.reads_format) < newest) {

@@ -98,13 +98,15 @@ fn distrust(status: &NodeStatus) -> Option<Finding> {
 }
 
 fn versions(statuses: &[&NodeStatus]) -> Finding {
+    let versions: BTreeSet<_> = statuses.iter().map(|status| &status.version[..]).collect();
+    let found = Vec::from_iter(versions.iter().copied()).join(", ");
     let all_read = statuses.iter().map(|status| status.reads_format).min().unwrap_or(0);
-    let release = |status: &&NodeStatus| match status.reads_format > all_read {
-        true => format!("{} (command format {})", status.version, status.reads_format),
-        false => status.version.clone(),
-    };
-    let versions: BTreeSet<_> = statuses.iter().map(release).collect();
-    let found = Vec::from_iter(versions.iter().cloned()).join(", ");
+    if statuses.iter().any(|status| status.reads_format > all_read) {
+        let old = statuses.iter().filter(|status| status.reads_format == all_read);
+        let names = Vec::from_iter(old.map(|status| &status.name[..])).join(", ");
+        let found = format!("{found}; members on an older release: {names}");
+        return Finding::warning("version", found, "upgrade them, one at a time");
+    }
     let written = statuses.iter().map(|status| status.written_format).max().unwrap_or(0);
     match versions.len() {
         0 | 1 if all_read > written => {

@@ -8,7 +8,7 @@ use crate::history::{Kind, Op, Outcome, Workload};
 
 /// Writes, reads and inspects the cluster through the node in `slot`.
 pub async fn exercise(c: &Cluster, bin: &Path, slot: usize) -> Result<(), String> {
-    let run = |arguments: &[&str]| run(c, bin, &[slot], arguments);
+    let run = |arguments: &[&str]| run(c, bin, slot, arguments);
     let world = &c.world;
     let key = format!("old-client/{}", world.now());
     let (value, text) = world.names.new_value("old");
@@ -29,21 +29,15 @@ pub async fn exercise(c: &Cluster, bin: &Path, slot: usize) -> Result<(), String
     lists.into_iter().try_for_each(|arguments| run(arguments).map(drop))
 }
 
-/// Runs a command against the nodes in `slots`, and returns its output.
-pub fn run(
-    c: &Cluster,
-    bin: &Path,
-    slots: &[usize],
-    arguments: &[&str],
-) -> Result<Vec<u8>, String> {
-    let endpoints = Vec::from_iter(slots.iter().map(|slot| c.client_addr(*slot)));
+/// Runs a command against the node in `slot`, and returns its output.
+pub fn run(c: &Cluster, bin: &Path, slot: usize, arguments: &[&str]) -> Result<Vec<u8>, String> {
     let output = Command::new(bin)
         .args(arguments)
-        .env("CHAINFIRE_ENDPOINTS", endpoints.join(","))
+        .env("CHAINFIRE_ENDPOINTS", c.client_addr(slot))
         .env("CHAINFIRE_CREDENTIALS", c.root.join("keys/root-credentials.toml"))
         .output();
     match output {
         Ok(output) if output.status.success() => Ok(output.stdout),
-        other => Err(format!("{} {arguments:?} through {slots:?}: {other:?}", bin.display())),
+        other => Err(format!("{} {arguments:?} through slot {slot}: {other:?}", bin.display())),
     }
 }

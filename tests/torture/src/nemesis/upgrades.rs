@@ -64,7 +64,7 @@ async fn lead_the_other_release(c: &mut Cluster, leader: usize, follower: usize)
     };
     until(c, "the leadership to move", lead).await?;
     let by_call = cluster.finish_upgrade().await.is_ok() && c.slots[leader].bin == c.bin;
-    if by_call || old_client::run(c, &c.bin, &c.live(), &["upgrade", "finish"]).is_ok() {
+    if by_call || old_client::run(c, &c.bin, leader, &["upgrade", "finish"]).is_ok() {
         return Err("the upgrade was finished beside an old member".into());
     }
     c.kill(follower);
