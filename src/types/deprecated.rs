@@ -20,6 +20,7 @@ pub type Roster = super::NodeRegistry;
 
 pub mod answer {
     use crate::types::response;
+    #[doc(hidden)]
     pub use crate::types::response::{
         KeyValue, OperationResponse as Answer, TxnOperationResponse as OperationAnswer,
     };
