@@ -367,3 +367,15 @@ async fn a_backup_that_was_not_handed_on_is_handed_on_again_and_nothing_unfinish
     assert_eq!(asked[0], asked[1]);
     assert!(!unfinished.exists());
 }
+
+/// The second file copies a partly filled chunk of the first, so a full export has other chunks.
+#[tokio::test]
+async fn a_backup_that_was_built_upon_an_earlier_one_passes_its_rehearsal() {
+    let cluster = Cluster::start(1);
+    for name in ["first", "second"] {
+        cluster.client().put(name, vec![7; 170_000]).await.expect("put");
+        let file = cluster.directory().join(name);
+        done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
+        assert!(done(&["snapshot", "rehearse", text(&file)]).contains("restored    yes"));
+    }
+}
