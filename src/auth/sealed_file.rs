@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn it_opens_while_its_key_is_the_one_before() {
+    fn it_opens_during_and_after_a_rotation() {
         let mut rng = entropy::source();
         let old = key();
         let sealed = sealed(&old, b"content");
@@ -211,6 +211,6 @@ mod tests {
         let (switched, _) = next.rotated(&mut rng);
         assert_eq!(opened(&switched, &sealed).expect("the second key"), b"content");
         let (finished, _) = switched.rotated(&mut rng);
-        assert!(opened(&finished, &sealed).is_err());
+        assert_eq!(opened(&finished, &sealed).expect("the retired key"), b"content");
     }
 }

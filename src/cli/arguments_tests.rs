@@ -116,7 +116,7 @@ fn wrong_usage_is_one_line_that_names_what_is_wrong() {
 fn commands_of(page: &str) -> Vec<String> {
     let mut is_code = false;
     let mut commands = Vec::new();
-    for line in page.lines() {
+    for line in page.replace("\\\n", " ").lines() {
         let line = line.trim();
         if line.starts_with("```") {
             is_code = !is_code;
