@@ -1,30 +1,21 @@
 //! `bench`: how many operations a second, and how long each takes.
 //!
-//! Closed loop by default: each of `--clients` tasks sends its next operation when the last one
-//! was answered. With `--rate` the load is open: operations are due at fixed times, and each is
-//! measured from when it was due, so that a store that stalls cannot hide the operations that
-//! would have come meanwhile (no coordinated omission).
-//!
-//! Only acknowledged operations are counted: a counted write is one revision. Connections are
-//! opened, the leader is found, and watches and leases are made before the clock starts.
+//! `generator` makes the load and measures it; `native` sends it through Chainfire's client.
 
-mod keys;
-mod leases;
-mod plan;
-mod replay;
-mod report;
-mod run;
-mod tally;
-mod watches;
-mod workload;
+mod generator;
+mod native;
+mod text;
 
-pub(super) use plan::BenchArguments;
+pub(super) use generator::plan::BenchArguments;
 
 use super::failure::CommandError;
 use super::global::Global;
 use super::terminal::Terminal;
-use plan::Plan;
-use report::{print, to_json};
+use generator::plan::Plan;
+use generator::report::to_json;
+use generator::run::measure;
+use native::Native;
+use text::print;
 
 pub(super) async fn run(
     global: &Global,
@@ -32,15 +23,7 @@ pub(super) async fn run(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let plan = Plan::from_arguments(arguments).map_err(CommandError::Usage)?;
-    let client = global.client()?.connections_per_endpoint(plan.connections).connect().await?;
-    run::prepare(&client, &plan).await?;
-    let mut watching = Vec::new();
-    for _ in 0..plan.watch_connections {
-        let client = global.client()?.connect().await?;
-        client.find_leader().await;
-        watching.push(client);
-    }
-    let tally = run::measure(&client, &watching, &plan).await?;
+    let tally = measure(Native::connect(global, &plan).await?, &plan).await?;
     if global.json() {
         terminal.json(&to_json(&tally))?;
     } else {

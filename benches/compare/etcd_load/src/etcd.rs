@@ -32,40 +32,6 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_PAUSE: Duration = Duration::from_millis(5);
 
-/// Why nothing could be measured.
-#[derive(Debug)]
-pub enum EtcdError {
-    /// An endpoint is no address or does not take connections.
-    Connect { endpoint: String, reason: String },
-    /// No endpoint is the leader's.
-    NoLeader,
-    /// An endpoint answers no linearizable read.
-    NotReady { endpoint: String, reason: String },
-    /// A request that prepares the measurement failed.
-    Prepare(Status),
-    /// A watch ended.
-    Watch(String),
-    /// Not one operation succeeded.
-    NothingMeasured,
-}
-
-impl std::fmt::Display for EtcdError {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Connect { endpoint, reason } => {
-                write!(formatter, "cannot connect to {endpoint}: {reason}")
-            }
-            Self::NoLeader => write!(formatter, "none of the endpoints is the leader's"),
-            Self::NotReady { endpoint, reason } => {
-                write!(formatter, "{endpoint} is not ready: {reason}")
-            }
-            Self::Prepare(status) => write!(formatter, "cannot prepare the load: {status}"),
-            Self::Watch(reason) => write!(formatter, "a watch ended: {reason}"),
-            Self::NothingMeasured => write!(formatter, "no operation succeeded"),
-        }
-    }
-}
-
 /// Connections to one or more nodes, taken in turn.
 #[derive(Debug)]
 pub struct Etcd {
@@ -75,23 +41,23 @@ pub struct Etcd {
 
 impl Etcd {
     /// Opens so many connections, dealt out to the endpoints.
-    pub async fn connect(endpoints: &[String], connections: u64) -> Result<Self, EtcdError> {
+    pub async fn connect(endpoints: &[String], connections: usize) -> Result<Self, String> {
         let mut opened = Vec::new();
-        for endpoint in endpoints.iter().cycle().take(connections as usize) {
+        for endpoint in endpoints.iter().cycle().take(connections) {
             opened.push(open(endpoint).await?);
         }
         Ok(Self { connections: opened, next: AtomicUsize::new(0) })
     }
 
     /// Stores a value, attached to a lease unless that is 0. Answers the revision.
-    pub async fn put(&self, key: Bytes, value: Bytes, lease: i64) -> Result<i64, Status> {
+    pub async fn put(&self, key: Bytes, value: Bytes, lease: i64) -> Result<u64, String> {
         let request = PutRequest { key, value, lease };
         let response: PutResponse = self.call("/etcdserverpb.KV/Put", request).await?;
-        Ok(response.header.map_or(0, |header| header.revision))
+        Ok(response.header.map_or(0, |header| header.revision.cast_unsigned()))
     }
 
     /// Grants a lease for so many seconds. Answers its id.
-    pub async fn grant(&self, ttl: i64) -> Result<i64, Status> {
+    pub async fn grant(&self, ttl: i64) -> Result<i64, String> {
         let request = LeaseGrantRequest { ttl };
         let response: LeaseGrantResponse =
             self.call("/etcdserverpb.Lease/LeaseGrant", request).await?;
@@ -99,10 +65,10 @@ impl Etcd {
     }
 
     /// The revision of the store.
-    pub async fn revision(&self) -> Result<i64, Status> {
+    pub async fn revision(&self) -> Result<u64, String> {
         let request = RangeRequest { key: "revision".into(), ..RangeRequest::default() };
         let response: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
-        Ok(response.header.map_or(0, |header| header.revision))
+        Ok(response.header.map_or(0, |header| header.revision.cast_unsigned()))
     }
 
     /// Opens a stream both ways over the next connection, with its first request, for etcd says
@@ -111,7 +77,7 @@ impl Etcd {
         &self,
         path: &'static str,
         first: Q,
-    ) -> Result<(UnboundedSender<Q>, Streaming<A>), Status>
+    ) -> Result<(UnboundedSender<Q>, Streaming<A>), String>
     where
         Q: Message + Send + Sync + 'static,
         A: Message + Default + Send + Sync + 'static,
@@ -123,21 +89,22 @@ impl Etcd {
         let mut grpc = self.next_connection().await?.max_decoding_message_size(usize::MAX);
         let codec = ProstCodec::<Q, A>::default();
         let path = PathAndQuery::from_static(path);
-        let responses = grpc.streaming(Request::new(requests), path, codec).await?;
+        let responses =
+            grpc.streaming(Request::new(requests), path, codec).await.map_err(describe)?;
         Ok((sender, responses.into_inner()))
     }
 
     /// Reads one key: whether it is there.
-    pub async fn get(&self, request: RangeRequest) -> Result<bool, Status> {
+    pub async fn get(&self, request: RangeRequest) -> Result<bool, String> {
         let response: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
         Ok(!response.kvs.is_empty())
     }
 
-    async fn status(&self) -> Result<StatusResponse, Status> {
+    async fn status(&self) -> Result<StatusResponse, String> {
         self.call("/etcdserverpb.Maintenance/Status", StatusRequest {}).await
     }
 
-    async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, Status>
+    async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, String>
     where
         Q: Message + Send + Sync + 'static,
         A: Message + Default + Send + Sync + 'static,
@@ -145,22 +112,24 @@ impl Etcd {
         let mut grpc = self.next_connection().await?;
         let codec = ProstCodec::<Q, A>::default();
         let path = PathAndQuery::from_static(path);
-        Ok(grpc.unary(Request::new(request), path, codec).await?.into_inner())
+        Ok(grpc.unary(Request::new(request), path, codec).await.map_err(describe)?.into_inner())
     }
 
-    async fn next_connection(&self) -> Result<Grpc<Channel>, Status> {
+    async fn next_connection(&self) -> Result<Grpc<Channel>, String> {
         let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.connections.len();
         let mut grpc = Grpc::new(self.connections[turn].clone());
-        grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        grpc.ready().await.map_err(|error| format!("Unavailable: {error}"))?;
         Ok(grpc)
     }
 }
 
-async fn open(endpoint: &str) -> Result<Channel, EtcdError> {
-    let failed = |error: tonic::transport::Error| EtcdError::Connect {
-        endpoint: endpoint.to_owned(),
-        reason: error.to_string(),
-    };
+/// A status without its metadata, so that equal failures are counted together.
+pub fn describe(status: Status) -> String {
+    format!("{:?}: {}", status.code(), status.message())
+}
+
+async fn open(endpoint: &str) -> Result<Channel, String> {
+    let failed = |error| format!("cannot connect to {endpoint}: {error}");
     Endpoint::from_shared(format!("http://{endpoint}"))
         .map_err(failed)?
         .connect_timeout(CONNECT_TIMEOUT)
@@ -172,7 +141,7 @@ async fn open(endpoint: &str) -> Result<Channel, EtcdError> {
 }
 
 /// The endpoint whose node says that it leads.
-pub async fn find_leader(endpoints: &[String]) -> Result<String, EtcdError> {
+pub async fn find_leader(endpoints: &[String]) -> Result<String, String> {
     let until = Instant::now() + LEADER_TIMEOUT;
     while Instant::now() < until {
         for endpoint in endpoints {
@@ -185,16 +154,16 @@ pub async fn find_leader(endpoints: &[String]) -> Result<String, EtcdError> {
         }
         sleep(PROBE_PAUSE).await;
     }
-    Err(EtcdError::NoLeader)
+    Err("none of the endpoints is the leader's".to_owned())
 }
 
 /// Answers when every endpoint has answered a linearizable read.
-pub async fn wait_until_ready(endpoints: &[String], at_most: Duration) -> Result<(), EtcdError> {
+pub async fn wait_until_ready(endpoints: &[String], at_most: Duration) -> Result<(), String> {
     let until = Instant::now() + at_most;
     for endpoint in endpoints {
         while let Err(reason) = probe(endpoint).await {
             if Instant::now() >= until {
-                return Err(EtcdError::NotReady { endpoint: endpoint.clone(), reason });
+                return Err(format!("{endpoint} is not ready: {reason}"));
             }
             sleep(PROBE_PAUSE).await;
         }
@@ -207,14 +176,13 @@ pub async fn wait_until_ready(endpoints: &[String], at_most: Duration) -> Result
 /// behind it.
 async fn probe(endpoint: &String) -> Result<(), String> {
     let read = async {
-        let node = Etcd::connect(std::slice::from_ref(endpoint), 1).await;
-        let node = node.map_err(|error| error.to_string())?;
-        let status = node.status().await.map_err(|status| status.to_string())?;
+        let node = Etcd::connect(std::slice::from_ref(endpoint), 1).await?;
+        let status = node.status().await?;
         if status.leader == 0 {
             return Err("it knows no leader".to_owned());
         }
         let request = RangeRequest { key: "ready".into(), ..RangeRequest::default() };
-        node.get(request).await.map(|_| ()).map_err(|status| status.to_string())
+        node.get(request).await.map(|_| ())
     };
     timeout(PROBE_TIMEOUT, read).await.unwrap_or_else(|_| Err("it gave no answer".to_owned()))
 }

@@ -1,44 +1,32 @@
-//! `zookeeper_load`: loads `ZooKeeper` the way `chainfire bench` loads chainfire.
-//!
-//! The loop and the figures are those of `etcd_load`, from the same files.
+//! `zookeeper_load`: the generator of `chainfire bench` with a driver for `ZooKeeper`.
 
-mod arguments;
-#[path = "../../etcd_load/src/load.rs"]
-mod load;
-#[path = "../../etcd_load/src/tally.rs"]
-mod tally;
+#[path = "../../load_tool.rs"]
+mod tool;
 mod zookeeper;
 
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use clap::Parser;
 
-use arguments::{Arguments, Workload};
+use tool::generator::plan::Workload;
+use zookeeper::Sessions;
 
-fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime of one thread starts");
-    match runtime.block_on(run(arguments)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("zookeeper_load: {error}");
-            ExitCode::FAILURE
-        }
-    }
+/// Loads `ZooKeeper` the way `chainfire bench` loads chainfire, and answers in the same JSON.
+#[derive(Debug, Parser)]
+struct Arguments {
+    #[command(flatten)]
+    task: tool::Task,
+    /// Client addresses of the nodes, each HOST:PORT
+    #[arg(long, global = true, value_delimiter = ',', value_name = "A,B,C")]
+    #[arg(default_value = "127.0.0.1:2181")]
+    endpoints: Vec<String>,
 }
 
-async fn run(arguments: Arguments) -> Result<(), String> {
-    if arguments.workload == Workload::Ready {
-        return zookeeper::wait_until_ready(&arguments.endpoints, arguments.time()).await;
-    }
-    let tally = zookeeper::load(Arc::new(arguments)).await?;
-    for (kind, count) in tally.errors() {
-        eprintln!("zookeeper_load: {count} operations failed: {kind}");
-    }
-    println!("{}", tally.to_json());
-    if tally.operations() == 0 { Err("no operation succeeded".to_owned()) } else { Ok(()) }
+fn main() -> ExitCode {
+    let Arguments { task, endpoints } = Arguments::parse();
+    task.run(
+        &[Workload::Put, Workload::Get, Workload::Mixed, Workload::Load],
+        async |at_most| zookeeper::wait_until_ready(&endpoints, at_most).await,
+        async |plan| Sessions::connect(&endpoints, plan).await,
+    )
 }

@@ -1,6 +1,6 @@
 //! `ZooKeeper`, as far as a load needs it.
 
-use std::sync::Arc;
+use std::borrow::Cow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -10,34 +10,18 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
-use crate::arguments::{Arguments, Workload};
-use crate::load::{Store, fill, measure, random_value};
-use crate::tally::Tally;
+use crate::tool::LastLine;
+use crate::tool::generator::driver::{Driver, Fault};
+use crate::tool::generator::plan::Plan;
 
 /// How long a cluster that is up may take to have a leader, and the pause between two questions.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
 
 /// Sessions with one node, taken in turn. Each has a connection.
-struct Sessions {
+pub struct Sessions {
     clients: Vec<Client>,
     next: AtomicUsize,
-    arguments: Arc<Arguments>,
-    value: Bytes,
-}
-
-/// Loads the leader.
-pub async fn load(arguments: Arc<Arguments>) -> Result<Tally, String> {
-    let leader = find_leader(&arguments.endpoints).await?;
-    let mut clients = Vec::new();
-    for _ in 0..arguments.conns {
-        clients.push(Client::connect(&leader).await.map_err(|error| error.to_string())?);
-    }
-    let value = random_value(arguments.value_size);
-    let next = AtomicUsize::new(0);
-    let sessions = Sessions { clients, next, arguments: Arc::clone(&arguments), value };
-    sessions.prepare().await.map_err(|error| format!("cannot prepare the load: {error}"))?;
-    Ok(measure(sessions, arguments).await.1)
 }
 
 /// Answers when every endpoint serves.
@@ -77,51 +61,72 @@ async fn mode(endpoint: &str) -> Option<String> {
 }
 
 impl Sessions {
-    /// Creates every node when the first or the last is missing: only what exists can be set.
-    async fn prepare(&self) -> Result<(), Error> {
-        let client = self.client();
-        let last = self.arguments.path(self.arguments.keys() - 1);
-        if client.check_stat(&self.arguments.path(0)).await?.is_some()
-            && client.check_stat(&last).await?.is_some()
-        {
-            return Ok(());
+    /// Connects to the leader, and makes the keys of the plan paths below `/bench`.
+    pub async fn connect(endpoints: &[String], plan: &mut Plan) -> Result<Self, String> {
+        let leader = find_leader(endpoints).await?;
+        let mut clients = Vec::new();
+        for _ in 0..plan.connections {
+            clients.push(Client::connect(&leader).await.map_err(describe)?);
         }
-        let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
-        let created = |result: Result<_, Error>| match result {
-            Ok(_) | Err(Error::NodeExists) => Ok(()),
-            Err(error) => Err(error),
-        };
-        created(client.create("/bench", &[], &options).await)?;
-        let put = async |number| {
-            created(client.create(&self.arguments.path(number), &self.value, &options).await)
-        };
-        fill(&self.arguments, put).await
+        let sessions = Self { clients, next: AtomicUsize::new(0) };
+        sessions.create("/bench".into(), Bytes::new()).await?;
+        plan.keys.prefix = "/bench/";
+        Ok(sessions)
     }
 
     fn client(&self) -> &Client {
         &self.clients[self.next.fetch_add(1, Ordering::Relaxed) % self.clients.len()]
     }
+}
 
-    async fn get(&self, path: &str) -> Result<(), Error> {
-        let client = self.client();
+impl Driver for Sessions {
+    const PUT_CREATES: bool = false;
+
+    type Error = String;
+    type Progress = LastLine;
+    type Holder = ();
+
+    fn error(fault: Fault) -> String {
+        fault.to_string()
+    }
+
+    fn kind(error: &String) -> Cow<'static, str> {
+        error.clone().into()
+    }
+
+    async fn put(&self, key: Bytes, value: Bytes) -> Result<u64, String> {
+        let stat = self.client().set_data(path(&key), &value, None).await.map_err(describe)?;
+        Ok(stat.mzxid.cast_unsigned())
+    }
+
+    async fn create(&self, key: Bytes, value: Bytes) -> Result<(), String> {
+        let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
+        match self.client().create(path(&key), &value, &options).await {
+            Ok(_) | Err(Error::NodeExists) => Ok(()),
+            Err(error) => Err(describe(error)),
+        }
+    }
+
+    async fn get(&self, key: Bytes, serializable: bool) -> Result<(), String> {
+        let (client, path) = (self.client(), path(&key));
         // Both are under way at once: a session's requests are answered in their order.
-        let sync = (!self.arguments.serializable).then(|| client.sync(path));
+        let sync = (!serializable).then(|| client.sync(path));
         let data = client.get_data(path);
         if let Some(sync) = sync {
-            sync.await?;
+            sync.await.map_err(describe)?;
         }
-        data.await.map(|_| ())
+        data.await.map(|_| ()).map_err(describe)
+    }
+
+    async fn contains(&self, key: Bytes) -> Result<bool, String> {
+        Ok(self.client().check_stat(path(&key)).await.map_err(describe)?.is_some())
     }
 }
 
-impl Store for Sessions {
-    async fn perform(&self, _number: u64) -> Result<(), String> {
-        let path = self.arguments.path(rand::random_range(0..self.arguments.keys()));
-        let performed = if self.arguments.workload == Workload::Get {
-            self.get(&path).await
-        } else {
-            self.client().set_data(&path, &self.value, None).await.map(|_| ())
-        };
-        performed.map_err(|error| error.to_string())
-    }
+fn path(key: &[u8]) -> &str {
+    str::from_utf8(key).expect("keys are ASCII")
+}
+
+fn describe(error: Error) -> String {
+    error.to_string()
 }

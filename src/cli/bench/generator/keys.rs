@@ -7,45 +7,47 @@ use std::io::Write;
 use bytes::Bytes;
 
 /// What every key begins with.
-pub(super) const PREFIX: &str = "bench/";
+pub(crate) const PREFIX: &str = "bench/";
 
 /// The length of a key, in bytes, unless told.
-pub(super) const KEY_BYTES_DEFAULT: usize = 24;
+pub(crate) const KEY_BYTES_DEFAULT: usize = 24;
 
 /// A number of keys, all of one length.
 #[derive(Clone, Debug)]
-pub(super) struct KeySpace {
+pub(crate) struct KeySpace {
+    /// [`PREFIX`], unless a store needs another. The number of digits does not depend on it.
+    pub(crate) prefix: &'static str,
     count: u64,
     digits: usize,
 }
 
 impl KeySpace {
     /// `count` keys of `key_bytes` bytes each, if they can be told apart.
-    pub(super) fn new(count: u64, key_bytes: usize) -> Result<Self, String> {
+    pub(crate) fn new(count: u64, key_bytes: usize) -> Result<Self, String> {
         let needed = PREFIX.len() + (count - 1).to_string().len();
         if key_bytes < needed {
             return Err(format!(
                 "{count} keys need {needed} bytes each; give --key-size {needed} or more"
             ));
         }
-        Ok(Self { count, digits: key_bytes - PREFIX.len() })
+        Ok(Self { prefix: PREFIX, count, digits: key_bytes - PREFIX.len() })
     }
 
     /// How many keys there are.
-    pub(super) fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.count
     }
 
     /// The key of a number below the count.
-    pub(super) fn key(&self, number: u64) -> Bytes {
-        let mut key = Vec::with_capacity(PREFIX.len() + self.digits);
-        write!(key, "{PREFIX}{number:0digits$}", digits = self.digits)
-            .expect("a vector takes every byte");
+    pub(crate) fn key(&self, number: u64) -> Bytes {
+        let Self { prefix, digits, .. } = *self;
+        let mut key = Vec::with_capacity(prefix.len() + digits);
+        write!(key, "{prefix}{number:0digits$}").expect("a vector takes every byte");
         key.into()
     }
 
     /// Any key.
-    pub(super) fn random(&self) -> Bytes {
+    pub(crate) fn random(&self) -> Bytes {
         self.key(rand::random_range(0..self.count))
     }
 }

@@ -9,31 +9,31 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::plan::Plan;
 use super::tally::Tally;
-use crate::cli::terminal::Progress;
-use crate::client::{Client, Error, Failure, Watch};
-use crate::types::KeyRange;
-
-/// Watches made at the same time.
-const MADE_AT_ONCE: usize = 1_024;
 
 /// How long an operation waits for the events of its put.
-const EVENTS_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const EVENTS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Watches that are read. Dropping them ends the watches.
 #[derive(Debug)]
 pub(super) struct Watches {
     count: u64,
-    /// How many keys have watches: the first ones.
     keys: u64,
-    seen: Arc<Mutex<Seen>>,
+    observer: Observer,
     _readers: JoinSet<()>,
+}
+
+/// Where the reader of a watch reports its events.
+#[derive(Clone, Debug)]
+pub(crate) struct Observer {
+    seen: Arc<Mutex<Seen>>,
+    /// Only puts of this value count.
+    value: Bytes,
 }
 
 /// What the readers saw.
@@ -60,53 +60,44 @@ struct Awaited {
 }
 
 impl Watches {
-    /// Makes the watches, dealt out over the keys and the clients. Only puts of `value` count.
-    pub(super) async fn make(
-        clients: &[Client],
-        plan: &Plan,
-        value: &Bytes,
-    ) -> Result<Self, Error> {
-        let keys = plan.keys.count().min(plan.watches);
-        let seen = Arc::new(Mutex::new(Seen { puts: HashMap::new(), events: Tally::new() }));
-        let mut progress = Progress::start("watches prepared", Some(plan.watches));
-        let mut readers = JoinSet::new();
-        let watched = (0..plan.watches).zip(clients.iter().cycle());
-        let mut making = stream::iter(watched)
-            .map(|(number, client)| client.watch(KeyRange::single(plan.keys.key(number % keys))))
-            .map(IntoFuture::into_future)
-            .buffer_unordered(MADE_AT_ONCE);
-        while let Some(watch) = making.next().await {
-            readers.spawn(read(watch?, Arc::clone(&seen), value.clone()));
-            progress.advance(1);
-        }
-        drop(making);
-        progress.finish();
-        Ok(Self { count: plan.watches, keys, seen, _readers: readers })
-    }
-
-    /// The key that the `number`th operation changes.
-    pub(super) fn key_number(&self, number: u64) -> u64 {
-        number % self.keys
+    pub(super) fn new(plan: &Plan, observer: Observer, readers: JoinSet<()>) -> Self {
+        Self { count: plan.watches, keys: plan.watched_keys(), observer, _readers: readers }
     }
 
     /// The put of the `number`th operation was acknowledged: waits until all its events were read.
-    pub(super) async fn wait(&self, number: u64, revision: u64) -> Result<(), Error> {
-        let is_longer = self.key_number(number) < self.count % self.keys;
+    /// False if they do not come within [`EVENTS_TIMEOUT`].
+    pub(super) async fn wait(&self, number: u64, revision: u64) -> bool {
+        let is_longer = number % self.keys < self.count % self.keys;
         let times = self.count / self.keys + u64::from(is_longer);
         let (complete, completed) = oneshot::channel();
-        lock(&self.seen).acknowledged(revision, Awaited { since: Instant::now(), times, complete });
-        match timeout(EVENTS_TIMEOUT, completed).await {
-            Ok(Ok(())) => Ok(()),
-            _ => {
-                let reason = format!("no event came within {EVENTS_TIMEOUT:?}");
-                Err(Failure::Unavailable { reason }.into())
-            }
-        }
+        let awaited = Awaited { since: Instant::now(), times, complete };
+        self.observer.seen().acknowledged(revision, awaited);
+        matches!(timeout(EVENTS_TIMEOUT, completed).await, Ok(Ok(())))
     }
 
     /// The events that were read.
     pub(super) fn into_events(self) -> Tally {
-        std::mem::replace(&mut lock(&self.seen).events, Tally::new())
+        std::mem::replace(&mut self.observer.seen().events, Tally::new())
+    }
+}
+
+impl Observer {
+    pub(super) fn new(value: Bytes) -> Self {
+        let seen = Seen { puts: HashMap::new(), events: Tally::new() };
+        Self { seen: Arc::new(Mutex::new(seen)), value }
+    }
+
+    /// A watch delivered these events just now: the revision and the value of each.
+    pub(crate) fn observe<'a>(&self, events: impl Iterator<Item = (u64, &'a Bytes)>) {
+        let now = Instant::now();
+        let mut seen = self.seen();
+        for (revision, _) in events.filter(|(_, value)| **value == self.value) {
+            seen.told(revision, now);
+        }
+    }
+
+    fn seen(&self) -> MutexGuard<'_, Seen> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -134,21 +125,6 @@ impl Seen {
             let _ = awaited.complete.send(());
         }
     }
-}
-
-/// Reads a watch until it ends.
-async fn read(mut watch: Watch, seen: Arc<Mutex<Seen>>, value: Bytes) {
-    while let Ok(changes) = watch.next().await {
-        let now = Instant::now();
-        let mut seen = lock(&seen);
-        for event in changes.events.iter().filter(|event| event.kv.value == value) {
-            seen.told(event.kv.mod_revision, now);
-        }
-    }
-}
-
-fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
-    seen.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -9,13 +9,11 @@ use futures_util::stream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep_until};
 
+use super::driver::{Driver, Progress};
 use super::plan::{Plan, Until, Workload};
-use super::replay::replay;
+use super::replay::Replay;
 use super::tally::Tally;
 use super::workload::Performer;
-use crate::cli::failure::CommandError;
-use crate::cli::terminal::Progress;
-use crate::client::{Client, Error, Failure};
 
 /// Puts in flight while missing keys are stored before reading.
 const FILL_IN_FLIGHT: usize = 256;
@@ -27,32 +25,18 @@ const TIMER_SLACK: Duration = Duration::from_millis(2);
 /// How often progress is looked at.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
-/// Opens the connections, finds the leader, and makes sure that what is to be read is there.
-pub(super) async fn prepare(client: &Client, plan: &Plan) -> Result<(), CommandError> {
-    // Without a leader among the endpoints the measurement goes through a follower.
-    client.find_leader().await;
-    client.connect_all().await?;
-    for _ in 0..plan.connections {
-        client.get(plan.keys.key(0)).serializable().await?;
-    }
-    if matches!(plan.workload, Workload::Get | Workload::Range | Workload::Mixed) {
-        fill(client, plan).await?;
-    }
-    Ok(())
-}
-
 /// Stores every key when the first or the last is missing.
-async fn fill(client: &Client, plan: &Plan) -> Result<(), CommandError> {
+async fn fill<D: Driver>(performer: &Performer<D>) -> Result<(), D::Error> {
+    let Performer { driver, plan, .. } = performer;
     let count = plan.keys.count();
-    let first = client.get(plan.keys.key(0)).keys_only().await?;
-    let last = client.get(plan.keys.key(count - 1)).keys_only().await?;
-    if first.is_some() && last.is_some() {
+    let first = driver.contains(plan.keys.key(0)).await?;
+    let last = driver.contains(plan.keys.key(count - 1)).await?;
+    if first && last {
         return Ok(());
     }
-    let performer = &Performer::new(client, plan);
-    let mut progress = Progress::start("keys stored to be read", Some(count));
+    let mut progress = D::Progress::start("keys stored to be read", Some(count));
     let mut filling = stream::iter(0..count)
-        .map(|number| performer.fill(number))
+        .map(|number| performer.create(number))
         .buffer_unordered(FILL_IN_FLIGHT);
     while let Some(stored) = filling.next().await {
         stored?;
@@ -64,26 +48,28 @@ async fn fill(client: &Client, plan: &Plan) -> Result<(), CommandError> {
 }
 
 /// What the tasks of a measurement share.
-struct Shared {
-    performer: Performer,
+struct Shared<D: Driver> {
+    performer: Performer<D>,
     schedule: Schedule,
     started: Instant,
     begun: AtomicU64,
     tally: Mutex<Tally>,
 }
 
-/// Measures. Ends early only when an error says that every operation will end in it. Watches are
-/// dealt out over the `watching` clients.
-pub(super) async fn measure(
-    client: &Client,
-    watching: &[Client],
-    plan: &Plan,
-) -> Result<Tally, CommandError> {
+/// Prepares and measures. Ends early only when an error says that every operation will end in it.
+pub(crate) async fn measure<D: Driver>(driver: D, plan: &Plan) -> Result<Tally, D::Error> {
     if plan.workload == Workload::Replay {
-        return Ok(replay(client, plan).await?);
+        let last = driver.revision().await?;
+        let mut replay = Replay::start(plan, last);
+        driver.replay(&mut replay).await?;
+        return Ok(replay.into_tally());
     }
-    let mut performer = Performer::new(client, plan);
-    performer.prepare(watching).await?;
+    let mut performer = Performer::new(driver, plan);
+    let reads = matches!(plan.workload, Workload::Get | Workload::Range | Workload::Mixed);
+    if reads || (plan.workload == Workload::Put && !D::PUT_CREATES) {
+        fill(&performer).await?;
+    }
+    performer.prepare().await?;
     let shared = Arc::new(Shared {
         performer,
         schedule: Schedule { until: plan.until, rate: plan.rate },
@@ -95,7 +81,7 @@ pub(super) async fn measure(
     for _ in 0..plan.clients {
         tasks.spawn(Arc::clone(&shared).work());
     }
-    let mut progress = Progress::start("operations measured", total(plan));
+    let mut progress = D::Progress::start("operations measured", total(plan));
     let mut ticks = interval(PROGRESS_EVERY);
     loop {
         tokio::select! {
@@ -127,9 +113,9 @@ fn total(plan: &Plan) -> Option<u64> {
     }
 }
 
-impl Shared {
+impl<D: Driver> Shared<D> {
     /// One client: operation after operation.
-    async fn work(self: Arc<Self>) -> Result<(), Error> {
+    async fn work(self: Arc<Self>) -> Result<(), D::Error> {
         loop {
             let number = self.begun.fetch_add(1, Ordering::Relaxed);
             let Some(due) = self.schedule.due(number, self.started, Instant::now()) else {
@@ -145,8 +131,8 @@ impl Shared {
             let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
             match performed {
                 Ok(()) => tally.succeeded(latency),
-                Err(error) if is_hopeless(&error) => return Err(error),
-                Err(error) => tally.failed(&error),
+                Err(error) if D::is_hopeless(&error) => return Err(error),
+                Err(error) => tally.failed(D::kind(&error)),
             }
         }
     }
@@ -187,25 +173,6 @@ fn nanoseconds(number: u64, rate: u64) -> u64 {
 /// From when an operation counts: from when it was due, but for the timer's own lateness.
 fn measured_from(due: Instant, now: Instant, waited: bool) -> Instant {
     if waited && now.saturating_duration_since(due) <= TIMER_SLACK { now } else { due }
-}
-
-/// Whether every further operation would end the same way.
-fn is_hopeless(error: &Error) -> bool {
-    match error {
-        Error::Unknown { .. } | Error::Applied { .. } => false,
-        Error::Failed(failure) => match failure {
-            Failure::Unavailable { .. } | Failure::Overloaded => false,
-            Failure::Operation(_)
-            | Failure::Invalid { .. }
-            | Failure::PermissionDenied { .. }
-            | Failure::Refused { .. }
-            | Failure::NoSpace(_)
-            | Failure::WatchEnded(_)
-            | Failure::LeaseLost
-            | Failure::NoEndpoint
-            | Failure::InvalidEndpoint { .. } => true,
-        },
-    }
 }
 
 #[cfg(test)]

@@ -2,12 +2,17 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use clap::{Args, ValueEnum};
 
 use super::keys::{KEY_BYTES_DEFAULT, KeySpace};
-use crate::types::limits::{
-    KEY_BYTES_MAX, LEASE_TTL_SECONDS_MIN, LEASES_RENEWED_AT_ONCE_MAX, REQUEST_BYTES_MAX,
-};
+
+/// Chainfire's limits, which hold for every store so that all get the same load. The native
+/// driver asserts that they are those of `types::limits`.
+pub(crate) const KEY_BYTES_MAX: u64 = 1_024;
+pub(crate) const VALUE_BYTES_MAX: u64 = 1_536 * 1_024;
+pub(crate) const LEASES_PER_CLIENT_MAX: u64 = 16_384;
+pub(crate) const LEASE_TTL_SECONDS_MIN: i64 = 2;
 
 /// How long to measure when nothing is said.
 const SECONDS_DEFAULT: u64 = 10;
@@ -24,7 +29,7 @@ const LEASE_TTL_SECONDS_DEFAULT: i64 = 60;
 
 /// `bench`.
 #[derive(Clone, Debug, Args)]
-pub(in crate::cli) struct BenchArguments {
+pub(crate) struct BenchArguments {
     /// What to measure
     #[arg(value_enum)]
     workload: Workload,
@@ -49,11 +54,11 @@ pub(in crate::cli) struct BenchArguments {
     key_space: u64,
     /// Bytes of a key
     #[arg(long, default_value_t = KEY_BYTES_DEFAULT as u64, value_name = "B",
-        value_parser = clap::value_parser!(u64).range(1..=KEY_BYTES_MAX as u64))]
+        value_parser = clap::value_parser!(u64).range(1..=KEY_BYTES_MAX))]
     key_size: u64,
     /// Bytes of a value
     #[arg(long, default_value_t = 256, value_name = "B",
-        value_parser = clap::value_parser!(u64).range(0..=REQUEST_BYTES_MAX as u64))]
+        value_parser = clap::value_parser!(u64).range(0..=VALUE_BYTES_MAX))]
     value_size: u64,
     /// Operations due each second, whether or not earlier ones were answered
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
@@ -70,7 +75,7 @@ pub(in crate::cli) struct BenchArguments {
     watch_conns: u64,
     /// For lease: leases that each client has, and keeps alive by one call
     #[arg(long, default_value_t = 1, value_name = "N",
-        value_parser = clap::value_parser!(u64).range(1..=LEASES_RENEWED_AT_ONCE_MAX as u64))]
+        value_parser = clap::value_parser!(u64).range(1..=LEASES_PER_CLIENT_MAX))]
     leases: u64,
     /// For lease: seconds that a lease lives, renewed or not
     #[arg(long, default_value_t = LEASE_TTL_SECONDS_DEFAULT, value_name = "S",
@@ -87,7 +92,7 @@ pub(in crate::cli) struct BenchArguments {
 
 /// What to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Workload {
+pub(crate) enum Workload {
     /// Put a value under a random key
     Put,
     /// Read a random key
@@ -110,7 +115,7 @@ pub(super) enum Workload {
 
 /// When to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Until {
+pub(crate) enum Until {
     /// No operation is begun after this long.
     Time(Duration),
     /// So many operations were begun.
@@ -119,30 +124,30 @@ pub(super) enum Until {
 
 /// What to measure, checked.
 #[derive(Clone, Debug)]
-pub(super) struct Plan {
-    pub(super) workload: Workload,
-    pub(super) clients: u64,
-    pub(super) connections: usize,
-    pub(super) until: Until,
-    pub(super) keys: KeySpace,
-    pub(super) value_bytes: usize,
+pub(crate) struct Plan {
+    pub(crate) workload: Workload,
+    pub(crate) clients: u64,
+    pub(crate) connections: usize,
+    pub(crate) until: Until,
+    pub(crate) keys: KeySpace,
+    pub(crate) value_bytes: usize,
     /// Operations due each second; none = a closed loop.
-    pub(super) rate: Option<u64>,
-    pub(super) serializable: bool,
-    pub(super) watches: u64,
+    pub(crate) rate: Option<u64>,
+    pub(crate) serializable: bool,
+    pub(crate) watches: u64,
     /// None where nothing is watched.
-    pub(super) watch_connections: u64,
-    pub(super) leases: u64,
-    pub(super) ttl: Duration,
+    pub(crate) watch_connections: u64,
+    pub(crate) leases: u64,
+    pub(crate) ttl: Duration,
     /// Whether each lease has a key.
-    pub(super) attach: bool,
+    pub(crate) attach: bool,
     /// How many revisions back a replay starts.
-    pub(super) back: u64,
+    pub(crate) back: u64,
 }
 
 impl Plan {
     /// Checks what clap cannot.
-    pub(super) fn from_arguments(arguments: BenchArguments) -> Result<Self, String> {
+    pub(crate) fn from_arguments(arguments: BenchArguments) -> Result<Self, String> {
         let until = match (arguments.total, arguments.seconds) {
             (Some(total), _) => Until::Operations(total),
             (None, Some(_)) if arguments.workload == Workload::Load => {
@@ -178,6 +183,16 @@ impl Plan {
             attach: arguments.attach,
             back: arguments.back,
         })
+    }
+
+    /// How many keys have watches: the first ones.
+    pub(crate) fn watched_keys(&self) -> u64 {
+        self.keys.count().min(self.watches)
+    }
+
+    /// The key of the `number`th watch, which the `number`th operation changes.
+    pub(crate) fn watched_key(&self, number: u64) -> Bytes {
+        self.keys.key(number % self.watched_keys())
     }
 }
 
