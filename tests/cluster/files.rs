@@ -1,45 +1,25 @@
 //! What a node writes is its owner's alone, and its metrics can have a port of their own.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
 use crate::harness::PATIENCE;
+use crate::launch::{Process, after_shell};
 
-/// A node that a careless shell started. It ends with this.
-struct Careless {
-    child: Child,
-    ready: String,
-}
-
-impl Drop for Careless {
-    fn drop(&mut self) {
-        // Fails only when the process has ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-fn start(data_dir: &Path) -> Careless {
+/// A node that a careless shell started, ready.
+fn start(data_dir: &Path) -> Process {
     let any = "127.0.0.1:0";
-    let mut child = Command::new("sh")
-        .args(["-c", "umask 0; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_chainfire"), "serve"])
-        .args(["--listen-client", any, "--listen-peer", any, "--listen-http", any])
+    let mut command = after_shell("umask 0");
+    command
+        .args(["serve", "--listen-client", any, "--listen-peer", any, "--listen-http", any])
         .args(["--listen-etcd", "off", "--listen-metrics", any, "--data-dir"])
-        .arg(data_dir)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .expect("the binary starts");
-    let mut ready = String::new();
-    let output = child.stdout.take().expect("it is piped");
-    BufReader::new(output).read_line(&mut ready).expect("a line or the end");
-    assert!(ready.starts_with("ready "), "{ready:?}");
-    Careless { child, ready }
+        .arg(data_dir);
+    let node = Process::start(&mut command, &data_dir.with_extension("log"));
+    node.wait_ready();
+    node
 }
 
 fn get(address: &str, path: &str) -> String {
@@ -84,8 +64,7 @@ fn what_a_node_writes_is_its_owners_whatever_the_umask_and_the_directory() {
 fn metrics_and_probes_have_a_port_that_serves_nothing_else() {
     let parent = tempfile::tempdir().expect("a directory");
     let node = start(&parent.path().join("data"));
-    let address = node.ready.split_whitespace().find_map(|word| word.strip_prefix("metrics="));
-    let address = address.expect("the ready line names it");
+    let address = &node.address("metrics");
     assert!(get(address, "/livez").starts_with("HTTP/1.1 200"));
     assert!(get(address, "/metrics").contains("\nchainfire_"));
     assert!(get(address, "/v1/keys/a").starts_with("HTTP/1.1 404"));

@@ -2,11 +2,13 @@
 //!
 //! Every test has its own nodes, ports and directories; the processes end with the test, also when
 //! it panics. Nothing here waits for time to pass: it waits for a line, an answer or an exit, and
-//! gives up, with the nodes' logs, after [`harness::PATIENCE`].
+//! gives up, with the nodes' logs, after [`harness::PATIENCE`] or [`launch::WAIT_MAX`].
 
 // Without debug assertions no node can be held, and what does so is not tested.
 #[cfg_attr(not(debug_assertions), allow(dead_code, unused_imports))]
 mod harness;
+#[path = "../support/launch.rs"]
+mod launch;
 
 mod access;
 #[cfg(debug_assertions)]

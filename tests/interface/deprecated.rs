@@ -32,7 +32,8 @@ use chainfire::{
     },
 };
 
-use crate::program::{Program, Running, WAIT_MAX, text};
+use crate::launch::{Process, WAIT_MAX};
+use crate::program::{Program, text};
 
 type Outcome = Result<(), Box<dyn std::error::Error>>;
 
@@ -41,9 +42,9 @@ async fn connect(program: &Program, endpoint: &str) -> Client {
     builder.timeout(WAIT_MAX).connect().await.expect("the node is ready")
 }
 
-async fn start(program: &mut Program) -> (Running, Client) {
+async fn start(program: &mut Program) -> (Process, Client) {
     let node = program.bootstrap().await;
-    let client = connect(program, node.address("client").expect("a listener")).await;
+    let client = connect(program, &node.address("client")).await;
     (node, client)
 }
 

@@ -7,7 +7,8 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::program::{Program, Running, WAIT_MAX};
+use crate::launch::{Process, WAIT_MAX};
+use crate::program::Program;
 use crate::{Entries, json, read_all};
 
 /// Method, target and body. `aw==` is the key `k`.
@@ -84,8 +85,8 @@ pub async fn send(address: &str, route: &str, headers: &str, body: &str) -> Resp
     timeout(WAIT_MAX, exchange).await.expect(route).expect(route)
 }
 
-pub async fn observe(program: &Program, node: &Running) -> Entries {
-    let address = node.address("http").expect("an HTTP listener");
+pub async fn observe(program: &Program, node: &Process) -> Entries {
+    let address = &node.address("http");
     let signer = program.credentials().signer(CLIENT_SERVICE);
     let document = send(address, "GET /openapi.json", "", "").await.body;
     let mut found = json::described("openapi", &serde_json::from_str(&document).expect("JSON"));
@@ -127,10 +128,10 @@ pub fn declared_etcd_routes(source: &Path) -> Entries {
 }
 
 /// The routes that the etcd listener recognizes. Their messages are tested in `tests/etcd`.
-pub async fn served_etcd_routes(node: &Running, routes: &Entries) -> Entries {
+pub async fn served_etcd_routes(node: &Process, routes: &Entries) -> Entries {
     let mut found = Entries::new();
     for route in routes {
-        let address = node.address("etcd").expect("an etcd listener");
+        let address = &node.address("etcd");
         let path = route.strip_prefix("etcd ").expect("a route");
         let (method, headers) = match path.contains('.') {
             true => ("POST", "content-type: application/grpc\r\n"),

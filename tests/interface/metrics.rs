@@ -4,11 +4,11 @@ use std::path::Path;
 
 use tokio::time::{Duration, Instant, sleep};
 
-use crate::program::Running;
+use crate::launch::Process;
 use crate::{Entries, http, read_all};
 
 /// Scrapes until `expected` is complete: some series appear with their first periodic sample.
-pub async fn observe(node: &Running, expected: &Entries) -> Entries {
+pub async fn observe(node: &Process, expected: &Entries) -> Entries {
     let deadline = Instant::now() + Duration::from_secs(20);
     let mut found = scrape(node).await;
     while !expected.is_subset(&found) && Instant::now() < deadline {
@@ -18,8 +18,8 @@ pub async fn observe(node: &Running, expected: &Entries) -> Entries {
     found
 }
 
-async fn scrape(node: &Running) -> Entries {
-    let address = node.address("http").expect("an HTTP listener");
+async fn scrape(node: &Process) -> Entries {
+    let address = &node.address("http");
     let mut found = Entries::new();
     for line in http::send(address, "GET /metrics", "", "").await.body.lines() {
         if let Some(typed) = line.strip_prefix("# TYPE ") {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::program::{Program, Running, finish, text};
+use crate::program::{Program, finish, text};
 use crate::{Entries, json};
 
 /// `LEASE` and `ACCESS_KEY` stand for the IDs that were printed last.
@@ -68,8 +68,9 @@ pub async fn of_single_node(program: &Program) -> Entries {
     std::fs::copy(snapshot, program.path("etcd.snapshot")).expect("a copy");
     let mut found = run(program, SINGLE_NODE).await;
     for line in STREAMS {
-        let running = Running::start(&mut program.command(&format!("{line} -o json"))).await;
-        found.extend(json::fields(&format!("output {line}:"), &running.line));
+        let running = program.start("stream", &mut program.command(&format!("{line} -o json")));
+        let first = running.line("").expect("a line");
+        found.extend(json::fields(&format!("output {line}:"), &first));
     }
     found
 }

@@ -2,16 +2,14 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
-use std::time::Duration;
 
 use chainfire::auth::Credentials;
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::process::{Child, Command};
+use tokio::io::AsyncWriteExt;
+use tokio::process::Command;
 use tokio::time::timeout;
 
-/// Turns a hang into a failure.
-pub const WAIT_MAX: Duration = Duration::from_secs(120);
+use crate::launch::{PROGRAM, Process, WAIT_MAX};
 
 pub const CREDENTIALS: &str = "a/root-credentials.toml";
 
@@ -21,15 +19,9 @@ pub struct Program {
     endpoint: Option<String>,
 }
 
-/// A process that is killed on drop, and the first line that it printed.
-pub struct Running {
-    pub line: String,
-    _child: Child,
-}
-
 impl Program {
     pub fn current() -> Self {
-        Self::new(env!("CARGO_BIN_EXE_chainfire").as_ref())
+        Self::new(PROGRAM.as_ref())
     }
 
     pub fn new(binary: &Path) -> Self {
@@ -61,21 +53,21 @@ impl Program {
     }
 
     /// Starts node `a`, to which all later commands connect.
-    pub async fn bootstrap(&mut self) -> Running {
+    pub async fn bootstrap(&mut self) -> Process {
         let node = self.serve("a", "").await;
-        self.endpoint = node.address("client").map(str::to_owned);
+        self.endpoint = Some(node.address("client"));
         node
     }
 
     /// Starts node `b`.
-    pub async fn add_learner(&self) -> Running {
+    pub async fn add_learner(&self) -> Process {
         let leader = self.endpoint.as_ref().expect("a node is running");
         let flags = format!("--learner --cluster-key a/cluster-key.toml --join {leader}");
         self.serve("b", &flags).await
     }
 
     /// Starts a node that logs to `NAME.log`, and waits until it is ready.
-    pub async fn serve(&self, name: &str, flags: &str) -> Running {
+    pub async fn serve(&self, name: &str, flags: &str) -> Process {
         let help = text(&self.run("serve --help").await.stdout);
         let mut command = self.command(&format!("serve --name {name} --data-dir {name} {flags}"));
         for listener in ["client", "peer", "http", "etcd", "metrics"] {
@@ -84,26 +76,14 @@ impl Program {
                 command.args([&flag, "127.0.0.1:0"]);
             }
         }
-        let log = self.path(&format!("{name}.log"));
-        command.stderr(std::fs::File::create(&log).expect("a log file"));
-        let node = Running::start(command.env("CHAINFIRE_LOG", "chainfire=debug")).await;
-        assert!(node.line.starts_with("ready"), "{}", crate::read_all(&log));
+        let node = self.start(name, command.env("CHAINFIRE_LOG", "chainfire=debug"));
+        node.wait_ready();
         node
     }
-}
 
-impl Running {
-    pub async fn start(command: &mut Command) -> Self {
-        let mut child = command.spawn().expect("the program starts");
-        let mut stdout = BufReader::new(child.stdout.as_mut().expect("a pipe"));
-        let mut line = String::new();
-        timeout(WAIT_MAX, stdout.read_line(&mut line)).await.expect("a line").expect("text");
-        Self { line, _child: child }
-    }
-
-    /// The address of a listener, from the `ready` line of a node.
-    pub fn address(&self, listener: &str) -> Option<&str> {
-        self.line.split_whitespace().find_map(|it| it.strip_prefix(listener)?.strip_prefix('='))
+    /// Starts a command that lasts and logs to `NAME.log`.
+    pub fn start(&self, name: &str, command: &mut Command) -> Process {
+        Process::start(command.as_std_mut(), &self.path(&format!("{name}.log")))
     }
 }
 

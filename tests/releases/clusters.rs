@@ -3,7 +3,8 @@
 use std::process::Command;
 
 use crate::expected::assert_contents;
-use crate::site::{PROGRAM, Site, wait_for};
+use crate::launch::{PROGRAM, wait_for};
+use crate::site::Site;
 
 #[test]
 fn members_at_different_positions_converge_and_an_open_join_completes() {
@@ -13,7 +14,7 @@ fn members_at_different_positions_converge_and_an_open_join_completes() {
     site.start("b");
     site.spawn('d', &mut Command::new(PROGRAM));
     site.run('b', "member add d");
-    site.wait_for_line('d', "ready node=");
+    site.node('d').wait_ready();
     let voters = || site.run('b', "member list").to_string().matches("\"voter\"").count();
     wait_for("d to be promoted", || (voters() == 4).then_some(()));
     for name in 'a'..='d' {

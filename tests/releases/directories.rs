@@ -1,7 +1,8 @@
 //! Single nodes start on their old directories, with their old key and configuration files.
 
 use crate::expected::{assert_contents, assert_password};
-use crate::site::{Site, wait_for};
+use crate::launch::wait_for;
+use crate::site::Site;
 
 fn open(fixture: &str) -> Site {
     let mut site = Site::unpack(fixture);

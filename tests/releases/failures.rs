@@ -3,13 +3,14 @@
 use std::process::Command;
 
 use crate::expected::assert_contents;
-use crate::site::{PROGRAM, Site};
+use crate::launch::{PROGRAM, after_shell};
+use crate::site::Site;
 
 #[cfg(debug_assertions)]
 fn kill_at(site: &mut Site, point: &str) {
     println!("killing at {point}");
     site.spawn('a', Command::new(PROGRAM).env("CHAINFIRE_CRASH_POINT", format!("migrate.{point}")));
-    site.wait_for_line('a', "crash point");
+    site.node('a').line("crash point").expect("the node reaches the point");
     site.kill_all();
 }
 
@@ -53,8 +54,7 @@ fn assert_fails_unchanged(site: &mut Site, program: &mut Command, reason: &str) 
 #[test]
 fn a_full_disk_changes_nothing() {
     let mut site = Site::unpack("8844516-killed");
-    let mut limited = Command::new("sh");
-    limited.args(["-c", "trap '' XFSZ; ulimit -f 64; exec \"$0\" \"$@\"", PROGRAM]);
+    let mut limited = after_shell("trap '' XFSZ; ulimit -f 64");
     assert_fails_unchanged(&mut site, &mut limited, "no space left");
     site.start("a");
     assert_contents(&site, 'a');

@@ -4,6 +4,8 @@ mod clusters;
 mod directories;
 mod expected;
 mod failures;
+#[path = "../support/launch.rs"]
+mod launch;
 mod newer;
 mod ports;
 mod site;

@@ -4,7 +4,8 @@ use std::fs;
 use std::process::Command;
 
 use crate::expected::assert_contents;
-use crate::site::{PROGRAM, ROOT, Site};
+use crate::launch::PROGRAM;
+use crate::site::{ROOT, Site};
 
 fn envelope(version: u8, body: &[u8]) -> Vec<u8> {
     let checksum = crc32fast::hash(&[&[version], body].concat());

@@ -1,31 +1,20 @@
 //! An unpacked fixture, and the processes that run in it.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output};
-use std::time::Duration;
+use std::process::{Command, Output};
 
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::launch::{PROGRAM, Process, show_log_on_failure};
 use crate::ports::{Ports, address};
 
-pub const PROGRAM: &str = env!("CARGO_BIN_EXE_chainfire");
 pub const ROOT: &str = "keys/root-credentials.toml";
 
-pub fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..6_000 {
-        match attempt() {
-            Some(found) => return found,
-            None => std::thread::park_timeout(Duration::from_millis(20)),
-        }
-    }
-    panic!("timed out waiting for {what}");
-}
-
 pub struct Site {
-    nodes: BTreeMap<char, Child>,
+    nodes: BTreeMap<char, Process>,
     root: TempDir,
     _ports: Ports,
 }
@@ -71,48 +60,35 @@ impl Site {
 
     /// Starts a node with its configuration file; `program` may have an environment or a wrapper.
     pub fn spawn(&mut self, name: char, program: &mut Command) {
-        let log = File::create(self.path(&format!("{name}.log"))).expect("a log");
+        self.write(&format!("{name}.log"), "");
         program.args(["serve", "--config", &format!("{name}.toml"), "--listen-metrics", "off"]);
         program.args(["--listen-etcd", &address(name, 3)]).current_dir(self.root.path());
-        program.stdout(log.try_clone().expect("a descriptor")).stderr(log);
         assert!(!self.nodes.contains_key(&name));
-        self.nodes.insert(name, program.spawn().expect("a process"));
+        self.nodes.insert(name, Process::start(program, &self.path(&format!("{name}.log"))));
     }
 
     pub fn start(&mut self, names: &str) {
         names.chars().for_each(|name| self.spawn(name, &mut Command::new(PROGRAM)));
-        names.chars().for_each(|name| self.wait_for_line(name, "ready node="));
+        names.chars().for_each(|name| drop(self.node(name).wait_ready()));
     }
 
-    pub fn wait_for_line(&mut self, name: char, text: &str) {
-        wait_for(text, || {
-            assert_eq!(self.exit_code(name), None, "node {name} exited");
-            self.log(name).contains(text).then_some(())
-        });
+    pub fn node(&self, name: char) -> &Process {
+        self.nodes.get(&name).expect("a node")
     }
 
     /// Starts node `a`, which must fail. Returns its error message.
     pub fn refusal(&mut self, program: &mut Command) -> String {
         self.spawn('a', program);
-        let code = wait_for("the node to exit", || {
-            assert!(!self.log('a').contains("ready node="), "the node serves");
-            self.exit_code('a')
-        });
-        assert_eq!(code, 1);
+        let node = self.nodes.remove(&'a').expect("a node");
+        assert_eq!(node.line("ready"), None, "the node serves");
+        assert_eq!(node.wait_exit().code(), Some(1));
         self.kill_all();
         let log = self.log('a');
         log.lines().find(|line| line.starts_with("chainfire: ")).expect("a message").to_owned()
     }
 
-    fn exit_code(&mut self, name: char) -> Option<i32> {
-        let status = self.nodes.get_mut(&name).expect("a node").try_wait().expect("a child");
-        status.map(|status| status.code().unwrap_or(-1))
-    }
-
     pub fn kill_all(&mut self) {
-        for mut node in std::mem::take(&mut self.nodes).into_values() {
-            let _ended = (node.kill(), node.wait());
-        }
+        self.nodes.clear();
     }
 
     pub fn attempt(&self, name: char, credentials: &str, line: &str) -> Output {
@@ -149,9 +125,9 @@ impl Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
-        self.kill_all();
-        if std::thread::panicking() {
-            ('a'..='e').for_each(|name| println!("--- {name}\n{}", self.log(name)));
+        // A process that is still there shows its log itself.
+        for name in ('a'..='e').filter(|name| !self.nodes.contains_key(name)) {
+            show_log_on_failure(&self.path(&format!("{name}.log")));
         }
     }
 }

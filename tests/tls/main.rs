@@ -5,6 +5,8 @@ mod clients;
 mod command_line;
 mod files;
 mod http;
+#[path = "../support/launch.rs"]
+mod launch;
 mod limits;
 mod nodes;
 mod peers;

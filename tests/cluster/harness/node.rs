@@ -1,19 +1,14 @@
 //! One node: a process, its ports and its directory.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Condvar, Mutex};
-use std::thread::JoinHandle;
+use std::process::{Command, ExitStatus, Stdio};
 
+use super::eventually;
 use super::keys::cluster_key_file;
 use super::ports::free_address;
-use super::{PATIENCE, eventually};
-
-/// How many lines of a node's log a failing test shows.
-const LOG_LINES_SHOWN: usize = 60;
+use crate::launch::{self, Process, show_log_on_failure};
 
 /// One node. Its process is killed when this is dropped; its directory stays with the cluster.
 pub struct Node {
@@ -38,25 +33,6 @@ pub struct Node {
     environment: Vec<(String, String)>,
     config: Option<PathBuf>,
     process: Option<Process>,
-}
-
-struct Process {
-    child: Child,
-    output: Arc<Output>,
-    reader: JoinHandle<()>,
-}
-
-/// The lines a process printed so far.
-#[derive(Default)]
-struct Output {
-    lines: Mutex<Lines>,
-    changed: Condvar,
-}
-
-#[derive(Default)]
-struct Lines {
-    lines: Vec<String>,
-    ended: bool,
 }
 
 impl Node {
@@ -170,7 +146,11 @@ impl Node {
 
     /// The process id of the running node.
     pub fn pid(&self) -> u32 {
-        self.process.as_ref().expect("the node runs").child.id()
+        self.process().pid()
+    }
+
+    fn process(&self) -> &Process {
+        self.process.as_ref().expect("the node runs")
     }
 
     /// Whether it was started and not yet seen to end.
@@ -180,8 +160,7 @@ impl Node {
 
     /// Starts the process. [`wait_ready`](Self::wait_ready) says when it serves.
     pub fn start(&mut self) {
-        let log = File::options().create(true).append(true).open(&self.log);
-        self.start_logging_to(log.expect("a writable directory").into());
+        self.start_logging_to(launch::append_to(&self.log));
     }
 
     /// Starts the process with `log` as its standard error.
@@ -190,9 +169,8 @@ impl Node {
         self.logged_before = self.log_bytes().len();
         let etcd = self.etcd.map_or("off".to_owned(), |address| address.to_string());
         // A file at its limit is a failed write, not a signal that ends the process.
-        let mut command = Command::new("sh");
+        let mut command = launch::after_shell("trap '' XFSZ");
         command
-            .args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_chainfire")])
             .arg("serve")
             .args(["--listen-client", &self.client.to_string()])
             .args(["--listen-peer", &self.peer.to_string()])
@@ -209,17 +187,8 @@ impl Node {
         if let Some(config) = &self.config {
             command.arg("--config").arg(config);
         }
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(log)
-            .spawn()
-            .expect("the binary starts");
-        let output = Arc::new(Output::default());
-        let printed = output.clone();
-        let pipe = BufReader::new(child.stdout.take().expect("it is piped"));
-        let reader = std::thread::spawn(move || printed.follow(pipe));
-        self.process = Some(Process { child, output, reader });
+        command.stdin(Stdio::null());
+        self.process = Some(Process::start_logging_to(&mut command, &self.log, log));
     }
 
     /// Which node of which cluster it is.
@@ -240,36 +209,23 @@ impl Node {
 
     /// Waits for the line that says that the node serves.
     pub fn wait_ready(&self) {
-        let process = self.process.as_ref().expect("the node was started");
-        if !process.output.wait_for(|line| line.starts_with("ready")) {
-            panic!("{} is not ready; its log ends with\n{}", self.name, self.log_tail());
-        }
+        self.process().wait_ready();
     }
 
     /// Ends it at once, as a power cut would end the process: SIGKILL.
     pub fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            // Fails only when the process has ended already.
-            let _ = process.child.kill();
-            process.wait();
-        }
+        self.process = None;
     }
 
     /// Asks it to end: SIGTERM. Answers how it did.
     pub fn terminate(&mut self) -> ExitStatus {
-        self.signal("TERM");
+        self.process().signal("TERM");
         self.wait_exit()
     }
 
     /// Waits for the process to end by itself.
     pub fn wait_exit(&mut self) -> ExitStatus {
-        let process = self.process.take().expect("the node runs");
-        if !process.output.wait_for_end() {
-            // Put it back: dropping the node ends it.
-            self.process = Some(process);
-            panic!("{} does not end; its log ends with\n{}", self.name, self.log_tail());
-        }
-        process.wait()
+        self.process.take().expect("the node runs").wait_exit()
     }
 
     /// Starts it again on the same directory and waits until it serves.
@@ -281,18 +237,12 @@ impl Node {
 
     /// Freezes the process: SIGSTOP.
     pub fn pause(&self) {
-        self.signal("STOP");
+        self.process().signal("STOP");
     }
 
     /// Lets a frozen process go on: SIGCONT.
     pub fn resume(&self) {
-        self.signal("CONT");
-    }
-
-    fn signal(&self, signal: &str) {
-        let pid = self.pid().to_string();
-        let sent = Command::new("kill").args([&format!("-{signal}"), &pid]).status();
-        assert!(sent.expect("kill is there").success(), "SIG{signal} to {}", self.name);
+        self.process().signal("CONT");
     }
 
     /// What the node wrote to standard error so far, over all its starts.
@@ -319,59 +269,13 @@ impl Node {
     fn log_bytes(&self) -> Vec<u8> {
         fs::read(&self.log).unwrap_or_default()
     }
-
-    fn log_tail(&self) -> String {
-        let log = self.log();
-        let lines: Vec<&str> = log.lines().collect();
-        lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n")
-    }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.kill();
-        if std::thread::panicking() {
-            eprintln!("--- {}: its log ends with\n{}", self.name, self.log_tail());
+        // A process that is still there shows the log itself.
+        if self.process.is_none() {
+            show_log_on_failure(&self.log);
         }
-    }
-}
-
-impl Process {
-    fn wait(mut self) -> ExitStatus {
-        let status = self.child.wait().expect("the process is a child of this one");
-        self.reader.join().expect("the reader only reads");
-        status
-    }
-}
-
-impl Output {
-    fn follow(&self, pipe: impl BufRead) {
-        for line in pipe.lines() {
-            // What is not text, or a broken pipe, is the end of what we understand.
-            let Ok(line) = line else { break };
-            self.change(|lines| lines.lines.push(line));
-        }
-        self.change(|lines| lines.ended = true);
-    }
-
-    fn change(&self, change: impl FnOnce(&mut Lines)) {
-        change(&mut self.lines.lock().expect("no holder panics"));
-        self.changed.notify_all();
-    }
-
-    /// Whether a line that fits came before the output ended and before patience did.
-    fn wait_for(&self, fits: impl Fn(&str) -> bool) -> bool {
-        let found = |lines: &Lines| lines.lines.iter().any(|line| fits(line));
-        self.wait(|lines| found(lines) || lines.ended, found)
-    }
-
-    fn wait_for_end(&self) -> bool {
-        self.wait(|lines| lines.ended, |lines| lines.ended)
-    }
-
-    fn wait(&self, done: impl Fn(&Lines) -> bool, response: impl Fn(&Lines) -> bool) -> bool {
-        let lines = self.lines.lock().expect("no holder panics");
-        let waited = self.changed.wait_timeout_while(lines, PATIENCE, |lines| !done(lines));
-        response(&waited.expect("no holder panics").0)
     }
 }

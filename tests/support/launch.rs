@@ -1,0 +1,168 @@
+//! Runs `chainfire serve`, or another command that lasts, for a Rust test.
+//!
+//! A process ends with its [`Process`], also when the test panics, and then shows the end of its
+//! log. Every wait has a limit. `launch.py` does the same for scripts.
+#![allow(dead_code, reason = "each test program uses its own part")]
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Arc, Condvar, Mutex};
+use std::thread;
+use std::time::Duration;
+
+/// The binary under test.
+pub const PROGRAM: &str = env!("CARGO_BIN_EXE_chainfire");
+
+/// Turns a hang into a failure.
+pub const WAIT_MAX: Duration = Duration::from_secs(120);
+
+/// How often a condition without an event of its own is looked at.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// How many lines of a log a failing test shows.
+const LOG_LINES_SHOWN: usize = 60;
+
+/// A process that is killed on drop.
+pub struct Process {
+    child: Child,
+    output: Arc<(Mutex<Output>, Condvar)>,
+    log: PathBuf,
+}
+
+/// What a process printed so far.
+#[derive(Default)]
+struct Output {
+    lines: Vec<String>,
+    ended: bool,
+}
+
+impl Process {
+    /// Starts `command`, and appends its standard error to the file `log`.
+    pub fn start(command: &mut Command, log: &Path) -> Self {
+        Self::start_logging_to(command, log, append_to(log))
+    }
+
+    /// Starts `command` with a standard error that need not lead to the file `log`.
+    pub fn start_logging_to(command: &mut Command, log: &Path, stderr: Stdio) -> Self {
+        let mut child = command.stdout(Stdio::piped()).stderr(stderr).spawn().expect("it starts");
+        let pipe = BufReader::new(child.stdout.take().expect("it is piped"));
+        let output = Arc::new((Mutex::new(Output::default()), Condvar::new()));
+        let shared = Arc::clone(&output);
+        thread::spawn(move || {
+            let (output, changed) = &*shared;
+            // What is not text, or a broken pipe, is the end of what we understand.
+            for line in pipe.lines().map_while(Result::ok) {
+                output.lock().expect("no holder panics").lines.push(line);
+                changed.notify_all();
+            }
+            output.lock().expect("no holder panics").ended = true;
+            changed.notify_all();
+        });
+        Self { child, output, log: log.to_owned() }
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Waits for the first line of output that starts with `prefix`. None if the output ends first.
+    pub fn line(&self, prefix: &str) -> Option<String> {
+        self.wait_output(&format!("a line that starts with '{prefix}'"), |it| {
+            it.starts_with(prefix)
+        })
+    }
+
+    /// Waits until the node serves. Answers its `ready` line.
+    pub fn wait_ready(&self) -> String {
+        let line = self.line("ready ");
+        line.unwrap_or_else(|| panic!("{}: ended before it was ready", self.log.display()))
+    }
+
+    /// The address of a listener, once the node is ready.
+    pub fn address(&self, listener: &str) -> String {
+        let ready = self.wait_ready();
+        let found = ready.split(' ').find_map(|it| it.strip_prefix(listener)?.strip_prefix('='));
+        found.unwrap_or_else(|| panic!("no {listener} in '{ready}'")).to_owned()
+    }
+
+    /// Waits until the log contains `text`. The process must not end meanwhile.
+    pub fn wait_logged(&mut self, text: &str) {
+        wait_for(text, || {
+            assert_eq!(self.child.try_wait().expect("a child"), None, "the process exited");
+            read(&self.log).contains(text).then_some(())
+        });
+    }
+
+    /// Sends a signal, named as in `kill -TERM`.
+    pub fn signal(&self, signal: &str) {
+        let pid = self.pid().to_string();
+        let sent = Command::new("kill").args([&format!("-{signal}"), &pid]).status();
+        assert!(sent.expect("kill is there").success(), "SIG{signal} to {pid}");
+    }
+
+    /// Waits for the process to end by itself.
+    pub fn wait_exit(mut self) -> ExitStatus {
+        self.wait_output("the process to end", |_| false);
+        self.child.wait().expect("a child")
+    }
+
+    fn wait_output(&self, what: &str, fits: impl Fn(&str) -> bool) -> Option<String> {
+        let (output, changed) = &*self.output;
+        let find = |output: &Output| output.lines.iter().find(|line| fits(line)).cloned();
+        let is_pending = |output: &mut Output| !output.ended && find(output).is_none();
+        let output = output.lock().expect("no holder panics");
+        let waited = changed.wait_timeout_while(output, WAIT_MAX, is_pending);
+        // The lock is released before the assertion can poison it.
+        let (found, waited) =
+            waited.map(|(it, waited)| (find(&it), waited)).expect("no holder panics");
+        assert!(!waited.timed_out(), "{}: timed out waiting for {what}", self.log.display());
+        found
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // Fails only when the process has ended already.
+        let _ = (self.child.kill(), self.child.wait());
+        show_log_on_failure(&self.log);
+    }
+}
+
+/// [`PROGRAM`], run by a shell after `setup`, such as `umask 0`.
+pub fn after_shell(setup: &str) -> Command {
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!("{setup}; exec \"$0\" \"$@\""), PROGRAM]);
+    command
+}
+
+pub fn append_to(log: &Path) -> Stdio {
+    File::options().create(true).append(true).open(log).expect("a writable directory").into()
+}
+
+/// Prints the end of a log if the test is failing.
+pub fn show_log_on_failure(log: &Path) {
+    if thread::panicking() {
+        let text = read(log);
+        let lines: Vec<&str> = text.lines().collect();
+        let end = lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n");
+        eprintln!("--- {} ends with\n{end}", log.display());
+    }
+}
+
+/// Waits until `attempt` gives a value.
+pub fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    for _ in 0..WAIT_MAX.as_millis() / LOOK_EVERY.as_millis() {
+        match attempt() {
+            Some(found) => return found,
+            None => thread::park_timeout(LOOK_EVERY),
+        }
+    }
+    panic!("timed out waiting for {what}");
+}
+
+/// Empty while there is no log.
+fn read(log: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned()
+}
