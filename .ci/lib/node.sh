@@ -1,5 +1,7 @@
 # shellcheck shell=bash
-# Builds the binary under test and runs one node of it at a time, on loopback ports that the system assigns.
+# Builds the binary under test and runs one node of it at a time.
+# shellcheck source=tests/support/launch.sh
+. tests/support/launch.sh
 
 # Builds the checkout and sets CHAINFIRE_BIN, unless it is set.
 need_binary() {
@@ -13,24 +15,11 @@ need_binary() {
 
 # start_node BINARY: waits until the node is ready, and exports its endpoint and credentials.
 start_node() {
-    local deadline=$((SECONDS + 60))
+    need python
     node_directory="$(mktemp -d -p "${scratch:?}")"
-    "$1" serve --data-dir "$node_directory/data" --listen-client 127.0.0.1:0 --listen-peer 127.0.0.1:0 \
-        --listen-http 127.0.0.1:0 --listen-etcd 127.0.0.1:0 --listen-metrics 127.0.0.1:0 \
-        >"$node_directory/out" 2>"$node_directory/log" &
-    node_pid=$!
-    until grep -s '^ready' "$node_directory/out"; do
-        kill -0 "$node_pid" 2>/dev/null || fail_with_log "the node exited during startup"
-        [ "$SECONDS" -lt "$deadline" ] || fail_with_log "timed out waiting for the node"
-        sleep 0.1
-    done
-    CHAINFIRE_ENDPOINTS="$(node_address client)"
-    export CHAINFIRE_ENDPOINTS CHAINFIRE_CREDENTIALS="$node_directory/data/root-credentials.toml"
-}
-
-# node_address LISTENER
-node_address() {
-    grep -oP "^ready.* $1=\K\S+" "$node_directory/out"
+    start_nodes "$1" "$node_directory" default || fail "the node did not start"
+    CHAINFIRE_ENDPOINTS="$(node_field client)"
+    export CHAINFIRE_ENDPOINTS CHAINFIRE_CREDENTIALS="$node_directory/default/root-credentials.toml"
 }
 
 # check_put_get BINARY
@@ -41,11 +30,10 @@ check_put_get() {
 }
 
 stop_node() {
-    kill -TERM "$node_pid"
-    wait "$node_pid" || fail_with_log "the node exited with status $? after SIGTERM"
+    stop_nodes || fail_with_log "the node did not exit with status 0 after SIGTERM"
 }
 
 fail_with_log() {
-    cat "$node_directory/log" >&2
+    cat "$node_directory/default.log" >&2
     fail "$@"
 }

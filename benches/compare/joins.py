@@ -2,15 +2,13 @@
 
 import json
 import os
-import select
 import shutil
-import signal
 import statistics
 import subprocess
 import time
 
 from measure import connections, measure, run_load, say, start_load
-from servers import SYSTEMS, CompareError, Node, die_with_parent, environment, free_addresses
+from servers import SYSTEMS, CompareError, Node, die_with_parent, environment
 
 JOIN_TIMEOUT_S = 600
 LEAVE_TIMEOUT_S = 60
@@ -137,7 +135,7 @@ class Newcomer:
 
     def __init__(self, cluster):
         self.cluster = cluster
-        self.node = Node("x", cluster.directory, free_addresses(3))
+        self.node = Node("x", cluster.directory)
         self.member = None
         self.peaks = {}
 
@@ -167,14 +165,10 @@ class Newcomer:
         command[founders:founders + 2] = ["--join", self.cluster.endpoints]
         self.node.start(command)
         self.member = self.node.name
-        output = self.node.process.stdout.fileno()
-        while not select.select([output], [], [], LOOK_EVERY_S)[0]:
+        while not self.node.becomes_ready(LOOK_EVERY_S):
             self.look()
             if time.monotonic() > until:
                 raise CompareError(f"chainfire did not join in {JOIN_TIMEOUT_S} s")
-        if not os.read(output, 4096).startswith(b"ready"):
-            self.node.process.wait()
-            self.node.check_alive()
 
     def join_etcd(self, until):
         """A learner is announced, started, and promoted as soon as that is not refused."""
@@ -217,7 +211,6 @@ class Newcomer:
             time.sleep(LOOK_EVERY_S)
 
     def end(self):
-        self.node.signal(signal.SIGKILL)
         self.node.reap(0)
         shutil.rmtree(self.node.data, ignore_errors=True)
 

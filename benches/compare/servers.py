@@ -1,98 +1,32 @@
 """Clusters of servers on loopback: started, asked how they are, stopped, removed.
 
-A cluster is a directory with one directory a node below it, and a process a node. Every process is
-started in a session of its own, so that Ctrl-C reaches this program alone, and dies with it
-(PR_SET_PDEATHSIG), however it ends. Both systems run with their defaults; what is set is named in
-the README.
+A cluster is a directory with one directory a node below it, and a process a node, which
+tests/support/launch.py starts. Both systems run with their defaults; what is set is named in the
+README.
 """
 
-import ctypes
 import os
-import random
-import select
+import pathlib
 import shutil
 import signal
-import socket
 import subprocess
+import sys
 import time
 
-START_TIMEOUT_S = 120
-STOP_TIMEOUT_S = 30
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "tests/support"))
+
+import launch  # noqa: E402
+from launch import START_TIMEOUT_S, die_with_parent, environment  # noqa: E402
+
 NODE_NAMES = "abcdefg"
 CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
-PR_SET_PDEATHSIG = 1
-LIBC = ctypes.CDLL(None, use_errno=True)
 
-# Below Linux's range for outgoing connections, so that none of these takes a port chosen here.
-PORTS = range(20_000, 32_000)
+# What ends the comparison, in one line or with the end of a log.
+CompareError = launch.LaunchError
 
 
-class CompareError(Exception):
-    """What ends the comparison, in one line or with the end of a log."""
-
-
-def die_with_parent():
-    LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-
-
-def environment():
-    """Ours without what would configure the servers or clients behind our back."""
-    def is_ours(name):
-        return not name.startswith(("CHAINFIRE", "ETCD")) or name == "ETCD_UNSUPPORTED_ARCH"
-    return {name: value for name, value in os.environ.items() if is_ours(name)}
-
-
-def free_addresses(count):
-    """Addresses on which nobody listens. Held together until all are found: they differ."""
-    held = []
-    try:
-        for port in random.sample(PORTS, len(PORTS)):
-            probe = socket.socket()
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                probe.close()
-                continue
-            held.append(probe)
-            if len(held) == count:
-                return [f"127.0.0.1:{probe.getsockname()[1]}" for probe in held]
-        raise CompareError("not enough free ports on 127.0.0.1")
-    finally:
-        for probe in held:
-            probe.close()
-
-
-class Node:
-    """One server process and where it lives."""
-
-    def __init__(self, name, directory, addresses):
-        self.name = name
-        self.data = os.path.join(directory, name)
-        self.log = os.path.join(directory, f"{name}.log")
-        self.client, self.peer, self.http = addresses
-        self.process = None
-
-    def start(self, command):
-        with open(self.log, "ab") as log:
-            self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log,
-                env=environment(), start_new_session=True, preexec_fn=die_with_parent)
-
-    def signal(self, number):
-        if self.process is not None and self.process.poll() is None:
-            self.process.send_signal(number)
-
-    def reap(self, timeout_s):
-        """Waits for the end of the process; one that is late is killed."""
-        if self.process is None:
-            return
-        try:
-            self.process.wait(timeout_s)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            self.process.wait()
-        self.process.stdout.close()
-        self.process = None
+class Node(launch.Node):
+    """A server process, and what it uses."""
 
     def cpu_seconds(self):
         """User and system time of the process so far, all threads."""
@@ -124,26 +58,14 @@ class Node:
                     figures[name] = int(value.split()[0]) * 1024
         return {"anonymous": figures["Anonymous"], "resident": figures["Rss"]}
 
-    def check_alive(self):
-        if self.process.poll() is None:
-            return
-        with open(self.log, encoding="utf-8", errors="replace") as log:
-            end = "".join(log.readlines()[-20:])
-        code = self.process.returncode
-        raise CompareError(f"node {self.name} ended with code {code}; its log ends so:\n{end}")
-
 
 class Cluster:
     """Some nodes of one system. A context: left, its processes and data are gone."""
 
     def __init__(self, parent, node_count):
-        addresses = free_addresses(3 * node_count)
         self.directory = os.path.join(parent, self.system)
         os.mkdir(self.directory)
-        self.nodes = [
-            Node(NODE_NAMES[index], self.directory, addresses[3 * index:3 * index + 3])
-            for index in range(node_count)
-        ]
+        self.nodes = [Node(name, self.directory) for name in NODE_NAMES[:node_count]]
 
     def __enter__(self):
         try:
@@ -170,10 +92,7 @@ class Cluster:
 
     def stop(self, number):
         """Sends every node the signal, and waits for their ends."""
-        for node in self.nodes:
-            node.signal(number)
-        for node in self.nodes:
-            node.reap(STOP_TIMEOUT_S)
+        launch.stop(self.nodes, number)
 
     def remove(self):
         self.stop(signal.SIGKILL)
@@ -209,35 +128,15 @@ class Chainfire(Cluster):
     def __init__(self, parent, node_count, tools):
         self.binary = tools["chainfire"]
         super().__init__(parent, node_count)
-        subprocess.run(
-            [self.binary, "keygen", "--out", self.directory], check=True,
-            stdout=subprocess.DEVNULL, env=environment())
-        self.cluster_key = os.path.join(self.directory, "cluster-key.toml")
+        self.founding = launch.founding_flags(self.binary, self.directory, self.nodes)
         self.credentials = os.path.join(self.directory, "root-credentials.toml")
 
     def command(self, node):
-        members = ",".join(f"{other.name}={other.peer}" for other in self.nodes)
-        return [
-            self.binary, "serve", "--name", node.name, "--data-dir", node.data,
-            "--listen-client", node.client, "--listen-peer", node.peer,
-            "--listen-http", node.http, "--initial-cluster", members,
-            "--cluster-key", self.cluster_key,
-        ]
+        return node.serve_command(self.binary, self.founding)
 
     def wait_until_ready(self, until):
-        """Each node prints one line that starts with `ready`, once it has answered a read."""
-        waiting = {node.process.stdout.fileno(): node for node in self.nodes}
-        while waiting:
-            left = until - time.monotonic()
-            if left <= 0:
-                names = ", ".join(node.name for node in waiting.values())
-                raise CompareError(f"not ready after {START_TIMEOUT_S} s: chainfire {names}")
-            for descriptor in select.select(list(waiting), [], [], left)[0]:
-                if os.read(descriptor, 4096).startswith(b"ready"):
-                    del waiting[descriptor]
-                else:
-                    waiting[descriptor].process.wait(STOP_TIMEOUT_S)
-                    waiting[descriptor].check_alive()
+        for node in self.nodes:
+            node.wait_ready(until)
 
     def load_command(self, workload, options):
         return [

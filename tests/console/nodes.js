@@ -1,33 +1,22 @@
 // Real nodes on free ports, in a directory that is removed with them.
 import { execFile, spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { finished } from "node:stream/promises";
+import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
-const READY_MS = 20_000;
-
-async function freePorts(count) {
-  const servers = await Promise.all(
-    Array.from({ length: count }, () => {
-      const server = createServer();
-      return new Promise((resolve) =>
-        server.listen(0, "127.0.0.1", () => resolve(server)),
-      );
-    }),
-  );
-  const ports = servers.map((server) => server.address().port);
-  await Promise.all(
-    servers.map((server) => new Promise((resolve) => server.close(resolve))),
-  );
-  return ports;
-}
+const LAUNCHER = fileURLToPath(
+  new URL("../support/launch.py", import.meta.url),
+);
 
 export class Nodes {
   #binary;
   #directory = mkdtempSync(join(tmpdir(), "chainfire-console-"));
-  #children = new Set();
+  /** Each process, with the signal that ends it at once. */
+  #children = new Map();
 
   constructor(binary) {
     this.#binary = binary;
@@ -35,9 +24,6 @@ export class Nodes {
 
   /** Starts a node and waits until it serves. The first one makes the cluster, others join it. */
   async start(name) {
-    const [client, peer, http] = (await freePorts(3)).map(
-      (port) => `127.0.0.1:${port}`,
-    );
     const joins =
       this.client === undefined
         ? []
@@ -47,56 +33,33 @@ export class Nodes {
             "--cluster-key",
             this.#file("a/cluster-key.toml"),
           ];
-    const child = this.run(
-      [
-        "serve",
-        "--name",
-        name,
-        "--data-dir",
-        this.#file(name),
-        "--listen-client",
-        client,
-        "--listen-peer",
-        peer,
-      ],
-      [
-        "--listen-http",
-        http,
-        "--listen-etcd",
-        "off",
-        "--listen-metrics",
-        "off",
-        ...joins,
-      ],
-    );
-    this.client ??= client;
-    await new Promise((resolve, reject) => {
-      const late = setTimeout(
-        () =>
-          reject(new Error(`node ${name} is not ready in time:\n${child.log}`)),
-        READY_MS,
-      );
-      child.stdout.on("data", (text) => {
-        if (!String(text).includes("ready")) return;
-        clearTimeout(late);
-        resolve();
-      });
-    });
-    return { page: `http://${http}/ui/` };
+    const parts = [this.#binary, this.#directory, name, ...joins];
+    const child = this.#spawn(LAUNCHER, parts, "SIGHUP");
+    const ready = await text(child.stdout);
+    if (ready === "") {
+      await finished(child.stderr);
+      throw new Error(child.log);
+    }
+    this.client ??= / client=(\S+)/.exec(ready)[1];
+    return { page: `http://${/ http=(\S+)/.exec(ready)[1]}/ui/` };
   }
 
   /** Runs a command that lasts; it is ended with the nodes. */
   run(...parts) {
-    const child = spawn(this.#binary, parts.flat(), {
+    return this.#spawn(this.#binary, parts, "SIGKILL");
+  }
+
+  #spawn(program, parts, signal) {
+    const child = spawn(program, parts, {
       env: this.#environment(),
       detached: true,
     });
     child.log = "";
     child.stderr.on(
       "data",
-      (text) => (child.log = (child.log + text).slice(-4_000)),
+      (more) => (child.log = (child.log + more).slice(-4_000)),
     );
-    this.#children.add(child);
+    this.#children.set(child, signal);
     child.on("exit", () => this.#children.delete(child));
     return child;
   }
@@ -110,17 +73,18 @@ export class Nodes {
   }
 
   get rootKey() {
-    const text = readFileSync(this.#file("a/root-credentials.toml"), "utf8");
-    const field = (name) => new RegExp(`^${name} = "(.*)"$`, "m").exec(text)[1];
+    const file = readFileSync(this.#file("a/root-credentials.toml"), "utf8");
+    const field = (name) => new RegExp(`^${name} = "(.*)"$`, "m").exec(file)[1];
     return { id: field("access_key_id"), secret: field("secret_access_key") };
   }
 
   async stop() {
-    const ended = [...this.#children].map(
+    const ended = [...this.#children.keys()].map(
       (child) => new Promise((resolve) => child.on("exit", resolve)),
     );
     // Each leads a process group: a command under a lock ends with it.
-    for (const child of this.#children) process.kill(-child.pid, "SIGKILL");
+    for (const [child, signal] of this.#children)
+      process.kill(-child.pid, signal);
     await Promise.all(ended);
     rmSync(this.#directory, { recursive: true, force: true });
   }
