@@ -18,7 +18,7 @@ pub(super) type Requests<T = Bytes> = BoxStream<'static, Result<T, Failure>>;
 pub(super) type Responses<T = Bytes> = BoxStream<'static, Result<T, Failure>>;
 
 /// Bytes before a message in gRPC's frame: 0 (not compressed), and the length in 4 bytes.
-pub const FRAME_HEAD_BYTES: usize = 5;
+pub(super) const FRAME_HEAD_BYTES: usize = 5;
 
 /// A message in gRPC's frame. A large one is not held in memory: its parts are made while they are
 /// sent.
@@ -48,7 +48,7 @@ impl Framed {
 }
 
 /// Frames a message that goes on for `rest_bytes` more.
-pub fn frame(message: &impl Message, rest_bytes: usize) -> Bytes {
+fn frame(message: &impl Message, rest_bytes: usize) -> Bytes {
     let length = message.encoded_len();
     let mut frame = Vec::with_capacity(FRAME_HEAD_BYTES + length);
     frame.put_u8(0);

@@ -50,5 +50,4 @@ mod watch;
 pub mod wire;
 
 pub use api::{Api, ApiParts};
-pub use message::{FRAME_HEAD_BYTES, frame};
 pub use server::EtcdServer;

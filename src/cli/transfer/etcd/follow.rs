@@ -14,7 +14,6 @@ use super::live::{Etcd, Watch, may_pass};
 use super::target::Target;
 use crate::cli::failure::CommandError;
 use crate::cli::signals::asked_to_end;
-use crate::etcd::frame;
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{
     LeaseLeasesRequest, LeaseLeasesResponse, WatchCreateRequest, WatchProgressRequest,
@@ -46,7 +45,7 @@ pub(super) async fn follow(
     let mut watch = etcd.watch(&create(range, copied)).await?;
     while goal.is_none_or(|goal| copied < goal) {
         tokio::select! {
-            response = watch.responses.next() => match response {
+            response = watch.responses.message() => match response {
                 Ok(Some(response)) => {
                     let revision = revision(&response)?;
                     apply(etcd, target, response.events).await?;
@@ -86,7 +85,7 @@ fn create(range: &KeyRange, after: u64) -> WatchRequest {
 fn ask_progress(watch: &Watch) {
     let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
     // The next tick asks again.
-    let _ = watch.requests.try_send(frame(&WatchRequest { request_union: Some(request) }, 0));
+    let _ = watch.requests.try_send(WatchRequest { request_union: Some(request) });
 }
 
 /// Returns the revision up to which a response tells everything; 0 when it does not say.

@@ -3,19 +3,16 @@
 use std::mem;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::stream;
-use http::header::HeaderValue;
 use prost::Message;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::{Instant, sleep, timeout_at};
-use tonic::{Code, Status};
+use tonic::{Code, Status, Streaming};
 
 use super::arguments::EtcdArguments;
-use super::grpc::{Connection, Messages};
+use super::grpc::Connection;
 use crate::cli::failure::CommandError;
 use crate::client::{IdentityFiles, TlsClient, TlsClientFiles};
-use crate::etcd::frame;
 use crate::etcd::wire::etcdserverpb::{
     AuthenticateRequest, AuthenticateResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     RangeRequest, RangeResponse, WatchRequest, WatchResponse,
@@ -46,8 +43,8 @@ pub(super) struct Etcd {
 
 /// A watch, and the way to ask something of it.
 pub(super) struct Watch {
-    pub(super) responses: Messages<WatchResponse>,
-    pub(super) requests: Sender<Bytes>,
+    pub(super) responses: Streaming<WatchResponse>,
+    pub(super) requests: Sender<WatchRequest>,
 }
 
 impl Etcd {
@@ -86,14 +83,14 @@ impl Etcd {
     }
 
     /// Asks something that changes nothing, of one member after the other while they are not there.
-    pub(super) async fn ask<M: Message + Default>(
+    pub(super) async fn ask<M: Message + Default + 'static>(
         &mut self,
         method: &str,
-        request: &impl Message,
+        request: &(impl Message + Clone + 'static),
     ) -> Result<M, Status> {
         let deadline = Instant::now() + self.timeout;
         loop {
-            let asked = async { self.connect().await?.call(method, request).await };
+            let asked = async { self.connect().await?.call(method, request.clone()).await };
             let asked = timeout_at(deadline, asked).await;
             let asked = asked.unwrap_or_else(|_elapsed| Err(Status::unavailable("no response")));
             match asked {
@@ -118,8 +115,8 @@ impl Etcd {
             if let Some((name, password)) = self.login.clone() {
                 let login = AuthenticateRequest { name, password };
                 let method = "etcdserverpb.Auth/Authenticate";
-                let response: AuthenticateResponse = connection.call(method, &login).await?;
-                let token = HeaderValue::from_str(&response.token);
+                let response: AuthenticateResponse = connection.call(method, login).await?;
+                let token = response.token.parse();
                 connection.token =
                     Some(token.map_err(|_| Status::internal("the token is no text"))?);
             }
@@ -149,7 +146,7 @@ impl Etcd {
         let deadline = Instant::now() + self.timeout;
         loop {
             let (requests, mut sent) = mpsc::channel(4);
-            let first = stream::iter([frame(request, 0)]);
+            let first = stream::iter([request.clone()]);
             let sent = stream::poll_fn(move |context| sent.poll_recv(context));
             let begun = async {
                 let requests = futures_util::StreamExt::chain(first, sent);
