@@ -9,8 +9,7 @@ use prost::Message;
 use prost_build::{Config, Module};
 use protox::Compiler;
 
-const FILES: [&str; 5] =
-    ["rpc.proto", "lock.proto", "election.proto", "health.proto", "reflection.proto"];
+const FILES: [&str; 4] = ["rpc.proto", "lock.proto", "election.proto", "reflection.proto"];
 
 fn main() -> io::Result<ExitCode> {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -1,16 +1,19 @@
 //! gRPC's health checks. They need no token.
+//!
+//! Only the messages are `tonic-health`'s. Its server reports the last status that it was given,
+//! whereas a check here asks whether there is a leader now.
 
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
 use tonic::Code;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::Api;
 use super::context::Context;
 use super::failure::Failure;
 use super::message::{Requests, Responses};
-use super::wire::grpc_health_v1::health_check_response::ServingStatus;
-use super::wire::grpc_health_v1::{HealthCheckRequest, HealthCheckResponse};
 
 pub(super) async fn check(
     api: &Api,

@@ -27,7 +27,9 @@ pub(super) struct Types {
 /// Returns the definitions. They are in memory once.
 pub(super) fn definitions() -> DescriptorPool {
     static DEFINITIONS: LazyLock<DescriptorPool> = LazyLock::new(|| {
-        DescriptorPool::decode(DESCRIPTORS).expect("the generated definitions are valid")
+        // Concatenated sets are one set.
+        let sets = [DESCRIPTORS, tonic_health::pb::FILE_DESCRIPTOR_SET].concat();
+        DescriptorPool::decode(&sets[..]).expect("the generated definitions are valid")
     });
     DEFINITIONS.clone()
 }

@@ -2,7 +2,6 @@
 
 pub mod authpb;
 pub mod etcdserverpb;
-pub mod grpc_health_v1;
 pub mod grpc_reflection_v1;
 pub mod mvccpb;
 pub mod v3electionpb;
