@@ -4,7 +4,7 @@ use super::requests::{
     self, CompactionJson, DeleteRangeJson, MemberListJson, NothingJson, PutJson, RangeJson, TxnJson,
 };
 use super::responses::{
-    CompactionResponseJson, DeleteRangeResponseJson, HeaderJson, MemberListResponseJson,
+    DeleteRangeResponseJson, EmptyResponseJson, HeaderJson, MemberListResponseJson,
     PutResponseJson, RangeResponseJson, StatusResponseJson, TxnResponseJson,
 };
 use crate::http::gateway::problem::Problem;
@@ -79,9 +79,9 @@ pub(in crate::http::gateway) async fn txn(gateway: &Shared, request: &Request) -
 pub(in crate::http::gateway) async fn compaction(gateway: &Shared, request: &Request) -> Outcome {
     let compact = read::<CompactionJson>(request)?.into();
     match gateway.write(request, Operation::Compact(compact)).await? {
-        OperationResponse::Compact(response) => ApiResponse::json(&CompactionResponseJson {
-            header: header(gateway, response.revision),
-        }),
+        OperationResponse::Compact(response) => {
+            ApiResponse::json(&EmptyResponseJson { header: header(gateway, response.revision) })
+        }
         _ => Err(Problem::unexpected_response()),
     }
 }

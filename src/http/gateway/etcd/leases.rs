@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::calls::{Outcome, header, read};
-use super::responses::HeaderJson;
+use super::requests::NothingJson;
+use super::responses::{EmptyResponseJson, HeaderJson};
 use super::scalars::{Blob, Number};
 use crate::entropy;
 use crate::http::gateway::problem::Problem;
@@ -44,10 +45,6 @@ struct TimeToLiveJson {
     keys: Option<bool>,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct LeasesJson {}
-
 /// The answer to everything about one lease.
 #[derive(Debug, Serialize)]
 struct LeaseResponseJson {
@@ -66,11 +63,6 @@ struct LeaseResponseJson {
 #[derive(Debug, Serialize)]
 struct ResultJson<T> {
     result: T,
-}
-
-#[derive(Debug, Serialize)]
-struct RevokeResponseJson {
-    header: HeaderJson,
 }
 
 #[derive(Debug, Serialize)]
@@ -119,7 +111,7 @@ pub(in crate::http::gateway) async fn lease_revoke(gateway: &Shared, request: &R
     let LeaseJson { id } = read(request)?;
     match gateway.write(request, Operation::RevokeLease { id: id.0 }).await? {
         OperationResponse::RevokeLease { revision } => {
-            ApiResponse::json(&RevokeResponseJson { header: header(gateway, revision) })
+            ApiResponse::json(&EmptyResponseJson { header: header(gateway, revision) })
         }
         _ => Err(Problem::unexpected_response()),
     }
@@ -168,7 +160,7 @@ pub(in crate::http::gateway) async fn lease_time_to_live(
 /// `POST /v1/lease/leases`. There may be a million, so their bytes are reserved before the response
 /// is made.
 pub(in crate::http::gateway) async fn lease_list(gateway: &Shared, request: &Request) -> Outcome {
-    let LeasesJson {} = read(request)?;
+    let NothingJson {} = read(request)?;
     let (mut leases, mut after) = (Vec::new(), 0);
     let mut reserved = Vec::new();
     loop {

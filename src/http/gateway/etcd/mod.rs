@@ -5,6 +5,10 @@
 //! numbers. Both spellings of a field (`range_end`, `rangeEnd`) are accepted. There is one
 //! difference: etcd's gateway ignores unknown fields, and this one refuses them, because the client
 //! expects them to have an effect.
+//!
+//! The JSON that `etcd` derives from its definitions cannot serve these routes. It accepts duplicate
+//! fields, refuses numbers such as `"1e3"`, omits defaults that are written here (`"ID":"0"`), and
+//! is absent from a build without the feature `etcd`.
 
 mod calls;
 #[cfg(fuzzing)]

@@ -37,9 +37,9 @@ pub(super) struct RangeJson {
     limit: Number<u64>,
     revision: Number<u64>,
     #[serde(alias = "sortOrder")]
-    sort_order: Named<Order>,
+    sort_order: Named<SortOrder>,
     #[serde(alias = "sortTarget")]
-    sort_target: Named<Target>,
+    sort_target: Named<SortTarget>,
     serializable: Option<bool>,
     #[serde(alias = "keysOnly")]
     keys_only: Option<bool>,
@@ -55,53 +55,26 @@ pub(super) struct RangeJson {
     max_create_revision: Number<u64>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Order {
-    #[default]
-    None,
-    Ascend,
-    Descend,
-}
-
-impl Names for Order {
+impl Names for SortOrder {
     const NAMES: &'static [(&'static str, Self)] =
-        &[("NONE", Self::None), ("ASCEND", Self::Ascend), ("DESCEND", Self::Descend)];
+        &[("NONE", Self::Ascending), ("ASCEND", Self::Ascending), ("DESCEND", Self::Descending)];
 }
 
-/// What to sort by.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Target {
-    #[default]
-    Key,
-    Version,
-    Create,
-    Mod,
-    Value,
-}
-
-impl Names for Target {
+impl Names for SortTarget {
     const NAMES: &'static [(&'static str, Self)] = &[
         ("KEY", Self::Key),
         ("VERSION", Self::Version),
-        ("CREATE", Self::Create),
-        ("MOD", Self::Mod),
+        ("CREATE", Self::CreateRevision),
+        ("MOD", Self::ModRevision),
         ("VALUE", Self::Value),
     ];
 }
 
-fn sort(target: Target, order: Order) -> Option<Sort> {
-    let target = match target {
-        Target::Key => SortTarget::Key,
-        Target::Version => SortTarget::Version,
-        Target::Create => SortTarget::CreateRevision,
-        Target::Mod => SortTarget::ModRevision,
-        Target::Value => SortTarget::Value,
-    };
+fn sort(target: SortTarget, order: SortOrder) -> Option<Sort> {
     match (target, order) {
         // As the store answers anyway.
-        (SortTarget::Key, Order::None | Order::Ascend) => None,
-        (target, Order::Descend) => Some(Sort { target, order: SortOrder::Descending }),
-        (target, Order::None | Order::Ascend) => Some(Sort { target, order: SortOrder::Ascending }),
+        (SortTarget::Key, SortOrder::Ascending) => None,
+        _ => Some(Sort { target, order }),
     }
 }
 
@@ -261,7 +234,7 @@ impl TryFrom<OperationJson> for TxnOperation {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct CompareJson {
-    result: Named<Outcome>,
+    result: Named<CompareOperator>,
     target: Named<Compared>,
     key: Blob,
     #[serde(alias = "rangeEnd")]
@@ -275,16 +248,7 @@ struct CompareJson {
     lease: Option<Number<i64>>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Outcome {
-    #[default]
-    Equal,
-    Greater,
-    Less,
-    NotEqual,
-}
-
-impl Names for Outcome {
+impl Names for CompareOperator {
     const NAMES: &'static [(&'static str, Self)] = &[
         ("EQUAL", Self::Equal),
         ("GREATER", Self::Greater),
@@ -293,9 +257,8 @@ impl Names for Outcome {
     ];
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Compared {
-    #[default]
     Version,
     Create,
     Mod,
@@ -338,13 +301,7 @@ impl TryFrom<CompareJson> for Compare {
             Compared::Value => CompareTarget::Value(value.unwrap_or_default().0),
             Compared::Lease => CompareTarget::Lease(lease.unwrap_or_default().0),
         };
-        let operator = match json.result.0 {
-            Outcome::Equal => CompareOperator::Equal,
-            Outcome::Greater => CompareOperator::Greater,
-            Outcome::Less => CompareOperator::Less,
-            Outcome::NotEqual => CompareOperator::NotEqual,
-        };
-        Ok(Self { range: key_range(json.key, json.range_end), target, operator })
+        Ok(Self { range: key_range(json.key, json.range_end), target, operator: json.result.0 })
     }
 }
 

@@ -146,8 +146,9 @@ impl DeleteRangeResponseJson {
     }
 }
 
+/// The response to a compaction, and to the revocation of a lease.
 #[derive(Debug, Serialize)]
-pub(super) struct CompactionResponseJson {
+pub(super) struct EmptyResponseJson {
     pub(super) header: HeaderJson,
 }
 

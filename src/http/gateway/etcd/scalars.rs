@@ -153,14 +153,20 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for AnyObject<T> {
     }
 }
 
-/// An enumeration, with its names in the order of their numbers.
-pub(super) trait Names: Copy + Default + 'static {
+/// An enumeration, with its names in the order of their numbers. The first is the default.
+pub(super) trait Names: Copy + 'static {
     const NAMES: &'static [(&'static str, Self)];
 }
 
 /// A value of an enumeration, given by its name or its number.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Named<T>(pub(super) T);
+
+impl<T: Names> Default for Named<T> {
+    fn default() -> Self {
+        Self(T::NAMES[0].1)
+    }
+}
 
 impl<'de, T: Names> Deserialize<'de> for Named<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
