@@ -10,6 +10,7 @@
 //! | [`auth`] | credentials, and signing requests with them |
 //! | `config` | `NodeConfig`: how a node runs (feature `server`) |
 //! | `node` | `Node`: one member of a cluster (feature `server`) |
+//! | `testing` | `Cluster`: several nodes inside a test (feature `server`) |
 //!
 //! Everything else is public for the crate's own tests and may change in any release.
 //!
@@ -43,17 +44,11 @@
 //! ```no_run
 //! # #[cfg(feature = "server")]
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use chainfire::auth::Credentials;
-//! use chainfire::{Client, Node, NodeConfig};
+//! use chainfire::{Node, NodeConfig};
 //!
 //! let node = Node::start(NodeConfig { data_dir: "data".into(), ..NodeConfig::default() }).await?;
 //! node.ready().await?;
-//! // A node that begins a cluster alone writes the first user's key beside its data.
-//! let client = Client::builder()
-//!     .endpoints([node.client_addr().to_string()])
-//!     .credentials(&Credentials::load("data/root-credentials.toml".as_ref())?)
-//!     .connect()
-//!     .await?;
+//! let client = node.client().await?;
 //! client.put("key", "value").await?;
 //! node.shutdown().await;
 //! # Ok(())
@@ -63,18 +58,19 @@
 //! # How it is built
 //!
 //! ```text
-//! floor 7   cli, main          arguments in, exit code out
+//! floor 7   cli, main, embed, testing
+//!                              arguments in, exit code out; a node together with its client
 //! floor 6   node               assembles one node; ordered shutdown; what embedders call
 //! floor 5   rpc::server, http, etcd
 //!                              front ends: who asks? decode, call the service, encode
 //! floor 4   service            what a caller may ask, once for every front end
 //! floor 3   actors             supervisor, raft, snapshot, auth, membership, lease, watch,
-//!                              compaction
+//!                              compaction, backup, certificates
 //! floor 2   storage, rpc       LMDB layouts and snapshot files; service traits, connections
 //! floor 1   access, machine, auth, consensus, config, telemetry, net, json
 //!                              who may do what; the pure state machine; signatures; sockets and TLS
-//! floor 0   types, clock, entropy, sha256, failpoint
-//!                              plain data; the only doors to clocks, to randomness and to SHA-256;
+//! floor 0   types, clock, entropy, sha256, runtime, failpoint
+//!                              plain data; the only doors to clocks, randomness, SHA-256 and new tasks;
 //!                              places at which a test makes the process fail
 //! side      client             sees only floor 0, auth, net and the rpc api and transport
 //! ```
@@ -91,7 +87,12 @@ pub mod client;
 pub mod config;
 #[cfg(feature = "server")]
 pub mod node;
+#[cfg(feature = "server")]
+pub mod testing;
 pub mod types;
+
+#[cfg(feature = "server")]
+mod embed;
 
 pub use client::Client;
 #[cfg(feature = "server")]
@@ -134,6 +135,9 @@ pub mod machine;
 pub mod net;
 #[doc(hidden)]
 pub mod rpc;
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub mod runtime;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod service;

@@ -4,7 +4,7 @@
 //! at `crate::` or climbs out of its room by `super::`, and asks whether the room the file is in
 //! may know the room the path leads to. A room that is on no floor is an error, so that a new room
 //! is given its place here and in `src/lib.rs`. `corridors` asks the same within a room, and
-//! `circles` of the files. `sizes` says how long files and functions may be,
+//! `circles` of its folders. `sizes` says how long files and functions may be,
 //! and `settings` that no key of the configuration is ignored.
 
 #[path = "floors/circles.rs"]
@@ -25,18 +25,19 @@ use source::{Token, heads, outward_paths, source_files, tokens};
 
 /// Rooms by floor. `rpc::server` is a room apart from the rest of `rpc`.
 const FLOORS: &[(u8, &[&str])] = &[
-    (0, &["types", "clock", "entropy", "failpoint", "sha256"]),
+    (0, &["types", "clock", "entropy", "failpoint", "runtime", "sha256"]),
     (1, &["access", "machine", "auth", "consensus", "config", "telemetry", "net", "json"]),
     (2, &["storage", "rpc"]),
     (3, &["actors"]),
     (4, &["service"]),
     (5, &["rpc::server", "http", "etcd"]),
     (6, &["node", "client"]),
-    (7, &["cli", "main"]),
+    (7, &["cli", "main", "embed", "testing"]),
 ];
 
 /// Rooms of one floor of which the first lies below the second.
-const BELOW: &[(&str, &str)] = &[("access", "machine"), ("auth", "net"), ("failpoint", "types")];
+const BELOW: &[(&str, &str)] =
+    &[("access", "machine"), ("auth", "net"), ("failpoint", "types"), ("runtime", "failpoint")];
 
 /// The file that re-exports released names from the higher module to which they have moved.
 const MOVED_UP: (&str, &str) = ("types/deprecated.rs", "access");
@@ -80,7 +81,7 @@ fn objection(from: &str, target: &Target) -> Option<String> {
         return (!seen).then(|| format!("`client` may not see `{to}::{part}`"));
     }
     // Nodes do not use the client; only what stands above both does.
-    (to_floor >= from_floor || to == "client" && from != "cli")
+    (to_floor >= from_floor || to == "client" && from_floor < 7)
         .then(|| format!("`{from}` (floor {from_floor}) may not import `{to}` (floor {to_floor})"))
 }
 
@@ -168,7 +169,7 @@ fn every_room_is_on_the_floor_that_the_crate_documents() {
 
 /// The only file that knows LMDB's handles to the tables of the state: a record is checked there
 /// or not read at all.
-const STATE_RECORDS: &str = "storage/state/checked.rs";
+const STATE_RECORDS: &str = "storage/state/records/checked.rs";
 
 /// Whether a file reads or writes the state's tables by handles of its own.
 fn reads_unchecked(relative: &Path, text: &str) -> bool {
@@ -189,7 +190,7 @@ fn the_records_of_the_state_are_read_and_written_in_one_place() {
         assert!(!reads_unchecked(&relative(&file), &text), "{}", file.display());
     }
     let unchecked = "use heed::Database;";
-    assert!(reads_unchecked(Path::new("storage/state/view.rs"), unchecked));
+    assert!(reads_unchecked(Path::new("storage/state/read/view.rs"), unchecked));
     assert!(!reads_unchecked(Path::new(STATE_RECORDS), unchecked));
 }
 

@@ -2,9 +2,12 @@
 
 use std::process::ExitCode;
 
+use tokio::sync::watch;
+
 /// Why a node ended. Each has an exit code of its own, so that a service manager (and the person
 /// who reads its log at night) can tell them apart.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ExitReason {
     /// Somebody asked for it.
     #[error("stopped on request")]
@@ -16,7 +19,7 @@ pub enum ExitReason {
     /// Consensus stopped by itself.
     #[error("consensus failed: {0}; start the node again, and report this if it recurs")]
     ConsensusFailed(String),
-    /// An actor failed more often than its budget allows.
+    /// An actor failed more often than its budget allows. The budget of the supervisor's own tasks is 0.
     #[error("actor {actor} failed too often: {reason}; start the node again")]
     ActorFailed {
         /// Which.
@@ -39,6 +42,14 @@ pub enum ExitReason {
     /// The node's state is not to be trusted. Started again it repairs itself from its peers.
     #[error("this node does not trust its state: {0}; it repairs itself from its peers")]
     Distrusted(String),
+    /// The node stopped to repair its state, and could not start again.
+    #[error("{reason}")]
+    RepairFailed {
+        /// The exit code for that failure to start.
+        code: u8,
+        /// Why.
+        reason: String,
+    },
     /// The node was given another cluster's key file.
     #[error(
         "the secrets in the state were sealed under another cluster key; start the node with the \
@@ -62,6 +73,7 @@ impl ExitReason {
             Self::JoinFailed(_) => 15,
             Self::OtherClusterKey => 16,
             Self::Distrusted(_) => 18,
+            Self::RepairFailed { code, .. } => *code,
         }
     }
 }
@@ -69,5 +81,37 @@ impl ExitReason {
 impl From<&ExitReason> for ExitCode {
     fn from(reason: &ExitReason) -> Self {
         Self::from(reason.code())
+    }
+}
+
+/// Where the parts of a node report that it must end. The first reason stands.
+#[derive(Clone, Debug, Default)]
+pub struct Exit(watch::Sender<Option<ExitReason>>);
+
+impl Exit {
+    /// Reports a reason.
+    pub fn report(&self, reason: ExitReason) {
+        self.0.send_if_modified(|first| {
+            if first.is_some() {
+                return false;
+            }
+            if reason != ExitReason::Requested {
+                tracing::error!(%reason, "the node must stop");
+            }
+            *first = Some(reason);
+            true
+        });
+    }
+
+    /// Returns the reason, if there is one.
+    pub fn reason(&self) -> Option<ExitReason> {
+        self.0.borrow().clone()
+    }
+
+    /// Waits for the reason.
+    pub async fn reported(&self) -> ExitReason {
+        let mut reports = self.0.subscribe();
+        let reason = reports.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        reason.expect("this holds a sender")
     }
 }

@@ -3,17 +3,23 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use tokio::time::Instant;
+
 use super::auth::{AccessWatch, AuthHandle};
+use super::certificates::{CertificatesHandle, TlsListener};
+use super::exit::Exit;
+use super::health::Health;
 use super::lease::LeaseHandle;
-use super::membership::MembershipHandle;
+use super::membership::{MEMBERSHIP, MembershipHandle, Registration};
 use super::raft::{Consensus, RaftHandle, RaftMembers};
 use super::snapshot::SnapshotHandle;
 use super::watch::WatchHub;
 use crate::auth::ClusterKey;
-use crate::config::{HistoryConfig, RaftConfig, SnapshotConfig};
+use crate::config::{BackupConfig, HistoryConfig, RaftConfig, SnapshotConfig};
+use crate::runtime::TaskTree;
 use crate::storage::FatalWatch;
 use crate::telemetry::NodeMetrics;
-use crate::types::{PeerAddress, StartClaim};
+use crate::types::RequestError;
 
 /// What the actors of a node are made of.
 #[derive(Clone)]
@@ -28,16 +34,12 @@ pub struct SupervisorArgs {
     pub snapshot_config: SnapshotConfig,
     /// The directory in which received snapshots are collected.
     pub incoming: PathBuf,
-    /// This node's name and where peers reach it.
-    pub address: PeerAddress,
-    /// Where clients reach it.
-    pub client_addr: String,
-    /// Where etcd's clients reach it, as a URL; empty = nowhere.
-    pub etcd_url: String,
-    /// The incarnation of its data directory.
-    pub incarnation: u128,
-    /// What this start of the node claims.
-    pub claim: StartClaim,
+    /// When and where backups are taken.
+    pub backup_config: BackupConfig,
+    /// The listeners that speak TLS.
+    pub certificates: Vec<TlsListener>,
+    /// What this node publishes of itself.
+    pub registration: Registration,
     /// Users, roles and keys as the state publishes them.
     pub access: AccessWatch,
     /// The cluster's keys; none = requests are not authenticated.
@@ -50,6 +52,10 @@ pub struct SupervisorArgs {
     pub metrics: NodeMetrics,
     /// Whether the storage has failed.
     pub storage: FatalWatch,
+    /// The tasks of every actor.
+    pub tasks: TaskTree,
+    /// Where the reason for the node's end is reported.
+    pub exit: Exit,
 }
 
 /// What the rest of the node sees of its actors. The handles outlive the actors' restarts.
@@ -69,27 +75,55 @@ pub struct NodeHandles {
     pub leases: LeaseHandle,
     /// Changes are heard of here.
     pub watches: WatchHub,
+    /// Certificates are read again.
+    pub certificates: CertificatesHandle,
+    /// How the actors are.
+    pub health: Health,
+    /// Their tasks.
+    pub tasks: TaskTree,
 }
 
 impl NodeHandles {
     /// Handles to actors that do not run yet.
     pub(super) fn new(args: &SupervisorArgs) -> Self {
         let Consensus { raft, members, snapshots, .. } = args.consensus.clone();
-        let snapshot =
-            SnapshotHandle::new(snapshots, args.snapshot_config.clone(), args.incoming.clone());
+        let snapshot = SnapshotHandle::new(snapshots, args.incoming.clone());
         Self {
             auth: AuthHandle::new(args.cluster_key.clone()),
             membership: MembershipHandle::new(
                 raft.clone(),
                 members.clone(),
                 snapshot.clone(),
+                args.tasks.of(MEMBERSHIP),
                 args.announced_joins_only,
             ),
             leases: LeaseHandle::new(),
             watches: WatchHub::default(),
+            certificates: CertificatesHandle::new(),
+            health: Health::new(args.tasks.clone()),
+            tasks: args.tasks.clone(),
             snapshot,
             raft,
             members,
         }
+    }
+
+    /// Checks that a linearizable read succeeds by `deadline`, that the node is a member, and that the
+    /// cluster has a user. Then the node serves signed requests.
+    pub async fn check_ready(&self, deadline: Instant) -> Result<(), RequestError> {
+        self.raft.read_barrier(deadline).await?;
+        let not_yet = |reason: &str| Err(RequestError::Unavailable { reason: reason.to_owned() });
+        if !self.raft.has_joined() {
+            return not_yet("the node has not joined yet");
+        }
+        if !self.auth.is_founded() {
+            return not_yet("the cluster has no user yet");
+        }
+        // `upgrade finish` may follow as soon as the last restarted node is ready.
+        let members = &self.members;
+        if members.node_registry().format_of(members.node().node_id) != members.reads_format() {
+            return not_yet("the node has not registered its release yet");
+        }
+        Ok(())
     }
 }

@@ -10,10 +10,15 @@
 //! - A restarted actor starts with a depth of 0. What the dead one had not handled is gone, and the
 //!   senders learn it from their dropped reply channels.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
+use parking_lot::RwLock;
 use ractor::{ActorCell, ActorRef, Message};
+use tokio::sync::oneshot;
+
+use crate::types::RequestError;
+use crate::types::limits::SESSION_RETRY_AFTER_MS;
 
 /// Why a message was not taken. Continues a sentence that names the actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -75,12 +80,39 @@ impl<M: Message> Mailbox<M> {
     /// # Errors
     /// When too many messages wait, and when the actor is not running.
     pub fn send(&self, message: impl FnOnce(Slot) -> M) -> Result<(), MailboxError> {
-        let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
+        let running = self.running.read();
         let running = running.as_ref().ok_or(MailboxError::Closed)?;
         let slot = Slot::take(&running.taken, self.limit).ok_or(MailboxError::Full)?;
         running.actor.send_message(message(slot)).map_err(|_| MailboxError::Closed)
     }
+
+    /// Sends a request to the actor called `actor`, and waits for its reply.
+    ///
+    /// # Errors
+    /// The reply's; a retryable one when the request was not taken; `OutcomeUnknown` when the actor
+    /// failed before it replied.
+    pub async fn ask<T>(
+        &self,
+        actor: &str,
+        message: impl FnOnce(Reply<T>, Slot) -> M,
+    ) -> Result<T, RequestError> {
+        let (reply, replied) = oneshot::channel();
+        self.send(|slot| message(reply, slot)).map_err(|error| match error {
+            MailboxError::Full => {
+                RequestError::Overloaded { retry_after_ms: SESSION_RETRY_AFTER_MS }
+            }
+            MailboxError::Closed => {
+                RequestError::Unavailable { reason: format!("the {actor} actor {error}") }
+            }
+        })?;
+        replied.await.unwrap_or_else(|_| {
+            Err(RequestError::OutcomeUnknown { reason: format!("the {actor} actor failed") })
+        })
+    }
 }
+
+/// Where an actor answers a request. Whoever has gone needs no answer, so sending may fail.
+pub type Reply<T> = oneshot::Sender<Result<T, RequestError>>;
 
 /// What the supervisor does with the mailbox of any actor.
 pub(super) trait ActorMailbox {
@@ -94,16 +126,15 @@ pub(super) trait ActorMailbox {
 
 impl<M: Message> ActorMailbox for Mailbox<M> {
     fn open(&self, actor: ActorCell) {
-        *self.running.write().unwrap_or_else(PoisonError::into_inner) =
-            Some(Running { actor: actor.into(), taken: Arc::default() });
+        *self.running.write() = Some(Running { actor: actor.into(), taken: Arc::default() });
     }
 
     fn close(&self) {
-        *self.running.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.running.write() = None;
     }
 
     fn depth(&self) -> usize {
-        let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
+        let running = self.running.read();
         running.as_ref().map_or(0, |running| running.taken.load(Ordering::Relaxed))
     }
 }

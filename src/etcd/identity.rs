@@ -23,6 +23,7 @@ use crate::auth::password::PASSWORD_BYTES_MAX;
 use crate::auth::web_page::is_foreign;
 use crate::net::Stream;
 use crate::net::listener::Place;
+use crate::runtime::blocking;
 use crate::service::Caller;
 use crate::{clock, entropy};
 
@@ -153,7 +154,7 @@ async fn log_in(
         let _place = place;
         keyring.log_in(&user, &password, expires)
     };
-    let token = tokio::task::spawn_blocking(log_in).await.ok().flatten();
+    let token = blocking(log_in).await;
     token.ok_or(Failure::WRONG_PASSWORD)
 }
 

@@ -54,7 +54,7 @@ fn hold(name: &'static str) {
         return;
     }
     // The rest of the node goes on, also when it has one thread only.
-    tokio::task::block_in_place(|| {
+    crate::runtime::in_place(|| {
         let reached = directory.join(format!("{name}.reached"));
         let _the_test_sees_it_missing = std::fs::write(reached, std::process::id().to_string());
         while asked_for.exists() {

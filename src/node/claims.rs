@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use super::error::StartError;
 use crate::actors::{RaftMembers, Trust};
 use crate::entropy;
+use crate::runtime::{Tasks, blocking};
 use crate::storage::log::{LogStore, is_log_damage, rebuild};
 use crate::storage::state::StateStore;
 use crate::storage::{DataDir, FatalSink, StartedClaim, StorageError};
@@ -34,8 +35,7 @@ pub(super) async fn draw(
     let directory = directory.clone();
     let node_id = directory.identity().node_id;
     let known = state.node_registry().borrow().claims.get(&node_id).copied();
-    let drawn = tokio::task::spawn_blocking(move || directory.claim(known, entropy::draw()));
-    drawn.await.unwrap_or(Err(StorageError::ShutDown))
+    blocking(move || directory.claim(known, entropy::draw())).await
 }
 
 /// The claim of this start, and the parts that depend on its outcome.
@@ -49,7 +49,7 @@ pub(super) struct Claiming {
 
 impl Claiming {
     /// Suspends the duties that need an accepted claim, and watches until it is accepted.
-    pub(super) fn begin(self, state: &StateStore, addresses: &[String]) {
+    pub(super) fn begin(self, state: &StateStore, addresses: &[String], tasks: &Tasks) {
         let node_id = self.directory.identity().node_id;
         if let Some(applied) = state.applied().borrow().log_id {
             self.log.is_applied(applied.index);
@@ -61,7 +61,7 @@ impl Claiming {
             let until = lost.last.map(|last| last.index);
             self.trust.distrust(Distrust::LogLostEntries { until });
         }
-        tokio::spawn(self.settle(node_id, state.node_registry()));
+        tasks.run_job("claim", self.settle(node_id, state.node_registry()));
     }
 
     async fn settle(self, node_id: NodeId, mut node_registry: watch::Receiver<Arc<NodeRegistry>>) {
@@ -74,8 +74,7 @@ impl Claiming {
             }
         };
         let directory = self.directory.clone();
-        let noted = tokio::task::spawn_blocking(move || directory.claim_taken(claim)).await;
-        let noted = noted.unwrap_or(Err(StorageError::ShutDown));
+        let noted = blocking(move || directory.claim_taken(claim)).await;
         if let Err(error) = noted {
             self.fatal.report(Arc::new(error));
             return;

@@ -1,11 +1,11 @@
-//! Reports faults outside the actors (storage, identity, trust) to the supervisor.
+//! Reports faults outside the actors (storage, identity, trust) as reasons for the node's end.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use ractor::ActorRef;
 use tokio::sync::watch;
 
-use crate::actors::{SupervisorMessage, Trust};
+use crate::actors::{Exit, ExitReason, Trust};
+use crate::runtime::{Tasks, blocking};
 use crate::storage::FatalWatch;
 use crate::storage::log::is_log_damage;
 use crate::storage::repair::DistrustMark;
@@ -24,69 +24,57 @@ pub(super) struct FaultSources {
 }
 
 impl FaultSources {
-    /// Reports each fault to `supervisor`, which stops the node. Errors of sending are ignored: the
-    /// supervisor only ends when the node stops.
-    pub(super) fn report_to(self, supervisor: &ActorRef<SupervisorMessage>) {
-        let Self { storage, trust, not_recognised, data_dir } = self;
-        let failed =
-            report_storage_failure(storage, trust.clone(), data_dir.clone(), supervisor.clone());
-        tokio::spawn(failed);
-        tokio::spawn(report_distrust(trust, data_dir, supervisor.clone()));
-        tokio::spawn(report_not_recognised(not_recognised, supervisor.clone()));
+    /// Reports the first fault as the reason for the node's end.
+    pub(super) fn report_to(self, exit: &Exit, tasks: &Tasks) {
+        let (Self { storage, trust, not_recognised, data_dir }, exit) = (self, exit.clone());
+        tasks.run_job("faults", async move {
+            exit.report(tokio::select! {
+                Some(reason) = storage_failure(storage, &trust, &data_dir) => reason,
+                reason = distrust(&trust, data_dir.clone()) => reason,
+                reason = refusal(not_recognised) => reason,
+            });
+        });
     }
 }
 
-async fn report_not_recognised(
-    reason: watch::Sender<Option<String>>,
-    supervisor: ActorRef<SupervisorMessage>,
-) {
+async fn refusal(reason: watch::Sender<Option<String>>) -> ExitReason {
     let mut told = reason.subscribe();
-    drop(reason);
-    // An error means that all senders are gone, because the node has stopped.
-    if let Ok(reason) = told.wait_for(Option::is_some).await {
-        let reason = reason.clone().unwrap_or_default();
-        let _ = supervisor.send_message(SupervisorMessage::NotRecognised(reason));
-    }
+    let told = told.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+    ExitReason::NotRecognised(told.unwrap_or_default())
 }
 
 /// A damaged state is not reported as a failure of the disk: the node stops trusting it, and
 /// repairs it from a peer.
-async fn report_storage_failure(
+async fn storage_failure(
     mut failure: FatalWatch,
-    trust: Trust,
-    data_dir: PathBuf,
-    supervisor: ActorRef<SupervisorMessage>,
-) {
+    trust: &Trust,
+    data_dir: &Path,
+) -> Option<ExitReason> {
     let error = failure.failed().await;
-    if error.is_damaged_state(&data_dir) {
-        return trust.distrust(Distrust::StateDamaged { detail: error.to_string() });
+    if error.is_damaged_state(data_dir) {
+        trust.distrust(Distrust::StateDamaged { detail: error.to_string() });
+        return None;
     }
-    let message = if is_log_damage(&error) {
+    if is_log_damage(&error) {
         // The log has recorded the damage. The next start, in this process, rebuilds it.
         tracing::error!(%error, "the log is damaged; the node stops to make it anew");
-        SupervisorMessage::Distrusted(error.to_string())
-    } else {
-        SupervisorMessage::StorageFailed(error.to_string())
-    };
-    let _ = supervisor.send_message(message);
+        return Some(ExitReason::Distrusted(error.to_string()));
+    }
+    Some(ExitReason::StorageFailed(error.to_string()))
 }
 
-/// Marks an untrusted state on the disk, and stops the node for its repair.
-async fn report_distrust(trust: Trust, data_dir: PathBuf, supervisor: ActorRef<SupervisorMessage>) {
+/// Marks an untrusted state on the disk, so that the next start repairs it.
+async fn distrust(trust: &Trust, data_dir: PathBuf) -> ExitReason {
     let mut reasons = trust.watch();
-    drop(trust);
-    let found = reasons.wait_for(|reasons| reasons.iter().any(Distrust::reseeds)).await;
-    // An error means that the node has stopped.
-    let Ok(found) = found.map(|reasons| reasons.iter().find(|it| it.reseeds()).cloned()) else {
-        return;
+    let reason = loop {
+        if let Some(reason) = reasons.borrow_and_update().iter().find(|it| it.reseeds()) {
+            break reason.clone();
+        }
+        reasons.changed().await.expect("the trust holds the sender");
     };
-    let Some(reason) = found else { return };
-    let marked = reason.clone();
-    let written = tokio::task::spawn_blocking(move || DistrustMark::write(&data_dir, &marked));
-    let message = match written.await {
-        Ok(Ok(())) => SupervisorMessage::Distrusted(reason.to_string()),
-        Ok(Err(error)) => SupervisorMessage::StorageFailed(error.to_string()),
-        Err(error) => SupervisorMessage::StorageFailed(error.to_string()),
-    };
-    let _ = supervisor.send_message(message);
+    let distrusted = ExitReason::Distrusted(reason.to_string());
+    match blocking(move || DistrustMark::write(&data_dir, &reason)).await {
+        Ok(()) => distrusted,
+        Err(error) => ExitReason::StorageFailed(error.to_string()),
+    }
 }

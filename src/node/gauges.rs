@@ -21,13 +21,14 @@ pub(super) fn register(
         for (actor, depth) in handles.mailbox_depths() {
             metrics.mailbox_depth(actor, depth);
         }
+        metrics.actors(&handles.health.actors());
         joins(metrics, &handles);
         followers(metrics, &handles);
         for (peer, distance) in handles.members.distances() {
             metrics.peer_distance(peer, distance);
         }
         metrics.round_trip_max(handles.members.round_trip_max());
-        let (agreed_index, differ) = handles.members.compared();
+        let (agreed_index, differ) = handles.raft.compared();
         metrics.states_compared(agreed_index, differ);
         let reasons = handles.raft.trust().reasons();
         for name in Distrust::NAMES {

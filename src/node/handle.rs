@@ -2,21 +2,23 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::backups::BackupTask;
-use super::readiness::check_ready;
-use super::storage::OpenStorage;
-use super::tls::CertificateWatch;
-use crate::actors::{ExitReason, NodeHandles, RunningActors};
-#[cfg(feature = "etcd")]
-use crate::etcd::EtcdServer;
-use crate::http::HttpServer;
-use crate::net::ListenerHandle;
-use crate::storage::DataDir;
-use crate::telemetry::{NodeMetrics, UpkeepTask};
+use super::error::StartError;
+use super::instance::{Endpoints, Instance, wait_until_free};
+use super::life::{Life, live};
+use crate::actors::raft::NodeDescription;
+use crate::actors::{ExitReason, NodeHandles};
+use crate::config::NodeConfig;
+use crate::runtime::run_root;
+use crate::storage::Identity;
+use crate::telemetry::NodeMetrics;
+use crate::types::{ActorHealth, NodeId};
 
 /// How long the first read may take until [`Node::ready`] tries again.
 const READY_TRY_MAX: Duration = Duration::from_secs(2);
@@ -24,66 +26,116 @@ const READY_TRY_MAX: Duration = Duration::from_secs(2);
 /// The pause between two checks whether the node is ready.
 const READY_PAUSE: Duration = Duration::from_millis(20);
 
-/// How long the tasks of a stopped node may take to release the data directory.
-const RELEASE_MAX: Duration = Duration::from_secs(30);
-
-/// The pause between two checks whether they have released it.
-const RELEASE_PAUSE: Duration = Duration::from_millis(20);
-
-/// A running node. Dropping it without [`shutdown`](Self::shutdown) is a crash as far as its data
-/// is concerned: nothing acknowledged is lost.
+/// A running node.
+///
+/// When it finds its state damaged, it stops serving, repairs the state from its peers, and serves
+/// again at the same addresses. When it is dropped, it stops in the background;
+/// [`shutdown`](Self::shutdown) also waits for that. Nothing acknowledged is lost if the process
+/// ends first.
 pub struct Node {
-    pub(super) actors: RunningActors,
-    pub(super) clients: ListenerHandle,
-    pub(super) peers: ListenerHandle,
-    pub(super) http: HttpServer,
-    /// Metrics and probes alone.
-    pub(super) probes: Option<HttpServer>,
-    #[cfg(feature = "etcd")]
-    pub(super) etcd: Option<EtcdServer>,
-    pub(super) storage: OpenStorage,
-    pub(super) metrics: NodeMetrics,
-    pub(super) certificates: CertificateWatch,
-    pub(super) shutdown_max: Duration,
-    pub(super) _upkeep: UpkeepTask,
-    pub(super) _backups: Option<BackupTask>,
+    pub(crate) endpoints: Endpoints,
+    pub(super) description: NodeDescription,
+    pub(super) data_dir: PathBuf,
+    pub(super) life: Arc<Life>,
+    metrics: NodeMetrics,
+    handles: OnceLock<NodeHandles>,
+    stop: DropGuard,
+    root: JoinHandle<()>,
+    #[cfg(test)]
+    pub(super) supervisor: ractor::ActorRef<crate::actors::SupervisorMessage>,
 }
 
 impl Node {
+    /// Starts a node on the current tokio runtime. It takes part in its cluster when this returns,
+    /// and [`ready`](Self::ready) tells when it can serve.
+    ///
+    /// A node with a damaged state first repairs it from its peers. Then this returns only after
+    /// the repair, and waits as long as no peer can help.
+    pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
+        let instance = Instance::start(&config, &NodeMetrics::new()).await?;
+        Ok(Self::of(instance, config))
+    }
+
+    /// Starts a node to which a cluster has assigned an identity. It never founds a cluster; until
+    /// a member sends it a snapshot and adds it, it only listens for peers.
+    pub async fn start_given(config: NodeConfig, identity: Identity) -> Result<Self, StartError> {
+        let instance =
+            Instance::start_once(config.clone(), Some(identity), NodeMetrics::new()).await?;
+        Ok(Self::of(instance, config))
+    }
+
+    fn of(instance: Instance, config: NodeConfig) -> Self {
+        let (life, stop) = (Arc::new(Life::new(&instance)), CancellationToken::new());
+        Self {
+            endpoints: instance.endpoints.clone(),
+            description: instance.actors.handles.raft.node().clone(),
+            data_dir: instance.storage.directory.path().to_owned(),
+            metrics: instance.metrics.clone(),
+            handles: OnceLock::new(),
+            #[cfg(test)]
+            supervisor: instance.actors.supervisor(),
+            root: run_root(live(Box::new(instance), config, life.clone(), stop.clone())),
+            stop: stop.drop_guard(),
+            life,
+        }
+    }
+
+    /// Returns the node's ID in its cluster.
+    pub fn id(&self) -> NodeId {
+        self.description.node_id
+    }
+
     /// Returns the address for clients.
     pub fn client_addr(&self) -> SocketAddr {
-        self.clients.local_addr()
+        self.endpoints.client
     }
 
     /// Returns the address for peers.
     pub fn peer_addr(&self) -> SocketAddr {
-        self.peers.local_addr()
+        self.endpoints.peer
     }
 
     /// Returns the address of the HTTP listener: gateway, metrics and probes.
     pub fn http_addr(&self) -> SocketAddr {
-        self.http.local_addr()
+        self.endpoints.http
     }
 
     /// Returns the address of the page for operators; none when it is not served.
     pub fn console_url(&self) -> Option<String> {
-        self.http.console_url()
+        self.endpoints.console_url.clone()
     }
 
     /// Returns the address for metrics and probes alone; none when they have no port of their own.
     pub fn metrics_addr(&self) -> Option<SocketAddr> {
-        self.probes.as_ref().map(HttpServer::local_addr)
+        self.endpoints.metrics
     }
 
     /// Returns the address for etcd's clients; none when they are not served.
     #[cfg(feature = "etcd")]
     pub fn etcd_addr(&self) -> Option<SocketAddr> {
-        self.etcd.as_ref().map(EtcdServer::local_addr)
+        self.endpoints.etcd
     }
 
-    /// Returns the handles of the actors.
+    /// Returns the internal handles of the actors. Programs should use [`client`](Self::client).
+    ///
+    /// The handles keep the data directory open. So after this call the node cannot repair itself
+    /// in place: [`failed`](Self::failed) reports the damage, and the next start repairs it.
+    ///
+    /// # Panics
+    /// If the first call comes while the node repairs itself, or after that has failed.
     pub fn handles(&self) -> &NodeHandles {
-        &self.actors.handles
+        self.handles.get_or_init(|| self.life.pin().expect("the node is not being repaired"))
+    }
+
+    /// Returns the handles without ruling out a repair.
+    #[cfg(test)]
+    pub(crate) fn current_handles(&self) -> NodeHandles {
+        self.life.handles().expect("the node runs")
+    }
+
+    /// Returns how the node's actors and their tasks are; empty while it repairs itself.
+    pub fn actors(&self) -> Vec<ActorHealth> {
+        self.life.handles().map_or_else(Vec::new, |handles| handles.health.actors())
     }
 
     /// Returns the metrics of the node.
@@ -94,12 +146,14 @@ impl Node {
     /// Reads the certificates of the listeners again at once. Without this call the node notices
     /// changed files within a few seconds.
     pub fn reload_certificates(&self) {
-        self.certificates.reload();
+        if let Some(handles) = self.life.handles() {
+            handles.certificates.reload();
+        }
     }
 
     /// Returns whether any listener speaks TLS.
     pub fn has_certificates(&self) -> bool {
-        self.certificates.is_needed()
+        self.endpoints.has_certificates
     }
 
     /// Waits until the node can serve: a linearizable read succeeds, the node is a member, and the
@@ -108,82 +162,41 @@ impl Node {
     /// # Errors
     /// The reason, when the node has failed.
     pub async fn ready(&self) -> Result<(), ExitReason> {
-        let mut exit = self.actors.exit.clone();
-        loop {
-            let checked = tokio::select! {
-                checked = check_ready(self.handles(), Instant::now() + READY_TRY_MAX) => checked,
-                failed = exit.wait_for(Option::is_some) => {
-                    return Err(reason(failed.ok().as_deref()));
-                }
-            };
-            match checked {
-                Ok(()) => return Ok(()),
-                Err(error) => tracing::debug!(%error, "not ready yet"),
+        let is_ready = async || {
+            let Some(handles) = self.life.handles() else { return false };
+            let checked = handles.check_ready(Instant::now() + READY_TRY_MAX).await;
+            checked.inspect_err(|error| tracing::debug!(%error, "not ready yet")).is_ok()
+        };
+        let ready = async {
+            while !is_ready().await {
+                sleep(READY_PAUSE).await;
             }
-            sleep(READY_PAUSE).await;
+        };
+        tokio::select! {
+            biased;
+            reason = self.failed() => Err(reason),
+            () = ready => Ok(()),
         }
     }
 
     /// Waits until the node has failed and must be shut down.
     pub async fn failed(&self) -> ExitReason {
-        let mut exit = self.actors.exit.clone();
-        let failed = exit.wait_for(Option::is_some).await;
-        reason(failed.ok().as_deref())
+        self.life.ended().await
     }
 
     /// Stops the node in order. When this returns, the data directory is free, and the same process
     /// may start a node on it again.
     pub async fn shutdown(self) {
-        let data_dir = self.storage.directory.path().to_owned();
+        let data_dir = self.data_dir.clone();
         self.stop().await;
         wait_until_free(data_dir).await;
     }
 
-    /// Stops the node in order, for a process that ends. Tasks that are ending may hold the data
-    /// directory a little longer.
+    /// Stops the node in order, for a process that ends.
     pub(super) async fn stop(self) {
-        self.http.announce_stop();
-        let deadline = Instant::now() + self.shutdown_max;
-        let left = || deadline.saturating_duration_since(Instant::now());
-        if timeout(left(), self.actors.hand_over()).await.is_err() {
-            tracing::warn!("leadership was not handed over in time");
-        }
-        self.actors.handles.watches.close();
-        #[cfg(feature = "etcd")]
-        let etcd = async {
-            if let Some(etcd) = self.etcd {
-                etcd.stop(left()).await;
-            }
-        };
-        #[cfg(not(feature = "etcd"))]
-        let etcd = std::future::ready(());
-        tokio::join!(self.clients.stop(left()), self.http.stop_gateway(left()), etcd);
-        self.actors.stop().await;
-        self.peers.stop(Duration::ZERO).await;
-        self.metrics.forget_sources();
-        self.http.stop().await;
-        if let Some(probes) = self.probes {
-            probes.stop().await;
-        }
-        self.storage.close().await;
+        let Self { handles, stop, root, .. } = self;
+        drop((handles, stop));
+        // A panic of it is in the log already.
+        let _ = root.await;
     }
-}
-
-/// Waits until the last task of a stopped node has released the data directory.
-async fn wait_until_free(data_dir: PathBuf) {
-    let give_up = Instant::now() + RELEASE_MAX;
-    loop {
-        let path = data_dir.clone();
-        let in_use = tokio::task::spawn_blocking(move || DataDir::is_in_use(&path)).await;
-        match in_use {
-            Ok(true) if Instant::now() < give_up => sleep(RELEASE_PAUSE).await,
-            Ok(true) => return tracing::warn!("a task still holds the data directory"),
-            Ok(false) | Err(_) => return,
-        }
-    }
-}
-
-fn reason(exit: Option<&Option<ExitReason>>) -> ExitReason {
-    let ended = || ExitReason::ActorFailed { actor: "supervisor", reason: "it ended".to_owned() };
-    exit.cloned().flatten().unwrap_or_else(ended)
 }

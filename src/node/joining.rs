@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::error::{JoinError, StartError};
-use crate::actors::{RaftHandle, SupervisorMessage};
+use crate::actors::{Exit, ExitReason, RaftHandle};
 use crate::auth::{CLIENT_SERVICE, ClusterKey};
 use crate::config::NodeConfig;
 use crate::entropy;
@@ -105,8 +105,8 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce(&Path) -> Result<T, StorageError> + Send + 'static,
 ) -> Result<T, StartError> {
     let path = config.data_dir.clone();
-    let done = tokio::task::spawn_blocking(move || work(&path)).await;
-    Ok(done.map_err(|error| StartError::Runtime(error.into()))?.map_err(JoinError::from)?)
+    let done = crate::runtime::blocking(move || work(&path)).await;
+    Ok(done.map_err(JoinError::from)?)
 }
 
 /// Returns the join to continue, or begins one if it is configured and the directory is new or
@@ -248,7 +248,7 @@ pub(super) async fn watch(
     data_dir: PathBuf,
     introduction: ConnectOptions,
     raft: RaftHandle,
-    supervisor: ractor::ActorRef<SupervisorMessage>,
+    exit: Exit,
 ) {
     let Ok(Some(joining)) = Joining::read(&data_dir) else { return };
     let node = raft.node().clone();
@@ -264,14 +264,11 @@ pub(super) async fn watch(
         }
         match membership_status(&joining.contacts, &options, node.node_id).await {
             Some(MembershipStatus::JoinFailed { reason }) => {
-                // The supervisor only ends when the node stops.
-                let _ = supervisor.send_message(SupervisorMessage::JoinFailed(reason));
-                return;
+                return exit.report(ExitReason::JoinFailed(reason));
             }
             Some(MembershipStatus::Removed) => {
                 let reason = "the cluster does not know of it any more".to_owned();
-                let _ = supervisor.send_message(SupervisorMessage::JoinFailed(reason));
-                return;
+                return exit.report(ExitReason::JoinFailed(reason));
             }
             Some(MembershipStatus::Joining | MembershipStatus::Member) | None => {
                 let holds = raft.progress().applied_index > 0;

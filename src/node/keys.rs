@@ -7,9 +7,9 @@
 use std::path::Path;
 
 use super::error::StartError;
-use crate::auth::ClusterKey;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::{DEFAULT_CLUSTER_NAME, ROOT_CREDENTIALS_FILE};
+use crate::auth::{ClusterKey, Credentials};
 use crate::config::NodeConfig;
 use crate::entropy;
 use crate::storage::directory::{check_ours, create_directories, is_made};
@@ -51,6 +51,13 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
     Ok(Some(key))
 }
 
+/// Returns the credentials of the user root: those in the data directory, or else those that the
+/// cluster's keys yield. The latter change when the master key is rotated.
+pub(super) fn root_credentials(key: &ClusterKey, data_dir: &Path) -> Credentials {
+    Credentials::load(&data_dir.join(ROOT_CREDENTIALS_FILE))
+        .unwrap_or_else(|_| key.root_credentials())
+}
+
 /// Creates the credentials of the user root, unless the directory already belongs to a node. Then
 /// they were created before, and if they are missing, somebody removed them on purpose.
 fn create_root_credentials(key: &ClusterKey, data_dir: &Path) -> Result<(), StartError> {
@@ -64,7 +71,6 @@ fn create_root_credentials(key: &ClusterKey, data_dir: &Path) -> Result<(), Star
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::Credentials;
 
     fn config(data_dir: &Path) -> NodeConfig {
         NodeConfig { data_dir: data_dir.to_owned(), ..NodeConfig::default() }

@@ -7,7 +7,7 @@
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let node = Node::start(NodeConfig::default()).await?;
 //! node.ready().await?;
-//! println!("clients connect to {}", node.client_addr());
+//! node.client().await?.put("key", "value").await?;
 //! node.shutdown().await;
 //! # Ok(())
 //! # }
@@ -21,9 +21,8 @@
 //! # The way down
 //! The other way round: the node says that it is not ready, gives leadership away, stops taking
 //! requests and answers those in flight, stops the actors (consensus with them), and brings the
-//! storage to the disk. Each step has a time limit (`handle`).
+//! storage to the disk. Each step has a time limit (`instance`). A repair is a stop and a start (`life`).
 
-mod backups;
 mod claims;
 mod counters;
 mod error;
@@ -32,13 +31,14 @@ mod founding;
 mod gauges;
 mod handle;
 mod heal;
+mod instance;
 mod joining;
 mod keys;
+mod life;
 mod limits;
 mod observer;
 mod origin;
 mod process;
-mod readiness;
 mod registry;
 mod restore;
 mod run;
@@ -55,3 +55,10 @@ pub use restore::{
     save_from_data_dir,
 };
 pub use run::run;
+
+#[doc(inline)]
+pub use crate::actors::ExitReason;
+#[doc(inline)]
+pub use crate::storage::Identity;
+#[doc(inline)]
+pub use crate::telemetry::NodeMetrics;

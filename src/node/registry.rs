@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::rpc::peer::{Incarnations, PeerConnections};
+use crate::runtime::{Tasks, blocking};
 use crate::storage::repair::PeerBook;
 use crate::storage::state::StateStore;
 use crate::types::NodeId;
@@ -12,6 +13,7 @@ use crate::types::NodeId;
 /// Updates `peers` and `incarnations` from the state for as long as it is open. Also writes the
 /// addresses to a file, which the node uses when it cannot read the state.
 pub(super) fn follow(
+    tasks: &Tasks,
     state: &StateStore,
     peers: PeerConnections,
     incarnations: Incarnations,
@@ -21,7 +23,7 @@ pub(super) fn follow(
     peers.publish_addresses(Arc::clone(&addrs.borrow_and_update()));
     addrs.mark_changed();
     incarnations.agree(&node_registry.borrow_and_update());
-    tokio::spawn(async move {
+    tasks.run_loop("peer-addresses", async move {
         loop {
             tokio::select! {
                 changed = node_registry.changed() => {
@@ -45,10 +47,7 @@ pub(super) fn follow(
 
 /// Writes the file of addresses. A failure is only logged: the file is needed for repairs alone.
 async fn write_down(data_dir: PathBuf, addrs: Arc<BTreeMap<NodeId, String>>) {
-    let written = tokio::task::spawn_blocking(move || PeerBook::write(&data_dir, &addrs));
-    match written.await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "the peers' addresses are not written down"),
-        Err(error) => tracing::warn!(%error, "the peers' addresses are not written down"),
+    if let Err(error) = blocking(move || PeerBook::write(&data_dir, &addrs)).await {
+        tracing::warn!(%error, "the peers' addresses are not written down");
     }
 }

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::io::{self, Write};
-use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::thread::available_parallelism;
@@ -11,10 +10,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::error::StartError;
 use super::handle::Node;
-use super::{joining, process};
+use super::process;
 use crate::actors::ExitReason;
-use crate::config::{NodeConfig, OptionalListener};
-use crate::telemetry::NodeMetrics;
+use crate::config::NodeConfig;
 
 /// Runs a node until it is asked to stop (SIGTERM, SIGINT) or fails.
 ///
@@ -48,55 +46,22 @@ fn worker_threads(config: &NodeConfig) -> usize {
 }
 
 async fn run_to_the_end(
-    mut config: NodeConfig,
+    config: NodeConfig,
     on_hangup: &impl Fn(),
 ) -> Result<ExitReason, StartError> {
     let mut signals = Signals::listen().map_err(StartError::Runtime)?;
-    let metrics = NodeMetrics::new();
-    let mut announced = false;
-    loop {
-        let node = tokio::select! {
-            node = Node::start_counting(config.clone(), metrics.clone()) => node?,
-            () = signals.stop.received() => return Ok(ExitReason::Requested),
-        };
-        // A later start in this process uses the same ports.
-        config.listen_client = node.client_addr();
-        config.listen_peer = node.peer_addr();
-        config.listen_http = node.http_addr();
-        keep_port(&mut config.listen_metrics, node.metrics_addr());
-        #[cfg(feature = "etcd")]
-        keep_port(&mut config.listen_etcd, node.etcd_addr());
-        let reason = tokio::select! {
-            never = announce_once(&node, &mut announced) => match never {},
-            never = reload_when_told(&node, &mut signals.hangup, on_hangup) => match never {},
-            reason = node.failed() => reason,
-            () = signals.stop.received() => ExitReason::Requested,
-        };
-        tracing::info!(%reason, "stopping");
-        match reason {
-            // The process continues: the next start repairs the state.
-            ExitReason::Distrusted(_) => node.shutdown().await,
-            ExitReason::JoinFailed(_) => {
-                // Nobody may write there any more.
-                node.shutdown().await;
-                if let Err(error) = joining::discard(&config.data_dir) {
-                    tracing::error!(%error, "what the join left behind is removed at the next start");
-                }
-                return Ok(reason);
-            }
-            _ => {
-                node.stop().await;
-                return Ok(reason);
-            }
-        }
-    }
-}
-
-/// Has a listener for which an address was given use the one that it was bound to.
-fn keep_port<const PORT: u16>(listen: &mut OptionalListener<PORT>, bound: Option<SocketAddr>) {
-    if let (OptionalListener::At(address), Some(bound)) = (listen, bound) {
-        *address = bound;
-    }
+    let node = tokio::select! {
+        node = Node::start(config) => node?,
+        () = signals.stop.received() => return Ok(ExitReason::Requested),
+    };
+    let reason = tokio::select! {
+        never = announce_when_ready(&node) => match never {},
+        never = reload_when_told(&node, &mut signals.hangup, on_hangup) => match never {},
+        reason = node.failed() => reason,
+        () = signals.stop.received() => ExitReason::Requested,
+    };
+    node.stop().await;
+    Ok(reason)
 }
 
 /// The signals that the process handles from its start on.
@@ -131,11 +96,10 @@ impl StopSignals {
 }
 
 /// Prints the line `ready` once in the life of the process.
-async fn announce_once(node: &Node, announced: &mut bool) -> Infallible {
+async fn announce_when_ready(node: &Node) -> Infallible {
     // `failed` returns the same failure to the caller.
-    if !*announced && node.ready().await.is_ok() {
+    if node.ready().await.is_ok() {
         announce(node);
-        *announced = true;
     }
     std::future::pending().await
 }
@@ -144,29 +108,23 @@ async fn announce_once(node: &Node, announced: &mut bool) -> Infallible {
 /// whoever reloads all services of a machine means no harm.
 async fn reload_when_told(node: &Node, hangup: &mut Signal, on_hangup: &impl Fn()) -> Infallible {
     while hangup.recv().await.is_some() {
-        if node.has_certificates() {
-            node.reload_certificates();
-        }
+        node.reload_certificates();
         on_hangup();
     }
     std::future::pending().await
 }
 
 fn announce(node: &Node) {
-    let raft = &node.handles().raft;
     let mut out = std::io::stdout().lock();
-    #[cfg(feature = "etcd")]
-    let etcd = node.etcd_addr().map_or("off".to_owned(), |address| address.to_string());
-    #[cfg(not(feature = "etcd"))]
-    let etcd = "off";
+    let etcd = node.endpoints.etcd.map_or("off".to_owned(), |address| address.to_string());
     let metrics = node.metrics_addr().map_or("off".to_owned(), |address| address.to_string());
     let console = node.console_url().unwrap_or_else(|| "off".to_owned());
     // The node also serves when nobody reads the line.
     let _ = writeln!(
         out,
         "ready node={} name={} client={} peer={} http={} etcd={etcd} metrics={metrics} console={console}",
-        raft.node().node_id,
-        raft.node().name,
+        node.description.node_id,
+        node.description.name,
         node.client_addr(),
         node.peer_addr(),
         node.http_addr(),

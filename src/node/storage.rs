@@ -10,6 +10,7 @@ use super::observer::Observer;
 use super::origin::Origin;
 use crate::config::{InitialCluster, NodeConfig};
 use crate::entropy;
+use crate::runtime::blocking;
 use crate::storage::detached::{NO_NODE, create_open_or_adopt};
 use crate::storage::log::LogStore;
 use crate::storage::migrate::prepare_directory;
@@ -40,7 +41,7 @@ impl OpenStorage {
         fatal: FatalSink,
     ) -> Result<Self, StartError> {
         let (config, initial_members) = (config.clone(), initial_members.clone());
-        let opened = tokio::task::spawn_blocking(move || {
+        let opened = blocking(move || {
             let directory = open_directory(&config, &initial_members, origin)?;
             check_identity(&config, &initial_members, directory.identity())?;
             if let Some(reason) = DistrustMark::read(directory.path())? {
@@ -49,20 +50,18 @@ impl OpenStorage {
             }
             Ok(open_stores(&config, directory, Arc::new(observer), fatal)?)
         });
-        opened.await.map_err(|error| StartError::Runtime(error.into()))?
+        opened.await
     }
 
     /// Writes everything to the disk, and records that the node has stopped in order.
     pub(super) async fn close(self) {
-        let closed = tokio::task::spawn_blocking(move || {
+        let closed = blocking(move || {
             self.state.shutdown();
             self.log.shutdown();
             mark_stopped(&self.directory)
         });
-        match closed.await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "a copy of the directory will be refused"),
-            Err(error) => tracing::error!(%error, "the storage did not close in order"),
+        if let Err(error) = closed.await {
+            tracing::error!(%error, "a copy of the directory will be refused");
         }
     }
 }
@@ -135,8 +134,7 @@ fn open_stores(
 /// every other access to its stores.
 pub(super) async fn prepare(config: &NodeConfig) -> Result<(), StartError> {
     let (path, sizes) = (config.data_dir.clone(), config.storage.clone());
-    let prepared = tokio::task::spawn_blocking(move || {
-        prepare_directory(&path, sizes.log_map_bytes, sizes.state_map_bytes)
-    });
-    Ok(prepared.await.map_err(|error| StartError::Runtime(error.into()))??)
+    let prepared =
+        blocking(move || prepare_directory(&path, sizes.log_map_bytes, sizes.state_map_bytes));
+    Ok(prepared.await?)
 }

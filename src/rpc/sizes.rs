@@ -4,6 +4,7 @@
 //! Each message counts [`MESSAGE_BYTES`] plus the size of its parts. A part without keys, values or
 //! names counts nothing.
 
+use crate::types::ActorHealth;
 use crate::types::limits::{PAIR_OVERHEAD_BYTES, SHARING_MAX};
 use crate::types::{
     AccessRequest, AccessResponse, ClusterRequest, ClusterResponse, Compare, CompareTarget,
@@ -234,6 +235,12 @@ impl<T: WireSize> WireSize for Vec<Result<T, RequestError>> {
 impl WireSize for Vec<RateSample> {
     fn wire_bytes(&self) -> usize {
         self.len() * size_of::<RateSample>()
+    }
+}
+
+impl WireSize for Vec<ActorHealth> {
+    fn wire_bytes(&self) -> usize {
+        self.iter().map(|actor| (4 + actor.tasks.len()) * MESSAGE_BYTES).sum()
     }
 }
 

@@ -18,6 +18,7 @@ use crate::actors::Keyring;
 use crate::auth::Credentials;
 use crate::auth::password::PASSWORD_BYTES_MAX;
 use crate::machine::StateView;
+use crate::runtime::blocking;
 use crate::types::access::{AccessPage, CreatedKey, KeyRecord, Listing, NewPassword, WhoAmI};
 use crate::types::{
     AccessError, AccessKey, AccessOperation, AccessOperationResponse, AccessRequest,
@@ -69,7 +70,7 @@ impl Session {
                 // Before the hash, which costs much.
                 self.may_or_refuse(action)?;
                 refuse_long(password)?;
-                let operation = seal_password(keyring, password).await?;
+                let operation = seal_password(keyring, password).await;
                 let response = self.change(*request_id, operation, action, deadline).await?;
                 Ok(AccessResponse::Changed(response))
             }
@@ -181,19 +182,15 @@ fn refuse_long(new: &NewPassword) -> Result<(), RequestError> {
 }
 
 /// Hashes and seals a password, on a thread of its own.
-async fn seal_password(
-    keyring: &Arc<Keyring>,
-    new: &NewPassword,
-) -> Result<AccessOperation, RequestError> {
+async fn seal_password(keyring: &Arc<Keyring>, new: &NewPassword) -> AccessOperation {
     let NewPassword { user, password, adds_user } = new.clone();
     let keyring = Arc::clone(keyring);
-    let sealed = tokio::task::spawn_blocking(move || {
+    blocking(move || {
         let password = password
             .map(|password| keyring.seal_password(&user, &password, &mut entropy::source()));
         AccessOperation::SetPassword { user, password, adds_user }
-    });
-    let stopping = |_| RequestError::Unavailable { reason: "the node is stopping".to_owned() };
-    sealed.await.map_err(stopping)
+    })
+    .await
 }
 
 /// Refuses operations that only nodes of the cluster propose: with sealed secrets, and about what

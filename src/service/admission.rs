@@ -10,9 +10,10 @@
 //! responses therefore uses up only the budget of its own connection.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::limits::CONNECTION_LONG_READS_MAX;
@@ -110,7 +111,7 @@ impl Admission {
 
     /// Returns the share of a user. Its connections and requests have it in common.
     pub fn share_of(&self, user: &str) -> Arc<Share> {
-        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.shares.lock();
         if let Some(share) = shares.get(user) {
             return Arc::clone(share);
         }
@@ -355,7 +356,7 @@ mod tests {
         for user in 0..10 * SHARES_KEPT {
             node.share_of(&user.to_string());
         }
-        assert!(node.shares.lock().unwrap().len() <= SHARES_KEPT);
+        assert!(node.shares.lock().len() <= SHARES_KEPT);
         assert!(Arc::ptr_eq(&kept, &node.share_of("kept")));
     }
 

@@ -10,8 +10,9 @@ use super::admission::Budget;
 use super::limits::{LONG_READ_BYTES_MAX, LONG_READS_MAX};
 use crate::actors::watch::WatchHub;
 use crate::actors::{
-    AuthHandle, LeaseHandle, MembershipHandle, NodeHandles, RaftHandle, SnapshotHandle,
+    AuthHandle, Health, LeaseHandle, MembershipHandle, NodeHandles, RaftHandle, SnapshotHandle,
 };
+use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
 use crate::types::RequestError;
 
@@ -25,6 +26,9 @@ pub struct Backend {
     pub(super) metrics: NodeMetrics,
     pub(super) leases: LeaseHandle,
     pub(super) watches: WatchHub,
+    pub(super) health: Health,
+    /// Owns what requests leave running.
+    pub(super) tasks: Tasks,
     /// Limits how many reads over many keys are computed at the same time.
     pub(super) long_reads: Arc<Semaphore>,
     /// The budget for the bytes of their responses.
@@ -51,6 +55,8 @@ impl Backend {
             metrics,
             leases,
             watches,
+            health: handles.health.clone(),
+            tasks: handles.tasks.root(),
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
             long_read_bytes: Arc::new(Budget::new(LONG_READ_BYTES_MAX)),
             stale_max,

@@ -33,6 +33,7 @@ use crate::rpc::api::{
 use crate::rpc::message::Effect;
 use crate::rpc::message::Method;
 use crate::rpc::sizes::{MESSAGE_BYTES, WireSize};
+use crate::runtime::Tasks;
 use crate::types::{
     ClusterId, CreateWatch, Defragmented, Member, NodeId, NodeStatus, Operation, OperationResponse,
     RateSample, RequestError, TxnRequest, TxnResponse, Written,
@@ -113,6 +114,11 @@ impl FrontEndCalls {
 }
 
 impl FrontEnd {
+    /// Returns the owner of tasks that work for one caller.
+    pub fn tasks(&self) -> &Tasks {
+        &self.backend.tasks
+    }
+
     /// Creates the service. `node` is the budget that it shares with the client connections; `own`
     /// limits how much of it the callers of this front end may use together.
     pub fn new(

@@ -5,6 +5,8 @@ use super::session::Session;
 use crate::access::Action;
 use crate::actors::NodeReport;
 use crate::rpc::sizes::{MESSAGE_BYTES, WireSize};
+use crate::runtime::blocking;
+use crate::types::ActorHealth;
 use crate::types::{NodeId, RateSample, RequestError};
 
 impl WireSize for Vec<NodeReport> {
@@ -20,6 +22,12 @@ impl WireSize for AuditLines {
 }
 
 impl Session {
+    /// Returns how this node's actors and their tasks are.
+    pub fn actors(&self) -> Result<Vec<ActorHealth>, RequestError> {
+        self.permit(None, Action::Status)?;
+        Ok(self.backend.health.actors())
+    }
+
     /// Returns every member with its status.
     pub async fn nodes(&self) -> Result<Vec<NodeReport>, RequestError> {
         self.permit(None, Action::Members)?;
@@ -56,11 +64,10 @@ impl Session {
         let places = self.backend.long_reads.clone();
         let place = places.acquire_owned().await.map_err(|error| failed(error.to_string()))?;
         let audit = self.backend.audit.clone();
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = blocking(move || {
             let _place = place;
             audit.read(query, refusals, lines_max)
         });
-        let read = reading.await.map_err(|error| failed(error.to_string()))?;
-        read.map_err(|error| failed(error.to_string()))
+        reading.await.map_err(|error| failed(error.to_string()))
     }
 }

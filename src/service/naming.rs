@@ -10,9 +10,9 @@
 //! - A session that was not used for a while is not used again: the state may have forgotten it.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::entropy;
@@ -66,7 +66,7 @@ impl WriteNames {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Principal, VecDeque<Session>>> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
+        self.free.lock()
     }
 }
 

@@ -3,8 +3,9 @@
 //! Each request moves a point in time ahead by what it costs. A user may be a second ahead, so short
 //! bursts pass. Whoever is further ahead is told when to come back.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::limits::RETRY_AFTER_MS;
 use crate::clock::monotonic;
@@ -65,7 +66,7 @@ impl Paced {
         requests: usize,
         bytes: usize,
     ) -> Result<(), NotAdmitted> {
-        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut until = self.0.lock();
         let ahead = until.iter().flatten().map(|until| until.saturating_duration_since(now)).max();
         if let Some(wait) =
             ahead.and_then(|ahead| ahead.checked_sub(BURST)).filter(|it| !it.is_zero())
@@ -82,7 +83,7 @@ impl Paced {
     /// Counts bytes that were not known before.
     pub(super) fn add_bytes(&self, pace: Pace, bytes: usize) {
         if pace.bytes_per_second > 0 && bytes > 0 {
-            let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut until = self.0.lock();
             advance(&mut until[1], monotonic(), bytes, pace.bytes_per_second);
         }
     }

@@ -140,7 +140,7 @@ impl PeerCalls {
             Request::SnapshotStatus {} => {
                 Response::SnapshotStatus(Box::pin(snapshots.status()).await)
             }
-            Request::Seed { request } => Response::Seed(snapshots.seed(request)),
+            Request::Seed { request } => Response::Seed(Box::pin(snapshots.seed(request)).await),
             Request::SnapshotAbandon {} => {
                 Response::SnapshotAbandon(Box::pin(snapshots.abandon_received()).await)
             }

@@ -31,6 +31,7 @@ use crate::machine::{
     self, FolderEntry, FolderRequest, FolderResponse, PairBytes, RangeSize, StateView as _, Visits,
 };
 use crate::rpc::sizes::{PART_BYTES, WireSize};
+use crate::runtime::blocking;
 use crate::storage::StorageError;
 use crate::storage::state::View;
 use crate::types::limits::{ANSWER_BYTES_MAX, TXN_ANSWER_BYTES_MAX};
@@ -241,15 +242,15 @@ async fn compute_on_a_thread<R: Read>(
     // Dropped when this task ends, whether it finished or was cancelled.
     let waiting = Waiting::default();
     let abandoned = Arc::clone(&waiting.0);
-    let computed = tokio::task::spawn_blocking(move || {
+    let computed = blocking(move || {
         let is_abandoned = || abandoned.load(Ordering::Relaxed);
         let response = compute(&backend, &reader, &read, &is_abandoned)?;
         drop(thread);
         Ok((response, reserved))
     });
-    let computed = computed.await.map_err(|_panic| unavailable());
+    let computed = computed.await;
     drop(waiting);
-    computed?
+    computed
 }
 
 /// Tells a read, by being dropped, that nobody waits for its response any more.

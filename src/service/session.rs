@@ -266,7 +266,10 @@ impl Session {
         };
         let began = clock::monotonic();
         let what = action_name(Action::Operation(&write.operation));
-        let response = self.backend.raft.propose(&write, deadline).await;
+        let response = match write.operation {
+            Operation::Access(_) => Box::pin(self.backend.auth.change(write, deadline)).await,
+            _ => self.backend.raft.propose(&write, deadline).await,
+        };
         self.asker.log_if_slow(self.backend.raft.slow_log(), began, what, (request_id, name));
         permit.settle(&response, OperationResponse::made_revision);
         response

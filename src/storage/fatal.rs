@@ -5,15 +5,18 @@
 //! nobody retries.
 
 use std::sync::Arc;
+use std::thread::JoinHandle;
 
 use tokio::sync::watch;
 
 use super::StorageError;
+use crate::runtime::Tasks;
 
 /// The stores' end: takes the failure. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct FatalSink {
     sender: Arc<watch::Sender<Option<Arc<StorageError>>>>,
+    tasks: Tasks,
 }
 
 /// The supervisor's end: tells of the failure. Cheap to clone.
@@ -23,10 +26,24 @@ pub struct FatalWatch {
 }
 
 impl FatalSink {
-    /// A channel for one node.
+    /// A channel for stores outside a node, whose threads nobody supervises.
     pub fn channel() -> (Self, FatalWatch) {
+        Self::owned_by(Tasks::default())
+    }
+
+    /// A channel for one node, whose `tasks` own the threads of the stores.
+    pub fn owned_by(tasks: Tasks) -> (Self, FatalWatch) {
         let (sender, receiver) = watch::channel(None);
-        (Self { sender: Arc::new(sender) }, FatalWatch { receiver })
+        (Self { sender: Arc::new(sender), tasks }, FatalWatch { receiver })
+    }
+
+    /// Starts a thread of a store.
+    pub(super) fn run_thread(
+        &self,
+        name: &'static str,
+        work: impl FnOnce() + Send + 'static,
+    ) -> Result<JoinHandle<()>, StorageError> {
+        self.tasks.run_thread(name, work).map_err(|source| StorageError::Thread { name, source })
     }
 
     /// Takes a failure; all but the first are dropped.

@@ -3,7 +3,8 @@
 use std::borrow::Borrow;
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{PoisonError, RwLock};
+
+use parking_lot::RwLock;
 
 /// Handles of one metric, by the values of its labels.
 pub(super) struct Family<K, H> {
@@ -22,12 +23,12 @@ impl<K: Eq + Hash, H: Clone> Family<K, H> {
         Q: Eq + Hash + ToOwned<Owned = K> + ?Sized,
     {
         // A map of handles is whole whenever the lock is free, also after a panic.
-        let known = self.handles.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.handles.read();
         if let Some(handle) = known.get(values) {
             return handle.clone();
         }
         drop(known);
-        let mut handles = self.handles.write().unwrap_or_else(PoisonError::into_inner);
+        let mut handles = self.handles.write();
         handles.entry(values.to_owned()).or_insert_with(make).clone()
     }
 }

@@ -30,7 +30,7 @@ mod tests;
 mod tls;
 
 pub use dropped_lines::count_dropped_log_line;
-pub use node_metrics::{NodeMetrics, UPKEEP_INTERVAL, UpkeepTask};
+pub use node_metrics::{NodeMetrics, UPKEEP_INTERVAL};
 pub use peers::{JoinGauges, PeerProgress};
 pub use raft::RaftGauges;
 pub use slow::{SlowLog, SlowPart};

@@ -1,8 +1,11 @@
 //! Metrics of the node itself.
 
+use metrics::Label;
+
 use super::NodeMetrics;
 use super::catalogue::node as c;
 use super::registry::static_labels;
+use crate::types::ActorHealth;
 
 impl NodeMetrics {
     /// Sets how many messages wait for an actor.
@@ -15,6 +18,21 @@ impl NodeMetrics {
     pub fn actor_restarted(&self, actor: &'static str) {
         let labels = static_labels([("actor", actor)]);
         self.registry().counter(&c::ACTOR_RESTARTS, labels).increment(1);
+    }
+
+    /// Sets which actors and tasks are running, and how often tasks have failed.
+    pub(crate) fn actors(&self, actors: &[ActorHealth]) {
+        for actor in actors {
+            let owner = Label::new("actor", actor.name.clone());
+            self.registry()
+                .gauge(&c::ACTOR_UP, vec![owner.clone()])
+                .set(f64::from(u8::from(actor.is_running)));
+            for task in &actor.tasks {
+                let labels = vec![owner.clone(), Label::new("task", task.name.clone())];
+                self.registry().gauge(&c::TASKS_RUNNING, labels.clone()).set(task.running as f64);
+                self.registry().counter(&c::TASK_FAILURES, labels).absolute(task.failures);
+            }
+        }
     }
 
     /// Sets whether the node does not trust what it holds, for this reason.

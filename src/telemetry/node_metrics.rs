@@ -1,10 +1,11 @@
 //! The metrics of one node, and the recorder behind them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::Label;
 use metrics_exporter_prometheus::PrometheusHandle;
+use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 use super::catalogue::{Metric, node, peers, requests};
@@ -16,6 +17,7 @@ use super::registry::{Registry, static_labels};
 use super::requests::RequestMetrics;
 use super::storage::StorageMetrics;
 use crate::clock;
+use crate::runtime::blocking;
 use crate::types::RateSample;
 
 /// How often observations are moved from their buffers into the buckets, and the sources are
@@ -106,15 +108,15 @@ impl NodeMetrics {
         let alone = Arc::clone(&self.inner.scraping).lock_owned().await;
         let metrics = self.clone();
         // It ends also when whoever asked is gone, and the next one waits for that.
-        let rendered = tokio::task::spawn_blocking(move || {
+        let rendered = blocking(move || {
             let _alone = alone;
             metrics.render()
         });
-        rendered.await.ok()
+        Some(rendered.await)
     }
 
     fn ask_sources(&self) {
-        let sources = self.inner.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let sources = self.inner.sources.lock();
         for source in sources.iter() {
             source(self);
         }
@@ -124,13 +126,13 @@ impl NodeMetrics {
     /// happens between two scrapes is seen: for what is cheaper to ask for than to follow. It must
     /// be quick, and must not call `render`.
     pub fn on_scrape(&self, source: impl Fn(&Self) + Send + Sync + 'static) {
-        let mut sources = self.inner.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.inner.sources.lock();
         sources.push(Box::new(source));
     }
 
     /// Forgets every source, and so whatever they hold on to.
     pub fn forget_sources(&self) {
-        self.inner.sources.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.inner.sources.lock().clear();
     }
 
     /// What the node did for clients in the last hour, the oldest first.
@@ -138,39 +140,25 @@ impl NodeMetrics {
         self.inner.rates.samples()
     }
 
-    /// Starts the periodic upkeep on the current tokio runtime; it ends when the task is dropped.
-    pub fn spawn_upkeep(&self) -> UpkeepTask {
-        let metrics = self.clone();
-        UpkeepTask(tokio::spawn(async move {
-            let mut interval = tokio::time::interval(UPKEEP_INTERVAL);
-            interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            loop {
-                interval.tick().await;
-                let metrics = metrics.clone();
-                let upkeep = tokio::task::spawn_blocking(move || {
-                    metrics.ask_sources();
-                    metrics.inner.rates.advance(clock::monotonic());
-                    metrics.inner.handle.run_upkeep();
-                });
-                if let Err(error) = upkeep.await {
-                    tracing::error!(%error, "the upkeep of the metrics failed");
-                }
-            }
-        }))
+    /// Does the periodic upkeep, for as long as it is polled.
+    pub(crate) async fn keep_up(self) {
+        let mut interval = tokio::time::interval(UPKEEP_INTERVAL);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            interval.tick().await;
+            let metrics = self.clone();
+            blocking(move || {
+                metrics.ask_sources();
+                metrics.inner.rates.advance(clock::monotonic());
+                metrics.inner.handle.run_upkeep();
+            })
+            .await;
+        }
     }
 }
 
 impl Default for NodeMetrics {
     fn default() -> Self {
         Self::new()
-    }
-}
-
-/// Keeps the upkeep of one node's metrics running until dropped.
-pub struct UpkeepTask(tokio::task::JoinHandle<()>);
-
-impl Drop for UpkeepTask {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }

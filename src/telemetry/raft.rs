@@ -1,8 +1,7 @@
 //! Metrics of consensus.
 
-use std::sync::{Mutex, PoisonError};
-
 use metrics::{Counter, Gauge};
+use parking_lot::Mutex;
 
 use super::NodeMetrics;
 use super::catalogue::raft as c;
@@ -59,7 +58,7 @@ impl NodeMetrics {
         let lag = gauges.committed_index.saturating_sub(gauges.applied_index);
         raft.apply_lag.set(lag as f64);
         if let Some(leader) = gauges.leader_id {
-            let mut last = raft.last_leader.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last = raft.last_leader.lock();
             if last.replace(leader) != Some(leader) {
                 raft.leader_changes.increment(1);
             }

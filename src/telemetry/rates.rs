@@ -7,8 +7,9 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::clock;
 use crate::types::{RATE_STEP_SECONDS, RATE_STEPS_MAX, RateSample};
@@ -120,7 +121,7 @@ impl Rates {
 
     /// Ends the current step when it is over.
     pub(super) fn advance(&self, now: Instant) {
-        let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut past = self.past.lock();
         let length = now.saturating_duration_since(past.since);
         if length.as_secs() < RATE_STEP_SECONDS {
             return;
@@ -146,7 +147,7 @@ impl Rates {
 
     /// The samples, the oldest first.
     pub(super) fn samples(&self) -> Vec<RateSample> {
-        let past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let past = self.past.lock();
         past.samples.iter().copied().collect()
     }
 }

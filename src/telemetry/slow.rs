@@ -5,11 +5,13 @@
 //! log know.
 
 use std::fmt::Arguments;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::spans::{Span, Spans, export};
 use crate::clock;
+use crate::runtime::Tasks;
 use crate::types::RequestName;
 
 /// Lines in a second. When everything is slow, a few of them say so.
@@ -54,8 +56,8 @@ impl SlowLog {
 
     /// Has a collector of traces told as well: `address` (`HOST:PORT`) takes OTLP over HTTP. `node`: the name of
     /// this node.
-    pub fn told_to(self, address: Option<&str>, node: &str) -> Self {
-        let spans = address.map(|address| export(address.to_owned(), node.to_owned()));
+    pub fn told_to(self, address: Option<&str>, node: &str, tasks: &Tasks) -> Self {
+        let spans = address.map(|address| export(address.to_owned(), node.to_owned(), tasks));
         Self { spans, ..self }
     }
 
@@ -84,7 +86,7 @@ impl SlowLog {
 
     /// Returns how many lines were left out before this one; none when this one is left out as well.
     fn turn(&self, now: Instant) -> Option<u64> {
-        let mut second = self.second.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut second = self.second.lock();
         if now.saturating_duration_since(second.began) >= Duration::from_secs(1) {
             (second.began, second.lines) = (now, 0);
         }

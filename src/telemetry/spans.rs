@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::clock;
 use crate::entropy;
+use crate::runtime::Tasks;
 use crate::types::RequestName;
 
 /// Most spans that wait for the collector, and most in one message.
@@ -99,9 +100,9 @@ fn attribute(key: &str, value: &str) -> Value {
 
 /// Sends spans to the collector at `address` (`HOST:PORT`) until nobody has any more to send. `node`: the name
 /// of the node that they are from.
-pub(super) fn export(address: String, node: String) -> Spans {
+pub(super) fn export(address: String, node: String, tasks: &Tasks) -> Spans {
     let (spans, mut ended) = mpsc::channel(SPANS_MAX);
-    tokio::spawn(async move {
+    tasks.run_job("traces", async move {
         let (mut batch, mut is_lost) = (Vec::new(), false);
         while ended.recv_many(&mut batch, SPANS_MAX).await > 0 {
             let message = message(&node, &batch);
@@ -162,7 +163,7 @@ mod tests {
 
     #[tokio::test]
     async fn spans_that_the_collector_does_not_take_are_lost_and_hold_up_nobody() {
-        let spans = export("127.0.0.1:1".to_owned(), "n".to_owned());
+        let spans = export("127.0.0.1:1".to_owned(), "n".to_owned(), &Tasks::default());
         let span = || Span::new("put", String::new(), None, true, Duration::ZERO);
         // The task that sends them does not run before this one waits.
         let taken = (0..2 * SPANS_MAX).filter(|_| spans.try_send(span()).is_ok()).count();

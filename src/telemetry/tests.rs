@@ -29,6 +29,10 @@ fn busy_metrics() -> NodeMetrics {
     metrics.remembered(1, 1, 1);
     metrics.mailbox_depth("raft", 7);
     metrics.actor_restarted("snapshot");
+    metrics.actors(&[crate::types::ActorHealth {
+        tasks: vec![Default::default()],
+        ..Default::default()
+    }]);
     metrics.tls_certificate("client", 1_900_000_000);
     metrics.tls_reloaded("client", "ok");
     metrics.clear_text("client", false);
@@ -154,7 +158,9 @@ async fn the_upkeep_asks_the_sources_between_scrapes_until_it_is_dropped() {
     let metrics = NodeMetrics::new();
     let (asked, mut seen) = tokio::sync::watch::channel(());
     metrics.on_scrape(move |_| asked.send_replace(()));
-    let upkeep = metrics.spawn_upkeep();
+    let upkeep = tokio_util::task::AbortOnDropHandle::new(crate::runtime::run_root(
+        metrics.clone().keep_up(),
+    ));
     seen.changed().await.expect("asked");
     drop(upkeep);
     drop(metrics);

@@ -30,6 +30,7 @@ pub mod entry_commands;
 pub mod error;
 #[doc(hidden)]
 pub mod event;
+mod health;
 #[doc(hidden)]
 pub mod join;
 #[doc(hidden)]
@@ -68,6 +69,7 @@ pub use cluster::{ClusterId, Defragmented, Member, MemberRole, NodeId, NodeRole,
 pub use consensus::LogId;
 pub use distrust::Distrust;
 pub use error::OperationError;
+pub use health::{ActorFailure, ActorHealth, TaskHealth};
 pub use join::{JoinId, JoinPhase, JoinProgress, JoinRecord, JoinRequest, JoinTarget};
 pub use key_range::KeyRange;
 pub use lease::{GrantLeaseResponse, LeaseId, LeaseStatus};

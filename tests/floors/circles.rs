@@ -1,4 +1,4 @@
-//! No two files of a room import each other, directly or round other files.
+//! No two folders import each other, directly or round other folders. Files may.
 //!
 //! An import counts for the file that defines what is imported: `mod.rs` files that only hand a name
 //! on are looked through. Modules of tests do not count.
@@ -10,12 +10,28 @@ use std::path::Path;
 use crate::Token;
 use crate::source::{OutwardPath, heads, outward_paths, source_files, tokens};
 
-/// The rooms that are free of circles. `telemetry` is not: `NodeMetrics` is made of parts, and each
-/// part extends it by the methods that set them.
+/// The rooms that have folders, or may get some.
 const ROOMS: &[&str] = &[
-    "access", "actors", "auth", "cli", "client", "config", "etcd", "http", "machine", "net",
-    "node", "rpc", "service", "storage", "types",
+    "access",
+    "actors",
+    "auth",
+    "cli",
+    "client",
+    "config",
+    "etcd",
+    "http",
+    "machine",
+    "net",
+    "node",
+    "rpc",
+    "service",
+    "storage",
+    "telemetry",
+    "types",
 ];
+
+/// The import against the direction that `corridors` allows, and explains.
+const EXCEPTION: (&str, &str) = ("storage::state", "storage::migrate");
 
 /// A module's path from the crate's root on.
 type Module = Vec<String>;
@@ -97,11 +113,26 @@ impl Files {
         defined.filter(|imported| *imported != module).collect()
     }
 
-    /// Every file that is on a circle, with the files that it imports and that lead back to it.
+    /// Every import between two folders of one parent that is on a circle.
     fn circles(&self) -> Vec<String> {
-        let imports: BTreeMap<&Module, BTreeSet<&Module>> =
-            self.used.keys().map(|module| (module, self.imports(module))).collect();
-        let reaches = |from: &Module, to: &Module| {
+        let is_folder = |name: &[String]| {
+            self.used.keys().any(|module| module.len() > name.len() && module.starts_with(name))
+        };
+        let mut imports: BTreeMap<&[String], BTreeSet<&[String]>> = BTreeMap::new();
+        for from in self.used.keys() {
+            for to in self.imports(from) {
+                let shared = from.iter().zip(to).take_while(|(one, other)| one == other).count();
+                // A `mod.rs` belongs to everything in its folder.
+                if let (Some(from), Some(to)) = (from.get(..=shared), to.get(..=shared))
+                    && is_folder(from)
+                    && is_folder(to)
+                    && (&*from.join("::"), &*to.join("::")) != EXCEPTION
+                {
+                    imports.entry(from).or_default().insert(to);
+                }
+            }
+        }
+        let reaches = |from: &[String], to: &[String]| {
             let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
             while let Some(module) = next.pop() {
                 if module == to {
@@ -136,7 +167,7 @@ fn circles(files: &[(&Path, String)]) -> Vec<String> {
 }
 
 #[test]
-fn no_files_import_each_other_in_a_circle() {
+fn no_folder_is_on_a_circle_of_imports() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut found = Vec::new();
     for room in ROOMS {
@@ -158,11 +189,14 @@ fn a_circle_is_found_through_names_that_are_handed_on() {
         circles(&files)
     };
     let hands_on = ("room/mod.rs", "mod one;\nmod two;\npub use one::One;\npub use two::{Two};");
-    let one = ("room/one.rs", "use super::Two;\npub struct One;");
-    let two = ("room/two.rs", "pub struct Two;\nmod tests { use super::super::One; }");
-    assert!(found(&[hands_on, one, two]).is_empty());
-    let back = ("room/two.rs", "use crate::room::{One, other};\npub struct Two;");
-    assert_eq!(found(&[hands_on, one, back]), ["room::one -> room::two", "room::two -> room::one"]);
-    let uses = ("room/mod.rs", "mod one;\nfn f() { one::g() }\npub struct Two;");
-    assert_eq!(found(&[uses, one]), ["room -> room::one", "room::one -> room"]);
+    let one = ("room/one/deep.rs", "use crate::room::Two;\npub struct One;");
+    let folder = ("room/one/mod.rs", "mod deep;\npub use deep::One;");
+    let beside = ("room/two/other.rs", "");
+    let two = ("room/two/mod.rs", "pub struct Two;\nmod tests { use super::super::One; }");
+    assert!(found(&[hands_on, folder, one, two, beside]).is_empty());
+    let back = ("room/two/mod.rs", "use crate::room::{One, other};\npub struct Two;");
+    let circle = ["room::one -> room::two", "room::two -> room::one"];
+    assert_eq!(found(&[hands_on, folder, one, back, beside]), circle);
+    let file = ("room/one.rs", "use super::Two;\npub struct One;");
+    assert!(found(&[hands_on, file, back, beside]).is_empty(), "a file may");
 }

@@ -47,7 +47,7 @@ const CORRIDORS: &[(&str, &[&str])] = &[(
 /// Imports against the direction. The code for old formats is kept in one folder, and the state
 /// calls it for an old log entry or snapshot record.
 const EXCEPTIONS: [(&str, &str); 2] =
-    [("storage/state/apply.rs", "migrate"), ("storage/state/fill.rs", "migrate")];
+    [("storage/state/changes/apply.rs", "migrate"), ("storage/state/snapshots/fill.rs", "migrate")];
 
 /// What a room's `mod.rs` hands on: the name, and the corridor it comes from.
 type HandedOn = BTreeMap<String, String>;

@@ -1,24 +1,33 @@
-//! The actor that publishes the view of users, roles and keys.
+//! The actor that changes users, roles and keys, and publishes the view of them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use super::keyring::Keyring;
 use super::uses::{self, Uses};
 use super::view::{AccessWatch, AuthView};
 use super::{bootstrap, reseal};
+use crate::actors::exit::{Exit, ExitReason};
+use crate::actors::mailbox::{Reply, Slot};
+use crate::actors::myself::Myself;
 use crate::actors::raft::RaftHandle;
-use crate::actors::supervisor_message::SupervisorMessage;
-use crate::types::AccessTables;
+use crate::rpc::peer::ForwardedWrite;
+use crate::runtime::Tasks;
+use crate::types::{AccessTables, OperationResponse, RequestError};
 
 /// What the auth actor is told.
 pub enum AuthMessage {
-    /// Users, roles or keys have changed. Sent by its own task; no reply.
-    Changed,
+    /// Propose a change of users, roles or keys. Replies once the view shows what this node has
+    /// applied of it.
+    Change(Box<ForwardedWrite>, Instant, Reply<OperationResponse>, Slot),
+    /// A proposal has ended. Sent by its own task; passes the reply on.
+    Changed(Box<Result<OperationResponse, RequestError>>, Reply<OperationResponse>, Slot),
+    /// Reload users, roles and keys from the state. Sent by its own task; no reply.
+    Reload,
     /// Fail, to prove supervision.
     #[cfg(test)]
     Panic,
@@ -34,7 +43,9 @@ pub struct AuthArgs {
     /// Where the first user is proposed.
     pub raft: RaftHandle,
     /// Is told when the node has another cluster's key.
-    pub supervisor: ActorRef<SupervisorMessage>,
+    pub exit: Exit,
+    /// Its tasks.
+    pub tasks: Tasks,
     /// What requests are verified with; none = nothing is.
     pub(super) keyring: Option<Arc<Keyring>>,
     /// Where the view is published.
@@ -46,14 +57,7 @@ pub struct AuthArgs {
 /// What the actor owns.
 pub struct AuthState {
     args: AuthArgs,
-    /// Follows the tables, and sees to the first user, for as long as the actor lives.
-    tasks: Vec<JoinHandle<()>>,
-}
-
-impl Drop for AuthState {
-    fn drop(&mut self) {
-        self.tasks.iter().for_each(JoinHandle::abort);
-    }
+    myself: Myself<AuthMessage>,
 }
 
 /// See the module.
@@ -69,21 +73,27 @@ impl Actor for AuthActor {
         myself: ActorRef<AuthMessage>,
         args: AuthArgs,
     ) -> Result<AuthState, ActorProcessingErr> {
-        let mut tasks = vec![tokio::spawn(follow(args.access.clone(), myself))];
+        let myself = Myself::new(myself, args.tasks.clone());
+        myself.on_change("follow", args.access.clone(), || AuthMessage::Reload);
+        let AuthArgs { raft, access, tasks, .. } = &args;
         match &args.keyring {
             Some(keyring) => {
-                let (keyring, raft) = (Arc::clone(keyring), args.raft.clone());
                 if keyring.has_former_keys() {
-                    let (keyring, raft) = (Arc::clone(&keyring), raft.clone());
-                    tasks.push(tokio::spawn(reseal::run(keyring, raft, args.access.clone())));
+                    tasks.run_loop(
+                        "reseal",
+                        reseal::run(keyring.clone(), raft.clone(), access.clone()),
+                    );
                 }
-                tasks.push(tokio::spawn(uses::run(Arc::clone(&args.uses), raft.clone())));
-                tasks.push(tokio::spawn(bootstrap::run(keyring, raft, args.access.clone())));
+                tasks.run_loop("key-use", uses::run(Arc::clone(&args.uses), raft.clone()));
+                tasks.run_job(
+                    "bootstrap",
+                    bootstrap::run(keyring.clone(), raft.clone(), access.clone()),
+                );
             }
             None => refuse_open_listeners(&args.listeners)?,
         }
-        on_changed(&args);
-        Ok(AuthState { args, tasks })
+        reload(&args);
+        Ok(AuthState { args, myself })
     }
 
     async fn handle(
@@ -93,7 +103,23 @@ impl Actor for AuthActor {
         state: &mut AuthState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            AuthMessage::Changed => on_changed(&state.args),
+            AuthMessage::Change(write, deadline, reply, slot) => {
+                let raft = state.args.raft.clone();
+                state.myself.run("change", async move {
+                    AuthMessage::Changed(
+                        Box::new(raft.propose(&write, deadline).await),
+                        reply,
+                        slot,
+                    )
+                });
+            }
+            AuthMessage::Changed(response, reply, _slot) => {
+                if state.args.publish.borrow().revision() < state.args.access.borrow().revision {
+                    reload(&state.args);
+                }
+                let _ = reply.send(*response);
+            }
+            AuthMessage::Reload => reload(&state.args),
             #[cfg(test)]
             AuthMessage::Panic => panic!("asked to fail"),
         }
@@ -102,14 +128,13 @@ impl Actor for AuthActor {
 }
 
 /// Publishes the view of what there is now, and wipes what was derived from keys that are gone.
-fn on_changed(args: &AuthArgs) {
+fn reload(args: &AuthArgs) {
     let tables = Arc::clone(&args.access.borrow());
     args.publish.send_replace(Arc::new(AuthView::new(tables)));
     if let Some(keyring) = &args.keyring {
         keyring.cache().forget(&keyring.in_force());
         if is_of_another_cluster(keyring, &args.access.borrow()) {
-            // The supervisor is only gone when the node stops anyway.
-            let _ = args.supervisor.send_message(SupervisorMessage::OtherClusterKey);
+            args.exit.report(ExitReason::OtherClusterKey);
         }
     }
 }
@@ -128,14 +153,4 @@ fn refuse_open_listeners(listeners: &[SocketAddr]) -> Result<(), String> {
 fn is_of_another_cluster(keyring: &Keyring, tables: &AccessTables) -> bool {
     let mut keys = tables.keys.values().peekable();
     keys.peek().is_some() && keys.all(|key| keyring.open(key).is_err())
-}
-
-/// Tells the actor of changes. Of several that come together it is told once.
-async fn follow(mut access: AccessWatch, actor: ActorRef<AuthMessage>) {
-    access.mark_changed();
-    while access.changed().await.is_ok() {
-        if actor.send_message(AuthMessage::Changed).is_err() {
-            return;
-        }
-    }
 }

@@ -3,21 +3,27 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use ractor::ActorRef;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
-use super::actor::AuthArgs;
+use super::actor::{AuthArgs, AuthMessage};
 use super::denial::Denial;
 use super::keyring::Keyring;
 use super::uses::Uses;
 use super::view::{AccessWatch, AuthView};
 use crate::access::{Action, only_reads};
+use crate::actors::exit::Exit;
+use crate::actors::mailbox::Mailbox;
 use crate::actors::raft::RaftHandle;
-use crate::actors::supervisor_message::SupervisorMessage;
 use crate::auth::ClusterKey;
 use crate::clock;
 use crate::entropy;
-use crate::types::{AccessTables, Principal};
+use crate::rpc::peer::ForwardedWrite;
+use crate::runtime::Tasks;
+use crate::types::{AccessTables, OperationResponse, Principal, RequestError};
+
+/// Changes that may be under way.
+const CHANGES_MAX: usize = 4_096;
 
 /// What a request was signed with, and where it came from.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +37,7 @@ pub struct Credential<'a> {
 /// The view of users, roles and keys, for whoever has a request.
 #[derive(Clone)]
 pub struct AuthHandle {
+    pub(in crate::actors) mailbox: Mailbox<AuthMessage>,
     view: watch::Receiver<Arc<AuthView>>,
     publish: watch::Sender<Arc<AuthView>>,
     keyring: Option<Arc<Keyring>>,
@@ -44,7 +51,7 @@ impl AuthHandle {
         let (publish, view) = watch::channel(Arc::default());
         let keyring = cluster_key
             .map(|key| Arc::new(Keyring::new(key, view.clone(), &mut entropy::source())));
-        Self { view, publish, keyring, uses: Arc::default() }
+        Self { mailbox: Mailbox::new(CHANGES_MAX), view, publish, keyring, uses: Arc::default() }
     }
 
     pub(in crate::actors) fn args(
@@ -52,11 +59,25 @@ impl AuthHandle {
         listeners: Vec<SocketAddr>,
         access: AccessWatch,
         raft: RaftHandle,
-        supervisor: ActorRef<SupervisorMessage>,
+        exit: Exit,
+        tasks: Tasks,
     ) -> AuthArgs {
         let (publish, keyring) = (self.publish.clone(), self.keyring.clone());
         let uses = Arc::clone(&self.uses);
-        AuthArgs { listeners, access, raft, supervisor, keyring, publish, uses }
+        AuthArgs { listeners, access, raft, exit, tasks, keyring, publish, uses }
+    }
+
+    /// Proposes a change of users, roles or keys.
+    ///
+    /// # Errors
+    /// As for [`RaftHandle::propose`].
+    pub async fn change(
+        &self,
+        write: ForwardedWrite,
+        deadline: Instant,
+    ) -> Result<OperationResponse, RequestError> {
+        let change = |reply, slot| AuthMessage::Change(Box::new(write), deadline, reply, slot);
+        self.mailbox.ask("auth", change).await
     }
 
     /// What requests are verified with; none = the node runs without authentication.

@@ -6,9 +6,10 @@
 //! - What could not be written down is noted again by the next request.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
@@ -38,14 +39,14 @@ impl Uses {
         if view.tables().keys.get(id).is_none_or(|key| key.used_day >= today()) {
             return;
         }
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.lock();
         if keys.len() < KEYS_MAX && keys.insert(id.to_owned()) {
             self.noted.notify_one();
         }
     }
 
     fn take(&self) -> Option<AccessOperation> {
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.lock();
         let keys: Vec<_> = std::mem::take(&mut *keys).into_iter().collect();
         (!keys.is_empty()).then(|| AccessOperation::NoteUse { day: today(), keys })
     }

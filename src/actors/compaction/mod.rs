@@ -2,7 +2,7 @@
 //!
 //! Every node has this actor and notes when the store was at which revision. Only the leader proposes
 //! to compact. What is kept is decided in `plan`; the flusher removes the rest from the disk in small
-//! steps (`storage::state::compaction`).
+//! steps (`storage::state::changes::compaction`).
 //!
 //! # On failure
 //! A panic loses the notes: history then stays for up to twice as long.
@@ -14,12 +14,13 @@ use std::time::Duration;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::time::Instant;
 
+use super::myself::Myself;
 use super::raft::RaftHandle;
-use super::timer::Timer;
 use super::watch::WatchHub;
 use crate::config::HistoryConfig;
 use crate::machine::StateView as _;
 use crate::rpc::peer::ForwardedWrite;
+use crate::runtime::Tasks;
 use crate::types::{CompactRequest, Operation, OperationError, RequestError};
 use plan::{Situation, Timeline, target};
 
@@ -32,6 +33,8 @@ const PROPOSAL_MAX: Duration = Duration::from_secs(5);
 pub enum CompactionMessage {
     /// Time to look how much history there is. Sent by its own timer; no reply.
     Look,
+    /// A proposal to compact has ended. Sent by its own task; no reply.
+    Compacted,
     /// Fail, to prove supervision.
     #[cfg(test)]
     Panic,
@@ -45,13 +48,16 @@ pub struct CompactionArgs {
     pub hub: WatchHub,
     /// How much to keep.
     pub config: HistoryConfig,
+    /// Its tasks.
+    pub tasks: Tasks,
 }
 
 /// What the actor owns.
 pub struct CompactionState {
     args: CompactionArgs,
     timeline: Timeline,
-    _timer: Timer,
+    myself: Myself<CompactionMessage>,
+    is_compacting: bool,
 }
 
 /// See the module.
@@ -67,8 +73,9 @@ impl Actor for CompactionActor {
         myself: ActorRef<CompactionMessage>,
         args: CompactionArgs,
     ) -> Result<CompactionState, ActorProcessingErr> {
-        let timer = Timer::every(LOOK_EVERY, myself, || CompactionMessage::Look);
-        Ok(CompactionState { args, timeline: Timeline::default(), _timer: timer })
+        let myself = Myself::new(myself, args.tasks.clone());
+        myself.every("timer", LOOK_EVERY, || CompactionMessage::Look);
+        Ok(CompactionState { args, timeline: Timeline::default(), myself, is_compacting: false })
     }
 
     async fn handle(
@@ -78,7 +85,8 @@ impl Actor for CompactionActor {
         state: &mut CompactionState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            CompactionMessage::Look => on_look(state).await,
+            CompactionMessage::Look => on_look(state),
+            CompactionMessage::Compacted => state.is_compacting = false,
             #[cfg(test)]
             CompactionMessage::Panic => panic!("asked to fail"),
         }
@@ -86,14 +94,14 @@ impl Actor for CompactionActor {
     }
 }
 
-async fn on_look(state: &mut CompactionState) {
-    let CompactionArgs { raft, hub, config } = &state.args;
+fn on_look(state: &mut CompactionState) {
+    let CompactionArgs { raft, hub, config, .. } = &state.args;
     if !config.compact {
         return;
     }
     let (now_ms, revision) = (raft.replicated_time_ms(), raft.applied_revision());
     state.timeline.note(now_ms, revision, config.keep_s.saturating_mul(1_000));
-    if !raft.leads() {
+    if state.is_compacting || !raft.leads() {
         return;
     }
     // A state that cannot be read is told of where it is read for a caller.
@@ -106,10 +114,17 @@ async fn on_look(state: &mut CompactionState) {
     }
     let situation = Situation { watched_from: hub.behind(), ..unwatched };
     let Some(revision) = target(config, &state.timeline, situation) else { return };
-    match compact(raft, revision).await {
-        Ok(()) => tracing::info!(revision, "history before this revision is forgotten"),
-        Err(error) => tracing::debug!(revision, %error, "history is compacted at the next look"),
-    }
+    let raft = raft.clone();
+    state.is_compacting = true;
+    state.myself.run("compaction", async move {
+        match compact(&raft, revision).await {
+            Ok(()) => tracing::info!(revision, "history before this revision is forgotten"),
+            Err(error) => {
+                tracing::debug!(revision, %error, "history is compacted at the next look")
+            }
+        }
+        CompactionMessage::Compacted
+    });
 }
 
 async fn compact(raft: &RaftHandle, revision: u64) -> Result<(), RequestError> {

@@ -14,15 +14,16 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::mailbox::{Mailbox, Slot};
+use super::myself::Myself;
 use super::raft::RaftHandle;
-use super::timer::Timer;
 use crate::rpc::peer::ForwardedWrite;
+use crate::runtime::Tasks;
 use crate::types::limits::LEASES_RENEWED_AT_ONCE_MAX;
 use crate::types::{LeaseId, Operation, OperationResponse, RequestError};
 
@@ -70,6 +71,8 @@ pub struct Renewal {
 pub struct LeaseArgs {
     /// Where renewals and expiries are proposed.
     pub raft: RaftHandle,
+    /// Its tasks.
+    pub tasks: Tasks,
 }
 
 /// What the actor owns.
@@ -81,7 +84,7 @@ pub struct LeaseState {
     is_renewing: bool,
     /// Whether leases are being ended.
     is_expiring: bool,
-    _timer: Timer,
+    myself: Myself<LeaseMessage>,
 }
 
 /// See the module.
@@ -97,29 +100,31 @@ impl Actor for LeaseActor {
         myself: ActorRef<LeaseMessage>,
         args: LeaseArgs,
     ) -> Result<LeaseState, ActorProcessingErr> {
+        let myself = Myself::new(myself, args.tasks);
+        myself.every("timer", LOOK_EVERY, || LeaseMessage::Look);
         Ok(LeaseState {
             raft: args.raft,
             waiting: Vec::new(),
             waiting_leases: 0,
             is_renewing: false,
             is_expiring: false,
-            _timer: Timer::every(LOOK_EVERY, myself, || LeaseMessage::Look),
+            myself,
         })
     }
 
     async fn handle(
         &self,
-        myself: ActorRef<LeaseMessage>,
+        _myself: ActorRef<LeaseMessage>,
         message: LeaseMessage,
         state: &mut LeaseState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            LeaseMessage::Renew(renewal, slot) => on_renew(state, &myself, renewal, slot),
+            LeaseMessage::Renew(renewal, slot) => on_renew(state, renewal, slot),
             LeaseMessage::BatchEnded => {
                 state.is_renewing = false;
-                begin_batch(state, &myself);
+                begin_batch(state);
             }
-            LeaseMessage::Look => on_look(state, myself),
+            LeaseMessage::Look => on_look(state),
             LeaseMessage::Expired => state.is_expiring = false,
             #[cfg(test)]
             LeaseMessage::Panic => panic!("asked to fail"),
@@ -128,7 +133,7 @@ impl Actor for LeaseActor {
     }
 }
 
-fn on_renew(state: &mut LeaseState, myself: &ActorRef<LeaseMessage>, renewal: Renewal, slot: Slot) {
+fn on_renew(state: &mut LeaseState, renewal: Renewal, slot: Slot) {
     if state.waiting_leases + renewal.ids.len() > WAITING_LEASES_MAX {
         let retry_after_ms = crate::types::limits::SESSION_RETRY_AFTER_MS;
         // Whoever has gone needs no reply.
@@ -137,11 +142,11 @@ fn on_renew(state: &mut LeaseState, myself: &ActorRef<LeaseMessage>, renewal: Re
     }
     state.waiting_leases += renewal.ids.len();
     state.waiting.push((renewal, slot));
-    begin_batch(state, myself);
+    begin_batch(state);
 }
 
 /// Renews what waits, if that is anything and no other batch is under way.
-fn begin_batch(state: &mut LeaseState, myself: &ActorRef<LeaseMessage>) {
+fn begin_batch(state: &mut LeaseState) {
     if state.is_renewing || state.waiting.is_empty() {
         return;
     }
@@ -155,11 +160,10 @@ fn begin_batch(state: &mut LeaseState, myself: &ActorRef<LeaseMessage>) {
     let batch: Vec<_> = state.waiting.drain(..count).collect();
     state.waiting_leases -= batch.iter().map(|(renewal, _)| renewal.ids.len()).sum::<usize>();
     state.is_renewing = true;
-    let (raft, myself) = (state.raft.clone(), myself.clone());
-    tokio::spawn(async move {
+    let raft = state.raft.clone();
+    state.myself.run("renewal", async move {
         renew(&raft, batch).await;
-        // The actor may be gone; its successor begins anew.
-        let _ = myself.send_message(LeaseMessage::BatchEnded);
+        LeaseMessage::BatchEnded
     });
 }
 
@@ -195,51 +199,37 @@ async fn renew(raft: &RaftHandle, batch: Vec<(Renewal, Slot)>) {
 }
 
 /// Has the leases ended that are due, if this node leads.
-fn on_look(state: &mut LeaseState, myself: ActorRef<LeaseMessage>) {
+fn on_look(state: &mut LeaseState) {
     if state.is_expiring || !state.raft.leads() || !state.raft.has_leases() {
         return;
     }
     let raft = state.raft.clone();
-    let due = raft.due_leases(EXPIRED_AT_ONCE_MAX);
-    if due.is_empty() {
-        if raft.unwritten_time_ms() < UNWRITTEN_TIME_MAX_MS {
-            return;
-        }
-        state.is_expiring = true;
-        tokio::spawn(async move {
-            // Nothing but the time is written. A failure is tried again at the next look.
-            let deadline = Instant::now() + PROPOSAL_MAX;
-            let _ = propose(&raft, Operation::RenewLeases { ids: Vec::new() }, deadline).await;
-            let _ = myself.send_message(LeaseMessage::Expired);
-        });
+    let mut due = raft.due_leases(EXPIRED_AT_ONCE_MAX);
+    if due.is_empty() && raft.unwritten_time_ms() < UNWRITTEN_TIME_MAX_MS {
         return;
     }
     state.is_expiring = true;
-    tokio::spawn(async move {
-        let mut due = due;
+    state.myself.run("expiry", async move {
+        if due.is_empty() {
+            // Nothing but the time is written. A failure is tried again at the next look.
+            let deadline = Instant::now() + PROPOSAL_MAX;
+            let _ = propose(&raft, Operation::RenewLeases { ids: Vec::new() }, deadline).await;
+        }
         while !due.is_empty() && expire(&raft, due).await {
             due = raft.due_leases(EXPIRED_AT_ONCE_MAX);
         }
-        let _ = myself.send_message(LeaseMessage::Expired);
+        LeaseMessage::Expired
     });
 }
 
 /// Ends leases side by side; returns whether all of it was done.
 async fn expire(raft: &RaftHandle, due: Vec<(LeaseId, u64)>) -> bool {
-    let mut proposals = JoinSet::new();
-    for (id, deadline_ms) in due {
-        let (raft, deadline) = (raft.clone(), Instant::now() + PROPOSAL_MAX);
-        let operation = Operation::ExpireLease { id, deadline_ms };
-        proposals.spawn(async move { propose(&raft, operation, deadline).await });
-    }
-    let mut all = true;
-    while let Some(ended) = proposals.join_next().await {
-        if let Ok(Err(error)) = &ended {
-            tracing::debug!(%error, "a lease is ended at the next look");
-        }
-        all &= matches!(ended, Ok(Ok(_)));
-    }
-    all
+    let deadline = Instant::now() + PROPOSAL_MAX;
+    let proposals = due.into_iter().map(|(id, deadline_ms)| {
+        propose(raft, Operation::ExpireLease { id, deadline_ms }, deadline)
+    });
+    let failed = join_all(proposals).await.into_iter().find_map(Result::err);
+    failed.inspect(|error| tracing::debug!(%error, "a lease is ended at the next look")).is_none()
 }
 
 async fn propose(
@@ -272,15 +262,8 @@ impl LeaseHandle {
             let reason = format!("renew at most {LEASES_RENEWED_AT_ONCE_MAX} leases at once");
             return Err(RequestError::Invalid { reason });
         }
-        let (reply, renewed) = oneshot::channel();
-        let renewal = Renewal { ids, reply };
-        let sent = self.mailbox.send(|slot| LeaseMessage::Renew(renewal, slot));
-        sent.map_err(|error| RequestError::Unavailable {
-            reason: format!("the lease actor {error}"),
-        })?;
-        renewed.await.unwrap_or_else(|_| {
-            let reason = "the lease actor failed; renew again".to_owned();
-            Err(RequestError::OutcomeUnknown { reason })
-        })
+        self.mailbox
+            .ask("lease", |reply, slot| LeaseMessage::Renew(Renewal { ids, reply }, slot))
+            .await
     }
 }

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::live::LiveJoins;
 use crate::actors::raft::{MembershipView, RaftHandle, RaftMembers};
 use crate::actors::snapshot::SnapshotHandle;
 use crate::rpc::peer::ForwardedWrite;
+use crate::runtime::Tasks;
 use crate::types::{
     ClusterOperation, ClusterOperationResponse, NodeId, Operation, OperationResponse, RequestError,
 };
@@ -19,6 +19,8 @@ use crate::types::{
 pub(super) const LAG_MAX: u64 = 1_000;
 /// How long a change of the membership may take.
 pub(super) const CHANGE_MAX: Duration = Duration::from_secs(10);
+/// The pause after a failed try.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// What joins and changes of the membership are done with.
 #[derive(Clone)]
@@ -26,10 +28,10 @@ pub struct StepContext {
     pub(super) raft: RaftHandle,
     pub(super) members: RaftMembers,
     pub(super) snapshot: SnapshotHandle,
+    /// The actor's tasks.
+    pub(super) tasks: Tasks,
     /// How far the transfers to joining nodes are.
     pub(super) live: Arc<LiveJoins>,
-    /// Held while the membership is changed: one change after the other.
-    pub(super) changing: Arc<Mutex<()>>,
     /// Whether nodes join only when they were announced.
     pub(super) announced_joins_only: bool,
 }

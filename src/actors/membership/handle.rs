@@ -3,22 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::actor::MembershipMessage;
+use super::changes;
 use super::context::StepContext;
-use super::live::LiveJoins;
-use super::requests;
 use super::vouching::Vouching;
 use crate::actors::mailbox::Mailbox;
 use crate::actors::raft::{RaftHandle, RaftMembers};
 use crate::actors::snapshot::SnapshotHandle;
 use crate::rpc::peer::{Lane, PeerCallError};
+use crate::runtime::Tasks;
 use crate::types::{ClusterRequest, ClusterResponse, JoinStatus, Member, NodeId, RequestError};
 
-/// Messages that may wait.
-const WAITING_MAX: usize = 256;
+/// Requests that may wait or be under way.
+const WAITING_MAX: usize = 4_096;
 /// How long a request looks for a leader.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The pause before the leader is looked for again.
@@ -37,10 +36,11 @@ impl MembershipHandle {
         raft: RaftHandle,
         members: RaftMembers,
         snapshot: SnapshotHandle,
+        tasks: Tasks,
         announced_joins_only: bool,
     ) -> Self {
-        let (live, changing) = (Arc::<LiveJoins>::default(), Arc::<Mutex<()>>::default());
-        let context = StepContext { raft, members, snapshot, live, changing, announced_joins_only };
+        let live = Arc::default();
+        let context = StepContext { raft, members, snapshot, tasks, live, announced_joins_only };
         Self { mailbox: Mailbox::new(WAITING_MAX), context, vouching: Arc::default() }
     }
 
@@ -82,7 +82,9 @@ impl MembershipHandle {
         request: ClusterRequest,
         deadline: Instant,
     ) -> Result<ClusterResponse, RequestError> {
-        requests::execute(&self.context, request, deadline).await
+        let message =
+            |reply, slot| MembershipMessage::Request(Box::new(request), deadline, reply, slot);
+        self.mailbox.ask("membership", message).await
     }
 
     /// Returns whether the calls of another node are taken: whether it is a member or joins.
@@ -108,7 +110,7 @@ impl MembershipHandle {
 
     /// The joins as this node sees them; on the leader with how far they are.
     pub fn joins(&self) -> Vec<JoinStatus> {
-        requests::joins(&self.context)
+        changes::joins(&self.context)
     }
 }
 

@@ -1,9 +1,9 @@
 //! How far the joins are at this moment. This changes too often to be replicated.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::actors::snapshot::PreseedProgress;
@@ -71,8 +71,8 @@ impl LiveJoins {
         status
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<JoinId, Transfer>> {
-        self.transfers.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, BTreeMap<JoinId, Transfer>> {
+        self.transfers.lock()
     }
 }
 

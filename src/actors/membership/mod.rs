@@ -1,17 +1,14 @@
 //! Members: who is one, who becomes one, and where they are reached.
 //!
 //! ```text
-//! a request (any node) ─> handle ─> leader ─> requests: join, promote, remove, ...
-//!                                      │ writes joins into the replicated state
-//! actor (every node) ── on the leader: plan ─> steps, outside the mailbox ─> outcome ─> plan ...
-//!        └─ publishes who this node is and where it is reached, and asks whether it is still a member
+//! a request (any node) ─> handle ─> the leader's actor ─> changes: one at a time
+//!                                        │                    ^
+//!                                        └─> join: step by step, with the snapshot actor
 //! ```
 //!
-//! Reading order: `plan` (what a join does next: pure), `steps` (doing it), `rounds` (when a learner is
-//! near enough to vote: pure), `actor` (which drives joins), `handle` and `requests` (what operators
-//! ask: promote, demote, update, move the leader), `leaving` (remove, replace), `voters` (changing
-//! them), `quorum` (which changes are refused: pure), `live` (how far a join is while it runs),
-//! `publish` (what a node publishes of itself), `reports` (how each member is), `vouching` (whose calls
+//! Reading order: `actor` (its messages), `join` (the sequence of a join), `changes` (what operators
+//! ask), `live` (how far a join is while it runs), `publish` (what a node publishes of itself),
+//! `status` (whether it is still a member), `reports` (how each member is), `vouching` (whose calls
 //! are taken).
 //!
 //! # What must stay true
@@ -24,19 +21,14 @@
 //! The actor restarts and finds everything in the replicated state.
 
 mod actor;
+mod changes;
 mod context;
 mod handle;
-mod leaving;
+mod join;
 mod live;
-mod plan;
 mod publish;
-mod quorum;
 mod reports;
-mod requests;
-mod rounds;
 mod status;
-mod steps;
-mod voters;
 mod vouching;
 
 #[cfg(test)]
@@ -44,5 +36,8 @@ pub(super) use actor::MembershipMessage;
 pub(super) use actor::{MembershipActor, MembershipArgs};
 pub use handle::MembershipHandle;
 pub use live::SEEDING_STAGES;
-pub(super) use publish::Registration;
+pub use publish::Registration;
 pub use reports::NodeReport;
+
+/// The name of the actor.
+pub(super) const MEMBERSHIP: &str = "membership";

@@ -16,9 +16,9 @@
 //! find back.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -79,12 +79,12 @@ impl Vouching {
         if members.knows(node).unwrap_or(true) {
             return Some(true);
         }
-        let said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
+        let said = self.said.lock();
         said.get(&node).filter(|said| Instant::now() < said.until).map(|said| said.belongs)
     }
 
     fn keep(&self, node: NodeId, belongs: bool) {
-        let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut said = self.said.lock();
         let now = Instant::now();
         said.retain(|_, said| now < said.until);
         if said.len() < KEPT_MAX {
@@ -142,6 +142,6 @@ mod tests {
         for node in 0..10 * KEPT_MAX as u64 {
             vouching.keep(node, false);
         }
-        assert_eq!(vouching.said.lock().unwrap().len(), KEPT_MAX);
+        assert_eq!(vouching.said.lock().len(), KEPT_MAX);
     }
 }

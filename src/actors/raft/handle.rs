@@ -7,34 +7,34 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::core::{Core, NodeDescription, ServerWatch};
-use super::pacing::AwaitsCommits;
-use super::proposals::Proposals;
-use super::status::Progress;
+use super::engine::{NodeDescription, ServerWatch};
+use super::replication::AwaitsCommits;
+use super::start::Parts;
+use super::write::Proposals;
 use crate::actors::trust::Trust;
 use crate::rpc::peer::ForwardedWrite;
 use crate::storage::StorageError;
-use crate::storage::state::{Applied, View};
+use crate::storage::state::{Applied, StagedDeletes, View};
 use crate::telemetry::SlowLog;
-use crate::types::{NodeId, NodeStatus, OperationResponse, RequestError, SpaceUse};
+use crate::types::{AccessTables, LeaseId, NodeId, OperationResponse, RequestError, SpaceUse};
 
 /// Consensus, for whoever has a request.
 ///
 /// The handle is immutable and cheap to clone, and using it involves no mailbox.
 #[derive(Clone)]
 pub struct RaftHandle {
-    pub(super) core: Arc<Core>,
+    pub(super) parts: Arc<Parts>,
 }
 
 impl RaftHandle {
     /// Who this node is.
     pub fn node(&self) -> &NodeDescription {
-        &self.core.node
+        self.parts.engine.node()
     }
 
     /// Whether this node trusts what it holds.
     pub fn trust(&self) -> &Trust {
-        &self.core.trust
+        self.parts.engine.trust()
     }
 
     /// Proposes a write on any node and returns what the state machine answers.
@@ -47,7 +47,7 @@ impl RaftHandle {
         write: &ForwardedWrite,
         deadline: Instant,
     ) -> Result<OperationResponse, RequestError> {
-        self.core.propose(write, deadline).await
+        self.parts.writes.propose(write, deadline).await
     }
 
     /// Returns once this node's state reflects every write acknowledged before the call.
@@ -55,7 +55,7 @@ impl RaftHandle {
     /// # Errors
     /// When no quorum confirms it in time, and while this node does not trust its state.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<(), RequestError> {
-        self.core.read_barrier(deadline).await
+        self.parts.reads.read_barrier(deadline).await
     }
 
     /// The state as this node has applied it at this moment.
@@ -63,92 +63,137 @@ impl RaftHandle {
     /// # Errors
     /// While this node does not trust its state, and when it cannot be read.
     pub fn view(&self) -> Result<View, RequestError> {
-        self.core.trust.check_serves()?;
-        self.core.state.view().map_err(|error| self.unreadable(&error))
+        self.parts.engine.trust().check_serves()?;
+        self.parts.engine.state().view().map_err(|error| self.unreadable(&error))
     }
 
     /// Turns an error that a view returned into one for the caller: another node can answer. A
     /// state that is damaged is distrusted from now on.
     pub fn unreadable(&self, error: &StorageError) -> RequestError {
-        self.core.unreadable(error)
+        self.parts.engine.unreadable(error)
     }
 
     /// Follows what this node has applied: the last entry, its revision and its replicated time.
     pub fn applied(&self) -> watch::Receiver<Applied> {
-        self.core.state.applied()
+        self.parts.engine.state().applied()
     }
 
     /// Says that somebody waits for what is applied, until the result is dropped. The leader tells
     /// this node of each commit at once meanwhile, and else within a few milliseconds.
     pub fn await_commits(&self) -> AwaitsCommits {
-        self.core.commit_waiters.begin()
+        self.parts.replication.await_commits()
     }
 
     /// The replicated time of the last command that this node has applied, in milliseconds.
     pub fn applied_time_ms(&self) -> u64 {
-        self.core.applied_time_ms()
+        self.parts.engine.applied_time_ms()
     }
 
     /// The replicated time in milliseconds: what a command carries that is proposed here now.
     pub fn replicated_time_ms(&self) -> u64 {
-        self.core.replicated_time_ms()
+        self.parts.clock.replicated_time_ms()
     }
 
     /// How far the replicated clock has moved past the last applied command, in milliseconds; 0 on
     /// a node that does not lead. A change of leaders loses this time. Whoever has something to
     /// expire proposes a command in time to keep it.
     pub fn unwritten_time_ms(&self) -> u64 {
-        self.core.clock.unwritten_ms(self.core.applied_time_ms())
+        self.parts.clock.unwritten_ms()
     }
 
     /// The leader this node knows.
     pub fn leader_id(&self) -> Option<NodeId> {
-        self.core.leader_id()
+        self.parts.engine.leader_id()
     }
 
     /// For how long this node has been without a sign that the cluster has a leader.
     pub fn without_leader(&self) -> Duration {
-        self.core.without_leader()
+        self.parts.election.without_leader()
     }
 
     /// Whether this node leads, as far as it knows.
     pub fn leads(&self) -> bool {
-        self.core.leads()
+        self.parts.engine.leads()
     }
 
     /// Follows whether this node leads.
     pub fn leadership(&self) -> LeadershipWatch {
-        LeadershipWatch { node_id: self.core.node.node_id, server: self.core.server.clone() }
+        LeadershipWatch {
+            node_id: self.parts.engine.node().node_id,
+            server: self.parts.engine.server().clone(),
+        }
     }
 
     /// Whether this node is a member, and no join of it is under way, as far as it has applied.
     pub fn has_joined(&self) -> bool {
-        self.core.has_joined()
-    }
-
-    /// How far consensus is.
-    pub fn progress(&self) -> Progress {
-        self.core.progress()
+        self.parts.members.has_joined()
     }
 
     /// Counts of the proposals that this node made as a leader.
     pub fn proposals(&self) -> Proposals {
-        self.core.proposals.read()
+        self.parts.writes.proposals()
     }
 
     /// Where slow requests are told of.
     pub fn slow_log(&self) -> &SlowLog {
-        &self.core.slow
+        self.parts.writes.slow_log()
     }
 
-    /// What this node says of itself.
-    pub fn status(&self) -> NodeStatus {
-        self.core.status()
+    /// The last entry after which all members that answered held the same state, and whether they
+    /// lately did not and no majority held one state. Of meaning on the leader.
+    pub fn compared(&self) -> (u64, bool) {
+        self.parts.integrity.compared()
+    }
+
+    /// Confirms with a quorum that this node leads, and waits until it has applied what is
+    /// committed.
+    pub(in crate::actors) async fn confirm_leadership(
+        &self,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        self.parts.reads.read_index_local(deadline).await?;
+        self.parts.reads.read_barrier(deadline).await
     }
 
     /// How much room this node has.
     pub fn space(&self) -> SpaceUse {
-        self.core.space()
+        self.parts.writes.space()
+    }
+}
+
+/// What the state tells those who follow it.
+impl RaftHandle {
+    /// The main revision that this node has applied.
+    pub fn applied_revision(&self) -> u64 {
+        self.parts.engine.state().applied().borrow().revision
+    }
+
+    /// Users, roles and keys as this node has applied them. Whoever sees a change sees those that were
+    /// applied before it.
+    pub fn access(&self) -> Arc<AccessTables> {
+        self.parts.engine.state().access_now()
+    }
+
+    /// Follows the deletes that are visible and not written out yet.
+    pub fn staged_deletes(&self) -> watch::Receiver<StagedDeletes> {
+        self.parts.engine.state().staged_deletes()
+    }
+
+    /// Whether there is any lease.
+    pub fn has_leases(&self) -> bool {
+        self.parts.engine.state().leases() > 0
+    }
+
+    /// Up to `limit` leases whose time is up for sure by the clock of this node, which leads, with the
+    /// deadline of each.
+    pub fn due_leases(&self, limit: usize) -> Vec<(LeaseId, u64)> {
+        let passed_ms = self.parts.clock.passed_ms();
+        self.parts.engine.state().due_leases(passed_ms, limit)
+    }
+
+    /// Up to `limit` leases with a larger name than `after`, ascending.
+    pub fn lease_ids(&self, after: LeaseId, limit: usize) -> Vec<LeaseId> {
+        self.parts.engine.state().lease_ids(after, limit)
     }
 }
 

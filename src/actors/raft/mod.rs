@@ -1,86 +1,48 @@
 //! Consensus: starting it, keeping it healthy, and the handles through which it is used.
 //!
-//! ```text
-//! services, most actors   membership actor   peers       snapshot transfers
-//!     RaftHandle            RaftMembers      RaftPeers     RaftSnapshots
-//!          └────────────────────┴──── Core ─────┴──────────────┘
-//!                          openraft, log, state, connections
-//! ```
+//! Each folder owns one type with private state, and imports only folders below it:
 //!
-//! A user is given the handle that it needs and no other. Each is a list of calls; the work is done
-//! in the files that extend the core:
+//! | folder | type | job |
+//! |---|---|---|
+//! | `write` | `Writes` | proposals and their queue, staged deletes, space |
+//! | `read` | `Reads` | the read index and its confirmation |
+//! | `log` | [`RaftSnapshots`] | retention, and installing snapshots |
+//! | `members` | [`RaftMembers`] | the membership, and changing it |
+//! | `election` | `Election` | failover, votes, heartbeats, timings |
+//! | `replication` | `Replication` | appends in both directions, followers |
+//! | `integrity` | `Integrity` | comparing the members' states |
+//! | `clock` | `Timekeeper` | the replicated clock |
 //!
-//! - a client's request: `propose` (writes), with `long_writes` (retries of long ones) and
-//!   `proposal_queue` (what comes together goes together), `read_index` (linearizable
-//!   reads) with `confirm` (whether this node still leads),
-//!   `deletes` (large deletes in steps), `space` (the quota), `formats` (what every member reads);
-//! - what openraft calls on peers: `network`, with `pipeline` (appends over a distance),
-//!   `pacing` (which appends may wait) and `acknowledged` (what each follower holds);
-//! - what peers call on this node: `protocol`, `install` (a snapshot);
-//! - who leads: `heartbeat`, `failover` (standing for election), `timekeeper` (the
-//!   replicated clock), `compare` (the members' states);
-//! - the members: `founding`, `membership`, `members`, `followers`, `distance`, `seeding`,
-//!   `continuity`;
-//! - pure decisions: `retention`, `clock`, `silence`, `agreement`, `config`.
-//!
-//! `actor` keeps consensus healthy; `start` puts everything together.
+//! All of them build on `engine`. `start` puts them together, and `actor` owns their loops. Services
+//! and most actors use [`RaftHandle`], and peers [`RaftPeers`].
 
-mod acknowledged;
 mod actor;
-mod agreement;
-mod applied;
 mod clock;
-mod compare;
 mod config;
-mod confirm;
-mod continuity;
-mod core;
-mod deletes;
-mod distance;
+mod election;
+mod engine;
 mod error;
-mod failover;
-mod followers;
-mod formats;
-mod founding;
 mod handle;
-mod heartbeat;
-mod install;
-mod leader_watch;
-mod long_writes;
+mod integrity;
+mod log;
 mod members;
-mod membership;
-mod network;
-mod other_members;
-mod pacing;
-mod pipeline;
-mod proposal_queue;
-mod proposals;
-mod propose;
-mod protocol;
-mod raft_members;
-mod raft_peers;
-mod raft_snapshots;
-mod read_index;
-mod read_queue;
-mod retention;
-mod seeding;
-mod silence;
-mod space;
+mod peers;
+mod read;
+mod replication;
 mod start;
 mod status;
 #[cfg(test)]
 mod test_support;
-mod timekeeper;
+mod write;
 
 pub(super) use actor::{RaftActor, RaftArgs, RaftMessage};
-pub use agreement::is_held;
-pub use compare::ask_hash;
-pub use core::NodeDescription;
+pub use engine::NodeDescription;
 pub use error::ConsensusError;
 pub use handle::{LeadershipWatch, RaftHandle};
-pub(super) use membership::{ChangeError, MembershipChange, MembershipView};
-pub use pacing::AwaitsCommits;
-pub use raft_members::RaftMembers;
-pub use raft_peers::RaftPeers;
-pub use raft_snapshots::RaftSnapshots;
+pub use integrity::{ask_hash, is_held};
+pub use log::RaftSnapshots;
+pub use members::RaftMembers;
+pub(super) use members::{ChangeError, MembershipChange, MembershipView};
+pub use peers::RaftPeers;
+pub use replication::AwaitsCommits;
 pub use start::{Consensus, ConsensusParts, start};

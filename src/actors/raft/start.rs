@@ -2,36 +2,27 @@
 
 use std::sync::Arc;
 
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 
-use super::acknowledged::AllAcknowledged;
-use super::agreement::Compared;
-use super::clock::ReplicatedClock;
+use super::clock::Timekeeper;
 use super::config::openraft_config;
-use super::core::{Core, NodeDescription, Raft};
-use super::deletes;
+use super::election::Election;
+use super::engine::{Engine, NodeDescription, Raft};
 use super::error::ConsensusError;
 use super::handle::RaftHandle;
-use super::leader_watch::LeaderWatch;
-use super::long_writes::LongWrites;
-use super::network::Network;
-use super::other_members::OtherMembers;
-use super::pacing::CommitWaiters;
-use super::proposal_queue::ProposalQueue;
-use super::proposals::ProposalCounts;
-use super::propose::hand_over;
-use super::raft_members::RaftMembers;
-use super::raft_peers::RaftPeers;
-use super::raft_snapshots::RaftSnapshots;
-use super::read_queue::ReadQueue;
-use super::silence::Timings;
-use super::space;
+use super::integrity::Integrity;
+use super::log::RaftSnapshots;
+use super::members::RaftMembers;
+use super::peers::RaftPeers;
+use super::read::Reads;
+use super::replication::{AllAcknowledged, Network, Replication};
+use super::write::Writes;
 use crate::actors::transfer::RateLimiter;
 use crate::actors::trust::{Duty, Trust};
 use crate::config::RaftConfig;
 use crate::consensus::log_id_from_openraft;
 use crate::rpc::peer::PeerConnections;
+use crate::runtime::Tasks;
 use crate::storage::log::LogStore;
 use crate::storage::state::StateStore;
 use crate::telemetry::SlowLog;
@@ -56,6 +47,8 @@ pub struct ConsensusParts {
     pub rate_limiter: RateLimiter,
     /// Whether the node trusts what it holds.
     pub trust: Trust,
+    /// The raft actor's tasks.
+    pub tasks: Tasks,
 }
 
 /// Running consensus: one handle for each kind of user, who is given no other.
@@ -71,7 +64,37 @@ pub struct Consensus {
     pub snapshots: RaftSnapshots,
 }
 
-/// Starts consensus; it takes part in the cluster from here on.
+/// One value of each folder. Only the handles and the actor see them all.
+pub(super) struct Parts {
+    pub(super) engine: Arc<Engine>,
+    pub(super) writes: Arc<Writes>,
+    pub(super) reads: Arc<Reads>,
+    pub(super) replication: Arc<Replication>,
+    pub(super) election: Arc<Election>,
+    pub(super) snapshots: RaftSnapshots,
+    pub(super) members: RaftMembers,
+    pub(super) clock: Arc<Timekeeper>,
+    pub(super) integrity: Arc<Integrity>,
+}
+
+impl Consensus {
+    /// Waits until consensus has stopped, and returns why.
+    pub(in crate::actors) async fn stopped(&self) -> String {
+        self.raft.parts.engine.stopped().await
+    }
+
+    /// Stops consensus for good.
+    pub(in crate::actors) async fn stop(&self) {
+        let Parts { engine, writes, .. } = &*self.raft.parts;
+        writes.close();
+        if let Err(error) = engine.raft().shutdown().await {
+            tracing::error!(%error, "consensus did not stop cleanly");
+        }
+    }
+}
+
+/// Starts consensus. It takes part in the cluster from here on, and serves requests once the raft
+/// actor runs.
 pub async fn start(parts: ConsensusParts) -> Result<Consensus, ConsensusError> {
     let config = openraft_config(&parts.config, parts.trust.may(Duty::Votes))?;
     discard_useless_snapshots(&parts.log, &parts.state)
@@ -92,40 +115,45 @@ pub async fn start(parts: ConsensusParts) -> Result<Consensus, ConsensusError> {
     )
     .await
     .map_err(|error| ConsensusError::Start(error.to_string()))?;
-    tokio::spawn(stand_while_trusted(raft.clone(), parts.trust.clone()));
-    let core = Arc::new(Core {
-        server: raft.server_metrics(),
-        raft,
-        node: parts.node,
-        command_format: parts.command_format,
-        trust: parts.trust,
-        slow: parts.slow,
-        log: parts.log,
-        state: parts.state,
-        peers: parts.peers,
-        clock: ReplicatedClock::default(),
-        rate_limiter: parts.rate_limiter,
-        commit_waiters: CommitWaiters::default(),
-        acknowledged,
-        reads: ReadQueue::default(),
-        proposals: ProposalCounts::default(),
-        queue: ProposalQueue::default(),
-        long_writes: LongWrites::default(),
-        compared: Compared::default(),
-        leader: LeaderWatch::new(Timings::new(&parts.config)),
-        others: OtherMembers::default(),
-        leads_since: std::sync::Mutex::default(),
-        install_gate: tokio::sync::RwLock::new(()),
+    let ConsensusParts { node, trust, log, state, peers, slow, tasks, .. } = parts;
+    let engine = Arc::new(Engine::new(node, trust, raft, log, state, peers));
+    let clock = Arc::new(Timekeeper::new(engine.clone()));
+    let integrity = Arc::new(Integrity::new(engine.clone()));
+    let election = Arc::new(Election::new(engine.clone(), &parts.config));
+    let replication = Arc::new(Replication::new(engine.clone(), acknowledged));
+    let members = RaftMembers::new(
+        engine.clone(),
+        election.clone(),
+        replication.clone(),
+        parts.command_format,
+    );
+    let snapshots = RaftSnapshots::new(
+        engine.clone(),
+        integrity.clone(),
+        replication.clone(),
+        parts.rate_limiter,
+    );
+    let writes = Writes::new(
+        engine.clone(),
+        clock.clone(),
+        replication.clone(),
+        members.clone(),
+        slow,
+        tasks,
+    );
+    let parts = Arc::new(Parts {
+        writes: Arc::new(writes),
+        reads: Arc::new(Reads::new(engine.clone(), replication.clone())),
+        snapshots: snapshots.clone(),
+        members: members.clone(),
+        engine,
+        replication,
+        election,
+        clock,
+        integrity,
     });
-    tokio::spawn(hand_over_or_stop(core.clone()));
-    tokio::spawn(deletes::drive(core.clone()));
-    tokio::spawn(space::watch(core.clone()));
-    Ok(Consensus {
-        raft: RaftHandle { core: core.clone() },
-        members: RaftMembers { core: core.clone() },
-        peers: RaftPeers { core: core.clone() },
-        snapshots: RaftSnapshots { core },
-    })
+    let (raft, peers) = (RaftHandle { parts: parts.clone() }, RaftPeers { parts });
+    Ok(Consensus { raft, members, peers, snapshots })
 }
 
 /// Discards snapshots that end before the log begins. A follower that lacks an entry between them could get
@@ -138,29 +166,4 @@ async fn discard_useless_snapshots(log: &LogStore, state: &StateStore) -> std::i
     let begins_after = if ends_before { applied } else { held.last_purged_log_id };
     state.discard_snapshots_before(begins_after.as_ref().map(log_id_from_openraft));
     Ok(())
-}
-
-/// Hands over commands. Without that a leader takes no writes, and nobody else can lead: should it
-/// panic, consensus stops, and the node with it.
-async fn hand_over_or_stop(core: Arc<Core>) {
-    let raft = core.raft.clone();
-    if tokio::spawn(hand_over(core)).await.is_err_and(|ended| ended.is_panic()) {
-        tracing::error!("handing writes to consensus failed; the node stops");
-        // It fails only when consensus has stopped already.
-        let _ = raft.shutdown().await;
-    }
-}
-
-/// Has the node stand for election only while it trusts what it holds. Ends with consensus.
-async fn stand_while_trusted(raft: Raft, trust: Trust) {
-    let mut reasons = trust.watch();
-    let mut consensus = raft.server_metrics();
-    loop {
-        raft.runtime_config().elect(trust.may(Duty::Votes));
-        tokio::select! {
-            changed = reasons.changed() => if changed.is_err() { return },
-            // Whatever changes in it; its end is what is waited for.
-            changed = consensus.changed() => if changed.is_err() { return },
-        }
-    }
 }

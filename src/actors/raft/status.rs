@@ -1,14 +1,11 @@
 //! What a node says of itself.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::ServerState;
-use openraft::async_runtime::WatchReceiver as _;
 
-use super::core::Core;
-use super::timekeeper::quorum_heard_at;
-use crate::clock::{monotonic, wall};
+use super::handle::RaftHandle;
+use crate::clock::wall;
 use crate::machine::StateView as _;
 use crate::types::{DeleteProgress, NodeId, NodeRole, NodeStatus, StagedDelete};
 
@@ -31,12 +28,12 @@ pub struct Progress {
     pub applied_index: u64,
 }
 
-impl Core {
+impl RaftHandle {
     /// How far consensus is.
-    pub(super) fn progress(&self) -> Progress {
-        let metrics = self.raft.metrics().borrow_watched().clone();
-        let applied = self.state.applied().borrow().log_id;
-        let is_led = self.without_leader() <= self.leader.silence().limit_max();
+    pub fn progress(&self) -> Progress {
+        let metrics = self.parts.engine.metrics();
+        let applied = self.parts.engine.state().applied().borrow().log_id;
+        let is_led = self.parts.election.is_led();
         Progress {
             leader_id: metrics.current_leader.filter(|_| is_led),
             role: role_of(metrics.state),
@@ -48,30 +45,18 @@ impl Core {
         }
     }
 
-    /// For how long this node has been without a sign that the cluster has a leader. A leader needs one
-    /// from a quorum.
-    pub(super) fn without_leader(&self) -> Duration {
-        let now = monotonic();
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let by_quorum = match metrics.state {
-            ServerState::Leader => quorum_heard_at(&metrics, now),
-            _ => None,
-        };
-        now.saturating_duration_since(by_quorum.unwrap_or_else(|| self.leader.heard_at()))
-    }
-
     /// What this node says of itself.
-    pub(super) fn status(&self) -> NodeStatus {
+    pub fn status(&self) -> NodeStatus {
         let progress = self.progress();
-        let applied = *self.state.applied().borrow();
+        let applied = *self.parts.engine.state().applied().borrow();
         // A size that cannot be read is 0.
-        let log_size_bytes = self.log.stats().map_or(0, |stats| stats.file_bytes);
-        let state_size_bytes = self.state.stats().map_or(0, |stats| stats.file_bytes);
+        let log_size_bytes = self.parts.engine.log().stats().map_or(0, |stats| stats.file_bytes);
+        let state_size_bytes =
+            self.parts.engine.state().stats().map_or(0, |stats| stats.file_bytes);
         NodeStatus {
-            node_id: self.node.node_id,
-            name: self.node.name.clone(),
-            cluster_id: self.node.cluster_id,
+            node_id: self.parts.engine.node().node_id,
+            name: self.parts.engine.node().name.clone(),
+            cluster_id: self.parts.engine.node().cluster_id,
             leader_id: progress.leader_id,
             role: progress.role,
             term: progress.term,
@@ -81,19 +66,19 @@ impl Core {
             compact_revision: self.compact_revision(),
             db_size_bytes: log_size_bytes + state_size_bytes,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            untrusted: self.trust.reasons().to_vec(),
+            untrusted: self.parts.engine.trust().reasons().to_vec(),
             space: self.space(),
             deletes: self.deletes(),
             clock_ms: u64::try_from(wall().as_millis()).unwrap_or(u64::MAX),
-            reads_format: self.command_format,
-            written_format: self.node_registry().written_format(),
+            reads_format: self.parts.members.reads_format(),
+            written_format: self.parts.engine.node_registry().written_format(),
             log_size_bytes,
         }
     }
 
     /// Deletes of many keys that are being written out, as this node has applied them.
     fn deletes(&self) -> Vec<DeleteProgress> {
-        let deletes = self.state.staged_deletes();
+        let deletes = self.parts.engine.state().staged_deletes();
         let open = Arc::clone(&deletes.borrow().open);
         let progress = |staged: &StagedDelete| DeleteProgress {
             revision: staged.revision,
@@ -104,7 +89,7 @@ impl Core {
 
     /// The oldest readable revision; 0 when the state cannot be read.
     fn compact_revision(&self) -> u64 {
-        self.state.view().map_or(0, |view| view.compact_revision())
+        self.parts.engine.state().view().map_or(0, |view| view.compact_revision())
     }
 }
 

@@ -3,40 +3,40 @@
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::handle::RaftHandle;
-use super::raft_peers::RaftPeers;
+use super::peers::RaftPeers;
 use crate::consensus::RaftLogId;
 use crate::types::{NodeId, PeerAddress, Vote};
 
 impl RaftHandle {
     /// What peers call.
     pub(crate) fn peers(&self) -> RaftPeers {
-        RaftPeers { core: self.core.clone() }
+        RaftPeers { parts: self.parts.clone() }
     }
 
     /// The vote by which this node leads.
     pub(crate) fn leading_vote_of_test(&self) -> Option<Vote> {
-        self.core.leading_vote()
+        self.parts.engine.leading_vote()
     }
 
     /// Adds a learner at once, as it is.
     pub(crate) async fn add_learner_as_it_is(&self, node_id: NodeId, peer_addr: String) {
         let address = PeerAddress { name: format!("n{node_id}"), peer_addr };
-        let added = self.core.raft.add_learner(node_id, address, false).await;
+        let added = self.parts.engine.raft().add_learner(node_id, address, false).await;
         added.expect("the learner is taken");
     }
 
     /// Has the log purged up to the snapshot that is written now.
     pub(crate) async fn purge_behind_a_snapshot(&self) -> u64 {
-        self.core.state.prepare_snapshot(|_| false).await.expect("written");
-        self.core.raft.trigger().snapshot().await.expect("running");
-        let mut metrics = self.core.raft.metrics();
-        let file = self.core.state.current_snapshot().expect("it was just written");
+        self.parts.engine.state().prepare_snapshot(|_| false).await.expect("written");
+        self.parts.engine.raft().trigger().snapshot().await.expect("running");
+        let mut metrics = self.parts.engine.raft().metrics();
+        let file = self.parts.engine.state().current_snapshot().expect("it was just written");
         let last = file.header().last_log_id.expect("entries").index;
         let reached = |of: Option<RaftLogId>| of.is_some_and(|it| it.index >= last);
         while !reached(metrics.borrow_and_update().snapshot) {
             metrics.changed().await.expect("running");
         }
-        self.core.raft.trigger().purge_log(last).await.expect("running");
+        self.parts.engine.raft().trigger().purge_log(last).await.expect("running");
         while !reached(metrics.borrow_and_update().purged) {
             metrics.changed().await.expect("running");
         }

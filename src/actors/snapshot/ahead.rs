@@ -12,19 +12,19 @@ use std::path::Path;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::actors::raft::RaftSnapshots;
 use crate::rpc::peer::SnapshotOffer;
-use crate::storage::StorageError;
+use crate::runtime::{Tasks, blocking};
 use crate::storage::snapshot::{Arrival, SnapshotFile, arrival};
 
 /// Builds the state of one file. Dropped, it gives that up.
 pub(super) struct BuildAhead {
     arrival: Arrival,
     claim: oneshot::Sender<()>,
-    task: JoinHandle<()>,
+    task: JoinHandle<Option<()>>,
 }
 
 impl BuildAhead {
@@ -32,6 +32,7 @@ impl BuildAhead {
     /// `stall_max`, or when nobody installs the file for as long.
     pub(super) fn begin(
         raft: &RaftSnapshots,
+        tasks: &Tasks,
         offer: &SnapshotOffer,
         path: &Path,
         stall_max: Duration,
@@ -40,9 +41,9 @@ impl BuildAhead {
         let (claim, claimed) = oneshot::channel();
         let SnapshotOffer { vote, size_bytes, digest, .. } = *offer;
         let (raft, path) = (raft.clone(), path.to_owned());
-        let task = tokio::spawn(async move {
+        let task = tasks.run_job("build", async move {
             let open = move || SnapshotFile::open_arriving(&path, size_bytes, digest, arrived);
-            let opened = spawn_blocking(open).await.unwrap_or(Err(StorageError::ShutDown));
+            let opened = blocking(open).await;
             let built = match opened {
                 Ok(file) => raft.build(vote, file).await.map_err(|refusal| refusal.to_string()),
                 Err(error) => Err(error.to_string()),

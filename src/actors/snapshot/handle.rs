@@ -5,22 +5,25 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::actor::{Reply, SnapshotMessage, WAITING_MAX};
-use super::downloads::{Downloads, export};
+use super::actor::SnapshotMessage;
+use super::apply::{ApplyMessage, Reply};
+use super::export::Downloads;
 use super::parts;
-use super::seeding::Seedings;
+use super::preseed::Preseed;
 use super::sources::name_of;
 use crate::actors::mailbox::{Mailbox, Slot};
 use crate::actors::raft::RaftSnapshots;
-use crate::actors::trust::Duty;
-use crate::config::SnapshotConfig;
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece};
 use crate::rpc::peer::{
     PeerRefusal, SeedReport, SeedRequest, SnapshotChunk, SnapshotOffer, SnapshotProgress,
     SnapshotStatus,
 };
+use crate::runtime::blocking;
 use crate::storage::{DefragmentError, SnapshotFile};
-use crate::types::{Defragmented, RequestError, Vote};
+use crate::types::{Defragmented, LogId, RequestError, Vote};
+
+/// Messages that may wait. Each transfer and each client has one at a time.
+const WAITING_MAX: usize = 256;
 
 /// The way to the snapshot actor, and to the transfers this node is the source of.
 #[derive(Clone)]
@@ -31,62 +34,56 @@ pub struct SnapshotHandle {
 
 pub(super) struct Shared {
     pub(super) raft: RaftSnapshots,
-    incoming: PathBuf,
-    seedings: Seedings,
-    downloads: Arc<Downloads>,
+    pub(super) incoming: PathBuf,
+    pub(super) downloads: Downloads,
 }
 
 impl SnapshotHandle {
-    pub(in crate::actors) fn new(
-        raft: RaftSnapshots,
-        config: SnapshotConfig,
-        incoming: PathBuf,
-    ) -> Self {
-        let seedings = Seedings::new(raft.clone(), config);
-        let downloads = Arc::new(Downloads::new(raft.clone()));
-        let shared = Arc::new(Shared { raft, incoming, seedings, downloads });
+    pub(in crate::actors) fn new(raft: RaftSnapshots, incoming: PathBuf) -> Self {
+        let downloads = Downloads::new(raft.clone());
+        let shared = Arc::new(Shared { raft, incoming, downloads });
         Self { mailbox: Mailbox::new(WAITING_MAX), shared }
     }
 
     /// A peer offers a snapshot and is told where to start.
     pub async fn offer(&self, offer: SnapshotOffer) -> Result<SnapshotProgress, PeerRefusal> {
-        self.ask(|reply, slot| SnapshotMessage::Offer(Box::new(offer), reply, slot)).await
+        self.apply(|reply| ApplyMessage::Offer(Box::new(offer), reply)).await
     }
 
     /// A peer sends a piece and is told where to go on.
     pub async fn chunk(&self, chunk: SnapshotChunk) -> Result<SnapshotProgress, PeerRefusal> {
-        self.ask(|reply, slot| SnapshotMessage::Chunk(chunk, reply, slot)).await
+        self.apply(|reply| ApplyMessage::Chunk(chunk, reply)).await
     }
 
     /// A peer says that all was sent. Returns this node's vote once the snapshot is installed.
     pub async fn install(&self, digest: [u8; 32]) -> Result<Vote, PeerRefusal> {
-        self.ask(|reply, slot| SnapshotMessage::Install(digest, reply, slot)).await
+        self.apply(|reply| ApplyMessage::Install(digest, reply)).await
     }
 
     /// A peer says that no snapshot will come: removes what was received.
     pub async fn abandon_received(&self) -> Result<(), PeerRefusal> {
-        self.ask(SnapshotMessage::Abandon).await
+        self.apply(ApplyMessage::Abandon).await
     }
 
     /// What this node holds.
     pub async fn status(&self) -> Result<SnapshotStatus, PeerRefusal> {
         let raft = &self.shared.raft;
         let incoming = self.shared.incoming.clone();
-        let parts = tokio::task::spawn_blocking(move || parts::list(&incoming)).await;
-        let parts = parts.unwrap_or_else(|error| Err(error.into()));
+        let parts = blocking(move || parts::list(&incoming)).await;
         let parts = parts.map_err(|error| PeerRefusal::Storage { reason: error.to_string() })?;
         let files = raft.state().snapshots().iter().map(name_of).collect();
         Ok(SnapshotStatus { vote: raft.vote_now(), held: raft.applied_log_id(), parts, files })
     }
 
+    /// Asks the actor for a preseeding. Whatever becomes of the request is reported to its sender.
+    pub fn preseed(&self, preseed: Preseed) {
+        // A request that is dropped reports its own failure.
+        let _ = self.mailbox.send(|slot| SnapshotMessage::Preseed(preseed, slot));
+    }
+
     /// The leader has this node give a snapshot to another, or asks how far that is.
-    /// Refused while this node does not trust its state.
-    pub fn seed(&self, request: SeedRequest) -> Result<SeedReport, PeerRefusal> {
-        let trust = self.shared.raft.trust();
-        if !trust.may(Duty::Gives) {
-            return Err(PeerRefusal::Untrusted { reason: trust.describe() });
-        }
-        self.shared.seedings.seed(request)
+    pub async fn seed(&self, request: SeedRequest) -> Result<SeedReport, PeerRefusal> {
+        self.ask(|reply, slot| SnapshotMessage::Transfer(request, reply, slot)).await
     }
 
     /// Returns a snapshot of everything that this node has applied.
@@ -97,7 +94,12 @@ impl SnapshotHandle {
         let raft = &self.shared.raft;
         raft.trust().check_gives()?;
         let applied = raft.applied_log_id().map_or(0, |applied| applied.index);
-        export(raft.clone(), applied).await
+        self.export_from(applied).await
+    }
+
+    /// Returns why this node's log does not continue a state that ends at `held`; none when it does.
+    pub async fn log_gap(&self, held: LogId) -> Option<String> {
+        self.shared.raft.continues(held).await.err().map(|gap| gap.to_string())
     }
 
     /// Gives free room of the state back to the disk.
@@ -122,7 +124,7 @@ impl SnapshotHandle {
         &self,
         request: SnapshotOpenRequest,
     ) -> Result<SnapshotOpened, RequestError> {
-        self.shared.downloads.open(request).await
+        self.shared.downloads.open(request, async |least| self.export_from(least).await).await
     }
 
     /// A client reads a piece of a snapshot that it opened.
@@ -135,6 +137,19 @@ impl SnapshotHandle {
         offset_bytes: u64,
     ) -> Result<SnapshotPiece, RequestError> {
         self.shared.downloads.read(digest, offset_bytes).await
+    }
+
+    async fn export_from(&self, least: u64) -> Result<SnapshotFile, RequestError> {
+        self.mailbox
+            .ask("snapshot", |reply, slot| SnapshotMessage::Export(least, reply, slot))
+            .await
+    }
+
+    async fn apply<T>(
+        &self,
+        message: impl FnOnce(Reply<T>) -> ApplyMessage,
+    ) -> Result<T, PeerRefusal> {
+        self.ask(|reply, slot| SnapshotMessage::Apply(message(reply), Some(slot))).await
     }
 
     async fn ask<T>(

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! leader                     source (a follower, or the leader)        target (not yet a member)
-//! preseed ── seed, polled ──> seeding: export (shared) ── status ────> what it holds
-//!                                      offer, pieces  ────────────────> actor: incoming/DIGEST.part
+//! preseed ── seed, polled ──> transfer: export (shared) ── status ───> what it holds
+//!                                      offer, pieces  ────────────────> apply: incoming/DIGEST.part
 //!         <── how far it is ──         install        ────────────────> verify, build, switch
 //! ```
 //!
-//! Reading order: [`preseed`](SnapshotHandle::preseed) (the leader's side: choosing a source and
-//! following it), `seeding` (the source's side), `actors/transfer` (sending), `actor`, `parts` and
-//! `ahead` (the target's side).
+//! Reading order: `actor` (its messages), `preseed` (the leader's side: choosing a source and
+//! following it), `transfer` (the source's side, which sends with `actors/transfer`), `apply`, `parts`
+//! and `ahead` (the target's side), `export` (snapshots for clients and backups).
 //!
 //! # What must stay true
 //! - A transfer is named by the digest of the file. The target keeps what it has received; a source
@@ -21,15 +21,16 @@
 
 mod actor;
 mod ahead;
-mod downloads;
+mod apply;
+mod export;
 mod handle;
 pub(crate) mod parts;
 mod preseed;
-mod seeding;
 mod sources;
+mod transfer;
 
 #[cfg(test)]
 pub(super) use actor::SnapshotMessage;
 pub(super) use actor::{SnapshotActor, SnapshotArgs};
 pub use handle::SnapshotHandle;
-pub use preseed::{PreseedError, PreseedProgress, PreseedTarget};
+pub use preseed::{Preseed, PreseedError, PreseedEvent, PreseedProgress, PreseedTarget};

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::handle::SnapshotHandle;
-use super::seeding::{UNASKED_MAX, is_over};
 use super::sources::{Candidate, name_of, order};
+use super::transfer::{UNASKED_MAX, is_over};
+use crate::failpoint::crash_point;
 use crate::rpc::peer::{
     Lane, PeerCallError, PeerRefusal, SeedFailure, SeedPhase, SeedReport, SeedRequest,
 };
@@ -41,6 +43,9 @@ pub enum PreseedError {
     /// This node does not lead, or no longer does.
     #[error("this node does not lead the cluster; ask the leader")]
     NotLeader,
+    /// The snapshot actor did not take the request, or failed meanwhile.
+    #[error("the snapshot actor was interrupted")]
+    Interrupted,
     /// The last source that was asked could not do it.
     #[error("node {target} was not given a snapshot by node {source_id}: {failure}")]
     Failed {
@@ -51,16 +56,6 @@ pub enum PreseedError {
         /// Why.
         failure: SeedFailure,
     },
-}
-
-impl PreseedError {
-    /// Whether asking again may help, without anybody having changed something.
-    pub fn may_resume(&self) -> bool {
-        match self {
-            Self::NotLeader => false,
-            Self::Failed { failure, .. } => !is_final(failure),
-        }
-    }
 }
 
 /// Whether another source would meet the same failure.
@@ -85,28 +80,116 @@ pub struct PreseedProgress {
     pub report: Option<SeedReport>,
 }
 
-impl SnapshotHandle {
-    /// Has `target` given a verified snapshot, and returns the last entry that it then holds. On
-    /// the leader only. Called again it goes on where it was; dropped, it is given up.
-    ///
-    /// The leader's log must be held from what it has now on (the caller's hold): a snapshot that
-    /// the log has left behind is replaced by another, a few times.
-    ///
-    /// # Errors
-    /// See [`PreseedError`]. What the target has received stays there:
-    /// [`abandon_preseed`](Self::abandon_preseed) removes it.
-    pub async fn preseed(
-        &self,
-        target: &PreseedTarget,
+/// What the sender of a [`Preseed`] is told, in this order. With another source or another file,
+/// it begins again. A target that holds a usable state already is only `Applied`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PreseedEvent {
+    /// A member has exported a snapshot.
+    Exported {
+        /// The member.
+        source: NodeId,
+        /// The size of the file.
+        bytes: u64,
+    },
+    /// The target has the whole file.
+    Transferred,
+    /// The target has verified and applied the state up to this entry. The last event.
+    Applied(LogId),
+    /// It did not work. The last event. What the target has received stays there, until
+    /// [`SnapshotHandle::abandon_preseed`].
+    Failed(PreseedError),
+}
+
+/// A request to have a node given a verified snapshot, on the leader. Asked again, it goes on where
+/// it was.
+///
+/// The leader's log must be held from what it has now on (the sender's hold): a snapshot that the
+/// log has left behind is replaced by another, a few times.
+pub struct Preseed {
+    target: PreseedTarget,
+    join_id: u64,
+    progress: watch::Sender<PreseedProgress>,
+    cancelled: CancellationToken,
+    report: Box<dyn Fn(PreseedEvent) + Send + Sync>,
+    /// How many of `Exported` and `Transferred` were reported of the current file.
+    reported: u8,
+    /// The last event, which is reported when the request is dropped, however that comes about.
+    last: PreseedEvent,
+}
+
+impl Preseed {
+    /// Creates a request that calls `report` with each event, until `cancelled` gives it up.
+    pub fn new(
+        target: PreseedTarget,
         join_id: u64,
-        progress: &watch::Sender<PreseedProgress>,
-    ) -> Result<LogId, PreseedError> {
+        cancelled: CancellationToken,
+        report: impl Fn(PreseedEvent) + Send + Sync + 'static,
+    ) -> Self {
+        let (progress, report) = (watch::Sender::default(), Box::new(report));
+        let last = PreseedEvent::Failed(PreseedError::Interrupted);
+        Self { target, join_id, progress, cancelled, report, reported: 0, last }
+    }
+
+    /// Follows the bytes that are sent, which change too often for a message each.
+    pub fn progress(&self) -> watch::Receiver<PreseedProgress> {
+        self.progress.subscribe()
+    }
+
+    /// Reports what a source has done since it was asked last.
+    fn advance(&mut self, source: NodeId, report: SeedReport) {
+        let reached = match report.phase {
+            SeedPhase::Exporting | SeedPhase::Failed(_) => 0,
+            SeedPhase::Transferring => 1,
+            SeedPhase::Installing | SeedPhase::Done(_) => 2,
+        };
+        if let Some(file) = report.snapshot {
+            let before = self.progress.borrow().report.as_ref().and_then(|report| report.snapshot);
+            if before != Some(file) {
+                self.reported = 0;
+            }
+            let events = [
+                PreseedEvent::Exported { source, bytes: file.size_bytes },
+                PreseedEvent::Transferred,
+            ];
+            events
+                .into_iter()
+                .take(reached.into())
+                .skip(self.reported.into())
+                .for_each(&self.report);
+            self.reported = reached;
+        }
+        self.progress
+            .send_replace(PreseedProgress { source_id: Some(source), report: Some(report) });
+    }
+}
+
+impl Drop for Preseed {
+    fn drop(&mut self) {
+        (self.report)(self.last.clone());
+    }
+}
+
+impl SnapshotHandle {
+    /// Does what is asked, as a job of the actor.
+    pub(super) async fn run_preseed(self, mut preseed: Preseed) {
+        crash_point("join.seed");
+        let cancelled = preseed.cancelled.clone();
+        if let Some(seeded) = cancelled.run_until_cancelled(self.try_sources(&mut preseed)).await {
+            crash_point("join.seeded");
+            preseed.last = seeded.map_or_else(PreseedEvent::Failed, PreseedEvent::Applied);
+        }
+    }
+
+    /// Returns the last entry that the target holds in the end.
+    async fn try_sources(&self, preseed: &mut Preseed) -> Result<LogId, PreseedError> {
+        let target = &preseed.target.clone();
         if let Some(held) = self.held_by(target).await {
             return Ok(held);
         }
         let mut last = PreseedError::NotLeader;
         for source in self.sources(target).await {
-            let outcome = self.seed_from(&source, target, join_id, progress).await;
+            preseed.reported = 0;
+            let outcome = self.seed_from(&source, preseed).await;
             match outcome {
                 Err(PreseedError::Failed { ref failure, .. }) if !is_final(failure) => {
                     tracing::warn!(source = source.node_id, %failure, "asking another source");
@@ -171,10 +254,9 @@ impl SnapshotHandle {
     async fn seed_from(
         &self,
         source: &Candidate,
-        target: &PreseedTarget,
-        join_id: u64,
-        progress: &watch::Sender<PreseedProgress>,
+        preseed: &mut Preseed,
     ) -> Result<LogId, PreseedError> {
+        let (target, join_id) = (preseed.target.clone(), preseed.join_id);
         let failed = |failure| PreseedError::Failed {
             target: target.node_id,
             source_id: source.node_id,
@@ -182,12 +264,11 @@ impl SnapshotHandle {
         };
         let mut answered = Instant::now();
         loop {
-            match self.ask_source(source, target, join_id).await? {
+            match self.ask_source(source, &target, join_id).await? {
                 Ok(report) => {
                     answered = Instant::now();
                     let over = is_over(&report).then(|| report.phase.clone());
-                    let (source_id, report) = (Some(source.node_id), Some(report));
-                    progress.send_replace(PreseedProgress { source_id, report });
+                    preseed.advance(source.node_id, report);
                     match over {
                         Some(SeedPhase::Done(log_id)) => return Ok(log_id),
                         Some(SeedPhase::Failed(failure)) => return Err(failed(failure)),
@@ -222,7 +303,7 @@ impl SnapshotHandle {
             purged_index: raft.purged_index(),
         };
         Ok(match &source.peer_addr {
-            None => self.seed(request).map_err(|refusal: PeerRefusal| refusal.into()),
+            None => self.seed(request).await.map_err(|refusal: PeerRefusal| refusal.into()),
             Some(peer_addr) => {
                 let lane = raft.connection(source.node_id, peer_addr, Lane::Snapshot);
                 lane.seed(request, POLL_MAX).await

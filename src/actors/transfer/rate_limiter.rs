@@ -1,8 +1,9 @@
 //! Limits how fast snapshots are sent: one limit for all transfers from this node.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// Lets bytes through at a rate. Clones share it.
@@ -31,7 +32,7 @@ impl RateLimiter {
         if self.bytes_per_second == 0 {
             return None;
         }
-        let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut next = self.next.lock();
         let begins = next.map_or(now, |next| next.max(now));
         let takes = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         *next = Some(begins + takes);

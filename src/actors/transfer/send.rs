@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::rate_limiter::RateLimiter;
 use crate::rpc::peer::{PeerCallError, PeerConnection, SnapshotChunk, SnapshotOffer};
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
+use crate::runtime::blocking;
 use crate::storage::snapshot::SnapshotFile;
 use crate::types::Vote;
 
@@ -100,7 +101,7 @@ pub(in crate::actors) async fn read_piece(
     offset_bytes: u64,
 ) -> Result<Bytes, SendError> {
     let reader = file.clone();
-    let read = tokio::task::spawn_blocking(move || {
+    let read = blocking(move || {
         let mut piece = vec![0; SNAPSHOT_CHUNK_BYTES_MAX];
         let length = reader.read_at(&mut piece, offset_bytes)?;
         piece.truncate(length);
@@ -111,9 +112,8 @@ pub(in crate::actors) async fn read_piece(
         SendError::Unreadable { path, reason }
     };
     match read.await {
-        Ok(Ok(bytes)) if bytes.is_empty() => Err(unreadable("it ends too early".to_owned())),
-        Ok(Ok(bytes)) => Ok(bytes),
-        Ok(Err(error)) => Err(unreadable(error.to_string())),
+        Ok(bytes) if bytes.is_empty() => Err(unreadable("it ends too early".to_owned())),
+        Ok(bytes) => Ok(bytes),
         Err(error) => Err(unreadable(error.to_string())),
     }
 }

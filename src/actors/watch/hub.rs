@@ -13,8 +13,9 @@
 //! - While there is no watch the hub reads nothing: a put costs nothing for it.
 //! - What is held is bounded: the events of the last revisions, and a few numbers for each watch.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use super::index::WatchIndex;
@@ -53,8 +54,7 @@ struct HubState {
 
 impl WatchHub {
     fn state(&self) -> MutexGuard<'_, HubState> {
-        // Every change of it is whole by itself.
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.state.lock()
     }
 
     /// Ends every wait for something to tell: the node stops.

@@ -13,13 +13,13 @@ mod recent;
 use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 pub use hub::WatchHub;
 pub(crate) use one_watch::{ReadyWatches, Watch};
 
 use super::raft::RaftHandle;
+use crate::runtime::{Tasks, blocking};
 use crate::types::RequestError;
 
 /// The pause after the state could not be read.
@@ -41,38 +41,32 @@ pub struct WatchArgs {
     pub raft: RaftHandle,
     /// Who wants to hear of it.
     pub hub: WatchHub,
+    /// Its tasks.
+    pub tasks: Tasks,
 }
 
-/// What the actor owns: the task that feeds the hub. Its successor goes on where the hub is.
-pub struct WatchState(JoinHandle<()>);
-
-impl Drop for WatchState {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-/// Feeds the hub.
+/// Feeds the hub, without a message for each write. Its successor goes on where the hub is.
 pub struct WatchActor;
 
 impl Actor for WatchActor {
     type Msg = WatchMessage;
-    type State = WatchState;
+    type State = ();
     type Arguments = WatchArgs;
 
     async fn pre_start(
         &self,
         _myself: ActorRef<WatchMessage>,
         args: WatchArgs,
-    ) -> Result<WatchState, ActorProcessingErr> {
-        Ok(WatchState(tokio::spawn(feed(args))))
+    ) -> Result<(), ActorProcessingErr> {
+        args.tasks.run_loop("feed", feed(args.raft, args.hub));
+        Ok(())
     }
 
     async fn handle(
         &self,
         _myself: ActorRef<WatchMessage>,
         message: WatchMessage,
-        _state: &mut WatchState,
+        _state: &mut (),
     ) -> Result<(), ActorProcessingErr> {
         match message {
             #[cfg(test)]
@@ -82,7 +76,7 @@ impl Actor for WatchActor {
 }
 
 /// Gives the hub what is applied, as it is. Ends with the state.
-async fn feed(WatchArgs { raft, hub }: WatchArgs) {
+async fn feed(raft: RaftHandle, hub: WatchHub) {
     let (mut applied, mut deletes) = (raft.applied(), raft.staged_deletes());
     let mut awaits = None;
     loop {
@@ -123,6 +117,5 @@ async fn feed_once(raft: &RaftHandle, hub: &WatchHub, settled: u64) -> Result<()
     if settled.saturating_sub(hub.seen()) <= READ_HERE_MAX && read(1)()? {
         return Ok(());
     }
-    let stopped = |_| RequestError::Unavailable { reason: "the node is stopping".to_owned() };
-    tokio::task::spawn_blocking(read(usize::MAX)).await.map_err(stopped)?.map(drop)
+    blocking(read(usize::MAX)).await.map(drop)
 }

@@ -4,9 +4,10 @@
 //! one whose caller is slow reads the history from where it is, like one that starts in the past.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::types::{CreateWatch, KeyRange, Principal, Revision, WatchId};
@@ -66,26 +67,26 @@ impl ReadyWatches {
 
     /// The next one, which is not ready any more from now on.
     pub(crate) fn take(&self) -> Option<Arc<Watch>> {
-        let watch = self.queue.lock().unwrap_or_else(PoisonError::into_inner).pop_front()?;
+        let watch = self.queue.lock().pop_front()?;
         watch.progress().is_queued = false;
         Some(watch)
     }
 
     /// Whether none has anything to tell.
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+        self.queue.lock().is_empty()
     }
 
     /// Lets go of watches that ended while they stood here, when these are many. There are `watches`.
     pub(crate) fn forget_ended(&self, watches: usize, is_known: impl Fn(&Arc<Watch>) -> bool) {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.lock();
         if queue.len() > 2 * watches + ENDED_MAX {
             queue.retain(is_known);
         }
     }
 
     fn put(&self, watch: Arc<Watch>) {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner).push_back(watch);
+        self.queue.lock().push_back(watch);
         self.came.notify_one();
     }
 }
@@ -101,7 +102,7 @@ impl Watch {
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.lock()
     }
 
     /// A main revision changed a key of its range. Called in the order of revisions.
@@ -193,7 +194,7 @@ mod tests {
             Watch::new(create, Arc::clone(&ready)).touch(1);
             ready.forget_ended(0, |_| false);
         }
-        assert!(ready.queue.lock().unwrap().len() <= ENDED_MAX);
+        assert!(ready.queue.lock().len() <= ENDED_MAX);
     }
 
     #[test]

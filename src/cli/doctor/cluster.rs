@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use super::finding::Finding;
 use crate::client::Error;
-use crate::types::{Distrust, KeyRecord, Member, MemberRole, NodeStatus};
+use crate::types::{
+    ActorFailure, ActorHealth, Distrust, KeyRecord, Member, MemberRole, NodeStatus,
+};
 
 /// A member with more entries than this to apply is behind.
 const LAG_MAX: u64 = 2_000;
@@ -16,6 +18,8 @@ const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(2);
 const CLOCK_DIFFERENCE_REFUSED: Duration = Duration::from_secs(15 * 60);
 /// A member that uses more of its space is nearly full, in percent.
 const SPACE_USED_MAX: u64 = 80;
+/// An actor that failed longer ago than this has recovered, in seconds.
+const FAILURE_AGE_MAX: u64 = 3_600;
 /// A key that ends sooner should be replaced now.
 const KEY_ENDS_WITHIN: Duration = Duration::from_secs(14 * 86_400);
 
@@ -24,6 +28,8 @@ pub(super) struct Asked {
     pub(super) members: Vec<Member>,
     /// By client address.
     pub(super) each: Vec<(String, Result<NodeStatus, Error>)>,
+    /// By client address, of the members that report them.
+    pub(super) actors: Vec<(String, Vec<ActorHealth>)>,
     /// The access keys, as far as the caller may see them.
     pub(super) keys: Vec<KeyRecord>,
     /// This machine's clock when the members were asked, since 1970.
@@ -45,6 +51,7 @@ pub(super) fn examine(asked: &Asked) -> Vec<Finding> {
         findings.extend([versions(&statuses), lag(&statuses), space(&statuses)]);
         findings.push(clocks(&statuses, asked.now, asked.took));
     }
+    findings.extend(actors(&asked.actors));
     findings.extend(keys(&asked.keys, asked.now));
     findings
 }
@@ -95,6 +102,40 @@ fn distrust(status: &NodeStatus) -> Option<Finding> {
     let found = format!("{} does not trust its data: {}", status.name, reasons.join(", "));
     let advice = "it repairs itself from the others; see docs/operations/repair.md if it lasts";
     (!reasons.is_empty()).then(|| Finding::failed("data", found, advice))
+}
+
+fn actors(members: &[(String, Vec<ActorHealth>)]) -> Vec<Finding> {
+    let all =
+        || members.iter().flat_map(|(member, actors)| actors.iter().map(move |it| (member, it)));
+    let advice = "look for 'actor failed' in the node's log, and report it as a bug";
+    let trouble = |(member, actor): (&String, &ActorHealth)| {
+        let ActorHealth { name, failures, .. } = actor;
+        let stopped = actor.tasks.iter().find(|task| task.is_permanent && task.running == 0);
+        let recent = actor.last_failure.as_ref().filter(|it| it.ago_seconds <= FAILURE_AGE_MAX);
+        Some(match (stopped, recent) {
+            _ if !actor.is_running => {
+                Finding::failed("actors", format!("{member}: actor {name} is not running"), advice)
+            }
+            (Some(task), _) => {
+                let found = format!("{member}: task {} of actor {name} is not running", task.name);
+                Finding::failed("actors", found, advice)
+            }
+            (None, Some(ActorFailure { ago_seconds, reason })) => {
+                let found = format!(
+                    "{member}: actor {name} restarted {ago_seconds} s ago ({failures} in total): {}",
+                    reason.escape_debug()
+                );
+                Finding::warning("actors", found, advice)
+            }
+            (None, None) => return None,
+        })
+    };
+    let findings: Vec<_> = all().filter_map(trouble).collect();
+    if !findings.is_empty() || members.is_empty() {
+        return findings;
+    }
+    let restarts: u64 = all().map(|(_, actor)| actor.failures).sum();
+    vec![Finding::ok("actors", format!("all are running; {restarts} restarts"))]
 }
 
 fn versions(statuses: &[&NodeStatus]) -> Finding {
@@ -198,7 +239,7 @@ mod tests {
     use super::*;
     use crate::client::Failure;
     use crate::types::access::KeyLimits;
-    use crate::types::{ClusterId, NodeRole, SpaceUse};
+    use crate::types::{ClusterId, NodeRole, SpaceUse, TaskHealth};
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
@@ -234,7 +275,14 @@ mod tests {
         };
         let each = (1..=3).map(|id| (format!("10.0.0.{id}:4601"), Ok(status(id)))).collect();
         let members = (1..=3).map(member).collect();
-        Asked { members, each, keys: Vec::new(), now: NOW, took: Duration::from_millis(5) }
+        Asked {
+            members,
+            each,
+            actors: Vec::new(),
+            keys: Vec::new(),
+            now: NOW,
+            took: Duration::from_millis(5),
+        }
     }
 
     /// What is not as it should be, after somebody has planted a trouble.
@@ -288,6 +336,20 @@ mod tests {
             change(asked, 1, |it| it.untrusted = vec![Distrust::StateDiffers { index: 1 }]);
         });
         assert_eq!(damaged, [("data", Failed)]);
+        let actor = |change: fn(&mut ActorHealth)| {
+            let task = TaskHealth { is_permanent: true, running: 1, ..TaskHealth::default() };
+            let mut actor =
+                ActorHealth { is_running: true, tasks: vec![task], ..Default::default() };
+            change(&mut actor);
+            troubles(|asked| asked.actors = vec![("10.0.0.1:4601".into(), vec![actor])])
+        };
+        assert_eq!(actor(|_| {}), []);
+        assert_eq!(actor(|actor| actor.is_running = false), [("actors", Failed)]);
+        assert_eq!(actor(|actor| actor.tasks[0].running = 0), [("actors", Failed)]);
+        assert_eq!(
+            actor(|actor| actor.last_failure = Some(Default::default())),
+            [("actors", Warning)]
+        );
         let key = |ends_seconds| KeyRecord {
             id: "K".into(),
             user: "ann".into(),

@@ -17,6 +17,8 @@ use super::failure::CommandError;
 use super::global::Global;
 use super::terminal::Terminal;
 use crate::clock;
+use crate::types::NodeStatus;
+use crate::types::command_format::COMMAND_FORMAT_FIRST;
 
 /// `doctor`.
 #[derive(Clone, Debug, Args)]
@@ -66,7 +68,19 @@ async fn ask(global: &Global) -> Result<Asked, CommandError> {
     let each = global.at(addresses).client_for_one()?.build()?.cluster().status_of_each().await;
     // Only those who manage users may list the keys.
     let keys = client.access().keys().await.unwrap_or_default();
-    Ok(Asked { members, each, keys, now: before, took: started.elapsed() })
+    let took = started.elapsed();
+    // Older releases close the connection at a call that they do not know.
+    let is_current = |status: &NodeStatus| status.reads_format > COMMAND_FORMAT_FIRST;
+    let current = each.iter().filter(|(_, status)| status.as_ref().is_ok_and(is_current));
+    let current: Vec<_> = current.map(|(address, _)| address.clone()).collect();
+    let mut actors = Vec::new();
+    if !current.is_empty() {
+        let asked = global.at(current).client_for_one()?.build()?.cluster().actors_of_each().await;
+        actors.extend(
+            asked.into_iter().filter_map(|(address, actors)| Some((address, actors.ok()?))),
+        );
+    }
+    Ok(Asked { members, each, actors, keys, now: before, took })
 }
 
 fn show(

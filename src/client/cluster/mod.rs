@@ -12,6 +12,7 @@ use super::call::{Call, Request, unexpected};
 use super::connection::Store;
 use super::error::Error;
 use super::handle::{Client, Inner};
+use crate::types::ActorHealth;
 use crate::types::{
     ClusterRequest, ClusterResponse, Defragmented, JoinStatus, JoinTarget, Member, NodeStatus,
     RateSample,
@@ -61,6 +62,17 @@ impl Cluster {
             let ask = |store: Store, context| async move { store.rates(context).await };
             let rates = inner.ask(endpoint, inner.timeout, ask).await;
             (inner.pool.address(endpoint).to_owned(), rates)
+        });
+        join_all(asked).await
+    }
+
+    /// How the actors and background tasks of the node behind each endpoint are, as for
+    /// [`status_of_each`](Self::status_of_each). A node of release 9167f3d does not answer this.
+    pub async fn actors_of_each(&self) -> Vec<(String, Result<Vec<ActorHealth>, Error>)> {
+        let inner = &self.client.inner;
+        let asked = (0..inner.pool.len()).map(|endpoint| async move {
+            let ask = |store: Store, context| async move { store.actors(context).await };
+            (inner.pool.address(endpoint).to_owned(), inner.ask(endpoint, inner.timeout, ask).await)
         });
         join_all(asked).await
     }

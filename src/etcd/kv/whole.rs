@@ -36,6 +36,7 @@ use crate::etcd::wire::etcdserverpb::{
     RangeRequest as RangeMessage, RangeResponse as ResponseMessage, RangeStreamResponse,
 };
 use crate::etcd::wire::mvccpb::KeyValue;
+use crate::runtime::Tasks;
 use crate::service::{Caller, Pages, RangeSizeRequest, SortedRangeRequest, at};
 use crate::types::{OperationError, RangeRequest, RangeResponse, RequestError, VersionMeta};
 
@@ -89,7 +90,11 @@ async fn large(
         let page = pages.next().await.transpose()?;
         Some((page.map(|page| encode(&pairs(page))).map_err(Failure::from), pages))
     });
-    Ok(Framed::begin(&begin, bytes, exactly(bytes, handed_over(parts, room, within))))
+    Ok(Framed::begin(
+        &begin,
+        bytes,
+        exactly(bytes, handed_over(api.service.tasks(), parts, room, within)),
+    ))
 }
 
 /// Sends a range that takes more than a page and has to be sorted.
@@ -112,7 +117,11 @@ async fn sorted(
         let part = ResponseMessage { kvs, ..ResponseMessage::default() };
         (!part.kvs.is_empty()).then(|| (Ok(encode(&part)), left))
     });
-    Ok(Framed::begin(&begin, bytes, exactly(bytes, handed_over(parts, room, within))))
+    Ok(Framed::begin(
+        &begin,
+        bytes,
+        exactly(bytes, handed_over(api.service.tasks(), parts, room, within)),
+    ))
 }
 
 /// Waits until there is room for a response that takes more than a page.
@@ -132,12 +141,13 @@ fn too_large(bytes_max: u64) -> Failure {
 /// Makes the parts of a response as fast as the client takes them. One that takes nothing for as long
 /// as a call may take gets no more.
 fn handed_over(
+    tasks: &Tasks,
     parts: impl Stream<Item = Result<Bytes, Failure>> + Send + 'static,
     room: OwnedSemaphorePermit,
     within: Duration,
 ) -> Receiver<Result<Bytes, Failure>> {
     let (send, receive) = mpsc::channel(1);
-    tokio::spawn(async move {
+    tasks.run_request("etcd-range", async move {
         let _room = room;
         let mut parts = parts.boxed();
         while let Some(part) = parts.next().await {
@@ -192,7 +202,7 @@ pub(in crate::etcd) fn range_stream(
     mut requests: Requests<RangeMessage>,
 ) -> Responses<RangeStreamResponse> {
     let (send, receive) = mpsc::channel(1);
-    tokio::spawn(async move {
+    api.service.tasks().clone().run_request("etcd-range", async move {
         let Some(Ok(request)) = requests.next().await else { return };
         let sent = async {
             let (caller, within) = (context.caller()?, context.within);

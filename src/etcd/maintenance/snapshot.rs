@@ -39,7 +39,7 @@ pub(in crate::etcd) fn snapshot(
     _requests: Requests<SnapshotRequest>,
 ) -> Responses<SnapshotResponse> {
     let (send, receive) = mpsc::channel(1);
-    tokio::spawn(async move {
+    api.service.tasks().clone().run_request("etcd-snapshot", async move {
         if let Err(failure) = copy(&api, &context, &send).await {
             // The client may have gone.
             let _ = send.send(Err(failure)).await;

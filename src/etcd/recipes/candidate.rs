@@ -50,7 +50,13 @@ impl Candidate {
         // it then.
         let context = Context { within: api.timeout, ..context.clone() };
         let entering = Self::write(Arc::clone(api), context, name, lease, value);
-        tokio::spawn(entering).await.unwrap_or(Err(Failure::OUTCOME_UNKNOWN))
+        api.service
+            .tasks()
+            .run_request("etcd-campaign", entering)
+            .await
+            .ok()
+            .flatten()
+            .unwrap_or(Err(Failure::OUTCOME_UNKNOWN))
     }
 
     async fn write(
@@ -147,7 +153,7 @@ impl Drop for Candidate {
         }
         let (api, context) = (Arc::clone(&self.api), self.context.clone());
         let (key, revision) = (self.key.clone(), self.revision);
-        tokio::spawn(async move {
+        self.api.service.tasks().run_request("etcd-resign", async move {
             if let Err(error) = remove(&api, &context, key, revision).await {
                 tracing::debug!(%error, "a waiting key stays until its lease ends");
             }

@@ -130,7 +130,7 @@ pub(in crate::etcd) fn observe(
     mut requests: Requests<LeaderRequest>,
 ) -> Responses<LeaderResponse> {
     let (send, receive) = mpsc::channel(1);
-    tokio::spawn(async move {
+    api.service.tasks().clone().run_request("etcd-observe", async move {
         let Some(request) = requests.next().await else { return };
         let followed = async { follow(&api, &context, &request?.name, &send).await };
         let followed = tokio::select! {

@@ -40,6 +40,8 @@ pub(super) fn watch(
     requests: Requests<WatchRequest>,
 ) -> Responses<WatchResponse> {
     let (send, receive) = mpsc::channel(WAITING_MAX);
-    tokio::spawn(Conversation::new(api, context, send).hold(requests));
+    api.service
+        .tasks()
+        .run_request("etcd-watch", Conversation::new(api.clone(), context, send).hold(requests));
     unfold(receive, async |mut receive| Some((receive.recv().await?, receive))).boxed()
 }

@@ -40,6 +40,7 @@ pub use protocol::{Connection, PlainConnection, Protocol, SetupError};
 pub use stop::StopSignal;
 
 use super::tls::TlsServer;
+use crate::runtime::Tasks;
 use acceptor::Acceptor;
 use stop::StopSender;
 
@@ -68,6 +69,8 @@ pub struct Listener {
     socket: TcpListener,
     local_addr: SocketAddr,
     tls: Option<TlsServer>,
+    /// Who owns the accept loop, and under which name.
+    owner: (Tasks, &'static str),
 }
 
 impl Listener {
@@ -79,7 +82,9 @@ impl Listener {
         let bound = TcpListener::bind(address).await;
         let bound = bound.and_then(|socket| Ok((socket.local_addr()?, socket)));
         match bound {
-            Ok((local_addr, socket)) => Ok(Self { socket, local_addr, tls: None }),
+            Ok((local_addr, socket)) => {
+                Ok(Self { socket, local_addr, tls: None, owner: (Tasks::default(), "listener") })
+            }
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
                 Err(ListenError::InUse { address: address.to_owned() })
             }
@@ -103,6 +108,12 @@ impl Listener {
         Self { tls, ..self }
     }
 
+    /// Makes the accept loop one of `tasks`, called `name`.
+    #[must_use]
+    pub fn owned_by(self, tasks: &Tasks, name: &'static str) -> Self {
+        Self { owner: (tasks.clone(), name), ..self }
+    }
+
     /// Returns the bound address, with the actual port if port 0 was requested.
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
@@ -110,10 +121,10 @@ impl Listener {
 
     /// Serves every connection with `protocol`, on the current tokio runtime.
     pub fn serve(self, protocol: impl Protocol, limits: ConnectionLimits) -> ListenerHandle {
-        let Self { socket, local_addr, tls } = self;
+        let Self { socket, local_addr, tls, owner: (tasks, name) } = self;
         let (stop, stopped) = stop::channel();
         let acceptor = Acceptor::new(protocol, limits, tls, stopped);
-        ListenerHandle { local_addr, stop, accepting: tokio::spawn(acceptor.run(socket)) }
+        ListenerHandle { local_addr, stop, accepting: tasks.run_job(name, acceptor.run(socket)) }
     }
 }
 
@@ -123,7 +134,7 @@ pub struct ListenerHandle {
     local_addr: SocketAddr,
     stop: StopSender,
     /// Returns whether every connection ended by itself.
-    accepting: JoinHandle<bool>,
+    accepting: JoinHandle<Option<bool>>,
 }
 
 impl ListenerHandle {
@@ -137,6 +148,6 @@ impl ListenerHandle {
     pub async fn stop(self, grace: Duration) -> bool {
         self.stop.send(grace);
         // That the task panicked is in the log already.
-        self.accepting.await.unwrap_or(false)
+        self.accepting.await.ok().flatten().unwrap_or(false)
     }
 }

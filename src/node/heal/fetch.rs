@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use crate::actors::snapshot::parts;
 use crate::rpc::api::{SnapshotInfo, SnapshotOpenRequest, SnapshotOpened, SnapshotReadRequest};
 use crate::rpc::peer::{PeerCallError, PeerConnection};
+use crate::runtime::blocking;
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::{DataDir, StorageError};
 
@@ -61,9 +62,9 @@ pub(super) async fn fetch(
     }
     let path = parts::path(&incoming, &info.digest);
     receive(peer, &info, &incoming, &path).await?;
-    let opened = tokio::task::spawn_blocking(move || SnapshotFile::open(&path)).await;
+    let opened = blocking(move || SnapshotFile::open(&path)).await;
     match opened {
-        Ok(Ok(file)) if file.digest() == info.digest => Ok(file),
+        Ok(file) if file.digest() == info.digest => Ok(file),
         _ => {
             discard(directory, &info.digest);
             Err(FetchError::Damaged)
@@ -124,8 +125,7 @@ async fn receive(
         // A blocking write is acceptable, because nothing else runs on this node.
         file.write_all(&piece.bytes).map_err(failed)?;
     }
-    let synced = tokio::task::spawn_blocking(move || file.sync_all()).await;
-    synced.unwrap_or_else(|error| Err(error.into())).map_err(failed)
+    blocking(move || file.sync_all()).await.map_err(failed)
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ use crate::http::{HttpServer, Readiness};
 use crate::net::Listener;
 use crate::rpc::peer::{Lane, PeerConnections, PeerDialer};
 use crate::rpc::transport;
+use crate::runtime::blocking;
 use crate::storage::repair::{DistrustMark, PeerBook, least_index, replace_state};
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::{DataDir, StorageError};
@@ -64,8 +65,7 @@ pub(super) async fn heal(
     found: &StorageError,
 ) -> Result<(), StartError> {
     let directory = config.data_dir.clone();
-    let opened = tokio::task::spawn_blocking(move || DataDir::open_existing(&directory)).await;
-    let directory = opened.map_err(|error| StartError::Runtime(error.into()))??;
+    let directory = blocking(move || DataDir::open_existing(&directory)).await?;
     let reason = reason_of(&directory, found)?;
     let trust = Trust::new();
     trust.distrust(reason.clone());

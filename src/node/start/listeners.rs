@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use crate::config::{ListenEtcd, NodeConfig, OptionalListener};
 use crate::net::{ListenError, Listener};
 use crate::node::tls::Certificates;
+use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
 
 /// What is spoken over TLS on the port for HTTP.
@@ -34,7 +35,11 @@ pub(super) struct BoundAddresses {
 
 impl Listeners {
     /// Binds every port, with TLS where it is configured.
-    pub(super) async fn bind(config: &NodeConfig, tls: &Certificates) -> Result<Self, ListenError> {
+    pub(super) async fn bind(
+        config: &NodeConfig,
+        tls: &Certificates,
+        tasks: &Tasks,
+    ) -> Result<Self, ListenError> {
         let client = Listener::bind(&config.listen_client.to_string()).await?;
         let peer = Listener::bind(&config.listen_peer.to_string()).await?;
         let http = Listener::bind(&config.listen_http.to_string()).await?;
@@ -43,11 +48,11 @@ impl Listeners {
         let metrics = bind_optional(config.listen_metrics, "--listen-metrics").await?;
         let tls_for = |protocols| tls.http.clone().map(|tls| tls.with_protocols(protocols));
         Ok(Self {
-            client: client.with_tls(tls.client.clone()),
-            peer: peer.with_tls(tls.peer.clone()),
-            http: http.with_tls(tls_for(HTTP)),
-            etcd: etcd.map(|etcd| etcd.with_tls(tls_for(ETCD))),
-            metrics,
+            client: client.owned_by(tasks, "client-listener").with_tls(tls.client.clone()),
+            peer: peer.owned_by(tasks, "peer-listener").with_tls(tls.peer.clone()),
+            http: http.owned_by(tasks, "http-listener").with_tls(tls_for(HTTP)),
+            etcd: etcd.map(|etcd| etcd.owned_by(tasks, "etcd-listener").with_tls(tls_for(ETCD))),
+            metrics: metrics.map(|metrics| metrics.owned_by(tasks, "metrics-listener")),
         })
     }
 

@@ -8,7 +8,9 @@ use tokio::sync::watch;
 use super::prepared::Prepared;
 use super::running::Running;
 use crate::actors::raft::{self, Consensus, ConsensusParts, NodeDescription};
-use crate::actors::{NodeSupervisor, RateLimiter, RunningActors, SupervisorArgs, Trust};
+use crate::actors::{
+    NodeSupervisor, RAFT, RateLimiter, Registration, RunningActors, SupervisorArgs, Trust,
+};
 use crate::node::claims::{self, Claiming};
 use crate::node::error::StartError;
 use crate::node::faults::FaultSources;
@@ -40,7 +42,7 @@ pub(super) struct Opened {
 impl Prepared {
     /// Opens the data directory, and creates it if it is new.
     pub(super) async fn open(self) -> Result<Opened, StartError> {
-        let (fatal, failure) = FatalSink::channel();
+        let (fatal, failure) = FatalSink::owned_by(self.lifetime.tasks.root());
         let trust = Trust::new();
         let observer = Observer { metrics: self.metrics.clone(), trust: trust.clone() };
         let origin = self.origin.clone();
@@ -56,7 +58,12 @@ impl Prepared {
     fn start_audit(&self, storage: &OpenStorage) -> Result<AuditLog, StartError> {
         let config = &self.config.audit;
         let file = config.file.clone().unwrap_or_else(|| storage.directory.audit_path());
-        let started = AuditLog::start(file.clone(), config, self.metrics.clone());
+        let started = AuditLog::start(
+            file.clone(),
+            config,
+            self.metrics.clone(),
+            &self.lifetime.tasks.root(),
+        );
         started.map_err(|source| StartError::Audit { file, source })
     }
 }
@@ -68,6 +75,7 @@ impl Opened {
         let connections = self.connect_peers(&incarnations, &not_recognised);
         let data_dir = self.storage.directory.path().to_owned();
         registry::follow(
+            &self.prepared.lifetime.tasks.root(),
             &self.storage.state,
             connections.clone(),
             incarnations.clone(),
@@ -82,7 +90,7 @@ impl Opened {
         let identity = self.identity();
         let Self { prepared, storage, audit, trust, failure, .. } = self;
         let faults = FaultSources { storage: failure, trust, not_recognised, data_dir };
-        faults.report_to(&actors.supervisor);
+        faults.report_to(&prepared.lifetime.exit, &prepared.lifetime.tasks.root());
         counters::expect(&prepared.metrics, &actors.handles);
         let (log, state) = (storage.log.clone(), storage.state.clone());
         gauges::register(&prepared.metrics, actors.handles.clone(), log, state);
@@ -122,6 +130,7 @@ impl Opened {
             not_recognised: not_recognised.clone(),
             credentials: cluster_key.as_ref().map(|key| Arc::new(key.peer_signer())),
             tls: certificates.to_peers.clone(),
+            tasks: self.prepared.lifetime.tasks.root(),
             ..PeerDialer::new(self.identity())
         })
     }
@@ -159,7 +168,11 @@ impl Opened {
             trust: self.trust.clone(),
             fatal: self.fatal.clone(),
         };
-        claiming.begin(&self.storage.state, &self.own_peer_addrs());
+        claiming.begin(
+            &self.storage.state,
+            &self.own_peer_addrs(),
+            &self.prepared.lifetime.tasks.root(),
+        );
     }
 
     /// Refuses to go on with what a newer release wrote after its upgrade was finished.
@@ -186,8 +199,11 @@ impl Opened {
             },
             command_format: config.command_format,
             slow: Arc::new(
-                SlowLog::new(Duration::from_millis(config.limits.slow_request_ms))
-                    .told_to(config.otlp_endpoint.as_deref(), &held.name),
+                SlowLog::new(Duration::from_millis(config.limits.slow_request_ms)).told_to(
+                    config.otlp_endpoint.as_deref(),
+                    &held.name,
+                    &self.prepared.lifetime.tasks.root(),
+                ),
             ),
             config: config.raft.clone(),
             log: self.storage.log.clone(),
@@ -195,12 +211,14 @@ impl Opened {
             peers,
             rate_limiter: RateLimiter::new(config.snapshot.transfer_bytes_per_second),
             trust: self.trust.clone(),
+            tasks: self.prepared.lifetime.tasks.of(RAFT),
         };
         Ok(raft::start(parts).await?)
     }
 
     async fn start_actors(&self, consensus: Consensus) -> Result<RunningActors, StartError> {
-        let Prepared { config, addresses, cluster_key, metrics, .. } = &self.prepared;
+        let Prepared { config, addresses, cluster_key, metrics, certificates, lifetime, .. } =
+            &self.prepared;
         let held = self.storage.directory.identity();
         let args = SupervisorArgs {
             consensus,
@@ -208,20 +226,26 @@ impl Opened {
             history_config: config.history.clone(),
             snapshot_config: config.snapshot.clone(),
             incoming: self.storage.directory.incoming_path(),
-            address: PeerAddress {
-                name: held.name.clone(),
-                peer_addr: config.advertised_peer(addresses.peer),
+            backup_config: config.backup.clone(),
+            certificates: certificates.listeners(),
+            registration: Registration {
+                address: PeerAddress {
+                    name: held.name.clone(),
+                    peer_addr: config.advertised_peer(addresses.peer),
+                },
+                client_addr: config.advertised_client(addresses.client),
+                etcd_url: addresses.etcd.map_or_else(String::new, |etcd| config.etcd_url(etcd)),
+                incarnation: held.incarnation,
+                claim: self.started.claim,
             },
-            client_addr: config.advertised_client(addresses.client),
-            etcd_url: addresses.etcd.map_or_else(String::new, |etcd| config.etcd_url(etcd)),
-            incarnation: held.incarnation,
-            claim: self.started.claim,
             access: self.storage.state.access(),
             announced_joins_only: config.auth.announced_joins_only,
             cluster_key: cluster_key.clone(),
             listeners: vec![addresses.client, addresses.peer],
             metrics: metrics.clone(),
             storage: self.failure.clone(),
+            tasks: lifetime.tasks.clone(),
+            exit: lifetime.exit.clone(),
         };
         let started = NodeSupervisor::start(args).await;
         started.map_err(|error| StartError::Actor(error.to_string()))

@@ -1,6 +1,8 @@
 //! The first stage: the identity of the node is known, and its ports are bound.
 
+use super::Lifetime;
 use super::listeners::{BoundAddresses, Listeners};
+use crate::actors::Exit;
 use crate::auth::ClusterKey;
 use crate::config::{InitialCluster, NodeConfig};
 use crate::node::error::StartError;
@@ -9,6 +11,7 @@ use crate::node::storage;
 use crate::node::tls::Certificates;
 use crate::node::{joining, keys};
 use crate::rpc::transport::ConnectOptions;
+use crate::runtime::TaskTree;
 use crate::storage::Identity;
 use crate::telemetry::NodeMetrics;
 
@@ -16,6 +19,7 @@ use crate::telemetry::NodeMetrics;
 pub(super) struct Prepared {
     pub(super) config: NodeConfig,
     pub(super) metrics: NodeMetrics,
+    pub(super) lifetime: Lifetime,
     /// The keys of the cluster; none = requests are not authenticated.
     pub(super) cluster_key: Option<ClusterKey>,
     pub(super) certificates: Certificates,
@@ -39,7 +43,8 @@ impl Prepared {
         let cluster_key = keys::load(&config)?;
         metrics.insecure_no_auth(cluster_key.is_none());
         let certificates = Certificates::load(&config.tls)?;
-        let listeners = Listeners::bind(&config, &certificates).await?;
+        let lifetime = Lifetime { tasks: TaskTree::new(), exit: Exit::default() };
+        let listeners = Listeners::bind(&config, &certificates, &lifetime.tasks.root()).await?;
         listeners.warn_of_clear_text(&metrics);
         let addresses = listeners.addresses();
         let introduction =
@@ -56,6 +61,7 @@ impl Prepared {
         let prepared = Self {
             config,
             metrics,
+            lifetime,
             cluster_key,
             certificates,
             addresses,

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::Lifetime;
 use super::listeners::Listeners;
 use super::prepared::Prepared;
 use crate::actors::{
-    ClientKeys, Keyring, NodeHandles, PeerKeys, RaftPeers, RunningActors, SupervisorMessage,
+    ClientKeys, ExitReason, Keyring, NodeHandles, PeerKeys, RaftPeers, RunningActors,
 };
 use crate::auth::{CLIENT_SERVICE, ClusterKey, PEER_SERVICE};
 use crate::entropy;
@@ -16,11 +17,10 @@ use crate::http::gateway::{Gateway, GatewayParts};
 use crate::http::{HttpServer, Readiness};
 use crate::net::{Listener, ListenerHandle};
 use crate::node::error::StartError;
-use crate::node::handle::Node;
+use crate::node::instance::{Endpoints, Instance};
 use crate::node::origin::Origin;
-use crate::node::readiness::check_ready;
 use crate::node::storage::OpenStorage;
-use crate::node::{backups, founding, joining, limits};
+use crate::node::{founding, joining, keys, limits};
 use crate::rpc::peer::{Incarnations, PeerConnections};
 use crate::rpc::server::{self, PeerAcceptor, PeerService, StoreAcceptor};
 use crate::rpc::transport::{self, Guard};
@@ -44,7 +44,7 @@ pub(super) struct Running {
 
 impl Running {
     /// Serves peers first, founds or enters the cluster, and then serves clients.
-    pub(super) async fn serve(self, listeners: Listeners) -> Result<Node, StartError> {
+    pub(super) async fn serve(self, listeners: Listeners) -> Result<Instance, StartError> {
         let Prepared { config, metrics, .. } = &self.prepared;
         let requests = Arc::new(RequestLog { metrics: metrics.clone(), audit: self.audit.clone() });
         let peers = self.serve_peers(listeners.peer, requests.clone());
@@ -61,18 +61,24 @@ impl Running {
         let probes = listeners.metrics.map(|listener| self.serve_probes(listener, &readiness));
         let http = self.serve_http(listeners.http, front_end(FrontEndCalls::HTTP), readiness);
         let clients = self.serve_clients(listeners.client, backend, budget, requests);
-        let upkeep = metrics.spawn_upkeep();
-        let backups = backups::start(
-            &config.backup,
-            &self.actors.handles,
-            self.prepared.cluster_key.as_ref(),
-            metrics,
-        );
+        self.prepared.lifetime.tasks.root().run_loop("metrics", metrics.clone().keep_up());
+        let Prepared { addresses, certificates, cluster_key, .. } = &self.prepared;
+        let endpoints = Endpoints {
+            client: addresses.client,
+            peer: addresses.peer,
+            etcd: addresses.etcd,
+            http: http.local_addr(),
+            metrics: probes.as_ref().map(HttpServer::local_addr),
+            console_url: http.console_url(),
+            has_certificates: !certificates.listeners().is_empty(),
+            advertised_client: config.advertised_client(addresses.client),
+            client_tls: certificates.to_members.clone(),
+            root: cluster_key.as_ref().map(|key| keys::root_credentials(key, &config.data_dir)),
+        };
         let shutdown_max = Duration::from_millis(config.limits.shutdown_timeout_ms);
-        let Self { prepared, storage, actors, .. } = self;
-        let certificates = prepared.certificates.watch(&prepared.metrics);
-        let metrics = prepared.metrics;
-        Ok(Node {
+        let Self { prepared: Prepared { metrics, lifetime, .. }, storage, actors, .. } = self;
+        Ok(Instance {
+            endpoints,
             actors,
             clients,
             peers,
@@ -82,10 +88,8 @@ impl Running {
             etcd,
             storage,
             metrics,
-            certificates,
             shutdown_max,
-            _upkeep: upkeep,
-            _backups: backups,
+            lifetime,
         })
     }
 
@@ -116,10 +120,10 @@ impl Running {
         if let Origin::InitialMember = self.prepared.origin {
             return self.found().await;
         }
-        let Prepared { config, introduction, .. } = &self.prepared;
-        let (raft, supervisor) = (self.actors.handles.raft.clone(), self.actors.supervisor.clone());
+        let Prepared { config, introduction, lifetime, .. } = &self.prepared;
+        let (raft, exit) = (self.actors.handles.raft.clone(), lifetime.exit.clone());
         let (data_dir, introduction) = (config.data_dir.clone(), introduction.clone());
-        tokio::spawn(joining::watch(data_dir, introduction, raft, supervisor));
+        lifetime.tasks.root().run_job("join", joining::watch(data_dir, introduction, raft, exit));
         Ok(())
     }
 
@@ -140,12 +144,11 @@ impl Running {
         if members.len() == 1 {
             return Ok(consensus.found(members).await?);
         }
-        let (peers, supervisor) = (self.connections.clone(), self.actors.supervisor.clone());
-        tokio::spawn(async move {
+        let (peers, Lifetime { tasks, exit }) = (self.connections.clone(), &self.prepared.lifetime);
+        let exit = exit.clone();
+        tasks.root().run_job("bootstrap", async move {
             if let Err(error) = founding::found(&consensus, &peers, members).await {
-                // The supervisor only ends when the node stops.
-                let failed = SupervisorMessage::ConsensusFailed(error.to_string());
-                let _ = supervisor.send_message(failed);
+                exit.report(ExitReason::ConsensusFailed(error.to_string()));
             }
         });
         Ok(())
@@ -217,7 +220,7 @@ impl Running {
         let handles = self.actors.handles.clone();
         Readiness::new(&self.prepared.config.http, move |deadline| {
             let handles = handles.clone();
-            async move { check_ready(&handles, deadline).await }
+            async move { handles.check_ready(deadline).await }
         })
     }
 }

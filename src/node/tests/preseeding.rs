@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use futures_util::FutureExt as _;
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use crate::actors::{PreseedProgress, PreseedTarget};
+use crate::actors::{Preseed, PreseedEvent, PreseedTarget};
 use crate::auth::ClusterKey;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::config::NodeConfig;
@@ -46,7 +47,7 @@ pub(super) async fn joiner_as(mut config: NodeConfig, leader: &Node, node_id: No
         incarnation: u128::from(node_id) << 64,
         name: NodeConfig::default().name,
     };
-    config.auth.cluster_key = Some(leader.storage.directory.path().join(CLUSTER_KEY_FILE));
+    config.auth.cluster_key = Some(leader.data_dir.join(CLUSTER_KEY_FILE));
     Node::start_given(config, identity).await.expect("the node starts")
 }
 
@@ -86,12 +87,26 @@ pub(super) async fn fill(node: &Node, count: usize, value_bytes: usize) {
     }
 }
 
+/// A request to the snapshot actor, and all that it reports.
+fn request(to: &Node, join_id: u64) -> (Preseed, impl Future<Output = Vec<PreseedEvent>> + use<>) {
+    let (report, mut reports) = mpsc::unbounded_channel();
+    let request = Preseed::new(target(to), join_id, Default::default(), move |event| {
+        drop(report.send(event))
+    });
+    (request, async move {
+        let mut events = Vec::new();
+        while timeout(WAIT_MAX, reports.recv_many(&mut events, 9)).await.expect("in time") > 0 {}
+        events
+    })
+}
+
 async fn preseed(leader: &Node, to: &Node, join_id: u64) -> LogId {
-    let (progress, _) = watch::channel(PreseedProgress::default());
-    let snapshots = &leader.handles().snapshot;
-    let target = target(to);
-    let seeded = snapshots.preseed(&target, join_id, &progress);
-    timeout(WAIT_MAX, seeded).await.expect("in time").expect("preseeded")
+    let (request, events) = request(to, join_id);
+    leader.handles().snapshot.preseed(request);
+    match events.await.pop() {
+        Some(PreseedEvent::Applied(held)) => held,
+        other => panic!("not preseeded: {other:?}"),
+    }
 }
 
 pub(super) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
@@ -234,7 +249,7 @@ pub(super) fn lane(leader: &Node, node: &Node) -> PeerConnection {
         claim: crate::types::StartClaim::NONE,
     };
     let target = target(node);
-    let key = ClusterKey::load(&leader.storage.directory.path().join(CLUSTER_KEY_FILE));
+    let key = ClusterKey::load(&leader.data_dir.join(CLUSTER_KEY_FILE));
     let credentials = Some(Arc::new(key.expect("it has one").peer_signer()));
     PeerConnections::new(PeerDialer { credentials, ..PeerDialer::new(identity) }).peer(
         target.node_id,
@@ -361,7 +376,7 @@ async fn bad_snapshots_are_refused_by_name_and_the_state_stays_as_it_was() {
     to.snapshot_abandon(WAIT_MAX).await.expect("removed");
     let left = std::fs::read_dir(directory.path().join("2").join("incoming")).expect("there");
     assert_eq!(left.count(), 0);
-    assert!(node.actors.exit.borrow().is_none(), "nothing stopped it");
+    assert!(node.failed().now_or_never().is_none(), "nothing stopped it");
     node.shutdown().await;
     leader.shutdown().await;
 }
@@ -393,7 +408,8 @@ async fn a_transfer_goes_on_where_it_was_after_a_restart_of_either_end() {
     leader.shutdown().await;
     let leader = self::leader(&leader_dir).await;
     let node = joiner(&node_dir, &leader, 2).await;
-    let (progress, mut reports) = watch::channel(PreseedProgress::default());
+    let (request, events) = request(&node, 1);
+    let mut reports = request.progress();
     let follow = tokio::spawn(async move {
         let mut least = u64::MAX;
         while reports.changed().await.is_ok() {
@@ -403,10 +419,13 @@ async fn a_transfer_goes_on_where_it_was_after_a_restart_of_either_end() {
         }
         least
     });
-    let to = target(&node);
-    let seeding = leader.handles().snapshot.preseed(&to, 1, &progress);
-    timeout(WAIT_MAX, seeding).await.expect("in time").expect("preseeded");
-    drop(progress);
+    leader.handles().snapshot.preseed(request);
+    let events = events.await;
+    use PreseedEvent::{Applied, Exported, Transferred};
+    assert!(
+        matches!(events[..], [Exported { source: 1, .. }, Transferred, Applied(_)]),
+        "{events:?}"
+    );
     assert!(follow.await.expect("it only reads") >= SNAPSHOT_CHUNK_BYTES_MAX as u64);
     assert_eq!(counted(&leader, BUILT), 0, "the file from before the restart is the one sent");
     assert_eq!(counted(&node, INSTALLED), 1);

@@ -3,9 +3,11 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::actors::ExitReason;
+use crate::actors::{ExitReason, SupervisorMessage};
 use crate::config::NodeConfig;
 use crate::node::Node;
 use crate::rpc::peer::{ForwardedWrite, PeerRefusal, VoteRequest};
@@ -34,7 +36,12 @@ async fn put(node: &Node, key: &'static str) -> u64 {
 async fn make_panic(node: &Node, child: &'static str) {
     let sent = async {
         // It does not run while it restarts.
-        while !node.actors.make_panic(child).await {
+        loop {
+            let (reply, was_running) = oneshot::channel();
+            assert!(node.supervisor.send_message(SupervisorMessage::Panic(child, reply)).is_ok());
+            if was_running.await.expect("it answers") {
+                return;
+            }
             tokio::task::yield_now().await;
         }
     };
@@ -47,7 +54,7 @@ async fn every_actor_that_panics_is_restarted_and_the_node_goes_on_serving() {
     let node = start(directory.path()).await;
     let mut revision = put(&node, "before").await;
     let children: Vec<_> = node.handles().mailbox_depths().map(|(actor, _)| actor).collect();
-    assert!(children.len() >= 7, "{children:?}");
+    assert!(children.len() >= 9, "{children:?}");
     for actor in &children {
         counted(&node, &format!("chainfire_actor_restarts_total{{actor=\"{actor}\"}} 0")).await;
     }
@@ -61,7 +68,7 @@ async fn every_actor_that_panics_is_restarted_and_the_node_goes_on_serving() {
     for actor in children {
         counted(&node, &format!("chainfire_actor_restarts_total{{actor=\"{actor}\"}} 1")).await;
     }
-    assert!(node.actors.exit.borrow().is_none());
+    assert!(node.failed().now_or_never().is_none());
     node.shutdown().await;
 }
 
@@ -144,5 +151,6 @@ async fn a_node_that_does_not_trust_its_state_serves_nothing_and_says_so() {
     raft.trust().regain("state_differs");
     put(&node, "after").await;
     counted(&node, "chainfire_untrusted{reason=\"state_differs\"} 0").await;
+    drop((raft, peers));
     node.shutdown().await;
 }

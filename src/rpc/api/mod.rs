@@ -17,8 +17,8 @@ pub use watch::{WatchRequest, WatchResponse};
 
 use crate::rpc::message::service_table;
 use crate::types::{
-    AccessRequest, AccessResponse, ClusterRequest, ClusterResponse, Defragmented, Member,
-    NodeStatus, Operation, OperationResponse, RangeRequest, RangeResponse, RateSample,
+    AccessRequest, AccessResponse, ActorHealth, ClusterRequest, ClusterResponse, Defragmented,
+    Member, NodeStatus, Operation, OperationResponse, RangeRequest, RangeResponse, RateSample,
     RequestError, RequestId, TxnRequest, TxnResponse,
 };
 
@@ -47,6 +47,7 @@ service_table!(StoreRequest => StoreResponse {
     Rates()                         "rates"         Reads,
     Ranges(requests)                "range"         Reads,
     Writes(requests)                "write"         Changes,
+    Actors()                        "actors"        Reads,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -90,4 +91,6 @@ pub trait Store {
     async fn writes(
         requests: Vec<WriteRequest>,
     ) -> Result<Vec<Result<OperationResponse, RequestError>>, RequestError>;
+    /// Returns how the asked node's actors and their tasks are.
+    async fn actors() -> Result<Vec<ActorHealth>, RequestError>;
 }

@@ -362,17 +362,18 @@ impl PeerConnection {
             if link.is_closed() && link.life().is_retired() {
                 return Err(nothing_heard());
             }
-            if !link.life().is_silent_for(limit) || !link.life().begin_asking() {
+            if !link.life().is_silent_for(limit) {
                 continue;
             }
+            let Some(asking) = link.life().begin_asking() else { continue };
             tokio::select! {
                 biased;
                 response = &mut call => {
-                    link.life().asked(true);
+                    asking.asked(true);
                     return Ok(Ok(response));
                 }
                 lives = Box::pin(shows_life(link, limit)) => {
-                    link.life().asked(lives);
+                    asking.asked(lives);
                     if !lives {
                         return Err(nothing_heard());
                     }

@@ -1,8 +1,10 @@
 //! The connections to all peers.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::Lane;
 use super::calls::PeerConnection;
@@ -34,7 +36,7 @@ impl PeerConnections {
     /// Sets the addresses that nodes have published. They take precedence over the addresses of
     /// callers.
     pub fn publish_addresses(&self, addresses: Arc<BTreeMap<NodeId, String>>) {
-        *self.shared.published.lock().unwrap_or_else(PoisonError::into_inner) = addresses;
+        *self.shared.published.lock() = addresses;
     }
 
     /// Returns the connection to a node at the caller's address, ignoring published addresses.
@@ -48,11 +50,11 @@ impl PeerConnections {
     /// address has changed, a new connection replaces the old one, which closes after its last
     /// call.
     pub fn peer(&self, target: NodeId, address: &str, lane: Lane) -> PeerConnection {
-        let published = self.shared.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let published = self.shared.published.lock();
         let address = published.get(&target).map_or(address, String::as_str).to_owned();
         drop(published);
         let address = &*address;
-        let mut links = self.shared.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.shared.links.lock();
         let make = || Arc::new(LaneLink::new(self.shared.dialer.clone(), target, address, lane));
         let link = links.entry((target, lane)).or_insert_with(make);
         if *link.address != *address {
@@ -63,7 +65,7 @@ impl PeerConnections {
 
     /// Returns the round trip to each peer, measured by the calls on its control lane.
     pub fn distances(&self) -> BTreeMap<NodeId, Duration> {
-        let links = self.shared.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let links = self.shared.links.lock();
         let control = links.iter().filter(|((_, lane), _)| *lane == Lane::Control);
         control
             .filter_map(|((peer, _), link)| Some((*peer, link.round_trip().distance()?)))
@@ -72,7 +74,7 @@ impl PeerConnections {
 
     /// Forgets a node that has left. Its connections close after their last calls.
     pub fn forget(&self, target: NodeId) {
-        let mut links = self.shared.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.shared.links.lock();
         links.retain(|(node_id, _), _| *node_id != target);
     }
 }

@@ -17,6 +17,7 @@ use crate::rpc::transport::{
     AuthenticatedFrames, ClientTransport, ConnectError, HandshakeError, Hello, Identity, PeerHello,
     Refusal, client_config, dial,
 };
+use crate::runtime::Tasks;
 use crate::types::NodeId;
 
 /// Receives a call for each event on the connections to peers. The calls are in the path of
@@ -71,6 +72,8 @@ pub struct PeerDialer {
     pub observer: Arc<dyn PeerObserver>,
     /// Set to the peer's message when a peer knows this node's id with another data directory.
     pub not_recognised: watch::Sender<Option<String>>,
+    /// Owns the connections. One whose task panics is dialed again.
+    pub tasks: Tasks,
 }
 
 impl PeerDialer {
@@ -84,6 +87,7 @@ impl PeerDialer {
             connect_timeout: CONNECT_TIMEOUT,
             observer: Arc::new(NoPeerObserver),
             not_recognised: watch::Sender::new(None),
+            tasks: Tasks::default(),
         }
     }
 
@@ -124,7 +128,7 @@ impl PeerDialer {
         let (closing, closed) = watch::channel(false);
         let dispatch = new.dispatch;
         let superseded = self.incarnations.superseded(there);
-        tokio::spawn(async move {
+        self.tasks.run_request("peer-connection", async move {
             let ended = tokio::select! {
                 ended = dispatch => ended.map_err(|error| error.to_string()),
                 () = superseded => Err("another start of its data directory is known".to_owned()),

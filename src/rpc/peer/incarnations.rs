@@ -13,8 +13,9 @@
 //! original of a copy and was frozen in the meantime.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::rpc::transport::Refusal;
@@ -64,7 +65,7 @@ impl Incarnations {
 
     /// Replaces what the cluster has agreed on.
     pub fn agree(&self, node_registry: &NodeRegistry) {
-        let mut known = self.shared.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.shared.known.lock();
         if known.agreed != node_registry.incarnations || known.claims != node_registry.claims {
             known.agreed = node_registry.incarnations.clone();
             known.claims = node_registry.claims.clone();
@@ -78,7 +79,7 @@ impl Incarnations {
     /// When another data directory is known, or a start that this one does not continue.
     pub fn recognise(&self, caller: &Caller) -> Result<(), Refusal> {
         let Caller { node_id, incarnation, claim } = *caller;
-        let mut known = self.shared.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.shared.known.lock();
         let agreed = known.agreed.get(&node_id).copied();
         let agreed = agreed.unwrap_or_else(|| *known.seen.entry(node_id).or_insert(incarnation));
         if agreed != incarnation {
@@ -111,7 +112,7 @@ impl Incarnations {
     /// Returns whether no later start has replaced this one. Unlike [`recognise`](Self::recognise),
     /// this does not remember the start, so asking again cannot make it count as a newer one.
     fn still(&self, caller: &Caller) -> bool {
-        let known = self.shared.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.shared.known.lock();
         let Caller { node_id, incarnation, claim } = caller;
         if known.agreed.get(node_id).is_some_and(|agreed| agreed != incarnation) {
             return false;

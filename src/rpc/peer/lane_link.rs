@@ -13,8 +13,9 @@
 //! connection is being made, all calls wait for that one attempt, but no longer than their own time
 //! limits.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -67,7 +68,7 @@ impl LaneLink {
 
     /// Returns the measurements of this lane.
     pub(super) fn round_trip(&self) -> MutexGuard<'_, RoundTrip> {
-        self.round_trip.lock().unwrap_or_else(PoisonError::into_inner)
+        self.round_trip.lock()
     }
 
     /// Reserves a place for one more call; returns none when too many are in flight. On the append
@@ -99,14 +100,14 @@ impl LaneLink {
 
     /// Returns, without waiting, the connection or the attempt under way. Fails during a pause.
     fn link_or_attempt(self: &Arc<Self>) -> Result<Result<Link, Attempt>, Arc<str>> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let (backoff, last) = match &*state {
             State::Linked(link) if !link.is_closed() => return Ok(Ok(link.clone())),
             State::Linked(_) => (Backoff::default(), None),
             State::Dialing(attempt) if attempt.has_changed().is_ok() => {
                 return Ok(Err(attempt.clone()));
             }
-            // The attempt's task vanished without a result, because its runtime was shut down.
+            // The attempt's task vanished without a result, because it panicked or was cancelled.
             State::Dialing(_) => (Backoff::default(), None),
             State::Apart { not_before, reason: Some(reason), .. }
                 if Instant::now() < *not_before =>
@@ -124,11 +125,11 @@ impl LaneLink {
     fn dial(self: &Arc<Self>, backoff: Backoff, last: Option<Arc<str>>) -> Attempt {
         let (outcome, attempt) = watch::channel(None);
         let this = Arc::clone(self);
-        tokio::spawn(async move {
+        self.dialer.tasks.run_request("peer-dial", async move {
             let dialed = this.dialer.connect(this.target, &this.address, this.lane).await;
             let result = dialed.map_err(Arc::from);
             let state = this.settle(&result, backoff, last.as_deref());
-            *this.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+            *this.state.lock() = state;
             outcome.send_replace(Some(result));
         });
         attempt

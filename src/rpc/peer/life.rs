@@ -44,20 +44,9 @@ impl Life {
         heard_at.elapsed() >= time
     }
 
-    /// Returns whether the caller should test the connection. It must then call
-    /// [`asked`](Self::asked).
-    pub(super) fn begin_asking(&self) -> bool {
-        !self.asking.swap(true, Ordering::Relaxed)
-    }
-
-    /// Records the result of the test.
-    pub(super) fn asked(&self, lives: bool) {
-        if lives {
-            self.heard();
-        } else {
-            self.retire();
-        }
-        self.asking.store(false, Ordering::Relaxed);
+    /// Begins a test of the connection, unless one is under way.
+    pub(super) fn begin_asking(&self) -> Option<Asking<'_>> {
+        (!self.asking.swap(true, Ordering::Relaxed)).then(|| Asking(self))
     }
 
     /// Ensures that no further call uses this connection.
@@ -68,6 +57,22 @@ impl Life {
     /// Returns whether the connection was retired.
     pub(super) fn is_retired(&self) -> bool {
         self.retired.load(Ordering::Relaxed)
+    }
+}
+
+/// A test of a connection. When its caller is dropped, the next one may test.
+pub(super) struct Asking<'a>(&'a Life);
+
+impl Asking<'_> {
+    /// Records the result.
+    pub(super) fn asked(self, lives: bool) {
+        if lives { self.0.heard() } else { self.0.retire() }
+    }
+}
+
+impl Drop for Asking<'_> {
+    fn drop(&mut self) {
+        self.0.asking.store(false, Ordering::Relaxed);
     }
 }
 
@@ -89,12 +94,12 @@ mod tests {
     #[test]
     fn one_asks_at_a_time_and_without_a_sign_of_life_it_is_retired() {
         let life = Life::new();
-        assert!(life.begin_asking());
-        assert!(!life.begin_asking());
-        life.asked(true);
+        drop(life.begin_asking().expect("abandoned"));
+        let asking = life.begin_asking().expect("the first");
+        assert!(life.begin_asking().is_none());
+        asking.asked(true);
         assert!(!life.is_retired());
-        assert!(life.begin_asking());
-        life.asked(false);
+        life.begin_asking().expect("the next").asked(false);
         assert!(life.is_retired());
     }
 }

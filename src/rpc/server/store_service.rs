@@ -82,6 +82,7 @@ impl Service for StoreService {
             Request::Writes { requests } => {
                 Response::Writes(Box::pin(session.writes(requests, deadline)).await)
             }
+            Request::Actors {} => Response::Actors(session.actors()),
             Request::Rates {} => Response::Rates(session.rates()),
             Request::Watch { request } => {
                 Response::Watch(Box::pin(self.watcher.watch(request, deadline)).await)

@@ -231,6 +231,10 @@ pub async fn connect_store(
     let (closing, closed) = watch::channel(false);
     let dispatch = new.dispatch;
     let address = address.to_owned();
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a client has no supervisor; the connection's users notice its end"
+    )]
     tokio::spawn(async move {
         if let Err(error) = dispatch.await {
             tracing::debug!(%address, %error, "a connection to a node ended");

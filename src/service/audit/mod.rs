@@ -42,6 +42,7 @@ use refusals::Refusals;
 pub use tail::{AuditLines, AuditQuery};
 
 use crate::config::AuditConfig;
+use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
 use crate::types::RequestError;
 
@@ -69,11 +70,16 @@ impl AuditLog {
     ///
     /// # Errors
     /// When a file cannot be opened or a thread cannot be started.
-    pub fn start(file: PathBuf, config: &AuditConfig, metrics: NodeMetrics) -> io::Result<Self> {
+    pub fn start(
+        file: PathBuf,
+        config: &AuditConfig,
+        metrics: NodeMetrics,
+        tasks: &Tasks,
+    ) -> io::Result<Self> {
         let refusals = Refusals::open(beside(&file), config)?;
         let changes = Changes::open(file.clone(), config)?;
-        let changes = Queue::start("audit", changes, metrics.clone())?;
-        let refusals = Queue::start("audit-refused", refusals, metrics.clone())?;
+        let changes = Queue::start("audit", changes, metrics.clone(), tasks)?;
+        let refusals = Queue::start("audit-refused", refusals, metrics.clone(), tasks)?;
         let inner = Inner { file, changes, refusals, is_required: config.required, metrics };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -164,8 +170,13 @@ mod tests {
     fn every_line_is_in_the_file_when_the_log_is_gone() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
-        let log =
-            AuditLog::start(path.clone(), &AuditConfig::default(), NodeMetrics::new()).unwrap();
+        let log = AuditLog::start(
+            path.clone(),
+            &AuditConfig::default(),
+            NodeMetrics::new(),
+            &Default::default(),
+        )
+        .unwrap();
         for number in 0..100 {
             log.record(record(&format!("write \"k{number}\"\n")));
         }
@@ -197,7 +208,9 @@ mod tests {
         let metrics = NodeMetrics::new();
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
-        let log = AuditLog::start(path, &AuditConfig::default(), metrics.clone()).unwrap();
+        let log =
+            AuditLog::start(path, &AuditConfig::default(), metrics.clone(), &Default::default())
+                .unwrap();
         log.record(AuditRecord { decision: Decision::Refused("not_permitted"), ..record("x") });
         let series = "chainfire_auth_refusals_total{reason=\"not_permitted\"} 1";
         assert!(metrics.render().contains(series));
@@ -208,7 +221,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.jsonl");
         let config = AuditConfig { required: true, ..AuditConfig::default() };
-        let log = AuditLog::start(path.clone(), &config, NodeMetrics::new()).unwrap();
+        let log = AuditLog::start(path.clone(), &config, NodeMetrics::new(), &Default::default())
+            .unwrap();
         log.check().expect("nothing has failed");
         log.record(AuditRecord { decision: Decision::Refused("unsigned"), ..record("x") });
         log.record(record("y"));
@@ -217,7 +231,8 @@ mod tests {
         assert!(read("audit.jsonl").contains("\"y\"") && !read("audit.jsonl").contains("unsigned"));
         assert!(read("audit-refused.jsonl").contains("unsigned"));
         // A file to which nothing can be written.
-        let full = AuditLog::start("/dev/full".into(), &config, NodeMetrics::new());
+        let full =
+            AuditLog::start("/dev/full".into(), &config, NodeMetrics::new(), &Default::default());
         let Ok(full) = full else { return };
         full.record(record("x"));
         while full.check().is_ok() {

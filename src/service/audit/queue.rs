@@ -1,13 +1,16 @@
 //! A bounded queue of lines, and the thread that writes them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use std::{io, mem, thread};
+use std::{io, mem};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::AuditRecord;
 use crate::clock;
+use crate::runtime::{Tasks, panic_point};
 use crate::telemetry::NodeMetrics;
 
 /// Most lines in a queue, and most bytes that name what they are about.
@@ -58,11 +61,15 @@ struct Waiting {
 
 impl Queue {
     /// Starts a thread with this name.
-    pub(super) fn start(name: &str, sink: impl Sink, metrics: NodeMetrics) -> io::Result<Self> {
+    pub(super) fn start(
+        name: &'static str,
+        sink: impl Sink,
+        metrics: NodeMetrics,
+        tasks: &Tasks,
+    ) -> io::Result<Self> {
         let shared = Arc::new(Shared::new(metrics));
         let writer = Arc::clone(&shared);
-        let thread = thread::Builder::new().name(name.to_owned());
-        let thread = thread.spawn(move || writer.write_all(sink))?;
+        let thread = tasks.run_thread(name, move || writer.write_all(sink))?;
         Ok(Self { shared, thread: Some(thread) })
     }
 
@@ -107,7 +114,7 @@ impl Shared {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     /// Waits for lines, but no longer than `within`, and takes all of them. Also returns whether more
@@ -115,19 +122,12 @@ impl Shared {
     fn take(&self, within: Option<Duration>) -> (Vec<Stamped>, bool) {
         let is_idle = |waiting: &mut Waiting| waiting.lines.is_empty() && !waiting.closed;
         let mut waiting = self.waiting();
-        waiting = match within {
-            Some(within) => {
-                let waited = self.filled.wait_timeout_while(waiting, within, is_idle);
-                waited.unwrap_or_else(PoisonError::into_inner).0
-            }
-            None => {
-                self.filled.wait_while(waiting, is_idle).unwrap_or_else(PoisonError::into_inner)
-            }
-        };
+        match within {
+            Some(within) => drop(self.filled.wait_while_for(&mut waiting, is_idle, within)),
+            None => self.filled.wait_while(&mut waiting, is_idle),
+        }
         if !waiting.lines.is_empty() {
-            let is_open = |waiting: &mut Waiting| !waiting.closed;
-            let gathered = self.filled.wait_timeout_while(waiting, GATHER, is_open);
-            waiting = gathered.unwrap_or_else(PoisonError::into_inner).0;
+            self.filled.wait_while_for(&mut waiting, |waiting| !waiting.closed, GATHER);
         }
         waiting.target_bytes = 0;
         (mem::take(&mut waiting.lines), !waiting.closed)
@@ -135,6 +135,7 @@ impl Shared {
 
     fn write_all(&self, mut sink: impl Sink) {
         loop {
+            panic_point();
             let (lines, goes_on) = self.take(sink.rests_within());
             let written = if lines.is_empty() { Ok(()) } else { sink.write(&lines) };
             let rested = sink.rest(!goes_on).map_err(|error| Lost { lines: 0, error });

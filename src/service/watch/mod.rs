@@ -36,6 +36,7 @@ use crate::actors::AuthView;
 use crate::actors::watch::{ReadyWatches, Watch};
 use crate::machine::{self, StateView as _};
 use crate::rpc::api::{WatchRequest, WatchResponse};
+use crate::runtime::blocking;
 use crate::types::{
     CreateWatch, KeyRange, RangeRequest, RequestError, Revision, WatchEnd, WatchId, WatchUpdate,
 };
@@ -401,7 +402,7 @@ impl Watcher {
         let place = self.backend().long_reads.clone().acquire_owned().await;
         let place = place.map_err(|_| stopping())?;
         let watch = Arc::clone(watch);
-        let read = tokio::task::spawn_blocking(move || {
+        let read = blocking(move || {
             let _place = place;
             let view = raft.view()?;
             let compact_revision = view.compact_revision();
@@ -414,7 +415,7 @@ impl Watcher {
             watch.stay_ready();
             Ok(told.into())
         });
-        read.await.map_err(|_| stopping())?
+        read.await
     }
 }
 

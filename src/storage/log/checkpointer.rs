@@ -24,6 +24,7 @@ use super::tables::TablesTxn;
 use super::write::Write;
 use crate::clock;
 use crate::failpoint::crash_point;
+use crate::runtime::panic_point;
 use crate::storage::{StorageError, StorageHooks};
 
 /// The thread's name.
@@ -70,8 +71,11 @@ impl Checkpointer {
     pub(super) fn run(mut self) {
         while let Some(next) = self.next() {
             // Nothing of what a panic leaves half done is used again.
-            let outcome = catch_unwind(AssertUnwindSafe(|| self.commit(next.as_ref())))
-                .unwrap_or(Err(StorageError::ThreadPanicked { name: THREAD_NAME }));
+            let outcome = catch_unwind(AssertUnwindSafe(|| {
+                panic_point();
+                self.commit(next.as_ref())
+            }))
+            .unwrap_or(Err(StorageError::ThreadPanicked { name: THREAD_NAME }));
             if let Err(error) = outcome {
                 self.core.fail(Arc::new(error));
                 return;

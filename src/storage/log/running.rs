@@ -4,8 +4,10 @@
 //! journal into the tables; begin an empty journal. The threads start after that.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
+
+use parking_lot::Mutex;
 
 use super::checkpointer::{self, Checkpointer};
 use super::journal::{self, Journal, Loss, Replay};
@@ -61,7 +63,7 @@ impl RunningLog {
         let recovered = tables.recover()?;
         let purge_target = recovered.purged.map(|log_id| log_id.index);
         let vote = vote.as_ref().map(vote_to_openraft);
-        let core = Arc::new(LogCore::new(tables, recovered, vote, options, fatal));
+        let core = Arc::new(LogCore::new(tables, recovered, vote, options, fatal.clone()));
 
         // Without a queue: see the head of `checkpointer`.
         let (hand_over, checkpoints) = mpsc::sync_channel(0);
@@ -69,8 +71,8 @@ impl RunningLog {
             Checkpointer::new(core.clone(), hooks.clone(), checkpoints, purge_target);
         let writer = Writer::new(core.clone(), hooks, journal, slots, hand_over);
         let threads = vec![
-            start(checkpointer::THREAD_NAME, move || checkpointer.run())?,
-            start(writer::THREAD_NAME, move || writer.run())?,
+            fatal.run_thread(checkpointer::THREAD_NAME, move || checkpointer.run())?,
+            fatal.run_thread(writer::THREAD_NAME, move || writer.run())?,
         ];
         Ok(Self { core, threads: Mutex::new(threads), _directory: directory.clone() })
     }
@@ -78,7 +80,7 @@ impl RunningLog {
     /// See [`LogStore::shutdown`](super::LogStore::shutdown).
     pub(super) fn shutdown(&self) {
         self.core.close();
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = self.threads.lock();
         // The writer first: when it is gone the checkpointer ends too.
         while let Some(thread) = threads.pop() {
             // A panic of the thread was caught on it and reported by it.
@@ -146,15 +148,4 @@ fn note_loss(record: &mut LogRecord, loss: &Loss, directory: &Path) {
         "the log's journal is damaged and acknowledged entries are lost; the node does not vote \
          until a leader has given them to it again"
     );
-}
-
-/// Starts a thread of the log's.
-fn start(
-    name: &'static str,
-    work: impl FnOnce() + Send + 'static,
-) -> Result<JoinHandle<()>, StorageError> {
-    std::thread::Builder::new()
-        .name(name.to_owned())
-        .spawn(work)
-        .map_err(|source| StorageError::Thread { name, source })
 }

@@ -25,6 +25,7 @@ use super::write::Write;
 use crate::clock;
 use crate::consensus::{log_id_from_openraft, vote_from_openraft};
 use crate::failpoint::crash_point;
+use crate::runtime::panic_point;
 use crate::storage::{StorageError, StorageHooks};
 
 /// The thread's name.
@@ -104,8 +105,11 @@ impl Writer {
     fn write_and_answer(&mut self, batch: Batch) -> bool {
         let begin = clock::monotonic();
         // Nothing of what a panic leaves half done is used again.
-        let outcome = catch_unwind(AssertUnwindSafe(|| self.write(&batch)))
-            .unwrap_or(Err(StorageError::ThreadPanicked { name: THREAD_NAME }));
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            panic_point();
+            self.write(&batch)
+        }))
+        .unwrap_or(Err(StorageError::ThreadPanicked { name: THREAD_NAME }));
         match outcome {
             Ok(written) => {
                 let seconds = begin.elapsed().as_secs_f64();

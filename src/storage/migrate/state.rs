@@ -12,7 +12,8 @@ use crate::storage::layout::version::encode_revision;
 use crate::storage::layout::{Place, Table, access, members};
 use crate::storage::pages::{read_record, read_table, verify_pages};
 use crate::storage::snapshot::SnapshotFile;
-use crate::storage::state::{EpochDirectory, TableWriter, Tables, verify};
+use crate::storage::state::records::verify;
+use crate::storage::state::{EpochDirectory, TableWriter, Tables};
 use crate::types::{AccessTables, LogId, Revision};
 
 const TRANSACTION_BYTES_MAX: usize = 4 << 20;

@@ -10,6 +10,7 @@ use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 
 use super::DistrustMark;
 use crate::consensus::{RaftLogId, log_id_to_openraft};
+use crate::runtime::blocking;
 use crate::storage::log::{LogOptions, LogStore};
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
 use crate::storage::state::rebuild;
@@ -94,20 +95,9 @@ async fn open_log(directory: &DataDir, options: &LogOptions) -> Result<LogStore,
 }
 
 async fn close(log: LogStore) {
-    // A panic of the log's threads was reported by them.
-    let _closed = tokio::task::spawn_blocking(move || log.shutdown()).await;
+    blocking(move || log.shutdown()).await;
 }
 
 fn unreadable(directory: &DataDir, error: std::io::Error) -> StorageError {
     StorageError::io("read the log in", &directory.log_path(), error)
-}
-
-/// Does blocking work off the runtime's threads.
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
-) -> Result<T, StorageError> {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(outcome) => outcome,
-        Err(_) => Err(StorageError::ThreadPanicked { name: "repair" }),
-    }
 }

@@ -6,8 +6,10 @@
 //!   for too long, whatever the receiver says meanwhile.
 
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// The receiver's side. Dropping it gives up: readers fail, even if everything is there.
 #[derive(Debug)]
@@ -61,10 +63,9 @@ impl Arrived {
     /// The receiver gave up, or nothing beyond `offset` has arrived for too long.
     pub(super) fn beyond(&self, offset: u64) -> io::Result<u64> {
         let Shared { progress, changed } = &*self.shared;
-        let progress = progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut progress = progress.lock();
         let waits = |progress: &mut Progress| !progress.is_over && progress.bytes <= offset;
-        let waited = changed.wait_timeout_while(progress, self.quiet_max, waits);
-        let (progress, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        changed.wait_while_for(&mut progress, waits, self.quiet_max);
         if progress.is_over {
             return Err(io::Error::other("the rest of the file will not come"));
         }
@@ -78,8 +79,7 @@ impl Arrived {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Progress> {
-        // Every change of it is whole by itself.
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.lock()
     }
 }
 

@@ -9,7 +9,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::file::SnapshotFile;
 use crate::storage::StorageError;
@@ -125,7 +126,7 @@ impl SnapshotStore {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<SnapshotFile>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock()
     }
 }
 

@@ -219,7 +219,7 @@ fn named_by_the_pages(path: &Path) -> Option<String> {
         Ok(file) => file.expect("it is not empty"),
         Err(error) => return Some(error.to_string()),
     };
-    let outcome = super::verify::verify_pages(&file);
+    let outcome = super::records::verify::verify_pages(&file);
     outcome.err().map(|error| error.to_string())
 }
 

@@ -11,18 +11,15 @@
 //! changes in one transaction, together with their position in the log. A restart begins at that
 //! position and applies the rest again. Therefore the log is never purged above `durable`.
 //!
-//! In reading order:
-//! - `memtable`, `sessions`: what is in memory;
-//! - `checked`, `put`, `tables`, `chain`: records on the disk;
-//! - `view`, `scan`: reading both as one;
-//! - `apply`, `whole_entries`, `write`, `flusher`: the way of a change to the disk;
-//! - `compaction`: removing what nobody reads any more;
-//! - `epoch`, `load`, `fill`, `install`, `backfill`, `backfill_steps`: a snapshot becomes the
-//!   state;
-//! - `export`: the state becomes a snapshot;
-//! - `defragment`, `missed`: free room goes back to the disk;
-//! - `scrub`, `verify`: finding damage;
-//! - `state_core`, `store`: what all of these share, and the handle.
+//! In reading order; each folder imports only those before it:
+//! - `memory`: what is in memory;
+//! - `records`: what is on the disk;
+//! - `read`: reading both as one;
+//! - `shared`: what the handles and the threads share;
+//! - `changes`: the way of a change to the disk, and compaction;
+//! - `snapshots`: a snapshot becomes the state, and the state a snapshot;
+//! - `maintenance`: finding damage, and reclaiming unused space;
+//! - `store`, `raft`: the handle, and the state as openraft sees it.
 //!
 //! Invariants:
 //! - A view sees every change up to its revision and none after it (`view` explains why).
@@ -32,64 +29,29 @@
 //!
 //! Failure: a failed write is final; see [`storage`](crate::storage).
 
-mod apply;
-mod backfill;
-mod backfill_steps;
-mod chain;
-mod change_hash;
-pub(crate) mod checked;
-mod compaction;
-mod control;
-mod damage_report;
+mod changes;
 #[cfg(test)]
 mod damage_tests;
-mod defragment;
-mod deletes;
-mod epoch;
-mod events;
-mod export;
-mod fill;
-mod flusher;
-mod head;
-mod install;
-mod leases;
-mod load;
-mod measure;
-mod memtable;
-mod missed;
+mod maintenance;
+mod memory;
 mod options;
-mod prepared;
-mod put;
 mod raft;
-mod recent_keys;
-mod restore;
-mod scan;
-mod scrub;
-mod scrub_control;
-mod session_delta;
-mod sessions;
-mod shared_sessions;
-mod signatures;
-mod space;
-mod state_core;
-mod stats;
+mod read;
+pub(crate) mod records;
+mod shared;
+mod snapshots;
 mod store;
-mod tables;
-pub(crate) mod verify;
-mod view;
-mod whole_entries;
-mod write;
 
-pub use defragment::DefragmentError;
-pub use deletes::StagedDeletes;
-pub(super) use epoch::EpochDirectory;
-pub use head::Applied;
+pub use maintenance::defragment::DefragmentError;
+pub use memory::deletes::StagedDeletes;
 pub use options::StateOptions;
 pub use raft::SnapshotBuilder;
-pub use restore::{Founding, StateSummary};
-pub(super) use restore::{current_database, rebuild, restore, summary_of};
-pub use stats::StateStats;
+pub use read::view::View;
+pub(super) use records::epoch::EpochDirectory;
+pub(super) use records::tables::Tables;
+pub(super) use records::write::TableWriter;
+pub use shared::head::Applied;
+pub use shared::stats::StateStats;
+pub use snapshots::restore::{Founding, StateSummary};
+pub(super) use snapshots::restore::{current_database, rebuild, restore, summary_of};
 pub use store::StateStore;
-pub(super) use tables::Tables;
-pub use view::View;
-pub(super) use write::TableWriter;

@@ -6,12 +6,12 @@ use futures_util::Stream;
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 
-use super::apply::apply_stream;
-use super::install::install;
-use super::recent_keys::RecentKeys;
-use super::state_core::blocking;
+use super::changes::apply::apply_stream;
+use super::memory::recent_keys::RecentKeys;
+use super::snapshots::install::install;
 use super::store::StateStore;
 use crate::consensus::{RaftLogId, TypeConfig, log_id_to_openraft};
+use crate::runtime::blocking;
 use crate::storage::StorageError;
 use crate::storage::snapshot::SnapshotFile;
 

@@ -1,30 +1,32 @@
 //! The store's handle: opening, reading, waiting, shutting down.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
-use super::defragment::{DefragmentError, defragment};
-use super::deletes::StagedDeletes;
-use super::epoch::EpochDirectory;
-use super::export::export;
-use super::flusher;
-use super::head::Applied;
-use super::install::{discard_prepared, prepare};
-use super::load::{Loaded, load};
-use super::measure::measure;
+use super::changes::flusher;
+use super::maintenance::defragment::{DefragmentError, defragment};
+use super::maintenance::scrub;
+use super::memory::deletes::StagedDeletes;
+use super::memory::sessions::SharedSessions;
 use super::options::StateOptions;
-use super::scrub;
-use super::shared_sessions::SharedSessions;
-use super::state_core::{Exporting, StateCore, blocking};
-use super::stats::{StateStats, stats};
-use super::tables::Tables;
-use super::verify::verify;
-use super::view::View;
-use super::write::TableWriter;
+use super::read::view::View;
+use super::records::epoch::EpochDirectory;
+use super::records::tables::Tables;
+use super::records::verify::verify;
+use super::records::write::TableWriter;
+use super::shared::head::Applied;
+use super::shared::space::measure;
+use super::shared::state_core::{Exporting, StateCore};
+use super::shared::stats::{StateStats, stats};
+use super::snapshots::export::export;
+use super::snapshots::install::{discard_prepared, prepare};
+use super::snapshots::load::{Loaded, load};
+use crate::runtime::blocking;
 use crate::storage::environment::Durability;
 use crate::storage::log::LogReader;
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
@@ -115,7 +117,7 @@ impl StateStore {
         let scrub = Mutex::new(None);
         let flusher = Arc::new(Flusher { core: Arc::clone(&core), thread, scrub });
         let scrub = scrub::spawn(Arc::clone(&core))?;
-        *flusher.scrub.lock().unwrap_or_else(PoisonError::into_inner) = scrub;
+        *flusher.scrub.lock() = scrub;
         Ok(Self { core, flusher })
     }
 
@@ -322,12 +324,7 @@ impl StateStore {
     /// it was not installed.
     pub async fn discard_prepared(&self, digest: [u8; 32]) {
         let core = self.core.clone();
-        let discarded = blocking(move || {
-            discard_prepared(&core, &digest);
-            Ok(())
-        });
-        // It errs only when the runtime stops; the next start removes what is left.
-        let _ = discarded.await;
+        blocking(move || discard_prepared(&core, &digest)).await;
     }
 
     /// [`export`](Self::export), whatever there is already, by whoever holds the lock.
@@ -346,7 +343,7 @@ impl StateStore {
     /// It could not be done now; nothing has changed.
     pub async fn defragment(&self) -> Result<Defragmented, DefragmentError> {
         let core = self.core.clone();
-        blocking(move || Ok(defragment(&core))).await?
+        blocking(move || defragment(&core)).await
     }
 
     /// Returns when everything applied before the call is on the disk.
@@ -372,13 +369,13 @@ impl StateStore {
 impl Flusher {
     fn shutdown(&self) {
         self.core.scrub.stop();
-        let scrub = self.scrub.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let scrub = self.scrub.lock().take();
         if let Some(scrub) = scrub {
             // It changes nothing: a panic of it is no loss.
             let _ended = scrub.join();
         }
         self.core.control.stop();
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // The thread reports its own panic before it ends.
             let _reported = thread.join();

@@ -19,6 +19,23 @@ pub const MAILBOX_DEPTH: Metric =
 pub const ACTOR_RESTARTS: Metric =
     counter("chainfire_actor_restarts_total", "Actors that failed and were started again.");
 
+/// Label: `actor`. 0 or 1.
+pub const ACTOR_UP: Metric = gauge(
+    "chainfire_actor_up",
+    Unit::Count,
+    "Whether the actor is running: 1 yes, 0 while it waits for its restart.",
+);
+
+/// Labels: `actor`, `task`.
+pub const TASKS_RUNNING: Metric =
+    gauge("chainfire_tasks_running", Unit::Count, "Background tasks and threads that are running.");
+
+/// Labels: `actor`, `task`.
+pub const TASK_FAILURES: Metric = counter(
+    "chainfire_task_failures_total",
+    "Background tasks and threads that panicked or ended early.",
+);
+
 /// Label: `reason`. 0 or 1.
 pub const UNTRUSTED: Metric = gauge(
     "chainfire_untrusted",
@@ -78,6 +95,9 @@ pub(super) const ALL: &[Metric] = &[
     BUILD_INFO,
     MAILBOX_DEPTH,
     ACTOR_RESTARTS,
+    ACTOR_UP,
+    TASKS_RUNNING,
+    TASK_FAILURES,
     UNTRUSTED,
     STATES_DIFFER,
     STATES_AGREED_INDEX,

@@ -1,0 +1,181 @@
+//! The actor that reloads the certificates of the listeners.
+//!
+//! It checks their files every few seconds, and at once when it is asked. If a new certificate
+//! cannot be used, it logs and counts that, and the previous one stays in use.
+
+use std::time::Duration;
+
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+
+use super::mailbox::{Mailbox, Slot};
+use super::myself::Myself;
+use crate::clock;
+use crate::net::tls::{FileStamp, TlsClient, TlsFileError, TlsServer};
+use crate::runtime::{Tasks, blocking};
+use crate::telemetry::NodeMetrics;
+
+/// The pause between two checks of the files.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// What the certificates actor is told. Nothing has a reply.
+pub enum CertificatesMessage {
+    /// Read the files that have changed. Sent by its own timer.
+    Look,
+    /// Read all files, even those that seem unchanged.
+    Reload(Slot),
+    /// Reading has ended. Sent by its own task.
+    Read(Vec<TlsListener>),
+    /// Fail, to prove supervision.
+    #[cfg(test)]
+    Panic,
+}
+
+/// What the actor starts with.
+pub struct CertificatesArgs {
+    /// The listeners that speak TLS.
+    pub listeners: Vec<TlsListener>,
+    /// Where reloads and expiry dates are recorded.
+    pub metrics: NodeMetrics,
+    /// Its tasks.
+    pub tasks: Tasks,
+}
+
+/// What the actor owns.
+pub struct CertificatesState {
+    /// Empty while a task reads their files.
+    listeners: Vec<TlsListener>,
+    is_reload_due: bool,
+    metrics: NodeMetrics,
+    myself: Myself<CertificatesMessage>,
+}
+
+/// See the module.
+pub struct CertificatesActor;
+
+impl Actor for CertificatesActor {
+    type Msg = CertificatesMessage;
+    type State = CertificatesState;
+    type Arguments = CertificatesArgs;
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<CertificatesMessage>,
+        CertificatesArgs { listeners, metrics, tasks }: CertificatesArgs,
+    ) -> Result<CertificatesState, ActorProcessingErr> {
+        let myself = Myself::new(myself, tasks);
+        for listener in &listeners {
+            metrics.tls_followed(listener.listener);
+            listener.tell_end(&metrics);
+        }
+        if !listeners.is_empty() {
+            myself.every("timer", LOOK_EVERY, || CertificatesMessage::Look);
+        }
+        Ok(CertificatesState { listeners, is_reload_due: false, metrics, myself })
+    }
+
+    async fn handle(
+        &self,
+        _myself: ActorRef<CertificatesMessage>,
+        message: CertificatesMessage,
+        state: &mut CertificatesState,
+    ) -> Result<(), ActorProcessingErr> {
+        match message {
+            CertificatesMessage::Look => state.read(),
+            CertificatesMessage::Reload(_slot) => state.is_reload_due = true,
+            CertificatesMessage::Read(listeners) => state.listeners = listeners,
+            #[cfg(test)]
+            CertificatesMessage::Panic => panic!("asked to fail"),
+        }
+        if state.is_reload_due {
+            state.read();
+        }
+        Ok(())
+    }
+}
+
+impl CertificatesState {
+    /// Has the files read, unless that is under way.
+    fn read(&mut self) {
+        if self.listeners.is_empty() {
+            return;
+        }
+        let (mut listeners, metrics) = (std::mem::take(&mut self.listeners), self.metrics.clone());
+        let asked = std::mem::take(&mut self.is_reload_due);
+        let read = blocking(move || {
+            listeners.iter_mut().for_each(|listener| listener.look(asked, &metrics));
+            CertificatesMessage::Read(listeners)
+        });
+        self.myself.run("reload", read);
+    }
+}
+
+/// The way to the actor.
+#[derive(Clone)]
+pub struct CertificatesHandle {
+    pub(super) mailbox: Mailbox<CertificatesMessage>,
+}
+
+impl CertificatesHandle {
+    pub(super) fn new() -> Self {
+        Self { mailbox: Mailbox::new(1) }
+    }
+
+    /// Has every file read again.
+    pub fn reload(&self) {
+        // A request that waits does the same, and an actor that restarts reads what has changed.
+        let _ = self.mailbox.send(CertificatesMessage::Reload);
+    }
+}
+
+/// The files of one listener.
+#[derive(Clone)]
+pub struct TlsListener {
+    listener: &'static str,
+    server: TlsServer,
+    dialer: Option<TlsClient>,
+    /// Identifies the files that were read last.
+    stamp: FileStamp,
+}
+
+impl TlsListener {
+    /// `dialer` is the client that presents the same certificate, if there is one.
+    pub fn new(listener: &'static str, server: TlsServer, dialer: Option<TlsClient>) -> Self {
+        Self { listener, stamp: server.stamp(), server, dialer }
+    }
+
+    fn look(&mut self, asked: bool, metrics: &NodeMetrics) {
+        // Taken before the files are read, so that the next check notices a change during the read.
+        let stamp = self.server.stamp();
+        if !asked && stamp == self.stamp {
+            return;
+        }
+        self.stamp = stamp;
+        let listener = self.listener;
+        match self.reload() {
+            Ok(()) => {
+                tracing::info!(listener, "read the certificate again");
+                metrics.tls_reloaded(listener, "ok");
+                self.tell_end(metrics);
+            }
+            Err(error) => {
+                tracing::error!(listener, %error, "the certificate read before stays in use");
+                metrics.tls_reloaded(listener, "failed");
+            }
+        }
+    }
+
+    fn reload(&self) -> Result<(), TlsFileError> {
+        self.server.reload()?;
+        self.dialer.as_ref().map_or(Ok(()), TlsClient::reload)
+    }
+
+    /// Records when the certificate expires, and warns if it already has.
+    fn tell_end(&self, metrics: &NodeMetrics) {
+        let Some(not_after) = self.server.not_after() else { return };
+        metrics.tls_certificate(self.listener, not_after);
+        if not_after < clock::wall().as_secs() {
+            let listener = self.listener;
+            tracing::warn!(listener, "the certificate has expired: replace its file");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! How a node's actors and their tasks are, for metrics and for `doctor`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use parking_lot::Mutex;
+
+use crate::clock::monotonic;
+use crate::runtime::{TaskKind, TaskTree};
+use crate::types::{ActorFailure, ActorHealth, TaskHealth};
+
+/// Most characters that are kept of the reason for a failure.
+const REASON_CHARS_MAX: usize = 256;
+
+/// What the supervisor has seen of its children. Clones share it.
+#[derive(Clone)]
+pub struct Health {
+    tasks: TaskTree,
+    children: Arc<Mutex<BTreeMap<&'static str, Child>>>,
+}
+
+#[derive(Clone, Default)]
+struct Child {
+    is_down: bool,
+    failures: u64,
+    last_failure: Option<(Instant, String)>,
+}
+
+impl Health {
+    pub(super) fn new(tasks: TaskTree) -> Self {
+        Self { tasks, children: Arc::default() }
+    }
+
+    pub(super) fn started(&self, actor: &'static str) {
+        self.children.lock().entry(actor).or_default().is_down = false;
+    }
+
+    pub(super) fn failed(&self, actor: &'static str, reason: &str) {
+        let last_failure = Some((monotonic(), reason.chars().take(REASON_CHARS_MAX).collect()));
+        let mut children = self.children.lock();
+        let child = children.entry(actor).or_default();
+        *child = Child { is_down: true, failures: child.failures + 1, last_failure };
+    }
+
+    /// Returns the supervisor and its children, by name.
+    pub fn actors(&self) -> Vec<ActorHealth> {
+        let children = self.children.lock().clone();
+        let actors = self.tasks.owners().into_iter().map(|(name, tasks)| {
+            let child = children.get(name).cloned().unwrap_or_default();
+            let tasks = tasks.statuses().into_iter().map(|task| TaskHealth {
+                name: task.name.to_owned(),
+                is_permanent: matches!(task.kind, TaskKind::Loop | TaskKind::Thread),
+                running: task.running,
+                failures: task.failures,
+            });
+            ActorHealth {
+                name: name.to_owned(),
+                is_running: !child.is_down,
+                failures: child.failures,
+                last_failure: child.last_failure.map(|(at, reason)| {
+                    let ago_seconds = monotonic().saturating_duration_since(at).as_secs();
+                    ActorFailure { ago_seconds, reason }
+                }),
+                tasks: tasks.collect(),
+            }
+        });
+        actors.collect()
+    }
+}

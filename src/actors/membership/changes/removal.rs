@@ -1,0 +1,201 @@
+//! How a member leaves: it is removed, or replaced by another.
+//!
+//! # What must stay true
+//! - A removal is written into the replicated state before it begins, so that the next leader
+//!   completes it.
+//! - Before each step the leader makes sure that a majority of the members that stay is alive.
+//!   No other change comes between the check and the step. A member that is leaving already does not count
+//!   as staying.
+//! - A request that is repeated by node id after it was done gets the same response: an id is never
+//!   given again.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::voters::{
+    change, check_quorum, hand_over_if_leader, member, refuse_joining, refuse_lagging, refused,
+    set_voters, settled,
+};
+use crate::actors::membership::context::{CHANGE_MAX, RETRY_PAUSE, StepContext, propose};
+use crate::actors::raft::{MembershipChange, MembershipView};
+use crate::rpc::peer::Lane;
+use crate::types::{ClusterOperation, ClusterResponse, NodeId, RequestError};
+
+/// How long the leader tries to notify a node that was removed.
+const NOTIFY_MAX: Duration = Duration::from_secs(2);
+
+/// Makes a member leave; one that leads hands over first.
+pub(super) async fn remove(
+    context: &StepContext,
+    node: &str,
+    force: bool,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    if let Some(node_id) = has_left(context, node) {
+        return Ok(ClusterResponse::Done { node_id });
+    }
+    let node = member(context, node)?;
+    refuse_joining(context, node)?;
+    check_without(context, &settled(context)?, node, force).await?;
+    hand_over_if_leader(context, node, deadline).await?;
+    set_leaving(context, node, Some(force), deadline).await?;
+    match finish_leaving(context, node, force, deadline).await {
+        Err(refusal @ RequestError::Refused { .. }) => {
+            // A member died since. The removal was refused, so the next leader must not complete
+            // it.
+            set_leaving(context, node, None, deadline).await?;
+            Err(refusal)
+        }
+        finished => finished.map(|()| ClusterResponse::Done { node_id: node }),
+    }
+}
+
+/// Writes down that a member is to leave (whether by force), or that it is not.
+async fn set_leaving(
+    context: &StepContext,
+    node_id: NodeId,
+    force: Option<bool>,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    let (leaving, force) = (force.is_some(), force.unwrap_or(false));
+    let operation = ClusterOperation::SetLeaving { node_id, leaving, force };
+    propose(context, operation, deadline).await.map(drop)
+}
+
+/// Refuses to go on without `node` when no majority of those who stay is alive.
+async fn check_without(
+    context: &StepContext,
+    view: &MembershipView,
+    node: NodeId,
+    force: bool,
+) -> Result<(), RequestError> {
+    let mut voters = view.voters();
+    if voters.remove(&node) {
+        check_quorum(context, &voters, force).await?;
+    }
+    Ok(())
+}
+
+/// Takes a node out that is to leave: of the voters first, then of the membership.
+async fn finish_leaving(
+    context: &StepContext,
+    node: NodeId,
+    force: bool,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    let view = settled(context)?;
+    check_without(context, &view, node, force).await?;
+    let mut voters = view.voters();
+    if voters.remove(&node) {
+        change(context, &view, MembershipChange::SetVoters(voters), deadline).await?;
+    }
+    let address = view.nodes.get(&node).cloned();
+    let view = context.members.view();
+    if view.contains(node) {
+        change(context, &view, MembershipChange::RemoveLearner(node), deadline).await?;
+    }
+    match address {
+        Some(address) => notify_removed(context, node, &address.peer_addr),
+        None => context.members.forget_peer(node),
+    }
+    Ok(())
+}
+
+/// Makes a removed node ask whether it is still a member, and closes the connections to it: it
+/// never receives the entry that removes it. A node that is not reached asks by itself when it has
+/// heard no leader for a while.
+fn notify_removed(context: &StepContext, node: NodeId, first_addr: &str) {
+    let members = context.members.clone();
+    let published = members.published(node);
+    let peer_addr = published.map_or(first_addr.to_owned(), |(address, _)| address.peer_addr);
+    let peer = members.connection(node, &peer_addr, Lane::Control);
+    context.tasks.run_job("notify-removed", async move {
+        if let Err(error) = peer.check_standing(NOTIFY_MAX).await {
+            tracing::debug!(node, %error, "a removed node was not told; it will ask");
+        }
+        members.forget_peer(node);
+    });
+}
+
+/// Makes a learner a voter in the place of one that leaves, in one joint change.
+pub(super) async fn replace(
+    context: &StepContext,
+    old: &str,
+    new: &str,
+    force: bool,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    let new = member(context, new)?;
+    if has_left(context, old).is_some() && context.members.view().is_voter(new) {
+        return Ok(ClusterResponse::Done { node_id: new });
+    }
+    let old = member(context, old)?;
+    refuse_joining(context, new)?;
+    if old == new {
+        return Err(refused("a member cannot replace itself".to_owned()));
+    }
+    hand_over_if_leader(context, old, deadline).await?;
+    let view = settled(context)?;
+    let mut voters = view.voters();
+    match (voters.remove(&old), voters.insert(new)) {
+        (true, true) => {
+            refuse_lagging(&view, new)?;
+            set_voters(context, &view, voters, force, deadline).await?;
+        }
+        // The request is repeated: the leader died between the change and the removal.
+        (false, false) => {}
+        (true, false) => {
+            return Err(refused(format!("member {new} votes already; remove {old} instead")));
+        }
+        (false, true) => {
+            return Err(refused(format!(
+                "member {old} does not vote; promote {new} and remove {old} instead"
+            )));
+        }
+    }
+    // Only now: if it were written before, the next leader might remove the old voter without
+    // adding the new one.
+    set_leaving(context, old, Some(force), deadline).await?;
+    finish_leaving(context, old, force, deadline).await?;
+    Ok(ClusterResponse::Done { node_id: new })
+}
+
+/// Completes what a dead leader left half done: a joint change of the voters, and removals.
+pub(super) async fn complete_changes(context: &StepContext) {
+    let deadline = Instant::now() + CHANGE_MAX;
+    let view = context.members.view();
+    if view.leads && view.is_joint() {
+        tracing::info!("completing a change of the membership that was left half done");
+        let change = MembershipChange::SetVoters(view.voters());
+        if let Err(error) = context.members.change(&view, change, deadline).await {
+            tracing::info!(%error, "it was not completed yet");
+            return sleep(RETRY_PAUSE).await;
+        }
+    }
+    let me = context.raft.node().node_id;
+    let node_registry = context.members.node_registry();
+    if view.leads
+        && node_registry.leaving.contains_key(&me)
+        && let Err(error) = hand_over_if_leader(context, me, deadline).await
+    {
+        // Nobody else would complete it while this node leads.
+        tracing::info!(%error, "this node is to leave, and leads still");
+        return sleep(RETRY_PAUSE).await;
+    }
+    for (node, force) in node_registry.leaving.iter().filter(|(node, _)| **node != me) {
+        if let Err(error) = finish_leaving(context, *node, *force, deadline).await {
+            tracing::info!(node, %error, "a removal was not completed yet");
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+/// The node, when `name` is the id of one that was a member once.
+fn has_left(context: &StepContext, name: &str) -> Option<NodeId> {
+    let id = name.parse::<NodeId>().ok()?;
+    let node_registry = context.members.node_registry();
+    let was_given = (1..=node_registry.last_node_id).contains(&id);
+    let is_known = context.members.view().contains(id) || node_registry.open_join_of(id).is_some();
+    (was_given && !is_known).then_some(id)
+}

@@ -1,0 +1,307 @@
+//! What is asked of the leader about members: joins, promotions, demotions, addresses, leadership.
+//!
+//! # What must stay true
+//! - Everything is decided on the membership as it is after a round that confirmed leadership, and
+//!   refused when it changed meanwhile.
+
+use tokio::time::Instant;
+
+use super::removal;
+use super::voters::{
+    hand_over_if_leader, is_alive, member, refuse_joining, refuse_lagging, refused, set_voters,
+    settled, successor, unavailable,
+};
+use crate::actors::membership::context::{CHANGE_MAX, StepContext, propose, propose_any};
+use crate::machine::StateView as _;
+use crate::types::{
+    ClusterOperation, ClusterOperationResponse, ClusterRequest, ClusterResponse, JoinPhase,
+    JoinRecord, JoinRequest, JoinStatus, JoinTarget, JoinTicket, LogId, MemberRole,
+    MembershipStatus, NodeId, NodeRegistry, Operation, PeerAddress, RequestError,
+};
+
+/// Does what is asked, on the leader.
+pub(super) async fn execute(
+    context: &StepContext,
+    request: ClusterRequest,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    context.raft.confirm_leadership(deadline).await?;
+    match request {
+        ClusterRequest::Join { request, held } => join(context, request, held, deadline).await,
+        ClusterRequest::AddWaiting { node, target } => {
+            add_waiting(context, &node, target, deadline).await
+        }
+        ClusterRequest::Expect { peer_addr, target } => {
+            expect(context, peer_addr, target, deadline).await
+        }
+        ClusterRequest::Joins => Ok(ClusterResponse::Joins(joins(context))),
+        ClusterRequest::CancelJoin { node } => cancel(context, &node, deadline).await,
+        ClusterRequest::Promote { node, force } => promote(context, &node, force, deadline).await,
+        ClusterRequest::Demote { node, force } => demote(context, &node, force, deadline).await,
+        ClusterRequest::Remove { node, force } => {
+            removal::remove(context, &node, force, deadline).await
+        }
+        ClusterRequest::Replace { old, new, force } => {
+            removal::replace(context, &old, &new, force, deadline).await
+        }
+        ClusterRequest::Update { node, peer_addr, client_addr } => {
+            update(context, &node, peer_addr, client_addr, deadline).await
+        }
+        ClusterRequest::FinishUpgrade => finish_upgrade(context, deadline).await,
+        ClusterRequest::MoveLeader { to } => move_leader(context, to, deadline).await,
+        ClusterRequest::MembershipStatus { node_id } => {
+            Ok(ClusterResponse::MembershipStatus(membership_status(context, node_id)?))
+        }
+    }
+}
+
+/// The joins, the oldest first.
+pub fn joins(context: &StepContext) -> Vec<JoinStatus> {
+    let node_registry = context.members.node_registry();
+    let view = context.members.view();
+    let now_ms = context.raft.replicated_time_ms();
+    let status = |join: &JoinRecord| {
+        let lag = join.is_open().then(|| view.lag_of(join.node_id)).flatten();
+        context.live.status(join, lag, now_ms)
+    };
+    node_registry.joins.values().map(status).collect()
+}
+
+async fn join(
+    context: &StepContext,
+    request: JoinRequest,
+    held: Option<LogId>,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    let node_registry = context.members.node_registry();
+    let known = node_registry.joins.values().any(|join| join.request.nonce == request.nonce);
+    let members = context.members.list();
+    if let Some(taken) = members.iter().find(|member| {
+        let same_name = member.name == request.name;
+        (same_name || member.peer_addr == request.peer_addr) && member.role != MemberRole::Joining
+    }) && !known
+    {
+        return Err(refused(format!(
+            "member {} is already called {} at {}; give the new node another --name and address, \
+             or remove that member first",
+            taken.id, taken.name, taken.peer_addr
+        )));
+    }
+    let was_announced =
+        || node_registry.open_joins().any(|join| join.request.peer_addr == request.peer_addr);
+    if context.announced_joins_only && !known && !was_announced() {
+        return Err(refused(format!(
+            "this cluster takes only nodes that were announced: run 'chainfire member expect {}', \
+             then start the node again",
+            request.peer_addr
+        )));
+    }
+    let written = node_registry.written_format();
+    if request.command_format < written {
+        return Err(refused(format!(
+            "the node reads commands up to format {}, and this cluster writes format {written}; \
+             upgrade the node",
+            request.command_format
+        )));
+    }
+    let member_id_max = highest_id(context);
+    let operation = ClusterOperation::StartJoin { request, member_id_max };
+    let ticket = ticket(context, operation, deadline).await?;
+    let cluster_id = context.raft.node().cluster_id;
+    let unusable = match held {
+        Some(held) => context.snapshot.log_gap(held).await,
+        None => None,
+    };
+    Ok(ClusterResponse::Ticket { cluster_id, ticket, unusable })
+}
+
+/// Gives an id to a node that is going to ask from this address.
+async fn expect(
+    context: &StepContext,
+    peer_addr: String,
+    target: JoinTarget,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    if let Some(taken) = context.members.list().iter().find(|one| one.peer_addr == peer_addr) {
+        return Err(refused(format!("member {} is already at {peer_addr}", taken.id)));
+    }
+    let member_id_max = highest_id(context);
+    let operation = ClusterOperation::ExpectJoin { peer_addr, target, member_id_max };
+    crate::machine::validate(&Operation::Cluster(operation.clone()))?;
+    let ticket = ticket(context, operation, deadline).await?;
+    Ok(ClusterResponse::Done { node_id: ticket.node_id })
+}
+
+fn highest_id(context: &StepContext) -> NodeId {
+    context.members.view().nodes.keys().next_back().copied().unwrap_or(0)
+}
+
+async fn ticket(
+    context: &StepContext,
+    operation: ClusterOperation,
+    deadline: Instant,
+) -> Result<JoinTicket, RequestError> {
+    match propose(context, operation, deadline).await? {
+        ClusterOperationResponse::Ticket(ticket) => Ok(ticket),
+        ClusterOperationResponse::Done => Err(RequestError::OutcomeUnknown {
+            reason: "the state machine answered something else".to_owned(),
+        }),
+    }
+}
+
+async fn add_waiting(
+    context: &StepContext,
+    node: &str,
+    target: JoinTarget,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    let join = open_join(&context.members.node_registry(), node)?;
+    if !join.request.waits {
+        return Err(refused(format!("node {} is joining by itself already", join.node_id)));
+    }
+    let operation = ClusterOperation::AddWaiting { join_id: join.join_id, target };
+    propose(context, operation, deadline).await?;
+    Ok(ClusterResponse::Done { node_id: join.node_id })
+}
+
+async fn cancel(
+    context: &StepContext,
+    node: &str,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    let join = open_join(&context.members.node_registry(), node)?;
+    propose(context, ClusterOperation::CancelJoin { join_id: join.join_id }, deadline).await?;
+    Ok(ClusterResponse::Done { node_id: join.node_id })
+}
+
+async fn promote(
+    context: &StepContext,
+    node: &str,
+    force: bool,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    let node = member(context, node)?;
+    refuse_joining(context, node)?;
+    let view = settled(context)?;
+    if !view.voters().contains(&node) {
+        refuse_lagging(&view, node)?;
+        let mut voters = view.voters();
+        voters.insert(node);
+        set_voters(context, &view, voters, force, deadline).await?;
+    }
+    Ok(ClusterResponse::Done { node_id: node })
+}
+
+async fn demote(
+    context: &StepContext,
+    node: &str,
+    force: bool,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    let node = member(context, node)?;
+    hand_over_if_leader(context, node, deadline).await?;
+    let view = settled(context)?;
+    if view.voters().contains(&node) {
+        let mut voters = view.voters();
+        voters.remove(&node);
+        set_voters(context, &view, voters, force, deadline).await?;
+    }
+    Ok(ClusterResponse::Done { node_id: node })
+}
+
+async fn update(
+    context: &StepContext,
+    node: &str,
+    peer_addr: Option<String>,
+    client_addr: Option<String>,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    let node = member(context, node)?;
+    let members = context.members.list();
+    let known = members.into_iter().find(|member| member.id == node);
+    let known = known.ok_or_else(|| refused(format!("member {node} has just left")))?;
+    let client_addr = client_addr.unwrap_or(known.client_addr);
+    if client_addr.is_empty() {
+        return Err(refused(format!(
+            "member {node} has not published a client address yet; give --client-addr"
+        )));
+    }
+    let operation = Operation::RegisterMember {
+        node_id: node,
+        address: PeerAddress { name: known.name, peer_addr: peer_addr.unwrap_or(known.peer_addr) },
+        client_addr,
+    };
+    crate::machine::validate(&operation)?;
+    propose_any(&context.raft, operation, deadline).await?;
+    Ok(ClusterResponse::Done { node_id: node })
+}
+
+/// Has the cluster write what this node's release brings, when all of them read it.
+async fn finish_upgrade(
+    context: &StepContext,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    let command_format = context.members.reads_format();
+    context.members.check_is_read(command_format)?;
+    propose(context, ClusterOperation::UseFormat { command_format }, deadline).await?;
+    // A node of an older release may have come back just before.
+    context.members.check_format(command_format)?;
+    Ok(ClusterResponse::Done { node_id: context.raft.node().node_id })
+}
+
+async fn move_leader(
+    context: &StepContext,
+    to: Option<String>,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    let me = context.raft.node().node_id;
+    let to = match to {
+        Some(to) => member(context, &to)?,
+        None => successor(context, me).await?,
+    };
+    if to != me {
+        let view = context.members.view();
+        if !view.voters().contains(&to) {
+            return Err(refused(format!("member {to} does not vote; promote it first")));
+        }
+        if !is_alive(context, to).await {
+            return Err(refused(format!("member {to} does not answer; start it first")));
+        }
+        refuse_lagging(&view, to)?;
+        if !context.members.hand_over_to(to, deadline.min(Instant::now() + CHANGE_MAX)).await {
+            return Err(unavailable("the member did not take over leadership"));
+        }
+    }
+    Ok(ClusterResponse::Done { node_id: to })
+}
+
+fn membership_status(
+    context: &StepContext,
+    node: NodeId,
+) -> Result<MembershipStatus, RequestError> {
+    let view = context.raft.view()?;
+    let node_registry = view.node_registry();
+    if node_registry.open_join_of(node).is_some() {
+        return Ok(MembershipStatus::Joining);
+    }
+    if context.members.view().contains(node) {
+        return Ok(MembershipStatus::Member);
+    }
+    let join = node_registry.joins.values().rev().find(|join| join.node_id == node);
+    Ok(match join.map(|join| &join.progress) {
+        Some(progress) if progress.phase != JoinPhase::Joined => MembershipStatus::JoinFailed {
+            reason: progress.failure.clone().unwrap_or_else(|| "it ended".to_owned()),
+        },
+        _ => MembershipStatus::Removed,
+    })
+}
+
+fn open_join(node_registry: &NodeRegistry, name: &str) -> Result<JoinRecord, RequestError> {
+    let by_id = name.parse::<NodeId>().ok();
+    let found = node_registry.open_joins().find(|join| {
+        Some(join.node_id) == by_id || join.request.name == name || join.request.peer_addr == name
+    });
+    found
+        .cloned()
+        .ok_or_else(|| refused(format!("no node {name} is joining; see 'chainfire join status'")))
+}

@@ -1,0 +1,272 @@
+//! A join, from the membership actor's side, on the leader.
+//!
+//! ```text
+//! membership actor                     snapshot actor
+//!   hold the log
+//!   Preseed  ───────────────────────>  a member exports a snapshot
+//!            <─────────── Exported     it sends the file to the new node
+//!            <──────── Transferred     the node verifies and installs it
+//!            <──────────── Applied
+//!   add_learner
+//!   wait until it has caught up
+//!   promote it
+//! ```
+//!
+//! `plan` names the next step and what follows from its outcome (pure), and `steps` does it. Each
+//! outcome is written into the replicated state before the next step begins, so another leader, or
+//! this actor after a restart, goes on where the join is.
+//!
+//! # What must stay true
+//! - A join has one step at a time. A join that is cancelled loses its step.
+//! - Steps that change the membership wait for their turn among the [`Changes`].
+
+mod plan;
+mod rounds;
+mod steps;
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use self::plan::{Next, Outcome, Step};
+use super::changes::Changes;
+use super::context::{RETRY_PAUSE, StepContext, propose};
+use super::live::Following;
+use crate::actors::myself::Myself;
+use crate::actors::snapshot::{Preseed, PreseedError, PreseedEvent};
+use crate::failpoint::crash_point;
+use crate::rpc::peer::SeedFailure;
+use crate::telemetry::NodeMetrics;
+use crate::types::{ClusterOperation, JoinId, JoinProgress, JoinRecord, NodeId};
+
+/// How long writing a join's progress may take.
+const RECORD_MAX: Duration = Duration::from_secs(5);
+
+/// What has happened in one attempt at a step. Events of abandoned attempts are ignored.
+pub struct JoinEvent {
+    join_id: JoinId,
+    attempt: u64,
+    what: Happened,
+}
+
+enum Happened {
+    /// The snapshot actor reports.
+    Preseed(PreseedEvent),
+    /// Another step has ended.
+    Stepped(Outcome),
+    /// The outcome is written or could not be, or the pause before a retry is over.
+    Recorded,
+}
+
+/// The joins that this node drives.
+pub(super) struct Joins {
+    context: StepContext,
+    metrics: NodeMetrics,
+    myself: Myself<JoinEvent>,
+    running: HashMap<JoinId, Attempt>,
+    attempts: u64,
+}
+
+/// A step under way, or the writing of what followed from it. Dropped, it is cancelled.
+struct Attempt {
+    number: u64,
+    /// The join as it was when the step began.
+    join: JoinRecord,
+    /// Since when the step has been failing.
+    failing: Option<Instant>,
+    /// Who exported the snapshot, and its size in bytes.
+    exported: Option<(NodeId, u64)>,
+    is_recording: bool,
+    cancel: DropGuard,
+    _following: Option<Following>,
+}
+
+impl Joins {
+    pub(super) fn new(
+        context: StepContext,
+        metrics: NodeMetrics,
+        myself: Myself<JoinEvent>,
+    ) -> Self {
+        Self { context, metrics, myself, running: HashMap::new(), attempts: 0 }
+    }
+
+    /// Ends the steps that are no longer wanted. On the leader, gives a step to each open join without one.
+    pub(super) fn drive(&mut self, changes: &mut Changes) {
+        let (leads, registry) =
+            (self.context.members.view().leads, self.context.members.node_registry());
+        self.running.retain(|join_id, attempt| {
+            let phase = registry.joins.get(join_id).map(|join| join.progress.phase);
+            // The registry shows a record before its writer returns. Only the writer's event may begin
+            // the next step, or that step would begin twice.
+            leads && (attempt.is_recording || phase == Some(attempt.join.progress.phase))
+        });
+        for join in registry.open_joins() {
+            if leads && !self.running.contains_key(&join.join_id) {
+                self.begin(join, None, changes);
+            }
+        }
+    }
+
+    /// Starts the step that a join is at.
+    fn begin(&mut self, join: &JoinRecord, failing: Option<Instant>, changes: &mut Changes) {
+        let Some(step) = plan::step(join) else { return };
+        tracing::debug!(join = join.join_id, node = join.node_id, ?step, "a step of a join begins");
+        self.attempts += 1;
+        let (number, cancelled) = (self.attempts, CancellationToken::new());
+        let report = self.reporter(join.join_id, number);
+        let (context, record) = (self.context.clone(), join.clone());
+        let run = |outcome| run_step(outcome, cancelled.clone(), report.clone());
+        let mut _following = None;
+        match step {
+            Step::Hold => changes.push(run(Box::pin(async move { context.hold(&record).await }))),
+            Step::Seed => {
+                let report = move |event| report(Happened::Preseed(event));
+                let preseed =
+                    Preseed::new(steps::target_of(join), join.join_id, cancelled.clone(), report);
+                _following = Some(context.live.follow(join.join_id, preseed.progress()));
+                context.snapshot.preseed(preseed);
+            }
+            Step::AddLearner => {
+                changes.push(run(Box::pin(async move { context.add_learner(&record).await })))
+            }
+            Step::CatchUp => {
+                let catch_up = run(Box::pin(async move { context.catch_up(&record).await }));
+                self.myself.tasks().run_job("catch-up", catch_up);
+            }
+            Step::Promote => {
+                changes.push(run(Box::pin(async move { context.promote(&record).await })))
+            }
+            Step::Undo => changes.push(run(Box::pin(async move { context.undo(&record).await }))),
+        }
+        let (join, cancel) = (join.clone(), cancelled.drop_guard());
+        let attempt = Attempt {
+            number,
+            join,
+            failing,
+            exported: None,
+            is_recording: false,
+            cancel,
+            _following,
+        };
+        self.running.insert(attempt.join.join_id, attempt);
+    }
+
+    /// Takes a join to its next step.
+    pub(super) fn handle(&mut self, event: JoinEvent, changes: &mut Changes) {
+        let JoinEvent { join_id, attempt: number, what } = event;
+        let Some(attempt) = self.running.get_mut(&join_id).filter(|it| it.number == number) else {
+            return;
+        };
+        let node = attempt.join.node_id;
+        let outcome = match what {
+            Happened::Preseed(PreseedEvent::Exported { source, bytes }) => {
+                attempt.exported = Some((source, bytes));
+                return tracing::info!(join = join_id, node, source, bytes, "snapshot exported");
+            }
+            Happened::Preseed(PreseedEvent::Transferred) => {
+                return tracing::info!(join = join_id, node, "snapshot transferred");
+            }
+            // Once this is recorded, the plan's next step is `add_learner`.
+            Happened::Preseed(PreseedEvent::Applied(snapshot)) => {
+                tracing::info!(join = join_id, node, index = snapshot.index, "snapshot applied");
+                let (source, bytes) = attempt.exported.unzip();
+                Outcome::Seeded { snapshot, source, bytes: bytes.unwrap_or(0) }
+            }
+            Happened::Preseed(PreseedEvent::Failed(error)) => not_seeded(&error),
+            Happened::Stepped(outcome) => outcome,
+            Happened::Recorded => return self.on_recorded(join_id, changes),
+        };
+        self.on_outcome(join_id, number, outcome);
+    }
+
+    /// Writes what follows from an outcome, or pauses before the step is tried again.
+    fn on_outcome(&mut self, join_id: JoinId, number: u64, outcome: Outcome) {
+        let report = self.reporter(join_id, number);
+        let Some(attempt) = self.running.get_mut(&join_id) else { return };
+        let join = attempt.join.clone();
+        if let Outcome::Failed { reason } | Outcome::Hopeless { reason } = &outcome {
+            attempt.failing.get_or_insert_with(Instant::now);
+            tracing::info!(join = join_id, node = join.node_id, reason, "a step of a join failed");
+        }
+        let next = plan::next(
+            &join,
+            outcome,
+            attempt.failing.map_or(Duration::ZERO, |since| since.elapsed()),
+        );
+        (attempt.is_recording, attempt._following) = (true, None);
+        let (context, metrics) = (self.context.clone(), self.metrics.clone());
+        let recorded = attempt.cancel.token().clone().run_until_cancelled_owned(async move {
+            match next {
+                Next::Retry => sleep(RETRY_PAUSE).await,
+                Next::Record(progress) => record(&context, &metrics, &join, progress).await,
+            }
+            report(Happened::Recorded);
+        });
+        self.myself.tasks().run_job("join-record", recorded);
+    }
+
+    fn on_recorded(&mut self, join_id: JoinId, changes: &mut Changes) {
+        let Some(Attempt { join: before, failing, .. }) = self.running.remove(&join_id) else {
+            return;
+        };
+        let registry = self.context.members.node_registry();
+        if let Some(join) = registry.joins.get(&join_id).filter(|join| join.is_open()) {
+            let is_same = join.progress.phase == before.progress.phase;
+            self.begin(join, failing.filter(|_| is_same), changes);
+        }
+    }
+
+    fn reporter(&self, join_id: JoinId, attempt: u64) -> impl Fn(Happened) + Clone + use<> {
+        let myself = self.myself.clone();
+        move |what| myself.send(JoinEvent { join_id, attempt, what })
+    }
+}
+
+async fn run_step(
+    step: BoxFuture<'static, Outcome>,
+    cancelled: CancellationToken,
+    report: impl Fn(Happened),
+) {
+    if let Some(outcome) = cancelled.run_until_cancelled(step).await {
+        report(Happened::Stepped(outcome));
+    }
+}
+
+fn not_seeded(error: &PreseedError) -> Outcome {
+    use SeedFailure::{Stalled, TargetRefused, TargetStorage};
+    let reason = error.to_string();
+    match error {
+        PreseedError::Failed {
+            failure: TargetStorage { .. } | TargetRefused { .. } | Stalled { .. },
+            ..
+        } => Outcome::Hopeless { reason },
+        _ => Outcome::Failed { reason },
+    }
+}
+
+/// Writes how far a join is now. When that fails, pauses before the step is done again.
+async fn record(
+    context: &StepContext,
+    metrics: &NodeMetrics,
+    join: &JoinRecord,
+    progress: JoinProgress,
+) {
+    let (join_id, node, phase) = (join.join_id, join.node_id, progress.phase);
+    let operation = ClusterOperation::AdvanceJoin { join_id, from: join.progress.phase, progress };
+    let written = propose(context, operation, Instant::now() + RECORD_MAX).await;
+    crash_point("join.recorded");
+    match written {
+        Ok(_) if phase.is_over() => {
+            tracing::info!(join = join_id, node, outcome = phase.name(), "a join ended");
+            metrics.join_ended(phase.name());
+        }
+        Ok(_) => tracing::info!(join = join_id, node, phase = phase.name(), "a join goes on"),
+        Err(error) => {
+            tracing::info!(join = join_id, %error, "a join's phase was not written");
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! The steps of a join, run by the leader outside the actor's mailbox.
+//!
+//! Each step may be interrupted anywhere and run again by this leader or the next, so it first
+//! looks at how things are. Its result is an [`Outcome`]; the plan decides what follows.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::plan::Outcome;
+use super::rounds::Rounds;
+use crate::actors::membership::changes::check_quorum;
+use crate::actors::membership::context::{CHANGE_MAX, StepContext, has_caught_up};
+use crate::actors::raft::{ChangeError, MembershipChange, MembershipView};
+use crate::actors::snapshot::PreseedTarget;
+use crate::failpoint::crash_point;
+use crate::rpc::peer::Lane;
+use crate::types::{JoinRecord, LogId, NodeId, PeerAddress};
+
+/// A learner that receives nothing for this long has stalled.
+const CATCH_UP_STALL_MAX: Duration = Duration::from_secs(60);
+/// How often the metrics are looked at.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// How long a question to the target may take.
+const ASK_MAX: Duration = Duration::from_secs(3);
+
+impl StepContext {
+    pub(super) async fn hold(&self, join: &JoinRecord) -> Outcome {
+        let view = self.members.view();
+        if view.is_voter(join.node_id) {
+            return Outcome::Voter;
+        }
+        // One whose snapshot became useless after it was added starts over from outside.
+        if let Err(outcome) = self.remove_learner(join.node_id).await {
+            return outcome;
+        }
+        crash_point("join.hold");
+        Outcome::Held(view.purged_index.unwrap_or(0))
+    }
+
+    pub(super) async fn add_learner(&self, join: &JoinRecord) -> Outcome {
+        let view = self.members.view();
+        if view.contains(join.node_id) {
+            return Outcome::Added;
+        }
+        let Some(snapshot) = join.progress.snapshot else {
+            return useless("no snapshot is known of");
+        };
+        if view.purged_index.is_some_and(|purged| purged > snapshot.index) {
+            return useless("the log was purged past the snapshot");
+        }
+        if let Err(outcome) = self.check_held(join, snapshot).await {
+            return outcome;
+        }
+        crash_point("join.before_add");
+        let JoinRecord { node_id, request, .. } = join;
+        let address =
+            PeerAddress { name: request.name.clone(), peer_addr: request.peer_addr.clone() };
+        let change = MembershipChange::AddLearner(*node_id, address);
+        match self.change(&view, change).await {
+            Ok(()) => {
+                crash_point("join.added");
+                Outcome::Added
+            }
+            Err(error) => failed(&error),
+        }
+    }
+
+    /// The node must still have what it was given.
+    async fn check_held(&self, join: &JoinRecord, snapshot: LogId) -> Result<(), Outcome> {
+        let target = target_of(join);
+        let lane = self.members.connection(target.node_id, &target.peer_addr, Lane::Snapshot);
+        match lane.snapshot_status(ASK_MAX).await {
+            Ok(status) if status.held.is_some_and(|held| held >= snapshot) => Ok(()),
+            Ok(_) => Err(useless("the node has lost the snapshot")),
+            Err(error) => Err(failed(&error)),
+        }
+    }
+
+    pub(super) async fn catch_up(&self, join: &JoinRecord) -> Outcome {
+        let node = join.node_id;
+        let mut best = None;
+        let mut moved = Instant::now();
+        let mut rounds = Rounds::begin(moved, self.members.view().last_log_index);
+        loop {
+            let view = self.members.view();
+            if view.is_voter(node) {
+                return Outcome::CaughtUp;
+            }
+            if !view.leads {
+                return Outcome::Failed { reason: "this node no longer leads".to_owned() };
+            }
+            if !view.contains(node) {
+                return useless("the learner was removed");
+            }
+            let matched = view.matched.get(&node).copied();
+            if matched.zip(view.purged_index).is_some_and(|(matched, purged)| purged > matched) {
+                return useless("the log was purged past the learner");
+            }
+            let keeps_up = rounds.keeps_up(
+                Instant::now(),
+                matched,
+                view.last_log_index,
+                self.round_trip(node),
+            );
+            if keeps_up && has_caught_up(&view, node) {
+                crash_point("join.caught_up");
+                return Outcome::CaughtUp;
+            }
+            if matched > best {
+                (best, moved) = (matched, Instant::now());
+            }
+            if moved.elapsed() > CATCH_UP_STALL_MAX {
+                let seconds = CATCH_UP_STALL_MAX.as_secs();
+                let reason = format!("the learner received nothing for {seconds} seconds");
+                return Outcome::Hopeless { reason };
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// The round trip to a member; the longest that is allowed for while none was measured.
+    fn round_trip(&self, node: NodeId) -> Duration {
+        let measured = self.members.distances().get(&node).copied();
+        measured.unwrap_or_else(|| self.members.round_trip_max())
+    }
+
+    pub(super) async fn promote(&self, join: &JoinRecord) -> Outcome {
+        let view = self.members.view();
+        if view.is_voter(join.node_id) && !view.is_joint() {
+            return Outcome::Voter;
+        }
+        if !view.contains(join.node_id) {
+            return useless("the learner was removed");
+        }
+        if !has_caught_up(&view, join.node_id) {
+            return Outcome::Failed { reason: "the learner lags again".to_owned() };
+        }
+        crash_point("join.before_promote");
+        let mut voters = view.voters();
+        voters.insert(join.node_id);
+        // The node may have died since: a cluster of one would wait for its vote from now on.
+        if let Err(error) = check_quorum(self, &voters, false).await {
+            return failed(&error);
+        }
+        match self.change(&view, MembershipChange::SetVoters(voters)).await {
+            Ok(()) => Outcome::Voter,
+            Err(error) => failed(&error),
+        }
+    }
+
+    pub(super) async fn undo(&self, join: &JoinRecord) -> Outcome {
+        if self.members.view().is_voter(join.node_id) {
+            return Outcome::Voter;
+        }
+        if let Err(outcome) = self.remove_learner(join.node_id).await {
+            return outcome;
+        }
+        // A node that cannot be told finds out when it asks whether it is a member.
+        if let Err(error) = self.snapshot.abandon_preseed(&target_of(join)).await {
+            tracing::debug!(node = join.node_id, %error, "could not tell the node to discard");
+        }
+        Outcome::Undone
+    }
+
+    /// Takes a learner out of the membership, if it is in.
+    async fn remove_learner(&self, node: NodeId) -> Result<(), Outcome> {
+        let view = self.members.view();
+        if !view.contains(node) {
+            return Ok(());
+        }
+        let removed = self.change(&view, MembershipChange::RemoveLearner(node)).await;
+        removed.map_err(|error| failed(&error))
+    }
+
+    async fn change(
+        &self,
+        view: &MembershipView,
+        change: MembershipChange,
+    ) -> Result<(), ChangeError> {
+        self.members.change(view, change, Instant::now() + CHANGE_MAX).await
+    }
+}
+
+pub(super) fn target_of(join: &JoinRecord) -> PreseedTarget {
+    PreseedTarget { node_id: join.node_id, peer_addr: join.request.peer_addr.clone() }
+}
+
+fn failed(error: &impl ToString) -> Outcome {
+    Outcome::Failed { reason: error.to_string() }
+}
+
+fn useless(reason: &str) -> Outcome {
+    Outcome::SnapshotUseless { reason: reason.to_owned() }
+}

@@ -1,0 +1,66 @@
+//! Keeps the replicated clock of this node going, and reads it.
+
+mod replicated;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver as _;
+use tokio::time::{MissedTickBehavior, interval};
+
+use self::replicated::{Leads, ReplicatedClock, TICK};
+use super::engine::{Engine, quorum_heard_at};
+use crate::clock::monotonic;
+
+/// This node's replicated clock.
+pub struct Timekeeper {
+    engine: Arc<Engine>,
+    clock: ReplicatedClock,
+}
+
+impl Timekeeper {
+    pub fn new(engine: Arc<Engine>) -> Self {
+        Self { engine, clock: ReplicatedClock::default() }
+    }
+
+    /// See [`ReplicatedClock::passed_ms`].
+    pub fn passed_ms(&self) -> u64 {
+        self.clock.passed_ms(self.engine.applied_time_ms())
+    }
+
+    /// See [`ReplicatedClock::unwritten_ms`].
+    pub fn unwritten_ms(&self) -> u64 {
+        self.clock.unwritten_ms(self.engine.applied_time_ms())
+    }
+
+    /// The replicated clock, in milliseconds: what a command is given that is proposed here now.
+    pub fn replicated_time_ms(&self) -> u64 {
+        let now = monotonic();
+        if self.clock.is_late(now) {
+            self.look_at_clock(now);
+        }
+        self.clock.now_ms(self.engine.applied_time_ms())
+    }
+
+    /// Counts the replicated time in which this node leads. Run by the raft actor.
+    pub async fn keep_time(self: Arc<Self>) {
+        let mut interval = interval(TICK);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            interval.tick().await;
+            self.look_at_clock(monotonic());
+        }
+    }
+
+    fn look_at_clock(&self, now: Instant) {
+        let leads = {
+            let metrics = self.engine.raft().metrics();
+            let metrics = metrics.borrow_watched();
+            let confirmed = || quorum_heard_at(&metrics, now);
+            (metrics.state == ServerState::Leader)
+                .then(|| Leads { term: metrics.current_term, confirmed: confirmed() })
+        };
+        self.clock.tick(leads, self.engine.applied_time_ms(), now);
+    }
+}

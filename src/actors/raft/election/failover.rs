@@ -1,0 +1,223 @@
+//! Standing for election as soon as the leader is dead, or must be taken to be.
+//!
+//! openraft's own timer waits for the leader's lease and then for a timeout of its own, and both
+//! are long enough for the longest round trip. This file goes by what the node hears:
+//!
+//! ```text
+//!   the leader was not heard for longer than `silence` allows  ------------------+
+//!                                                                                v
+//!   its connections ended -> its port refuses a new one: its process is gone -> stand for election
+//!                                                                                ^
+//!   this node led until it was restarted ----------------------------------------+
+//! ```
+//!
+//! A node that stands for election first ends the leader's lease on itself, then asks the others
+//! for pre-votes. Only a quorum of pre-votes begins an election. A node that is asked refuses while
+//! it hears the leader; otherwise it ends the lease as well. A leader that asks for votes leads no
+//! longer: it was restarted faster than the others could notice.
+//!
+//! # What must stay true
+//! - Nothing here decides who leads. Votes do: openraft grants one a term, and writes it down
+//!   before it responds. Reads ask a quorum each time and rely on no lease. So a wrong guess costs
+//!   a term at worst, never a write or a read (ADR 0018).
+//! - A node that does not trust what it holds does not stand for election.
+//! - After each try that brings no leader a candidate waits longer, so that candidates do not keep
+//!   each other from winning, however slow their disks are.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::TransferLeaderRequest;
+use tokio::time::{sleep, sleep_until};
+
+use super::Election;
+use crate::actors::raft::engine::ServerMetrics;
+use crate::actors::trust::Duty;
+use crate::clock::monotonic;
+use crate::consensus::RaftVote;
+use crate::entropy;
+use crate::rpc::peer::Lane;
+use crate::types::{NodeId, Vote};
+
+/// The pauses between two tries of the port of a leader whose connections ended, the first and the
+/// longest. A process that ends closes them before its port, on a busy machine long before.
+const PROBE_PAUSE: Duration = Duration::from_millis(25);
+const PROBE_PAUSE_MAX: Duration = Duration::from_millis(400);
+/// How long one of them may take.
+const PROBE_MAX: Duration = Duration::from_millis(500);
+
+/// How many turns of a voter a candidate has until another one stands.
+const CANDIDATE_ROUNDS: u32 = 3;
+
+/// The leader that this node follows, and the vote it follows it by.
+fn followed(server: &ServerMetrics, me: NodeId) -> Option<(NodeId, RaftVote)> {
+    let leader = server.vote.leader_id().voted_for;
+    (server.vote.is_committed() && leader != me).then_some((leader, server.vote))
+}
+
+impl Election {
+    /// Whether this node refuses `candidate` its vote because it hears its leader. If it does not
+    /// hear it, it ends the leader's lease, so that the votes alone decide.
+    pub(super) async fn honours_leader(&self, candidate: &Vote) -> bool {
+        let me = self.engine.node().node_id;
+        let server = self.engine.server().borrow_watched().clone();
+        let Some((leader, vote)) = followed(&server, me) else { return false };
+        let is_over = candidate.node_id == leader && candidate.term > vote.leader_id().term;
+        if !is_over && self.silence.lock().is_honoured(leader, monotonic()) {
+            return true;
+        }
+        self.end_lease(vote, leader).await;
+        false
+    }
+
+    /// Ends the lease of `leader` on this node. openraft does the same when a leader transfers its
+    /// leadership to a third node: the lease of that one vote ends, and nothing else.
+    async fn end_lease(&self, vote: RaftVote, leader: NodeId) {
+        let request = TransferLeaderRequest::new(vote, leader, None);
+        // An error means that consensus has stopped, which the supervisor reports.
+        let _ = self.engine.raft().handle_transfer_leader(request).await;
+    }
+
+    /// Stands for election when the leader is silent or gone. Ends with consensus.
+    pub async fn stand_when_leaderless(self: Arc<Self>) {
+        let timings = self.timings;
+        let mut server = self.engine.server().clone();
+        self.stand_alone().await;
+        self.silence.lock().leader_gone(self.engine.node().node_id);
+        let mut drawn = timings.draw(entropy::draw());
+        let mut tries = 0;
+        let mut voted = (*server.borrow_watched().vote.leader_id(), monotonic());
+        let mut led = false;
+        loop {
+            let seen = server.borrow_and_update().clone();
+            let leads = seen.state == ServerState::Leader;
+            if std::mem::replace(&mut led, leads) && !leads {
+                // The silence begins now: who just gave leadership away must not stand against its successor.
+                self.silence.lock().begin(monotonic());
+            }
+            if *seen.vote.leader_id() != voted.0 {
+                voted = (*seen.vote.leader_id(), monotonic());
+            }
+            let due = self.due(&seen, drawn, voted.1);
+            if due.is_some_and(|due| due <= monotonic()) {
+                self.stand(&seen).await;
+                let pause = self.silence.lock().retry(tries, entropy::draw());
+                tries += 1;
+                sleep(pause).await;
+                continue;
+            }
+            if tries > 0 {
+                // A leader was heard since.
+                (tries, drawn) = (0, timings.draw(entropy::draw()));
+            }
+            let is_due = async {
+                match due {
+                    Some(due) => sleep_until(due.into()).await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                () = is_due => {}
+                () = self.connection_ended.notified() => self.look_after_leader(&seen, due).await,
+                changed = server.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+
+    /// Has openraft stand for election only while this node trusts what it holds. Ends with consensus.
+    pub async fn stand_while_trusted(self: Arc<Self>) {
+        let (trust, mut server) = (self.engine.trust(), self.engine.server().clone());
+        let mut reasons = trust.watch();
+        loop {
+            self.engine.raft().runtime_config().elect(trust.may(Duty::Votes));
+            tokio::select! {
+                changed = reasons.changed() => if changed.is_err() { return },
+                changed = server.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+
+    /// When to stand for election; none = not while things stay as they are. `voted_at`: since when
+    /// this node has its vote.
+    fn due(&self, server: &ServerMetrics, drawn: Duration, voted_at: Instant) -> Option<Instant> {
+        let me = self.engine.node().node_id;
+        let is_voter = server.membership_config.membership().voter_ids().any(|voter| voter == me);
+        if !is_voter || !self.engine.trust().may(Duty::Votes) {
+            return None;
+        }
+        if server.state == ServerState::Leader {
+            return None;
+        }
+        let silence = self.silence.lock();
+        let vote = server.vote.leader_id();
+        match followed(server, me) {
+            Some((leader, _)) => {
+                Some(silence.honoured_until(leader, drawn).unwrap_or_else(monotonic))
+            }
+            // Nobody leads, and until a leader is heard, this node stands again and again. Another
+            // candidate gets the time to win. That it has this node's vote does not mean that it
+            // still stands: who is refused takes over the vote of who refused. (Founders have a
+            // vote of term 0.)
+            None if vote.term > 0 && silence.nobody_leads() => match vote.voted_for == me {
+                true => Some(monotonic()),
+                false => Some(voted_at + silence.turn(CANDIDATE_ROUNDS)),
+            },
+            None => Some(silence.heard_at() + drawn),
+        }
+    }
+
+    async fn stand(&self, server: &ServerMetrics) {
+        if let Some((leader, vote)) = followed(server, self.engine.node().node_id) {
+            tracing::info!(leader, "the leader is not heard; asking whether others hear it");
+            self.end_lease(vote, leader).await;
+        }
+        // As in `end_lease`.
+        let _ = self.engine.raft().trigger().elect(true).await;
+    }
+
+    /// Stands at once when this node is the only voter.
+    async fn stand_alone(&self) {
+        let me = self.engine.node().node_id;
+        let server = self.engine.server().borrow_watched().clone();
+        let voters: BTreeSet<NodeId> = server.membership_config.membership().voter_ids().collect();
+        if voters == BTreeSet::from([me]) && self.engine.trust().may(Duty::Votes) {
+            // As in `end_lease`.
+            let _ = self.engine.raft().trigger().elect(false).await;
+        }
+    }
+
+    /// Finds out whether the leader's process is gone, after one of its connections ended. If so,
+    /// this node waits for its turn among the voters and then stands for election. It looks until the
+    /// leader is heard again, or was silent until `due`.
+    async fn look_after_leader(&self, server: &ServerMetrics, due: Option<Instant>) {
+        let me = self.engine.node().node_id;
+        let Some((leader, _)) = followed(server, me) else { return };
+        if self.disconnected.lock().take() != Some(leader) {
+            return;
+        }
+        let Some(node) = server.membership_config.get_node(&leader) else { return };
+        let since = monotonic();
+        let mut pause = PROBE_PAUSE;
+        while due.is_some_and(|due| monotonic() < due) {
+            let peer = self.engine.peers().peer(leader, &node.peer_addr, Lane::Control);
+            let is_refused = peer.is_refused(PROBE_MAX).await;
+            if self.silence.lock().heard_at() > since {
+                return;
+            }
+            if is_refused {
+                tracing::info!(leader, "the leader's process is gone");
+                self.silence.lock().leader_gone(leader);
+                let voters = server.membership_config.membership().voter_ids();
+                let before_me = voters.filter(|voter| *voter != leader && *voter < me).count();
+                let rank = u32::try_from(before_me).unwrap_or(u32::MAX);
+                let turn = self.silence.lock().turn(rank.min(8));
+                return sleep(turn).await;
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(PROBE_PAUSE_MAX);
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! openraft with the stores and connections under it: what every folder here builds on.
+//!
+//! The engine is made once, when consensus starts, and outlives a restart of the raft actor. When
+//! openraft itself stops, every call returns an error and the node stops.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::Instant as _;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::errors::{Fatal, RaftError};
+use tokio::time::{Instant, timeout_at};
+
+use crate::actors::trust::Trust;
+use crate::consensus::{TypeConfig, vote_from_openraft};
+use crate::rpc::peer::{PeerConnections, PeerRefusal};
+use crate::storage::StorageError;
+use crate::storage::log::LogStore;
+use crate::storage::state::StateStore;
+use crate::types::{ClusterId, LogId, NodeId, NodeRegistry, RequestError, Vote};
+
+/// How long a request waits for a leader before it is told that there is none.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The part of a request's time that is kept so that a refusal still reaches the client.
+const ANSWER_MARGIN: Duration = Duration::from_millis(50);
+/// The pause before looking for a leader again when none was announced.
+const LEADER_POLL: Duration = Duration::from_millis(25);
+
+/// All of openraft's metrics.
+pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
+/// openraft with our types.
+pub(super) type Raft = openraft::Raft<TypeConfig, StateStore>;
+/// openraft's slowly changing metrics: who leads, who is a member.
+pub(super) type ServerMetrics = openraft::metrics::RaftServerMetrics<TypeConfig>;
+/// Follows these metrics.
+pub(super) type ServerWatch = openraft::alias::WatchReceiverOf<TypeConfig, ServerMetrics>;
+
+/// Who this node is.
+#[derive(Clone, Debug)]
+pub struct NodeDescription {
+    /// Its id.
+    pub node_id: NodeId,
+    /// Its name.
+    pub name: String,
+    /// Its cluster.
+    pub cluster_id: ClusterId,
+}
+
+/// See the module.
+pub struct Engine {
+    node: NodeDescription,
+    trust: Trust,
+    raft: Raft,
+    server: ServerWatch,
+    log: LogStore,
+    state: StateStore,
+    peers: PeerConnections,
+}
+
+/// Where a request for the leader has to go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Leadership {
+    /// This node leads.
+    Local,
+    /// Another node does.
+    Remote { node_id: NodeId, addr: String },
+    /// Nobody is known to.
+    Unknown,
+}
+
+impl Engine {
+    pub(super) fn new(
+        node: NodeDescription,
+        trust: Trust,
+        raft: Raft,
+        log: LogStore,
+        state: StateStore,
+        peers: PeerConnections,
+    ) -> Self {
+        Self { node, trust, server: raft.server_metrics(), raft, log, state, peers }
+    }
+
+    pub(super) fn node(&self) -> &NodeDescription {
+        &self.node
+    }
+
+    pub(super) fn trust(&self) -> &Trust {
+        &self.trust
+    }
+
+    pub(super) fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    pub(super) fn server(&self) -> &ServerWatch {
+        &self.server
+    }
+
+    pub(super) fn log(&self) -> &LogStore {
+        &self.log
+    }
+
+    pub(super) fn state(&self) -> &StateStore {
+        &self.state
+    }
+
+    pub(super) fn peers(&self) -> &PeerConnections {
+        &self.peers
+    }
+
+    /// A copy of openraft's metrics: holding the original would block its core.
+    pub(super) fn metrics(&self) -> Metrics {
+        self.raft.metrics().borrow_watched().clone()
+    }
+
+    /// Waits until openraft has stopped, and returns why.
+    pub(super) async fn stopped(&self) -> String {
+        let mut metrics = self.raft.metrics();
+        loop {
+            if let Err(fatal) = metrics.borrow_and_update().running_state.clone() {
+                return fatal.to_string();
+            }
+            if metrics.changed().await.is_err() {
+                return "its task ended".to_owned();
+            }
+        }
+    }
+
+    /// The vote by which this node leads; none when it does not.
+    pub(super) fn leading_vote(&self) -> Option<Vote> {
+        let metrics = self.metrics();
+        let vote = vote_from_openraft(&metrics.vote);
+        let leads = metrics.current_leader == Some(self.node.node_id);
+        (leads && vote.committed && vote.node_id == self.node.node_id).then_some(vote)
+    }
+
+    /// The last entry this node has applied.
+    pub(super) fn applied_log_id(&self) -> Option<LogId> {
+        self.state.applied().borrow().log_id
+    }
+
+    /// The replicated time of the last command that this node has applied, in milliseconds.
+    pub(super) fn applied_time_ms(&self) -> u64 {
+        self.state.applied().borrow().leader_time_ms
+    }
+
+    /// When to stop looking for a leader.
+    pub(super) fn give_up_at(&self, deadline: Instant) -> Instant {
+        let latest = deadline.checked_sub(ANSWER_MARGIN).unwrap_or(deadline);
+        latest.min(Instant::now() + LEADER_WAIT_MAX)
+    }
+
+    /// Waits shortly for a new leader. Fails once `give_up` has passed.
+    pub(super) async fn await_leader(
+        &self,
+        give_up: Instant,
+        reason: String,
+    ) -> Result<(), RequestError> {
+        if Instant::now() >= give_up {
+            return Err(RequestError::Unavailable { reason });
+        }
+        let mut server = self.server.clone();
+        drop(server.borrow_and_update());
+        let poll = give_up.min(Instant::now() + LEADER_POLL);
+        match timeout_at(poll, server.changed()).await {
+            Ok(Err(_)) => {
+                Err(RequestError::Unavailable { reason: "the node is stopping".to_owned() })
+            }
+            Ok(Ok(())) | Err(_) => Ok(()),
+        }
+    }
+
+    /// The leader this node knows.
+    pub(super) fn leader_id(&self) -> Option<NodeId> {
+        self.server.borrow_watched().current_leader
+    }
+
+    /// Whether this node leads, as far as it knows.
+    pub(super) fn leads(&self) -> bool {
+        self.leader_id() == Some(self.node.node_id)
+    }
+
+    /// Where a request for the leader has to go, as far as this node knows.
+    pub(super) fn leadership(&self) -> Leadership {
+        let server = self.server.borrow_watched();
+        match server.current_leader {
+            None => Leadership::Unknown,
+            Some(id) if id == self.node.node_id => Leadership::Local,
+            Some(id) => match server.membership_config.get_node(&id) {
+                None => Leadership::Unknown,
+                Some(node) => Leadership::Remote { node_id: id, addr: node.peer_addr.clone() },
+            },
+        }
+    }
+
+    /// What the cluster remembers of its nodes, as this node has applied it.
+    pub(super) fn node_registry(&self) -> Arc<NodeRegistry> {
+        Arc::clone(&self.state.node_registry().borrow())
+    }
+
+    /// What whoever met this error in a view tells its caller: another node can answer. A state
+    /// that is not what was written is distrusted from now on.
+    pub(super) fn unreadable(&self, error: &StorageError) -> RequestError {
+        tracing::error!(%error, "the state cannot be read");
+        self.state.note_damage(error);
+        RequestError::Unavailable { reason: format!("the state cannot be read: {error}") }
+    }
+}
+
+/// When a quorum last answered this node, which leads; none = not yet.
+pub(super) fn quorum_heard_at(
+    metrics: &Metrics,
+    now: std::time::Instant,
+) -> Option<std::time::Instant> {
+    let mut voters = metrics.membership_config.membership().voter_ids();
+    let is_sole_voter = voters.next() == Some(metrics.id) && voters.next().is_none();
+    if is_sole_voter {
+        // Its own vote is the quorum's.
+        return Some(now);
+    }
+    metrics.last_quorum_acked.and_then(|acked| now.checked_sub(acked.into_inner().elapsed()))
+}
+
+pub(super) fn stopped(error: RaftError<TypeConfig>) -> PeerRefusal {
+    PeerRefusal::Stopped { reason: error.to_string() }
+}
+
+pub(super) fn stopped_for_good(error: Fatal<TypeConfig>) -> PeerRefusal {
+    PeerRefusal::Stopped { reason: error.to_string() }
+}

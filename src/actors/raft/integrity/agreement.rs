@@ -1,0 +1,83 @@
+//! Which of the members' states is right, by the hashes that they give: pure.
+
+use std::collections::BTreeMap;
+
+use crate::types::{NodeId, StateHash};
+
+/// What the hashes of some members say.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// All are the same.
+    Agree,
+    /// These differ from the majority.
+    Differ(Vec<NodeId>),
+    /// They differ, and none is held by more than half.
+    NoMajority,
+}
+
+/// Who differs from the majority of those that answered.
+pub(super) fn compare(hashes: &BTreeMap<NodeId, StateHash>) -> Verdict {
+    let holders = |hash: &StateHash| hashes.values().filter(|held| *held == hash).count();
+    let majority = hashes.values().find(|hash| 2 * holders(hash) > hashes.len());
+    let Some(majority) = majority else {
+        return if hashes.is_empty() { Verdict::Agree } else { Verdict::NoMajority };
+    };
+    let differing: Vec<_> =
+        hashes.iter().filter(|(_, hash)| *hash != majority).map(|(node, _)| *node).collect();
+    if differing.is_empty() { Verdict::Agree } else { Verdict::Differ(differing) }
+}
+
+/// Whether a state is the right one, by what others held at the same entry: more of them held it
+/// than held another, or nobody says.
+pub fn is_held(state: StateHash, others: impl IntoIterator<Item = StateHash>) -> bool {
+    let (mut same, mut different) = (0, 0);
+    for other in others {
+        *(if other == state { &mut same } else { &mut different }) += 1;
+    }
+    same > different || different == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hashes(held: &[u8]) -> BTreeMap<NodeId, StateHash> {
+        held.iter().zip(1..).map(|(byte, node)| (node, StateHash([*byte; 16]))).collect()
+    }
+
+    #[test]
+    fn who_differs_from_more_than_half_of_those_that_answered_is_named() {
+        for (held, verdict) in [
+            (&[][..], Verdict::Agree),
+            (&[1], Verdict::Agree),
+            (&[1, 1], Verdict::Agree),
+            (&[1, 2], Verdict::NoMajority),
+            (&[1, 1, 2], Verdict::Differ(vec![3])),
+            (&[2, 1, 1], Verdict::Differ(vec![1])),
+            (&[1, 2, 3], Verdict::NoMajority),
+            (&[1, 1, 2, 2], Verdict::NoMajority),
+            (&[1, 2, 1, 3, 1], Verdict::Differ(vec![2, 4])),
+        ] {
+            assert_eq!(compare(&hashes(held)), verdict, "{held:?}");
+        }
+    }
+
+    #[test]
+    fn a_state_that_as_many_contradict_as_confirm_is_not_passed_on() {
+        for (others, held) in [
+            (&[][..], true),
+            (&[1], true),
+            (&[1, 1], true),
+            (&[1, 1, 2], true),
+            (&[2], false),
+            (&[1, 2], false),
+            (&[1, 2, 3], false),
+        ] {
+            assert_eq!(
+                is_held(StateHash([1; 16]), hashes(others).into_values()),
+                held,
+                "{others:?}"
+            );
+        }
+    }
+}

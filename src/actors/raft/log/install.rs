@@ -1,0 +1,151 @@
+//! Installing a snapshot: on a node that is not a member yet, and on a follower that fell so far
+//! behind that the leader's log no longer has the entries it needs.
+//!
+//! openraft stops for good in three cases: when a snapshot breaks its contract, when the state
+//! machine fails, and when a snapshot purges entries that are being applied at that moment (its
+//! issue 2116). So everything is checked before openraft learns of the snapshot:
+//!
+//! 1. The vote is not older than this node's, and the snapshot not newer than the vote. The members
+//!    held the same state.
+//! 2. The new state is built beside the current one, from a file that is verified meanwhile. This
+//!    begins while the file arrives.
+//! 3. The node is drained: new appends are refused, those under way reach the disk, and everything
+//!    that is committed is applied.
+//! 4. openraft switches to the new state by one rename.
+//!
+//! # On failure
+//! Before the last step nothing has changed, and whoever asked removes what was built. A failure in
+//! the last step is a failure of the storage and stops the node.
+
+use std::cmp::Ordering;
+use std::time::Duration;
+
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver as _;
+use tokio::time::timeout;
+
+use super::RaftSnapshots;
+use crate::actors::raft::engine::stopped_for_good;
+use crate::consensus::{log_id_from_openraft, vote_from_openraft, vote_to_openraft};
+use crate::failpoint::crash_point;
+use crate::rpc::peer::PeerRefusal;
+use crate::storage::{SnapshotError, SnapshotFile, StorageError};
+use crate::types::{LogId, Vote};
+
+/// How long draining may take. The sender tries again after that.
+const DRAIN_MAX: Duration = Duration::from_secs(30);
+
+impl RaftSnapshots {
+    /// Verifies and installs a snapshot that came with `vote`. Returns this node's vote.
+    pub(in crate::actors) async fn install(
+        &self,
+        vote: Vote,
+        file: SnapshotFile,
+    ) -> Result<Vote, PeerRefusal> {
+        self.build(vote, file.clone()).await?;
+        self.switch_to(vote, file).await
+    }
+
+    /// Verifies a snapshot that came with `vote`, and builds its state beside the current one. The
+    /// file may still be arriving.
+    pub(in crate::actors) async fn build(
+        &self,
+        vote: Vote,
+        file: SnapshotFile,
+    ) -> Result<(), PeerRefusal> {
+        self.check_snapshot(&vote, file.header().last_log_id)?;
+        self.integrity.check_held(file.header()).await?;
+        self.engine.state().prepare_install(file).await.map_err(refusal)
+    }
+
+    /// Refuses a vote when this node has seen a newer one.
+    pub(in crate::actors) fn check_vote(&self, vote: &Vote) -> Result<(), PeerRefusal> {
+        let known = self.engine.raft().metrics().borrow_watched().vote;
+        if !vote.committed {
+            return Err(invalid("the snapshot comes from a node that was not elected"));
+        }
+        match vote_to_openraft(vote).partial_cmp(&known) {
+            Some(Ordering::Equal | Ordering::Greater) => Ok(()),
+            _ => Err(PeerRefusal::StaleVote { known: vote_from_openraft(&known) }),
+        }
+    }
+
+    /// Refuses a snapshot at which openraft would stop.
+    fn check_snapshot(&self, vote: &Vote, last: Option<LogId>) -> Result<(), PeerRefusal> {
+        self.check_vote(vote)?;
+        let metrics = self.engine.metrics();
+        if metrics.state == ServerState::Leader {
+            return Err(invalid("the node leads the cluster; only others are given snapshots"));
+        }
+        let Some(last) = last else {
+            return Err(invalid("the snapshot is empty"));
+        };
+        if last.term > vote.term {
+            return Err(invalid("the snapshot is newer than the leader that sent it"));
+        }
+        let committed = metrics.local_committed.as_ref().map(log_id_from_openraft);
+        if committed.is_some_and(|committed| last > committed && last.index <= committed.index) {
+            return Err(invalid("the snapshot contradicts what this node has committed"));
+        }
+        Ok(())
+    }
+
+    /// Drains the node and makes openraft switch to the snapshot.
+    async fn switch_to(&self, vote: Vote, file: SnapshotFile) -> Result<Vote, PeerRefusal> {
+        let meta = file.meta().map_err(|error| invalid(&error.to_string()))?;
+        // Waits for appends under way and turns away new ones.
+        let closed = timeout(DRAIN_MAX, self.replication.suspend_appends()).await;
+        let Ok(_closed) = closed else { return Err(PeerRefusal::Busy) };
+        crash_point("install.drain");
+        if timeout(DRAIN_MAX, self.drained()).await.is_err() {
+            return Err(PeerRefusal::Busy);
+        }
+        self.check_snapshot(&vote, file.header().last_log_id)?;
+        let snapshot = openraft::Snapshot { meta, snapshot: file };
+        let offered = vote_to_openraft(&vote);
+        let installed = self.engine.raft().install_full_snapshot(offered, snapshot).await;
+        let known = vote_from_openraft(&installed.map_err(stopped_for_good)?.vote);
+        if known == vote { Ok(known) } else { Err(PeerRefusal::StaleVote { known }) }
+    }
+
+    /// Returns when every append that openraft was given is on the disk, and everything committed
+    /// is applied.
+    async fn drained(&self) {
+        let raft = self.engine.raft();
+        // An append goes on when its caller has gone. openraft answers this question after every
+        // append that came before it; the log then writes what openraft gave it.
+        if raft.with_raft_state(|_| ()).await.is_err() {
+            return;
+        }
+        self.engine.log().flushed().await;
+        // openraft itself says what is committed. Its metrics come later than the response to an
+        // append, and the entries that it committed may be being applied.
+        let Ok(committed) = raft.with_raft_state(|state| state.local_committed().cloned()).await
+        else {
+            return;
+        };
+        let mut metrics = raft.metrics();
+        loop {
+            let is_drained = metrics.borrow_and_update().last_applied >= committed;
+            if is_drained || metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Distinguishes a bad file from a bad disk.
+fn refusal(error: StorageError) -> PeerRefusal {
+    let reason = error.to_string();
+    match error {
+        StorageError::Snapshot { source: SnapshotError::Io { .. }, .. } => {
+            PeerRefusal::Storage { reason }
+        }
+        StorageError::Snapshot { .. } => PeerRefusal::Invalid { reason },
+        _ => PeerRefusal::Storage { reason },
+    }
+}
+
+fn invalid(reason: &str) -> PeerRefusal {
+    PeerRefusal::Invalid { reason: reason.to_owned() }
+}

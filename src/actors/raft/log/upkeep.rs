@@ -1,0 +1,93 @@
+//! Builds snapshots and purges the log, as `retention` decides.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::RaftSnapshots;
+use super::retention::{RetentionInput, is_snapshot_due, is_snapshot_recent, purge_up_to};
+use crate::actors::raft::engine::Engine;
+use crate::config::RaftConfig;
+use crate::runtime::blocking;
+use crate::storage::log::LogStats;
+use crate::storage::snapshot::SnapshotFile;
+
+/// How often the log's length is looked at.
+const RETENTION_INTERVAL: Duration = Duration::from_millis(1_000);
+/// The pause after a snapshot could not be built.
+const BUILD_RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+impl RaftSnapshots {
+    /// Purges the log where that is due, and asks for the snapshots that this needs.
+    pub(in crate::actors::raft) async fn purge_log(self, config: RaftConfig) {
+        loop {
+            let input = self.retention_input(&config).await;
+            if let Some(up_to) = purge_up_to(&input) {
+                tracing::debug!(up_to, "purging the log");
+                // An error means that consensus has stopped, which the supervisor reports.
+                let _ = self.engine.raft().trigger().purge_log(up_to).await;
+            }
+            if is_snapshot_due(&input) {
+                self.snapshot_due.notify_waiters();
+            }
+            sleep(RETENTION_INTERVAL).await;
+        }
+    }
+
+    /// Builds a snapshot whenever one is due.
+    pub(in crate::actors::raft) async fn build_snapshots(self, config: RaftConfig) {
+        loop {
+            self.snapshot_due.notified().await;
+            let input = self.retention_input(&config).await;
+            // One that was written to be given away serves as well.
+            let is_recent = |file: &SnapshotFile| {
+                is_snapshot_recent(&input, file.header().last_log_id.map(|last| last.index))
+            };
+            match self.state().prepare_snapshot(is_recent).await {
+                // Takes what was prepared. An error as in `purge_log`.
+                Ok(()) => drop(self.engine.raft().trigger().snapshot().await),
+                Err(error) => {
+                    self.state().note_damage(&error);
+                    tracing::error!(%error, "no snapshot was built; the log grows until one is");
+                    sleep(BUILD_RETRY_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    async fn retention_input(&self, config: &RaftConfig) -> RetentionInput {
+        let (engine, config) = (Arc::clone(&self.engine), config.clone());
+        // The sizes are read from the databases, which may block.
+        blocking(move || retention_input(&engine, &config)).await
+    }
+}
+
+fn retention_input(engine: &Engine, config: &RaftConfig) -> RetentionInput {
+    let metrics = engine.metrics();
+    let me = engine.node().node_id;
+    let followers = metrics.replication.iter().flatten().filter(|(id, _)| **id != me);
+    RetentionInput {
+        snapshot: metrics.snapshot.map(|log_id| log_id.index),
+        durable: engine.state().durable().borrow().map(|log_id| log_id.index),
+        purged: metrics.purged.map(|log_id| log_id.index),
+        followers: followers.map(|(_, matched)| matched.map(|log_id| log_id.index)).collect(),
+        held: engine.node_registry().held_index(),
+        last: metrics.last_log_index,
+        // Unreadable sizes only delay purging: the store reports its failures itself.
+        log_bytes: engine.log().stats().map_or(0, |stats| live_bytes(&stats)),
+        log_bytes_max: config.log_bytes_max,
+        state_bytes: engine
+            .state()
+            .stats()
+            .map_or(u64::MAX, |stats| stats.used_bytes.saturating_add(stats.backfill_bytes)),
+        snapshot_every_entries: config.snapshot_every_entries,
+        applied: engine.state().applied().borrow().log_id.map(|log_id| log_id.index),
+        kept_entries: config.log_kept_entries,
+    }
+}
+
+/// Bytes of the entries that are not purged, some of which may not be deleted yet.
+fn live_bytes(stats: &LogStats) -> u64 {
+    stats.disk_bytes / stats.disk_entries.max(1) * stats.entries.min(stats.disk_entries)
+}

@@ -1,0 +1,37 @@
+//! The first membership of a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use openraft::errors::{InitializeError, RaftError};
+
+use super::RaftMembers;
+use crate::actors::raft::error::ConsensusError;
+use crate::types::{NodeId, PeerAddress};
+
+impl RaftMembers {
+    /// Whether this node has ever been part of a cluster.
+    pub async fn is_founded(&self) -> Result<bool, ConsensusError> {
+        let founded = self.engine.raft().is_initialized().await;
+        founded.map_err(|error| ConsensusError::Start(error.to_string()))
+    }
+
+    /// The voters of the last membership in the log, committed or not. Known from the start on.
+    pub async fn voters(&self) -> Result<BTreeSet<NodeId>, ConsensusError> {
+        let voters = self.engine.raft().with_raft_state(|state| {
+            state.membership_state.effective().membership().voter_ids().collect()
+        });
+        voters.await.map_err(|error| ConsensusError::Start(error.to_string()))
+    }
+
+    /// Founds the cluster with these voters, on a node whose log is empty. Every founding member
+    /// does it with the same list; on a node that already has a log it does nothing.
+    pub async fn found(
+        &self,
+        members: BTreeMap<NodeId, PeerAddress>,
+    ) -> Result<(), ConsensusError> {
+        match self.engine.raft().initialize(members).await {
+            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+            Err(error) => Err(ConsensusError::Initialize(error.to_string())),
+        }
+    }
+}

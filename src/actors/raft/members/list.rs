@@ -1,0 +1,66 @@
+//! The members as a node knows them, and where they are reached.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use openraft::async_runtime::WatchReceiver as _;
+
+use super::RaftMembers;
+use crate::types::{Member, MemberRole, NodeId};
+
+impl RaftMembers {
+    /// The members as this node knows them: the membership's voters and learners, with the
+    /// addresses they published.
+    pub fn list(&self) -> Vec<Member> {
+        let membership =
+            self.engine.server().borrow_watched().membership_config.membership().clone();
+        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+        let node_registry = self.engine.node_registry();
+        let mut members = BTreeMap::new();
+        for (id, first) in membership.nodes() {
+            let published = self.engine.state().member(*id);
+            let (address, client_addr) = published.unwrap_or((first.clone(), String::new()));
+            members.insert(
+                *id,
+                Member {
+                    id: *id,
+                    name: address.name,
+                    peer_addr: address.peer_addr,
+                    client_addr,
+                    role: if voters.contains(id) { MemberRole::Voter } else { MemberRole::Learner },
+                    etcd_url: node_registry.etcd_urls.get(id).cloned().unwrap_or_default(),
+                },
+            );
+        }
+        for join in node_registry.open_joins() {
+            let request = &join.request;
+            let joining = members.entry(join.node_id).or_insert_with(|| Member {
+                id: join.node_id,
+                name: request.name.clone(),
+                peer_addr: request.peer_addr.clone(),
+                client_addr: request.client_addr.clone(),
+                role: MemberRole::Joining,
+                etcd_url: String::new(),
+            });
+            joining.role = MemberRole::Joining;
+        }
+        members.into_values().collect()
+    }
+
+    /// Whether another node is a member or joins, as far as this node has the log. A node that is no
+    /// member itself cannot tell.
+    pub fn knows(&self, node: NodeId) -> Option<bool> {
+        let server = self.engine.server().borrow_watched();
+        let membership = server.membership_config.membership();
+        membership.get_node(&self.engine.node().node_id)?;
+        let is_member = membership.get_node(&node).is_some();
+        Some(is_member || self.engine.node_registry().open_join_of(node).is_some())
+    }
+
+    /// Whether this node is a member, and no join of it is under way, as far as it has applied.
+    pub fn has_joined(&self) -> bool {
+        let me = self.engine.node().node_id;
+        let server = self.engine.server().borrow_watched();
+        let is_member = server.membership_config.membership().get_node(&me).is_some();
+        is_member && self.engine.node_registry().open_join_of(me).is_none()
+    }
+}

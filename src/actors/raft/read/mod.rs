@@ -1,0 +1,116 @@
+//! The way of a linearizable read: make sure that what this node has applied is fresh enough.
+//!
+//! The leader confirms its leadership with a quorum and names the last committed entry; once this
+//! node has applied that entry, its state reflects every write acknowledged before the read began.
+//!
+//! # What must stay true
+//! - A round serves only requests that arrived **before it started**; later ones wait for the next.
+//! - No clock decides freshness: a paused leader cannot answer from the past.
+
+mod confirm;
+mod queue;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout, timeout_at};
+
+use self::queue::{ReadQueue, Waiter};
+use super::replication::Replication;
+use crate::actors::raft::engine::{Engine, Leadership};
+use crate::failpoint::{Fault, planted};
+use crate::rpc::peer::{Lane, PeerCallError};
+use crate::types::{LogId, RequestError};
+
+/// How long one round may look for a leader and a quorum.
+const ROUND_MAX: Duration = Duration::from_secs(5);
+/// How long one try within a round may take.
+const TRY_MAX: Duration = Duration::from_millis(1_500);
+
+/// The linearizable reads of this node.
+pub struct Reads {
+    engine: Arc<Engine>,
+    replication: Arc<Replication>,
+    queue: ReadQueue,
+}
+
+impl Reads {
+    pub fn new(engine: Arc<Engine>, replication: Arc<Replication>) -> Self {
+        Self { engine, replication, queue: ReadQueue::default() }
+    }
+
+    /// Returns once this node's state reflects every write acknowledged before the call.
+    /// Refused while this node does not trust it.
+    pub async fn read_barrier(&self, deadline: Instant) -> Result<(), RequestError> {
+        self.engine.trust().check_serves()?;
+        let late = || RequestError::Unavailable {
+            reason: "the deadline passed before a quorum confirmed the read".to_owned(),
+        };
+        let fresh = async {
+            let _awaits = self.replication.await_commits();
+            let read_at = self.queue.join().await.map_err(|_| stopping())??;
+            self.await_applied(read_at).await?;
+            // It may have been found wanting meanwhile.
+            self.engine.trust().check_serves()
+        };
+        timeout_at(deadline, fresh).await.map_err(|_| late())?
+    }
+
+    /// Confirms leadership and answers what must be applied before a linearizable read: what a
+    /// peer asks. Never forwarded.
+    pub async fn read_index_local(&self, deadline: Instant) -> Result<Option<LogId>, RequestError> {
+        self.engine.trust().check_serves()?;
+        let confirmed = self.confirm_leadership();
+        match timeout_at(deadline, confirmed).await {
+            Ok(Ok(read_at)) => Ok(read_at),
+            Ok(Err(reason)) => Err(RequestError::Unavailable { reason }),
+            Err(_) => Err(RequestError::Unavailable { reason: "no quorum answered".to_owned() }),
+        }
+    }
+
+    /// Serves reads for as long as it is polled. Run by the raft actor.
+    pub async fn serve_read_rounds(self: Arc<Self>) {
+        self.queue.serve(|waiters| self.serve_round(waiters)).await;
+    }
+
+    async fn serve_round(&self, waiters: Vec<Waiter>) {
+        let read_at = self.round(Instant::now() + ROUND_MAX).await;
+        for waiter in waiters {
+            // A waiter that is gone has met its deadline; nobody is left to tell.
+            let _ = waiter.send(read_at.clone());
+        }
+    }
+
+    async fn round(&self, give_up: Instant) -> Result<Option<LogId>, RequestError> {
+        if planted(Fault::StaleReadIndex) {
+            return Ok(None);
+        }
+        loop {
+            let tried = match self.engine.leadership() {
+                Leadership::Local => match timeout(TRY_MAX, self.confirm_leadership()).await {
+                    Ok(confirmed) => confirmed,
+                    Err(_) => Err("no quorum answered".to_owned()),
+                },
+                Leadership::Remote { node_id, addr } => {
+                    let peer = self.engine.peers().peer(node_id, &addr, Lane::Control);
+                    peer.read_index(TRY_MAX).await.map_err(|error: PeerCallError| error.to_string())
+                }
+                Leadership::Unknown => Err("no leader is known".to_owned()),
+            };
+            match tried {
+                Ok(read_at) => return Ok(read_at),
+                Err(reason) => self.engine.await_leader(give_up, reason).await?,
+            }
+        }
+    }
+
+    async fn await_applied(&self, read_at: Option<LogId>) -> Result<(), RequestError> {
+        let mut applied = self.engine.state().applied();
+        applied.wait_for(|applied| applied.log_id >= read_at).await.map_err(|_| stopping())?;
+        Ok(())
+    }
+}
+
+fn stopping() -> RequestError {
+    RequestError::Unavailable { reason: "the node is stopping".to_owned() }
+}

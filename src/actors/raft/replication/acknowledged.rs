@@ -1,0 +1,187 @@
+//! What each follower acknowledged to its leader, and whether it lost any of that.
+//!
+//! openraft counts a follower for the quorum up to the last entry that it acknowledged. A follower
+//! that loses entries answers the next append with a conflict. openraft then looks again for the
+//! point where the logs agree (`allow_log_reversion`), but does not report it. So it is detected
+//! here, from what goes over the network: an append that begins at or below an entry which the
+//! follower acknowledged to this leader, and that is answered with a conflict.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use parking_lot::Mutex;
+
+use super::pacing::Urgency;
+use crate::consensus::{RaftLogId, RaftVote, TypeConfig};
+use crate::rpc::peer::PeerCallError;
+use crate::types::NodeId;
+
+/// What each follower acknowledged in this leadership.
+#[derive(Clone, Debug, Default)]
+pub struct AllAcknowledged {
+    followers: Arc<Mutex<BTreeMap<NodeId, Arc<Acknowledged>>>>,
+}
+
+impl AllAcknowledged {
+    /// What `node_id` acknowledged, whether to heartbeats or to entries.
+    pub(super) fn by(&self, node_id: NodeId) -> Arc<Acknowledged> {
+        let mut followers = self.followers.lock();
+        Arc::clone(followers.entry(node_id).or_default())
+    }
+}
+
+/// What one follower acknowledged to one leader, whose vote says which.
+#[derive(Debug, Default)]
+pub(super) struct Acknowledged {
+    last: Mutex<Option<(RaftVote, RaftLogId)>>,
+    losses: AtomicU64,
+    /// How soon it needs the next append.
+    pub(super) urgency: Urgency,
+}
+
+/// An append on its way.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sent {
+    vote: RaftVote,
+    /// The entry that it follows.
+    before: Option<RaftLogId>,
+    /// Its last entry.
+    last: Option<RaftLogId>,
+    /// What was acknowledged when it was sent.
+    acknowledged: Option<RaftLogId>,
+}
+
+impl Acknowledged {
+    /// Records an append that is sent.
+    pub(super) fn sends(&self, request: &AppendEntriesRequest<TypeConfig>) -> Sent {
+        let (vote, before) = (request.vote, request.prev_log_id);
+        let last = request.entries.last().map(|entry| entry.log_id).or(before);
+        Sent { vote, before, last, acknowledged: self.to(vote) }
+    }
+
+    /// Returns how many times the follower was found to have lost entries.
+    pub(super) fn losses(&self) -> u64 {
+        self.losses.load(SeqCst)
+    }
+
+    /// Refuses the response to a call that began before the latest loss was found: it may acknowledge
+    /// the lost entries, and openraft 0.10.0-alpha.37 would count them toward a quorum again.
+    pub(super) fn check_no_loss_since(&self, losses: u64) -> Result<(), PeerCallError> {
+        if self.losses() == losses {
+            return Ok(());
+        }
+        Err(PeerCallError::Lost { reason: "the follower lost entries during the call".to_owned() })
+    }
+
+    fn to(&self, vote: RaftVote) -> Option<RaftLogId> {
+        let last = *self.last.lock();
+        last.filter(|(to, _)| *to == vote).map(|(_, last)| last)
+    }
+
+    /// Takes in the response. When the follower holds less than it had acknowledged before the
+    /// append was sent, returns the last entry that it had acknowledged and the one that it lacks.
+    pub(super) fn answered(
+        &self,
+        sent: &Sent,
+        response: &AppendEntriesResponse<TypeConfig>,
+    ) -> Option<(RaftLogId, RaftLogId)> {
+        let known = self.to(sent.vote);
+        let (holds, lost) = match response {
+            AppendEntriesResponse::Success => (sent.last.max(known), None),
+            AppendEntriesResponse::PartialSuccess(up_to) => ((*up_to).max(known), None),
+            AppendEntriesResponse::Conflict => {
+                // A loss is reported once.
+                let acknowledged = sent.acknowledged.min(known)?;
+                let lacks = sent.before.filter(|before| *before <= acknowledged)?;
+                self.losses.fetch_add(1, SeqCst);
+                (None, Some((acknowledged, lacks)))
+            }
+            AppendEntriesResponse::HigherVote(_) => return None,
+        };
+        let mut last = self.last.lock();
+        *last = holds.map(|holds| (sent.vote, holds));
+        lost
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consensus::{EncodedCommands, RaftEntry};
+
+    const CONFLICT: AppendEntriesResponse<TypeConfig> = AppendEntriesResponse::Conflict;
+    const SUCCESS: AppendEntriesResponse<TypeConfig> = AppendEntriesResponse::Success;
+
+    fn log_id(index: u64) -> RaftLogId {
+        RaftLogId::new_term_index(2, index)
+    }
+
+    /// The entries after `prev` up to `last`, of the leader of this term.
+    fn append_of(term: u64, prev: u64, last: u64) -> AppendEntriesRequest<TypeConfig> {
+        let entry = |index| RaftEntry {
+            log_id: log_id(index),
+            payload: openraft::EntryPayload::Normal(EncodedCommands(bytes::Bytes::new())),
+        };
+        AppendEntriesRequest {
+            vote: RaftVote::new_committed(term, 1),
+            prev_log_id: Some(log_id(prev)),
+            entries: (prev + 1..=last).map(entry).collect(),
+            leader_commit: None,
+        }
+    }
+
+    fn append(prev: u64, last: u64) -> AppendEntriesRequest<TypeConfig> {
+        append_of(2, prev, last)
+    }
+
+    #[test]
+    fn a_conflict_below_what_was_acknowledged_is_told_once() {
+        let acknowledged = Acknowledged::default();
+        let answered = |prev, last, response: &_| {
+            acknowledged.answered(&acknowledged.sends(&append(prev, last)), response)
+        };
+        // While a leader looks for the end of its follower's log, conflicts are normal.
+        assert_eq!(answered(9, 9, &CONFLICT), None);
+        assert_eq!(answered(4, 6, &SUCCESS), None);
+        assert_eq!(answered(9, 9, &CONFLICT), None);
+        let partly = AppendEntriesResponse::PartialSuccess(Some(log_id(7)));
+        assert_eq!(answered(6, 9, &partly), None);
+        assert_eq!(answered(7, 9, &CONFLICT), Some((log_id(7), log_id(7))));
+        assert_eq!(answered(5, 5, &CONFLICT), None, "it is searched now");
+    }
+
+    /// Appends that are under way together may arrive in another order.
+    #[test]
+    fn a_conflict_of_an_append_sent_before_the_acknowledgement_is_none() {
+        let acknowledged = Acknowledged::default();
+        let (first, second) =
+            (acknowledged.sends(&append(4, 6)), acknowledged.sends(&append(6, 8)));
+        assert_eq!(acknowledged.answered(&first, &SUCCESS), None);
+        assert_eq!(acknowledged.answered(&second, &CONFLICT), None);
+    }
+
+    #[test]
+    fn a_response_that_is_older_than_a_loss_does_not_count() {
+        let acknowledged = Acknowledged::default();
+        acknowledged.answered(&acknowledged.sends(&append(4, 6)), &SUCCESS);
+        let before = acknowledged.losses();
+        acknowledged.answered(&acknowledged.sends(&append(9, 9)), &CONFLICT);
+        assert!(acknowledged.check_no_loss_since(before).is_ok(), "a probe is no loss");
+        acknowledged.answered(&acknowledged.sends(&append(6, 6)), &CONFLICT);
+        assert!(acknowledged.check_no_loss_since(before).is_err());
+        assert!(acknowledged.check_no_loss_since(acknowledged.losses()).is_ok());
+    }
+
+    #[test]
+    fn another_leadership_expects_nothing() {
+        let all = AllAcknowledged::default();
+        let (entries, heartbeats) = (all.by(2), all.by(2));
+        entries.answered(&entries.sends(&append(4, 6)), &SUCCESS);
+        let next = heartbeats.sends(&append_of(3, 5, 5));
+        assert_eq!(heartbeats.answered(&next, &CONFLICT), None);
+        let same = heartbeats.sends(&append(5, 5));
+        assert!(heartbeats.answered(&same, &CONFLICT).is_some(), "whoever finds it");
+    }
+}

@@ -1,0 +1,103 @@
+//! Entries on their way from the leader to its followers.
+//!
+//! The leader's side is `network` (what openraft calls on peers), with `pipeline` (appends over a
+//! distance), `pacing` (which appends may wait) and `acknowledged` (what each follower holds).
+//! `followers` and `distance` report on it. The follower's side is [`Replication::append`].
+
+mod acknowledged;
+mod distance;
+mod followers;
+mod network;
+mod pacing;
+mod pipeline;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use openraft::raft;
+use parking_lot::Mutex;
+use tokio::sync::{RwLock, RwLockWriteGuard};
+
+pub(super) use self::acknowledged::AllAcknowledged;
+pub use self::followers::{FollowerGauges, LiveFollower};
+pub(super) use self::network::Network;
+pub use self::pacing::AwaitsCommits;
+use self::pacing::CommitWaiters;
+use super::engine::{Engine, stopped};
+use crate::consensus::{
+    TypeConfig, entry_to_openraft, log_id_from_openraft, log_id_to_openraft, vote_from_openraft,
+    vote_to_openraft,
+};
+use crate::rpc::peer::{AppendRequest, AppendResponse, PeerRefusal};
+use crate::types::NodeId;
+
+/// Replication, as this node leads or follows.
+pub struct Replication {
+    engine: Arc<Engine>,
+    /// What each follower acknowledged, and how soon it needs the next append.
+    acknowledged: AllAcknowledged,
+    /// Who waits on this node for what is committed.
+    commit_waiters: CommitWaiters,
+    /// Since when this node leads, as far as it was looked at.
+    leads_since: Mutex<Option<Instant>>,
+    /// Held for reading by each append under way, for writing while a snapshot is installed.
+    install_gate: RwLock<()>,
+}
+
+impl Replication {
+    /// `acknowledged` is what the engine's [`Network`] records.
+    pub fn new(engine: Arc<Engine>, acknowledged: AllAcknowledged) -> Self {
+        let (commit_waiters, leads_since, install_gate) = Default::default();
+        Self { engine, acknowledged, commit_waiters, leads_since, install_gate }
+    }
+
+    /// Has the leader tell this node of each commit at once, until the result is dropped.
+    pub fn await_commits(&self) -> AwaitsCommits {
+        self.commit_waiters.begin()
+    }
+
+    /// Waits for the appends under way, and refuses new ones until the result is dropped.
+    pub async fn suspend_appends(&self) -> RwLockWriteGuard<'_, ()> {
+        self.install_gate.write().await
+    }
+
+    /// Runs a call after which `follower` waits until it has applied an entry, and delays no append to it.
+    pub async fn awaited_by<T>(&self, follower: NodeId, call: impl Future<Output = T>) -> T {
+        let urgency = &self.acknowledged.by(follower).urgency;
+        urgency.set_has_waiters(true);
+        let outcome = call.await;
+        // An older response of the follower may have said otherwise meanwhile.
+        urgency.set_has_waiters(true);
+        outcome
+    }
+
+    /// Takes a leader's entries, or its heartbeat.
+    pub async fn append(&self, request: AppendRequest) -> Result<AppendResponse, PeerRefusal> {
+        let request = request.without_later_commit();
+        let entries: Option<Vec<_>> = request.entries.into_iter().map(entry_to_openraft).collect();
+        let entries = entries.ok_or_else(|| PeerRefusal::Invalid {
+            reason: "a membership entry names a voter without an address".to_owned(),
+        })?;
+        let request = raft::AppendEntriesRequest::<TypeConfig> {
+            vote: vote_to_openraft(&request.vote),
+            prev_log_id: request.prev_log_id.as_ref().map(log_id_to_openraft),
+            entries,
+            leader_commit: request.leader_commit.as_ref().map(log_id_to_openraft),
+        };
+        // Nothing may be appended while a snapshot is installed. The leader tries again.
+        let Ok(_open) = self.install_gate.try_read() else { return Err(PeerRefusal::Busy) };
+        let reply = self.engine.raft().append_entries(request).await.map_err(stopped)?;
+        Ok(match reply {
+            raft::AppendEntriesResponse::Success => {
+                AppendResponse::Success { awaits_commits: self.commit_waiters.any() }
+            }
+            raft::AppendEntriesResponse::PartialSuccess(up_to) => {
+                AppendResponse::PartialSuccess(up_to.as_ref().map(log_id_from_openraft))
+            }
+            raft::AppendEntriesResponse::Conflict => AppendResponse::Conflict,
+            raft::AppendEntriesResponse::HigherVote(vote) => {
+                AppendResponse::HigherVote(vote_from_openraft(&vote))
+            }
+        })
+    }
+}

@@ -1,0 +1,419 @@
+//! What openraft calls on peers. Each call is translated, sent over one of the peer's lanes, and
+//! its response translated back.
+//!
+//! # What must stay true
+//! - Every call has a time limit of its own. openraft gives the full-snapshot call none, and
+//!   appends one that ignores the distance; theirs follows the measured round trip.
+//! - Heartbeats and votes travel on the control lane, entries on the append lane, snapshots on the
+//!   snapshot lane: none waits behind another.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{Stream, unfold};
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, RaftNetworkV2, stream_append_sequential};
+use openraft::raft;
+use openraft::raft::{
+    StreamAppendError, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
+};
+use openraft::{EntryPayload, RaftNetworkFactory};
+
+use super::acknowledged::{Acknowledged, AllAcknowledged};
+use super::pacing::paced;
+use super::pipeline::{FAR, Pipeline};
+use crate::actors::transfer::{self, RateLimiter, SendError};
+use crate::consensus::{
+    RaftEntry, RaftVote, TypeConfig, entry_from_openraft, log_id_from_openraft, log_id_to_openraft,
+    vote_from_openraft, vote_to_openraft,
+};
+use crate::rpc::peer::{
+    self, AppendRequest, AppendResponse, Lane, PeerCallError, PeerConnection, PeerConnections,
+    PeerRefusal,
+};
+use crate::storage::log::LogStore;
+use crate::storage::snapshot::SnapshotFile;
+use crate::types::{NodeId, PeerAddress};
+
+type Rpc<T> = Result<T, RPCError<TypeConfig>>;
+type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
+
+/// The pause after a peer could not be reached. It is short at first, so that a restarted peer is
+/// found at once, and never so long that a follower misses its leader.
+const BACKOFF_FIRST: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(250);
+
+/// Makes openraft's clients for each peer.
+pub struct Network {
+    peers: PeerConnections,
+    rate_limiter: RateLimiter,
+    acknowledged: AllAcknowledged,
+    log: LogStore,
+}
+
+impl Network {
+    /// Over these connections; snapshots no faster than `rate_limiter`.
+    pub fn new(
+        peers: PeerConnections,
+        rate_limiter: RateLimiter,
+        acknowledged: AllAcknowledged,
+        log: LogStore,
+    ) -> Self {
+        Self { peers, rate_limiter, acknowledged, log }
+    }
+
+    fn connection(&self, target: NodeId, node: &PeerAddress, entries: Lane) -> PeerNetwork {
+        PeerNetwork {
+            target,
+            address: node.peer_addr.clone(),
+            entries,
+            peers: self.peers.clone(),
+            rate_limiter: self.rate_limiter.clone(),
+            acknowledged: self.acknowledged.by(target),
+            log: self.log.clone(),
+        }
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = PeerNetwork;
+
+    async fn new_client(&mut self, target: NodeId, node: &PeerAddress) -> PeerNetwork {
+        self.connection(target, node, Lane::Append)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: NodeId, node: &PeerAddress) -> PeerNetwork {
+        self.connection(target, node, Lane::Control)
+    }
+}
+
+/// The lanes to one peer. Each call finds its connection anew: a peer that moved is followed.
+pub struct PeerNetwork {
+    target: NodeId,
+    /// Where the membership says it is; what the peer has published wins.
+    address: String,
+    entries: Lane,
+    peers: PeerConnections,
+    rate_limiter: RateLimiter,
+    acknowledged: Arc<Acknowledged>,
+    log: LogStore,
+}
+
+impl PeerNetwork {
+    fn lane(&self, lane: Lane) -> PeerConnection {
+        self.peers.peer(self.target, &self.address, lane)
+    }
+
+    /// Sends an append. Logs a warning when the peer holds less than it had acknowledged; openraft
+    /// then looks again for the point where the logs agree.
+    async fn exchange(
+        &self,
+        lane: &PeerConnection,
+        rpc: &raft::AppendEntriesRequest<TypeConfig>,
+        limit: Duration,
+    ) -> Result<raft::AppendEntriesResponse<TypeConfig>, PeerCallError> {
+        let (sent, losses) = (self.acknowledged.sends(rpc), self.acknowledged.losses());
+        let response = lane.append(append_request(rpc), limit).await?;
+        self.acknowledged.check_no_loss_since(losses)?;
+        if let AppendResponse::Success { awaits_commits } = response {
+            self.acknowledged.urgency.set_has_waiters(awaits_commits);
+        }
+        let response = append_response(response);
+        if let Some((acknowledged, lacks)) = self.acknowledged.answered(&sent, &response) {
+            lane.note_lost_entries();
+            tracing::warn!(
+                peer = self.target, %acknowledged, %lacks,
+                "the follower holds less of the log than it acknowledged; it is given it again"
+            );
+        }
+        Ok(response)
+    }
+}
+
+impl RaftNetworkV2<TypeConfig> for PeerNetwork {
+    type SnapshotData = SnapshotFile;
+
+    async fn append_entries(
+        &mut self,
+        rpc: raft::AppendEntriesRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Rpc<raft::AppendEntriesResponse<TypeConfig>> {
+        let lane = self.lane(self.entries);
+        // openraft does not wait longer for the response to a heartbeat.
+        let limit = lane.append_limit().min(option.hard_ttl());
+        self.exchange(&lane, &rpc, limit).await.map_err(failed)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+    where
+        S: Stream<Item = raft::AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        match self.entries {
+            Lane::Append => {
+                let appends = self.append_stream(input);
+                Box::pin(async move { Ok(Box::pin(appends) as BoxStream<'s, _>) })
+            }
+            // A single heartbeat.
+            Lane::Control | Lane::Snapshot => stream_append_sequential(self, input, option),
+        }
+    }
+
+    async fn vote(
+        &mut self,
+        rpc: raft::VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Rpc<raft::VoteResponse<TypeConfig>> {
+        let reply = self.lane(Lane::Control).vote(vote_request(&rpc), option.hard_ttl()).await;
+        reply.map(vote_response).map_err(failed)
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: raft::VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Rpc<raft::VoteResponse<TypeConfig>> {
+        let reply = self.lane(Lane::Control).pre_vote(vote_request(&rpc), option.hard_ttl()).await;
+        reply.map(vote_response).map_err(failed)
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Rpc<TransferLeaderResponse<TypeConfig>> {
+        let request = peer::TransferLeaderRequest {
+            from: vote_from_openraft(request.from_leader()),
+            to: *request.to_node_id(),
+            last_log_id: request.last_log_id().map(log_id_from_openraft),
+        };
+        let accepted = self
+            .lane(Lane::Control)
+            .transfer_leader(request, option.hard_ttl())
+            .await
+            .map_err(failed)?;
+        if accepted {
+            return Ok(Ok(()));
+        }
+        let refusal = format!("node {} declined to take over", self.target);
+        Err(RPCError::Network(NetworkError::from_string(refusal)))
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: RaftVote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _option: RPCOption,
+    ) -> Result<raft::SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        tokio::select! {
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = self.send_snapshot(vote, snapshot) => sent.map_err(StreamingError::from),
+        }
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        let pauses =
+            std::iter::successors(Some(BACKOFF_FIRST), |pause| Some((*pause * 2).min(BACKOFF_MAX)));
+        Some(Backoff::new(pauses))
+    }
+}
+
+impl PeerNetwork {
+    /// Appends what `input` yields, in its order. Ends with the first that is not done in full.
+    fn append_stream<'s, S>(
+        &'s self,
+        input: S,
+    ) -> impl Stream<Item = Rpc<StreamAppendResult<TypeConfig>>> + Send + 's
+    where
+        S: Stream<Item = raft::AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        // Heartbeats carry nothing and wait for little: they know the distance.
+        let control = self.lane(Lane::Control);
+        let is_notice = |rpc: &raft::AppendEntriesRequest<_>| rpc.entries.is_empty();
+        let requests = Box::pin(paced(input, is_notice, &self.acknowledged.urgency));
+        unfold(Some((Pipeline::new(requests), control, true)), move |state| async move {
+            let (mut pipeline, control, is_first) = state?;
+            let send = |rpc: raft::AppendEntriesRequest<TypeConfig>| {
+                let is_near = control.distance().is_none_or(|distance| distance < FAR);
+                (request_bytes(&rpc), Box::pin(self.append(rpc, is_near)))
+            };
+            let (done, outcome) = pipeline.next(|| control.distance(), send).await?;
+            let outcome = if is_first { outcome } else { behind_another(outcome) };
+            Some((outcome, done.then_some((pipeline, control, false))))
+        })
+    }
+
+    /// Appends once: whether all of it was done, and the outcome.
+    async fn append(
+        &self,
+        rpc: raft::AppendEntriesRequest<TypeConfig>,
+        is_near: bool,
+    ) -> (bool, Rpc<StreamAppendResult<TypeConfig>>) {
+        let before = rpc.prev_log_id;
+        let last = rpc.entries.last().map(|entry| entry.log_id).or(before);
+        let lane = self.lane(Lane::Append);
+        match self.exchange(&lane, &rpc, lane.append_limit()).await {
+            Err(error) => (false, Err(failed(error))),
+            Ok(response) => {
+                let result = response.into_stream_result(before, last);
+                let done = result.as_ref().is_ok_and(|up_to| *up_to == last);
+                // Far followers have several appends under way, so all of them could look spare at once.
+                if done
+                    && is_near
+                    && let Some(last) = rpc.entries.last()
+                {
+                    let then = rpc.leader_commit.map_or(0, |committed| committed.index);
+                    let committed = then..=self.log.committed_index();
+                    self.acknowledged.urgency.acknowledged(last.log_id.index, committed);
+                }
+                (done, Ok(result))
+            }
+        }
+    }
+
+    /// Sends what the receiver lacks of the snapshot, and makes it install the snapshot.
+    async fn send_snapshot(
+        &self,
+        vote: RaftVote,
+        snapshot: Snapshot,
+    ) -> Rpc<raft::SnapshotResponse<TypeConfig>> {
+        let file = snapshot.snapshot;
+        let snapshots = self.lane(Lane::Snapshot);
+        snapshots.note_consensus_snapshot();
+        let sent = transfer::send(
+            &snapshots,
+            &file,
+            vote_from_openraft(&vote),
+            &self.rate_limiter,
+            |_| {},
+        );
+        sent.await.map_err(not_sent)?;
+        let losses = self.acknowledged.losses();
+        let installed = snapshots.snapshot_install(file.digest(), transfer::INSTALL_MAX).await;
+        match self.acknowledged.check_no_loss_since(losses).and(installed) {
+            Ok(vote) | Err(PeerCallError::Refused(PeerRefusal::StaleVote { known: vote })) => {
+                Ok(raft::SnapshotResponse::new(vote_to_openraft(&vote)))
+            }
+            Err(error) => Err(failed(error)),
+        }
+    }
+}
+
+fn append_request(rpc: &raft::AppendEntriesRequest<TypeConfig>) -> AppendRequest {
+    AppendRequest {
+        vote: vote_from_openraft(&rpc.vote),
+        prev_log_id: rpc.prev_log_id.as_ref().map(log_id_from_openraft),
+        entries: rpc.entries.iter().map(entry_from_openraft).collect(),
+        leader_commit: rpc.leader_commit.as_ref().map(log_id_from_openraft),
+    }
+    .without_later_commit()
+}
+
+fn append_response(reply: AppendResponse) -> raft::AppendEntriesResponse<TypeConfig> {
+    match reply {
+        AppendResponse::Success { .. } => raft::AppendEntriesResponse::Success,
+        AppendResponse::PartialSuccess(up_to) => {
+            raft::AppendEntriesResponse::PartialSuccess(up_to.as_ref().map(log_id_to_openraft))
+        }
+        AppendResponse::Conflict => raft::AppendEntriesResponse::Conflict,
+        AppendResponse::HigherVote(vote) => {
+            raft::AppendEntriesResponse::HigherVote(vote_to_openraft(&vote))
+        }
+    }
+}
+
+/// The outcome of an append that was sent while another was under way, once that one has succeeded.
+/// A conflict then only means that this append arrived first. openraft would conclude that the
+/// follower lost acknowledged entries, so it is told of a network error and sends the append again.
+/// If the follower did lose entries, the first append of the next stream finds out.
+fn behind_another(
+    outcome: Rpc<StreamAppendResult<TypeConfig>>,
+) -> Rpc<StreamAppendResult<TypeConfig>> {
+    match outcome {
+        Ok(Err(StreamAppendError::Conflict(_))) => {
+            let reason = "an append overtook the one before; it is sent again".to_owned();
+            Err(RPCError::Network(NetworkError::from_string(reason)))
+        }
+        outcome => outcome,
+    }
+}
+
+/// About how many bytes it takes in memory and on the wire.
+fn request_bytes(rpc: &raft::AppendEntriesRequest<TypeConfig>) -> usize {
+    let of_entry = |entry: &RaftEntry| match &entry.payload {
+        EntryPayload::Normal(command) => command.0.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    };
+    rpc.entries.iter().map(of_entry).sum()
+}
+
+fn not_sent(error: SendError) -> RPCError<TypeConfig> {
+    match error {
+        SendError::Call(error) => failed(error),
+        SendError::Unreadable { .. } => RPCError::Network(NetworkError::new(&error)),
+    }
+}
+
+fn vote_request(rpc: &raft::VoteRequest<TypeConfig>) -> peer::VoteRequest {
+    peer::VoteRequest {
+        vote: vote_from_openraft(&rpc.vote),
+        last_log_id: rpc.last_log_id.as_ref().map(log_id_from_openraft),
+        leadership_transfer: rpc.leadership_transfer,
+    }
+}
+
+fn vote_response(reply: peer::VoteResponse) -> raft::VoteResponse<TypeConfig> {
+    raft::VoteResponse::new(
+        vote_to_openraft(&reply.vote),
+        reply.last_log_id.as_ref().map(log_id_to_openraft),
+        reply.vote_granted,
+    )
+}
+
+/// Tells openraft whether to back off (the peer is not there) or to try again soon.
+fn failed(error: PeerCallError) -> RPCError<TypeConfig> {
+    match error {
+        PeerCallError::Unreachable { .. } => RPCError::Unreachable(Unreachable::new(&error)),
+        PeerCallError::Lost { .. } | PeerCallError::Refused(_) | PeerCallError::Request(_) => {
+            RPCError::Network(NetworkError::new(&error))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::LogId;
+
+    #[test]
+    fn an_append_never_carries_the_commit_of_a_later_term() {
+        for (term, is_sent) in [(2, true), (3, true), (4, false)] {
+            let commit = LogId { term, index: 9 };
+            let request = append_request(&raft::AppendEntriesRequest {
+                vote: RaftVote::new_committed(3, 1),
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: Some(log_id_to_openraft(&commit)),
+            });
+            assert_eq!(request.leader_commit, is_sent.then_some(commit));
+        }
+    }
+
+    #[test]
+    fn an_append_that_overtook_another_is_no_conflict() {
+        let at = log_id_to_openraft(&LogId { term: 1, index: 9 });
+        let conflict = behind_another(Ok(Err(StreamAppendError::Conflict(at))));
+        assert!(matches!(conflict, Err(RPCError::Network(_))), "{conflict:?}");
+        let done = behind_another(Ok(Ok(Some(at))));
+        assert!(matches!(done, Ok(Ok(Some(_)))), "{done:?}");
+        let vote = RaftVote::new(2, 3);
+        let deposed = behind_another(Ok(Err(StreamAppendError::HigherVote(vote))));
+        assert!(matches!(deposed, Ok(Err(StreamAppendError::HigherVote(_)))), "{deposed:?}");
+    }
+}

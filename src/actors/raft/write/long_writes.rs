@@ -1,0 +1,219 @@
+//! Long writes that this leader has under way, so that a retry waits for the attempt before it.
+//!
+//! A client sends a write again when it gets no response in time. The state machine applies it once,
+//! but every attempt that reaches the log is written, sent and decoded by all members. Under a load of
+//! long values that takes so much time that more attempts are late, and the cluster does nothing else.
+//! So a long write continues when its caller gives up, and the next attempt joins it.
+//!
+//! # What must stay true
+//! - Only an attempt at the same write, by its name and by everything in it, gets its outcome. A name
+//!   that is used again for something else goes to the state machine, which refuses it.
+//! - Only writes of a client's session are joined. Whoever sends a signed request again is told that
+//!   it was applied before, and only the state machine knows that.
+//! - What is kept is bounded by [`KEPT_BYTES_MAX`]. Beyond that an attempt is not joined.
+
+use std::collections::HashMap;
+use std::future::Future;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
+
+use crate::rpc::peer::{AppliedWrite, ForwardedWrite};
+use crate::rpc::sizes::WireSize as _;
+use crate::runtime::Tasks;
+use crate::types::{ClientId, RequestError, RequestName};
+
+/// From so many bytes on a write is long. Shorter ones are written again at little cost.
+const LONG_BYTES: usize = 64 * 1_024;
+
+/// Bytes of all long writes that can be joined at a time.
+const KEPT_BYTES_MAX: usize = 128 * 1_024 * 1_024;
+
+/// What became of an attempt to have a write committed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Attempt {
+    /// The response is known.
+    Done(Result<AppliedWrite, RequestError>),
+    /// No leader took the write: it is in no log.
+    NotTaken(String),
+}
+
+/// The long writes under way, by name.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LongWrites {
+    under_way: Arc<Mutex<UnderWay>>,
+    tasks: Tasks,
+}
+
+#[derive(Debug, Default)]
+struct UnderWay {
+    writes: HashMap<WriteKey, LongWrite>,
+    bytes: usize,
+}
+
+/// A client, and the number of its write.
+type WriteKey = (ClientId, u64);
+
+#[derive(Debug)]
+struct LongWrite {
+    write: ForwardedWrite,
+    outcome: Outcome,
+}
+
+/// Has the outcome once it is known. It ends without one when the attempt was abandoned.
+pub(super) type Outcome = watch::Receiver<Option<Attempt>>;
+
+impl LongWrites {
+    pub(super) fn new(tasks: Tasks) -> Self {
+        Self { under_way: Arc::default(), tasks }
+    }
+
+    /// The outcome of an earlier attempt at this write that is still under way.
+    pub(super) fn joined(&self, write: &ForwardedWrite) -> Option<Outcome> {
+        let (key, _) = long(write)?;
+        let under_way = self.lock();
+        let earlier = under_way.writes.get(&key)?;
+        let is_same = earlier.write.principal == write.principal
+            && earlier.write.operation == write.operation;
+        is_same.then(|| earlier.outcome.clone())
+    }
+
+    /// Runs an attempt at a long write to its end, whoever waits for it. Gives the attempt back when
+    /// the write is short or of no session, or there is no room.
+    pub(super) fn begin<F>(&self, write: &ForwardedWrite, attempt: F) -> Result<Outcome, F>
+    where
+        F: Future<Output = Attempt> + Send + 'static,
+    {
+        let Some((key, bytes)) = long(write) else { return Err(attempt) };
+        let mut under_way = self.lock();
+        if under_way.bytes + bytes > KEPT_BYTES_MAX || under_way.writes.contains_key(&key) {
+            return Err(attempt);
+        }
+        under_way.bytes += bytes;
+        let (told, outcome) = watch::channel(None);
+        let write = LongWrite { write: write.clone(), outcome: outcome.clone() };
+        under_way.writes.insert(key, write);
+        drop(under_way);
+        let kept = Kept { writes: self.clone(), key, bytes };
+        self.tasks.run_request("long-write", async move {
+            let outcome = attempt.await;
+            // Whoever comes now finds the response in the state.
+            drop(kept);
+            told.send_replace(Some(outcome));
+        });
+        Ok(outcome)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, UnderWay> {
+        self.under_way.lock()
+    }
+}
+
+/// The key and the bytes of a write of a session, if it is long.
+fn long(write: &ForwardedWrite) -> Option<(WriteKey, usize)> {
+    let Some(RequestName::Session(id)) = &write.request_id else { return None };
+    let bytes = write.wire_bytes();
+    (bytes >= LONG_BYTES).then_some(((id.client, id.sequence), bytes))
+}
+
+/// Removes a write when its attempt has ended, by a panic too.
+struct Kept {
+    writes: LongWrites,
+    key: WriteKey,
+    bytes: usize,
+}
+
+impl Drop for Kept {
+    fn drop(&mut self) {
+        let mut under_way = self.writes.lock();
+        under_way.writes.remove(&self.key);
+        under_way.bytes -= self.bytes;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::types::{Operation, Principal, PutRequest, RequestId, SignedRequest};
+
+    /// A put by this user, the `sequence`th of its client.
+    fn put(user: &str, sequence: u64, byte: u8, bytes: usize) -> ForwardedWrite {
+        let id = RequestId {
+            client: ClientId(1),
+            sequence,
+            lowest_unanswered: 1,
+            begun_ms: 0,
+            window_ms: 0,
+        };
+        let value = vec![byte; bytes].into();
+        ForwardedWrite {
+            request_id: Some(id.into()),
+            principal: Principal(user.to_owned()),
+            auth_revision: 0,
+            operation: Operation::Put(PutRequest { value, ..PutRequest::default() }),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_retry_gets_the_outcome_of_the_attempt_before_it() {
+        let writes = LongWrites::default();
+        let write = put("ann", 1, 7, LONG_BYTES);
+        assert!(writes.joined(&write).is_none());
+        let (finish, finished) = oneshot::channel();
+        let attempt = async { finished.await.expect("it is told") };
+        drop(writes.begin(&write, attempt).ok().expect("it is long"));
+        let later = ForwardedWrite { auth_revision: 9, ..write.clone() };
+        let mut outcome =
+            writes.joined(&later).expect("the first caller gave up, the write did not");
+        for other in [
+            put("bob", 1, 7, LONG_BYTES),
+            put("ann", 2, 7, LONG_BYTES),
+            put("ann", 1, 8, LONG_BYTES),
+        ] {
+            assert!(writes.joined(&other).is_none(), "another write");
+        }
+        let done = Attempt::Done(Err(RequestError::DeadlinePassed));
+        finish.send(done.clone()).expect("it is waited for");
+        assert_eq!(*outcome.wait_for(Option::is_some).await.expect("an outcome"), Some(done));
+        assert!(writes.joined(&write).is_none(), "the state has the response");
+        assert_eq!(writes.lock().bytes, 0);
+    }
+
+    #[tokio::test]
+    async fn an_attempt_that_panics_is_not_joined_for_ever() {
+        let writes = LongWrites::default();
+        let write = put("ann", 1, 7, LONG_BYTES);
+        let attempt = async { panic!("as planned") };
+        let mut outcome = writes.begin(&write, attempt).ok().expect("it is long");
+        outcome.wait_for(Option::is_some).await.expect_err("there is none");
+        assert!(writes.joined(&write).is_none());
+    }
+
+    #[tokio::test]
+    async fn a_signed_request_is_left_to_the_state_machine() {
+        let writes = LongWrites::default();
+        let signed = SignedRequest { signature: [7; 32], dated_seconds: 1, window_ms: 1 };
+        let request_id = Some(signed.into());
+        let write = ForwardedWrite { request_id, ..put("ann", 1, 7, LONG_BYTES) };
+        assert!(writes.begin(&write, std::future::pending()).is_err());
+        assert!(writes.joined(&write).is_none());
+    }
+
+    #[tokio::test]
+    async fn what_is_short_or_finds_no_room_is_left_to_its_caller() {
+        let writes = LongWrites::default();
+        assert!(writes.begin(&put("ann", 1, 0, 1_000), std::future::pending()).is_err());
+        let mut kept = 0;
+        while writes.begin(&put("ann", kept + 2, 0, 1 << 20), std::future::pending()).is_ok() {
+            kept += 1;
+        }
+        assert_eq!(
+            kept,
+            (KEPT_BYTES_MAX >> 20) as u64 - 1,
+            "each takes a little more than its value"
+        );
+    }
+}

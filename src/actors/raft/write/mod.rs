@@ -1,0 +1,70 @@
+//! Writes, from any node to the leader's log and back.
+//!
+//! `propose` is their way, with `queue` (what comes together goes together), `long_writes` (retries
+//! of long ones) and `counts`. The leader also refuses them when a member is out of `space`, and
+//! drives large `deletes` in steps.
+
+mod counts;
+mod deletes;
+mod long_writes;
+mod propose;
+mod queue;
+mod space;
+
+use std::sync::Arc;
+
+use self::counts::ProposalCounts;
+pub use self::counts::Proposals;
+use self::long_writes::LongWrites;
+use self::queue::ProposalQueue;
+use self::space::OtherMembers;
+use super::clock::Timekeeper;
+use super::engine::Engine;
+use super::members::RaftMembers;
+use super::replication::Replication;
+use crate::runtime::Tasks;
+use crate::telemetry::SlowLog;
+
+/// The writes that pass through this node.
+pub struct Writes {
+    engine: Arc<Engine>,
+    clock: Arc<Timekeeper>,
+    replication: Arc<Replication>,
+    members: RaftMembers,
+    slow: Arc<SlowLog>,
+    proposals: ProposalCounts,
+    queue: ProposalQueue,
+    long_writes: LongWrites,
+    others: OtherMembers,
+}
+
+impl Writes {
+    /// Long writes continue as requests of `tasks` when their callers give up.
+    pub fn new(
+        engine: Arc<Engine>,
+        clock: Arc<Timekeeper>,
+        replication: Arc<Replication>,
+        members: RaftMembers,
+        slow: Arc<SlowLog>,
+        tasks: Tasks,
+    ) -> Self {
+        let (proposals, queue, others) = Default::default();
+        let long_writes = LongWrites::new(tasks);
+        Self { engine, clock, replication, members, slow, proposals, queue, long_writes, others }
+    }
+
+    /// Counts of the proposals that this node made as a leader.
+    pub fn proposals(&self) -> Proposals {
+        self.proposals.read()
+    }
+
+    /// Where slow requests are logged.
+    pub fn slow_log(&self) -> &SlowLog {
+        &self.slow
+    }
+
+    /// Refuses further writes, and tells those that wait that consensus has stopped.
+    pub fn close(&self) {
+        self.queue.close();
+    }
+}

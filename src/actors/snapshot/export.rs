@@ -1,0 +1,152 @@
+//! Exporting the state, and the snapshots that clients read.
+//!
+//! A snapshot that a client has opened stays open until nobody has read it for a while. Until then
+//! it may be read again from any offset. Clients that ask while a snapshot is being written share
+//! it.
+//!
+//! # On failure
+//! When a snapshot cannot be written, the client gets the error. A client that pauses for too long
+//! opens the snapshot again, and reads on where it was if the file is still there.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+
+use super::sources::name_of;
+use crate::actors::raft::RaftSnapshots;
+use crate::actors::transfer::read_piece;
+use crate::rpc::api::{SnapshotInfo, SnapshotOpenRequest, SnapshotOpened, SnapshotPiece};
+use crate::storage::snapshot::SnapshotFile;
+use crate::types::{LogId, RequestError};
+
+/// Snapshots open for clients at one time.
+const OPEN_MAX: usize = 8;
+/// One that nobody reads for this long is closed.
+pub(super) const UNREAD_MAX: Duration = Duration::from_secs(60);
+/// How long a call waits for a snapshot that is being written.
+const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
+/// Pieces in memory at one time, for all clients.
+const PIECES_MAX: usize = 16;
+
+/// What clients have opened.
+pub(super) struct Downloads {
+    raft: RaftSnapshots,
+    open: Mutex<HashMap<[u8; 32], Download>>,
+    pieces: Semaphore,
+}
+
+struct Download {
+    file: SnapshotFile,
+    read: Instant,
+}
+
+impl Downloads {
+    pub(super) fn new(raft: RaftSnapshots) -> Self {
+        Self { raft, open: Mutex::default(), pieces: Semaphore::new(PIECES_MAX) }
+    }
+
+    fn get(&self, digest: &[u8; 32]) -> Option<SnapshotFile> {
+        let mut open = self.open.lock();
+        let download = open.get_mut(digest)?;
+        download.read = Instant::now();
+        Some(download.file.clone())
+    }
+
+    fn keep(&self, file: &SnapshotFile) -> Result<(), RequestError> {
+        let mut open = self.open.lock();
+        if open.len() >= OPEN_MAX && !open.contains_key(&file.digest()) {
+            let retry_after_ms = u64::try_from(UNREAD_MAX.as_millis()).unwrap_or(u64::MAX);
+            return Err(RequestError::Overloaded { retry_after_ms });
+        }
+        open.insert(file.digest(), Download { file: file.clone(), read: Instant::now() });
+        Ok(())
+    }
+
+    /// Closes what nobody reads.
+    pub(super) fn sweep(&self) {
+        let mut open = self.open.lock();
+        open.retain(|_, download| download.read.elapsed() < UNREAD_MAX);
+    }
+}
+
+impl Downloads {
+    /// Opens a snapshot for a client, and has `export` write one when none is new enough.
+    pub(super) async fn open(
+        &self,
+        request: SnapshotOpenRequest,
+        export: impl AsyncFnOnce(u64) -> Result<SnapshotFile, RequestError>,
+    ) -> Result<SnapshotOpened, RequestError> {
+        self.raft.trust().check_gives()?;
+        if let Some(digest) = request.resume {
+            let kept = self.get(&digest).or_else(|| self.raft.state().snapshot(&digest));
+            if let Some(file) = kept {
+                return self.ready(file);
+            }
+        }
+        let applied = self.raft.applied_log_id();
+        let applied = applied.ok_or_else(|| unavailable("the node holds no data yet"))?;
+        let least = request.least_index.unwrap_or(applied.index);
+        if least > applied.index {
+            return Err(unavailable("this node is behind the one that was asked first"));
+        }
+        // The export goes on when this call ends, and the next call finds it.
+        match timeout(WRITTEN_WITHIN, export(least)).await {
+            Err(_elapsed) => Ok(SnapshotOpened::Writing { least_index: least }),
+            Ok(exported) => self.ready(exported?),
+        }
+    }
+
+    /// A client reads a piece of a snapshot that it opened.
+    pub(super) async fn read(
+        &self,
+        digest: [u8; 32],
+        offset_bytes: u64,
+    ) -> Result<SnapshotPiece, RequestError> {
+        self.raft.trust().check_gives()?;
+        let file = self.get(&digest);
+        let file = file.ok_or_else(|| unavailable("the snapshot is no longer open; open it"))?;
+        if offset_bytes >= file.size_bytes() {
+            return Ok(SnapshotPiece { checksum: crc32fast::hash(&[]), bytes: Default::default() });
+        }
+        self.raft
+            .rate_limiter()
+            .admit(crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX)
+            .await;
+        let admitted = self.pieces.acquire().await;
+        let _admitted = admitted.map_err(|_closed| unavailable("the node stops"))?;
+        let bytes = read_piece(&file, offset_bytes).await;
+        let bytes = bytes.map_err(|error| unavailable(&error.to_string()))?;
+        Ok(SnapshotPiece { checksum: crc32fast::hash(&bytes), bytes })
+    }
+
+    fn ready(&self, file: SnapshotFile) -> Result<SnapshotOpened, RequestError> {
+        self.keep(&file)?;
+        let header = file.header();
+        Ok(SnapshotOpened::Ready(SnapshotInfo {
+            digest: file.digest(),
+            size_bytes: file.size_bytes(),
+            cluster_id: header.cluster_id,
+            last_log_id: header.last_log_id,
+            revision: header.revision,
+            compact_revision: header.compact_revision,
+            keys: header.key_count(),
+        }))
+    }
+}
+
+/// Returns a snapshot that contains the entry `least`, and that no majority contradicts.
+pub(super) async fn export(raft: RaftSnapshots, least: u64) -> Result<SnapshotFile, RequestError> {
+    let holds = |last: Option<LogId>| last.is_some_and(|last| last.index >= least);
+    let exported = raft.state().export(|file| holds(name_of(file).last_log_id)).await;
+    let file = exported.map_err(|error| raft.unreadable(&error))?;
+    // After it was written: so the others confirm everything that is in it.
+    raft.check_not_contradicted().await?;
+    Ok(file)
+}
+
+fn unavailable(reason: &str) -> RequestError {
+    RequestError::Unavailable { reason: reason.to_owned() }
+}

@@ -1,0 +1,140 @@
+//! One start of a node: everything that it holds, and its orderly stop.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use super::storage::OpenStorage;
+use crate::actors::{Exit, RunningActors};
+use crate::auth::Credentials;
+use crate::config::{NodeConfig, OptionalListener};
+#[cfg(feature = "etcd")]
+use crate::etcd::EtcdServer;
+use crate::http::HttpServer;
+use crate::net::{ListenerHandle, TlsClient};
+use crate::runtime::{TaskTree, blocking};
+use crate::storage::DataDir;
+use crate::telemetry::NodeMetrics;
+
+/// How long cancelled tasks may take to end.
+const TASKS_END_MAX: Duration = Duration::from_secs(5);
+
+/// How long the tasks of a stopped node may take to release the data directory.
+const RELEASE_MAX: Duration = Duration::from_secs(30);
+
+/// The pause between two checks whether they have released it.
+const RELEASE_PAUSE: Duration = Duration::from_millis(20);
+
+/// How a node is reached. It stays the same across repairs.
+#[derive(Clone)]
+pub(crate) struct Endpoints {
+    pub(super) client: SocketAddr,
+    pub(super) peer: SocketAddr,
+    pub(super) http: SocketAddr,
+    pub(super) metrics: Option<SocketAddr>,
+    pub(super) etcd: Option<SocketAddr>,
+    pub(super) console_url: Option<String>,
+    pub(super) has_certificates: bool,
+    /// The address that clients are told.
+    pub(crate) advertised_client: String,
+    /// What the node itself connects to client ports with.
+    pub(crate) client_tls: Option<TlsClient>,
+    /// The first key of the user root; none without authentication.
+    pub(crate) root: Option<Credentials>,
+}
+
+impl Endpoints {
+    /// Has a later start with `config` use these ports.
+    pub(crate) fn keep_ports(&self, config: &mut NodeConfig) {
+        (config.listen_client, config.listen_peer, config.listen_http) =
+            (self.client, self.peer, self.http);
+        keep_port(&mut config.listen_metrics, self.metrics);
+        keep_port(&mut config.listen_etcd, self.etcd);
+    }
+}
+
+/// Has a listener for which an address was given use the one that it was bound to.
+fn keep_port<const PORT: u16>(listen: &mut OptionalListener<PORT>, bound: Option<SocketAddr>) {
+    if let (OptionalListener::At(address), Some(bound)) = (listen, bound) {
+        *address = bound;
+    }
+}
+
+/// What ends with one start of a node. Dropping it cancels all tasks.
+pub(super) struct Lifetime {
+    pub(super) tasks: TaskTree,
+    pub(super) exit: Exit,
+}
+
+impl Drop for Lifetime {
+    fn drop(&mut self) {
+        drop(self.tasks.stop());
+    }
+}
+
+/// A node from one start to the next stop.
+pub(super) struct Instance {
+    pub(super) endpoints: Endpoints,
+    pub(super) actors: RunningActors,
+    pub(super) clients: ListenerHandle,
+    pub(super) peers: ListenerHandle,
+    pub(super) http: HttpServer,
+    /// Metrics and probes alone.
+    pub(super) probes: Option<HttpServer>,
+    #[cfg(feature = "etcd")]
+    pub(super) etcd: Option<EtcdServer>,
+    pub(super) storage: OpenStorage,
+    pub(super) metrics: NodeMetrics,
+    pub(super) shutdown_max: Duration,
+    pub(super) lifetime: Lifetime,
+}
+
+impl Instance {
+    /// Stops the node in order. Blocking calls that are ending may hold the data directory a little
+    /// longer.
+    pub(super) async fn stop(self) {
+        self.http.announce_stop();
+        let deadline = Instant::now() + self.shutdown_max;
+        let left = || deadline.saturating_duration_since(Instant::now());
+        if timeout(left(), self.actors.hand_over()).await.is_err() {
+            tracing::warn!("leadership was not handed over in time");
+        }
+        self.actors.handles.watches.close();
+        #[cfg(feature = "etcd")]
+        let etcd = async {
+            if let Some(etcd) = self.etcd {
+                etcd.stop(left()).await;
+            }
+        };
+        #[cfg(not(feature = "etcd"))]
+        let etcd = std::future::ready(());
+        tokio::join!(self.clients.stop(left()), self.http.stop_gateway(left()), etcd);
+        self.actors.stop().await;
+        self.peers.stop(Duration::ZERO).await;
+        self.metrics.forget_sources();
+        self.http.stop().await;
+        if let Some(probes) = self.probes {
+            probes.stop().await;
+        }
+        if timeout(TASKS_END_MAX, self.lifetime.tasks.stop()).await.is_err() {
+            tracing::warn!("a task did not stop in time");
+        }
+        self.storage.close().await;
+    }
+}
+
+/// Waits until the last task of a stopped node has released the data directory.
+pub(super) async fn wait_until_free(data_dir: PathBuf) {
+    let give_up = Instant::now() + RELEASE_MAX;
+    loop {
+        let path = data_dir.clone();
+        let in_use = blocking(move || DataDir::is_in_use(&path)).await;
+        match in_use {
+            true if Instant::now() < give_up => sleep(RELEASE_PAUSE).await,
+            true => return tracing::warn!("a task still holds the data directory"),
+            false => return,
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! The life of a node in one process: it runs, is repaired as often as necessary, and stops.
+//!
+//! # What must stay true
+//! - A repair begins only when nobody holds the handles, which keep the data directory open.
+//! - After a repair the node listens on the same ports.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::SetOnce;
+use tokio_util::sync::CancellationToken;
+
+use super::instance::{Instance, wait_until_free};
+use super::joining;
+use crate::actors::{ExitReason, NodeHandles};
+use crate::config::NodeConfig;
+use crate::runtime::{TaskTree, blocking};
+
+/// What a [`Node`](super::Node) and its task share.
+pub(super) struct Life {
+    current: Mutex<Current>,
+    ended: SetOnce<ExitReason>,
+}
+
+struct Current {
+    /// None during a repair, and after the end.
+    handles: Option<NodeHandles>,
+    /// Whether the embedder holds them.
+    is_pinned: bool,
+}
+
+impl Life {
+    pub(super) fn new(first: &Instance) -> Self {
+        let current = Current { handles: Some(first.actors.handles.clone()), is_pinned: false };
+        Self { current: Mutex::new(current), ended: SetOnce::new() }
+    }
+
+    /// Returns the handles, to be used for a moment.
+    pub(super) fn handles(&self) -> Option<NodeHandles> {
+        self.current.lock().handles.clone()
+    }
+
+    /// Returns the handles to be kept, and rules out repairs in place.
+    pub(super) fn pin(&self) -> Option<NodeHandles> {
+        let mut current = self.current.lock();
+        current.is_pinned = current.handles.is_some();
+        current.handles.clone()
+    }
+
+    /// Waits until the node cannot go on.
+    pub(super) async fn ended(&self) -> ExitReason {
+        self.ended.wait().await.clone()
+    }
+
+    fn end(&self, reason: ExitReason) {
+        let _first_stands = self.ended.set(reason);
+    }
+
+    fn begin_repair(&self) -> bool {
+        let mut current = self.current.lock();
+        !current.is_pinned && current.handles.take().is_some()
+    }
+}
+
+/// Ends the life however its task ends.
+struct Ending(Arc<Life>);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.0.current.lock().handles = None;
+        let (actor, reason) = (TaskTree::SUPERVISOR, "it ended".to_owned());
+        self.0.end(ExitReason::ActorFailed { actor, reason });
+    }
+}
+
+/// Keeps a node running until `stop`.
+pub(super) async fn live(
+    mut instance: Box<Instance>,
+    mut config: NodeConfig,
+    life: Arc<Life>,
+    stop: CancellationToken,
+) {
+    let _ending = Ending(life.clone());
+    instance.endpoints.keep_ports(&mut config);
+    let (metrics, data_dir) =
+        (instance.metrics.clone(), instance.storage.directory.path().to_owned());
+    let reason = loop {
+        let reason = stop.run_until_cancelled(instance.lifetime.exit.reported()).await;
+        let reason = reason.unwrap_or(ExitReason::Requested);
+        if !matches!(reason, ExitReason::Distrusted(_)) || !life.begin_repair() {
+            break reason;
+        }
+        tracing::info!(%reason, "stopping");
+        Box::pin(instance.stop()).await;
+        wait_until_free(data_dir.clone()).await;
+        instance = match stop.run_until_cancelled(Instance::start(&config, &metrics)).await {
+            Some(Ok(repaired)) => Box::new(repaired),
+            Some(Err(error)) => {
+                return life.end(ExitReason::RepairFailed {
+                    code: error.code(),
+                    reason: error.to_string(),
+                });
+            }
+            None => return,
+        };
+        life.current.lock().handles = Some(instance.actors.handles.clone());
+    };
+    life.end(reason.clone());
+    stop.cancelled().await;
+    tracing::info!(%reason, "stopping");
+    life.current.lock().handles = None;
+    Box::pin(instance.stop()).await;
+    if let ExitReason::JoinFailed(_) = reason {
+        // Nobody may write there any more.
+        wait_until_free(data_dir.clone()).await;
+        if let Err(error) = blocking(move || joining::discard(&data_dir)).await {
+            tracing::error!(%error, "what the join left behind is removed at the next start");
+        }
+    }
+}

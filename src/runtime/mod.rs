@@ -1,0 +1,73 @@
+//! The only place where a node starts tasks, threads and blocking calls; `clippy.toml` bans the
+//! other ways.
+//!
+//! | work | started with | a panic | its end |
+//! |---|---|---|---|
+//! | loop | [`Tasks::run_loop`] | fails the owner | fails the owner |
+//! | job | [`Tasks::run_job`] | fails the owner | is expected |
+//! | request | [`Tasks::run_request`] | ends that request | is expected |
+//! | thread | [`Tasks::run_thread`] | fails the owner | is expected |
+//! | blocking call | [`blocking`], [`in_place`] | continues in the caller | is expected |
+//!
+//! A task may also keep children in a `JoinSet`, which ends them with it.
+
+#![expect(clippy::disallowed_methods, reason = "every other module starts its work here")]
+
+mod injection;
+mod tasks;
+mod tree;
+
+use std::future::{Future, pending};
+use std::panic::resume_unwind;
+use std::{io, thread};
+
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::JoinHandle;
+
+pub use injection::panic_point;
+pub use tasks::{TaskKind, TaskStatus, Tasks};
+#[cfg(test)]
+pub(crate) use tree::PANIC_AT_START;
+pub use tree::TaskTree;
+
+/// Runs `work` on a thread that may block. It continues to its end when the caller is dropped.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(|error| error.try_into_panic()) {
+        Ok(outcome) => outcome,
+        Err(Ok(panic)) => resume_unwind(panic),
+        // The runtime is shutting down, and drops the caller next.
+        Err(Err(_cancelled)) => pending().await,
+    }
+}
+
+/// Runs `work` on this thread while the runtime moves its other tasks to another one. That costs
+/// about 20 us.
+pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|handle| handle.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
+}
+
+/// Runs `side` on a thread called `name` while `main` runs on this one, and returns both results.
+///
+/// # Errors
+/// The thread cannot be started; then neither has run.
+pub fn side_by_side<M, S: Send>(
+    name: &str,
+    main: impl FnOnce() -> M,
+    side: impl FnOnce() -> S + Send,
+) -> io::Result<(M, S)> {
+    thread::scope(|scope| {
+        let side = thread::Builder::new().name(name.to_owned()).spawn_scoped(scope, side)?;
+        let main = main();
+        Ok((main, side.join().unwrap_or_else(|panic| resume_unwind(panic))))
+    })
+}
+
+/// Starts the one task of a node that has no owner, because it owns all the others.
+pub fn run_root<T: Send + 'static>(
+    root: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
+    tokio::spawn(root)
+}

@@ -1,0 +1,290 @@
+//! The background work of one owner.
+//!
+//! # What must stay true
+//! - The owner is told of the first failure after each start of it, once.
+//! - Nothing that was started before [`Tasks::cancel`] fails the owner after it.
+//! - After [`Tasks::stop`] no task runs, and none starts. Threads are joined by whoever started them.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::{fmt, io, thread};
+
+use futures_util::FutureExt as _;
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::injection::Injection;
+
+/// Starts the work of one owner, and outlives its restarts. Clones share everything.
+#[derive(Clone, Default)]
+pub struct Tasks {
+    owner: Arc<Mutex<Owner>>,
+    tracker: TaskTracker,
+    injection: Injection,
+}
+
+/// How a task may end; see the [module](super).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TaskKind {
+    /// Runs for as long as its owner.
+    Loop,
+    /// Ends when its work is done.
+    Job,
+    /// Works for one caller.
+    Request,
+    /// Runs on an operating system thread.
+    Thread,
+}
+
+/// What is known of the tasks of one name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TaskStatus {
+    /// Their name.
+    pub name: &'static str,
+    /// How they may end.
+    pub kind: TaskKind,
+    /// How many run now.
+    pub running: u64,
+    /// How many have failed since the node started.
+    pub failures: u64,
+}
+
+#[derive(Default)]
+struct Owner {
+    /// Cancels what was started since the owner's last start.
+    generation: CancellationToken,
+    is_stopped: bool,
+    tasks: BTreeMap<&'static str, TaskStatus>,
+    failure: Failure,
+}
+
+/// A failure on its way to whoever supervises the owner.
+#[derive(Default)]
+enum Failure {
+    #[default]
+    None,
+    Awaited(Box<dyn FnOnce(String) + Send>),
+    Unreported(String),
+    Reported,
+}
+
+impl Tasks {
+    /// Starts work that never ends by itself.
+    pub fn run_loop(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+        drop(self.spawn(name, TaskKind::Loop, work));
+    }
+
+    /// Starts work that ends. The handle may be dropped; it yields none when the work was cancelled
+    /// or has panicked.
+    pub fn run_job<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<Option<T>> {
+        self.spawn(name, TaskKind::Job, work)
+    }
+
+    /// As [`run_job`](Self::run_job), for work on behalf of one caller.
+    pub fn run_request<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<Option<T>> {
+        self.spawn(name, TaskKind::Request, work)
+    }
+
+    /// Starts a thread. The caller tells it when to end, and joins it.
+    ///
+    /// # Errors
+    /// The system has no more threads.
+    pub fn run_thread(
+        &self,
+        name: &'static str,
+        work: impl FnOnce() + Send + 'static,
+    ) -> io::Result<thread::JoinHandle<()>> {
+        let (running, injection) = (self.register(name, TaskKind::Thread), self.injection.clone());
+        thread::Builder::new().name(name.to_owned()).spawn(move || {
+            injection.enter_thread(name);
+            running.ended(catch_unwind(AssertUnwindSafe(work)));
+        })
+    }
+
+    /// Calls `report` with the reason of the next failure, or of one that nobody was told of. It
+    /// must not block or use these tasks.
+    pub fn on_failure(&self, report: impl FnOnce(String) + Send + 'static) {
+        let mut owner = self.owner.lock();
+        match std::mem::replace(&mut owner.failure, Failure::Reported) {
+            Failure::Unreported(reason) => report(reason),
+            _ => owner.failure = Failure::Awaited(Box::new(report)),
+        }
+    }
+
+    /// Ends the tasks that run now. Later ones belong to the owner's next start.
+    pub fn cancel(&self) {
+        let mut owner = self.owner.lock();
+        owner.generation.cancel();
+        if !owner.is_stopped {
+            (owner.generation, owner.failure) = (CancellationToken::new(), Failure::None);
+        }
+    }
+
+    /// Ends all tasks for good. The result waits until they have released what they hold.
+    pub fn stop(&self) -> impl Future<Output = ()> + use<> {
+        self.owner.lock().is_stopped = true;
+        self.cancel();
+        self.tracker.close();
+        let tracker = self.tracker.clone();
+        async move { tracker.wait().await }
+    }
+
+    /// Returns every task that was ever started, by name.
+    pub fn statuses(&self) -> Vec<TaskStatus> {
+        self.owner.lock().tasks.values().copied().collect()
+    }
+
+    /// Makes one task of this name panic: one that runs, or else the next that starts.
+    #[cfg(test)]
+    pub(crate) fn inject_panic(&self, name: &'static str) {
+        self.injection.arm(name);
+    }
+
+    fn spawn<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        kind: TaskKind,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<Option<T>> {
+        let running = self.register(name, kind);
+        // Boxed, because each layer around a future would hold another copy of it.
+        let work = AssertUnwindSafe(self.injection.around(name, Box::pin(work))).catch_unwind();
+        self.tracker.spawn(async move {
+            let outcome = running.generation.run_until_cancelled(work).await?;
+            running.ended(outcome)
+        })
+    }
+
+    fn register(&self, name: &'static str, kind: TaskKind) -> Running {
+        let mut owner = self.owner.lock();
+        let new = TaskStatus { name, kind, running: 0, failures: 0 };
+        owner.tasks.entry(name).or_insert(new).running += 1;
+        Running { owner: self.owner.clone(), generation: owner.generation.clone(), name, kind }
+    }
+}
+
+impl fmt::Debug for Tasks {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_list().entries(self.statuses()).finish()
+    }
+}
+
+/// Counts a task as running until it is dropped.
+struct Running {
+    owner: Arc<Mutex<Owner>>,
+    generation: CancellationToken,
+    name: &'static str,
+    kind: TaskKind,
+}
+
+impl Running {
+    fn ended<T>(self, outcome: thread::Result<T>) -> Option<T> {
+        match &outcome {
+            Ok(_) if self.kind == TaskKind::Loop => self.fail("ended"),
+            Ok(_) => {}
+            Err(panic) => self.fail(&format!("panicked: {}", message(panic.as_ref()))),
+        }
+        outcome.ok()
+    }
+
+    fn fail(&self, what: &str) {
+        let mut owner = self.owner.lock();
+        if self.generation.is_cancelled() {
+            return;
+        }
+        owner.tasks.entry(self.name).and_modify(|status| status.failures += 1);
+        if self.kind == TaskKind::Request {
+            return;
+        }
+        let reason = format!("task {} {what}", self.name);
+        match std::mem::replace(&mut owner.failure, Failure::Reported) {
+            Failure::Awaited(report) => report(reason),
+            Failure::None => owner.failure = Failure::Unreported(reason),
+            earlier => owner.failure = earlier,
+        }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.owner.lock().tasks.entry(self.name).and_modify(|status| status.running -= 1);
+    }
+}
+
+fn message(panic: &(dyn Any + Send)) -> &str {
+    let owned = || panic.downcast_ref::<String>().map(String::as_str);
+    panic.downcast_ref::<&str>().copied().or_else(owned).unwrap_or("no message")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    fn failure_of(tasks: &Tasks) -> oneshot::Receiver<String> {
+        let (report, failure) = oneshot::channel();
+        tasks.on_failure(|reason| drop(report.send(reason)));
+        failure
+    }
+
+    #[tokio::test]
+    async fn a_panic_or_the_end_of_a_loop_fails_the_owner() {
+        let tasks = Tasks::default();
+        tasks.run_loop("short", async {});
+        assert_eq!(failure_of(&tasks).await.unwrap(), "task short ended");
+        tasks.cancel();
+        let job = tasks.run_job("job", crate::runtime::blocking(|| panic!("on a thread")));
+        assert!(job.await.unwrap().is_none());
+        assert_eq!(failure_of(&tasks).await.unwrap(), "task job panicked: on a thread");
+        tasks.cancel();
+        tasks.run_thread("thread", || panic!("{}", 7)).unwrap().join().unwrap();
+        assert_eq!(failure_of(&tasks).await.unwrap(), "task thread panicked: 7");
+    }
+
+    #[tokio::test]
+    async fn a_finished_job_and_a_failed_request_leave_the_owner_running() {
+        let tasks = Tasks::default();
+        let mut failure = failure_of(&tasks);
+        assert_eq!(tasks.run_job("job", async { 7 }).await.unwrap(), Some(7));
+        assert!(tasks.run_request("request", async { panic!("bad") }).await.unwrap().is_none());
+        assert_eq!(failure.try_recv(), Err(oneshot::error::TryRecvError::Empty));
+        let counts: Vec<_> = tasks.statuses().iter().map(|it| (it.running, it.failures)).collect();
+        assert_eq!(counts, [(0, 0), (0, 1)]);
+    }
+
+    #[tokio::test]
+    async fn tasks_end_with_their_owner_and_none_starts_after_it() {
+        let (tasks, held) = (Tasks::default(), Arc::new(()));
+        let holding = || {
+            let held = held.clone();
+            async move {
+                let _held = held;
+                pending::<()>().await;
+            }
+        };
+        let before = tasks.run_job("job", holding());
+        tasks.cancel();
+        tasks.run_loop("loop", holding());
+        assert_eq!(before.await.unwrap(), None);
+        assert_eq!(Arc::strong_count(&held), 2, "the next start keeps its tasks");
+        tasks.stop().await;
+        assert_eq!(Arc::strong_count(&held), 1);
+        assert_eq!(tasks.run_job("late", async { 7 }).await.unwrap(), None);
+    }
+}

@@ -1,0 +1,439 @@
+//! Applying committed entries, one by one, in the order of the log.
+//!
+//! Each command runs against the state that the one before it left, also inside an entry. Its changes
+//! are published at once, and the clients get the responses when the entry is applied. Nobody waits for
+//! the disk, because the log holds the entry and the flusher follows. Only when the flusher is far behind
+//! does applying wait.
+//!
+//! # Where it runs
+//! Commands are applied in consensus' own task, because a put costs less than a change of threads.
+//! Two kinds of batches run outside the runtime's workers, so that heartbeats, elections and other
+//! requests continue: those that may visit many keys, and those that follow a batch which waited
+//! for pages that were not in memory. A batch that was slow only because the processors were busy
+//! stays in the task.
+//!
+//! A read transaction is open while there are entries to apply, and closed before waiting for more.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use openraft::EntryPayload;
+use openraft::storage::EntryResponder;
+
+use crate::clock::monotonic;
+use crate::consensus::{
+    ApplyResponse, RaftEntry, RaftLogId, RaftMembership, RaftStoredMembership, TypeConfig,
+    log_id_from_openraft, membership_from_openraft,
+};
+use crate::failpoint::{crash_point, decides_otherwise};
+use crate::machine::{self, Change, StateView as _, StoredResponse};
+use crate::runtime::in_place;
+use crate::storage::StorageError;
+use crate::storage::migrate::commands::OldCommand;
+use crate::storage::page_faults::pages_waited_for;
+use crate::storage::state::memory::change_hash::ChangeHasher;
+use crate::storage::state::memory::deletes;
+use crate::storage::state::memory::recent_keys::RecentKeys;
+use crate::storage::state::read::view::View;
+use crate::storage::state::shared::head::Head;
+use crate::storage::state::shared::state_core::StateCore;
+use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use crate::types::entry_commands::commands_of;
+use crate::types::{Command, LogId, MembershipConfig, Operation, StateHash};
+
+/// Commands applied before what is applied is announced, about.
+const ANNOUNCED_COMMANDS: usize = 64;
+
+/// A batch that takes longer, and waited for pages meanwhile, holds up the others.
+const SLOW_BATCH: Duration = Duration::from_millis(2);
+/// So many batches after a slow one are applied where they hold up no other task.
+const BATCHES_OFF_THE_WORKER: u32 = 256;
+
+/// Applies every entry of a stream.
+pub(crate) async fn apply_stream<S>(core: &StateCore, mut entries: S) -> Result<(), ApplyError>
+where
+    S: Stream<Item = Result<EntryResponder<TypeConfig>, std::io::Error>> + Unpin,
+{
+    let mut recent_keys = core.applying.lock().await;
+    crash_point("state.apply");
+    while let Some(first) = entries.next().await {
+        let first = first.map_err(ApplyError::Read)?;
+        core.check()?;
+        if core.is_full() {
+            core.control.force();
+            core.wait_for_flush(|| !core.is_full()).await?;
+        }
+        let slow = core.slow_batches.load(Ordering::Relaxed);
+        let timed = || {
+            let stopwatch = Stopwatch::start();
+            apply_ready(core, &mut recent_keys, first, &mut entries)
+                .map(|()| stopwatch.waited_for_a_disk())
+        };
+        let waited = match slow {
+            0 => timed()?,
+            _ => in_place(timed)?,
+        };
+        let slow = if waited { BATCHES_OFF_THE_WORKER } else { slow.saturating_sub(1) };
+        core.slow_batches.store(slow, Ordering::Relaxed);
+    }
+    Ok(())
+}
+
+/// Measures a batch, on the thread that applies it.
+struct Stopwatch {
+    started: Instant,
+    pages: Option<u64>,
+}
+
+impl Stopwatch {
+    fn start() -> Self {
+        Self { started: monotonic(), pages: pages_waited_for() }
+    }
+
+    /// Whether it took long, and not because other work had the processor.
+    fn waited_for_a_disk(self) -> bool {
+        self.started.elapsed() > SLOW_BATCH
+            && (self.pages.is_none() || pages_waited_for() > self.pages)
+    }
+}
+
+/// Why a stream of entries was not applied to its end.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApplyError {
+    /// The stream broke: the log could not be read.
+    #[error(transparent)]
+    Read(std::io::Error),
+    /// The state failed.
+    #[error(transparent)]
+    State(#[from] StorageError),
+}
+
+impl From<ApplyError> for std::io::Error {
+    fn from(error: ApplyError) -> Self {
+        match error {
+            ApplyError::Read(error) => error,
+            ApplyError::State(error) => error.into(),
+        }
+    }
+}
+
+/// Applies `first` and what the stream has at hand after it, without waiting.
+fn apply_ready<S>(
+    core: &StateCore,
+    recent_keys: &mut RecentKeys,
+    first: EntryResponder<TypeConfig>,
+    entries: &mut S,
+) -> Result<(), ApplyError>
+where
+    S: Stream<Item = Result<EntryResponder<TypeConfig>, std::io::Error>> + Unpin,
+{
+    let mut applier = Applier::new(core, std::mem::take(recent_keys))?;
+    let mut next = Some(Ok(first));
+    let mut left = ANNOUNCED_COMMANDS;
+    let outcome = loop {
+        match next {
+            None => break Ok(()),
+            Some(Err(error)) => break Err(ApplyError::Read(error)),
+            Some(Ok((entry, responder))) => match applier.apply(entry) {
+                Err(error) => break Err(core.fail(error).into()),
+                Ok(response) => {
+                    left = left.saturating_sub(response.0.len().max(1));
+                    if let Some(responder) = responder {
+                        responder.send(response);
+                    }
+                }
+            },
+        }
+        if left == 0 || core.is_full() {
+            break Ok(());
+        }
+        next = entries.next().now_or_never().flatten();
+    };
+    applier.announce();
+    // After a failure nothing is applied any more.
+    *recent_keys = applier.view.recent_keys;
+    outcome
+}
+
+/// The one who applies, with the state as the last entry left it.
+struct Applier<'a> {
+    core: &'a StateCore,
+    view: View,
+    arrangement: u64,
+    applied: Option<LogId>,
+    leader_time_ms: u64,
+    hash: StateHash,
+    hasher: ChangeHasher,
+}
+
+/// What one command does to the state, or an entry without commands.
+#[derive(Default)]
+struct Effect {
+    changes: Vec<Change>,
+    membership: Option<RaftStoredMembership>,
+    leader_time_ms: u64,
+    /// The format of the command, if there is one.
+    format: Option<u8>,
+}
+
+impl<'a> Applier<'a> {
+    fn new(core: &'a StateCore, recent_keys: RecentKeys) -> Result<Self, StorageError> {
+        let (mut view, arrangement) = core.view()?;
+        view.recent_keys = recent_keys;
+        let head = core.head();
+        let (applied, hash) = (head.position.applied, head.position.hash);
+        let leader_time_ms = head.position.leader_time_ms;
+        drop(head);
+        let hasher = ChangeHasher::default();
+        Ok(Self { core, view, arrangement, applied, leader_time_ms, hash, hasher })
+    }
+
+    fn apply(&mut self, entry: RaftEntry) -> Result<ApplyResponse, StorageError> {
+        let log_id = log_id_from_openraft(&entry.log_id);
+        self.check_order(log_id)?;
+        match entry.payload {
+            EntryPayload::Blank => self.publish(log_id, Effect::default(), true)?,
+            EntryPayload::Membership(membership) => {
+                let effect = self.change_membership(entry.log_id, membership);
+                self.publish(log_id, effect, true)?;
+            }
+            EntryPayload::Normal(commands) => return self.apply_commands(log_id, &commands.0),
+        }
+        Ok(ApplyResponse(Vec::new()))
+    }
+
+    fn apply_commands(
+        &mut self,
+        log_id: LogId,
+        commands: &[u8],
+    ) -> Result<ApplyResponse, StorageError> {
+        if let Some(command) = OldCommand::decode(commands) {
+            return self.apply_migrated(log_id, &command);
+        }
+        let core = self.core;
+        let count = commands_of(commands).count();
+        // A single command is published whole as it is.
+        let under_way = (count > 1).then(|| core.whole_entries.begin());
+        let mut responses = Vec::with_capacity(count);
+        for command in commands_of(commands) {
+            let command = command.and_then(|bytes| Ok((Command::decode(bytes)?, bytes[0])));
+            let (command, format) = command.map_err(|source| StorageError::UnreadableCommand {
+                index: log_id.index,
+                source,
+            })?;
+            let (response, effect) = self.evaluate(format, &command)?;
+            responses.push(response);
+            self.publish(log_id, effect, responses.len() == count)?;
+        }
+        if let Some(under_way) = under_way {
+            under_way.complete(|| core.freeze());
+        }
+        Ok(ApplyResponse(responses))
+    }
+
+    fn apply_migrated(
+        &mut self,
+        log_id: LogId,
+        command: &OldCommand,
+    ) -> Result<ApplyResponse, StorageError> {
+        let machine::Applied { response, changes } = in_place(|| command.apply(&self.view))?;
+        // A member that replays the log from its start must agree with those that were migrated.
+        self.hash = crate::types::state_hash::UNHASHED;
+        let leader_time_ms = command.leader_time_ms();
+        self.publish(log_id, Effect { changes, leader_time_ms, ..Effect::default() }, true)?;
+        Ok(ApplyResponse(vec![response]))
+    }
+
+    fn check_order(&self, log_id: LogId) -> Result<(), StorageError> {
+        let expected = self.applied.map_or(0, |applied| applied.index + 1);
+        let follows = if self.core.options.consecutive_entries {
+            log_id.index == expected
+        } else {
+            log_id.index >= expected
+        };
+        if follows {
+            Ok(())
+        } else {
+            Err(StorageError::NotConsecutive { expected, found: log_id.index })
+        }
+    }
+
+    fn change_membership(&self, log_id: RaftLogId, membership: RaftMembership) -> Effect {
+        let config = membership_from_openraft(&membership);
+        let node_registry =
+            machine::node_registry_after_membership(&self.view.node_registry(), &config);
+        let change = node_registry
+            .map(|node_registry| Change::SetNodeRegistry(std::sync::Arc::new(node_registry)));
+        Effect {
+            changes: change.into_iter().collect(),
+            membership: Some(RaftStoredMembership::new(Some(log_id), membership)),
+            ..Effect::default()
+        }
+    }
+
+    fn evaluate(
+        &self,
+        format: u8,
+        command: &Command,
+    ) -> Result<(StoredResponse, Effect), StorageError> {
+        let limits = &self.core.options.apply_limits;
+        let apply = || machine::apply_in(format, &self.view, command, limits);
+        let is_step = matches!(command.operation, Operation::ContinueDelete { .. });
+        let started = is_step.then(monotonic);
+        let applied = match command.operation.may_take_long() {
+            true => in_place(apply)?,
+            false => apply()?,
+        };
+        if let Some(started) = started {
+            let micros = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
+            self.core.delete_step_us.store(micros, Ordering::Relaxed);
+        }
+        let mut changes = applied.changes;
+        for change in &mut changes {
+            if let Change::Put { key, value, .. } = change
+                && decides_otherwise(key)
+            {
+                *value = Bytes::from_static(b"otherwise");
+            }
+        }
+        let leader_time_ms = command.leader_time_ms;
+        Ok((
+            applied.response,
+            Effect { changes, membership: None, leader_time_ms, format: Some(format) },
+        ))
+    }
+
+    /// Makes an effect visible, all of it at one moment. The state is at `log_id` once the entry `ends`.
+    fn publish(&mut self, log_id: LogId, effect: Effect, ends: bool) -> Result<(), StorageError> {
+        self.leader_time_ms = self.leader_time_ms.max(effect.leader_time_ms);
+        let membership = effect.membership.as_ref();
+        let membership: Option<MembershipConfig> =
+            membership.map(|stored| membership_from_openraft(stored.membership()));
+        let (changes, time_ms) = (&effect.changes, self.leader_time_ms);
+        let version = effect.format.unwrap_or(COMMAND_FORMAT_FIRST);
+        self.hash =
+            self.hasher.after(version, self.hash, log_id, time_ms, changes, membership.as_ref());
+
+        self.view.recent_keys.note(changes);
+
+        let mut head = self.core.head_mut();
+        let bytes = take_changes(self.core, &mut head, effect.changes);
+        head.active_bytes += bytes;
+        if ends {
+            head.hashes.push(log_id.index, self.hash);
+            head.position.applied = Some(log_id);
+            self.applied = Some(log_id);
+        }
+        let position = &mut head.position;
+        position.leader_time_ms = self.leader_time_ms;
+        position.hash = self.hash;
+        if let Some(membership) = effect.membership {
+            position.membership = membership;
+        }
+        let is_full = head.active_bytes >= self.core.options.flush_bytes;
+        let (revision, compact_revision) = (head.position.revision, head.position.compact_revision);
+        let (leader_time_ms, forgotten) = (head.position.leader_time_ms, head.position.forgotten);
+        if head.access.revision != self.view.access.revision {
+            self.view.access = std::sync::Arc::clone(&head.access);
+        }
+        if !std::sync::Arc::ptr_eq(&head.position.deletes, &self.view.deletes) {
+            self.view.deletes = std::sync::Arc::clone(&head.position.deletes);
+        }
+        if !std::sync::Arc::ptr_eq(&head.node_registry, &self.view.node_registry) {
+            self.view.node_registry = std::sync::Arc::clone(&head.node_registry);
+        }
+        let rearranged = head.arrangement != self.arrangement;
+        self.core.unflushed_bytes.fetch_add(bytes, Ordering::AcqRel);
+        drop(head);
+
+        self.core.control.changed(is_full);
+        if rearranged {
+            let recent_keys = std::mem::take(&mut self.view.recent_keys);
+            (self.view, self.arrangement) = self.core.view()?;
+            self.view.recent_keys = recent_keys;
+        } else {
+            (self.view.revision, self.view.compact_revision) = (revision, compact_revision);
+            (self.view.leader_time_ms, self.view.forgotten) = (leader_time_ms, forgotten);
+        }
+        Ok(())
+    }
+
+    /// Tells everybody how far the state is.
+    fn announce(&self) {
+        let applied = self.core.head().position.published();
+        self.core.applied.send_replace(applied);
+    }
+}
+
+/// Puts changes where readers find them once the position says so. Returns the memory they take.
+fn take_changes(core: &StateCore, head: &mut Head, changes: Vec<Change>) -> usize {
+    let active = std::sync::Arc::clone(&head.active);
+    let mut contents = active.write();
+    let (mut bytes, mut deletes_changed, mut finished) = (0, false, None);
+    for change in changes {
+        match &change {
+            Change::SetRevision(revision) => head.position.revision = *revision,
+            Change::Compact(revision) => head.position.compact_revision = *revision,
+            Change::RecordResponse { client, recorded } => {
+                core.sessions.write().record(*client, recorded.clone());
+            }
+            Change::RefuseBegun { before_ms } => {
+                head.position.forgotten.sessions_before_ms = *before_ms;
+            }
+            Change::RefuseDated { through_seconds } => {
+                head.position.forgotten.signatures_through_seconds = *through_seconds;
+            }
+            Change::RecordSignature { key, kept } => {
+                core.sessions.write().signatures.record(*key, kept);
+            }
+            Change::ForgetSignature(key) => core.sessions.write().signatures.forget(key),
+            Change::ExpireSession(client) => core.sessions.write().expire(*client),
+            Change::SetLease { .. }
+            | Change::RenewLeases { .. }
+            | Change::RemoveLease(_)
+            | Change::AttachKey { .. }
+            | Change::DetachKey { .. } => {
+                bytes += contents.push_leases(core.sessions.write().leases.take(&change));
+            }
+            Change::SetMember { node_id, address, client_addr } => {
+                let (address, client_addr) = (address.clone(), client_addr.clone());
+                head.members.insert(
+                    *node_id,
+                    crate::storage::layout::members::MemberRecord { address, client_addr },
+                );
+                core.peer_addrs.send_replace(head.peer_addrs());
+            }
+            Change::SetAccess { revision, edits } => {
+                head.access = std::sync::Arc::new(head.access.edited(*revision, edits));
+                core.access.send_replace(std::sync::Arc::clone(&head.access));
+            }
+            Change::StageDelete(_)
+            | Change::WriteTombstone { .. }
+            | Change::AdvanceDelete { .. }
+            | Change::FinishDelete { .. } => {
+                deletes::change(&mut head.position.deletes, &change);
+                if let Change::FinishDelete { revision, deleted } = &change {
+                    finished = Some((*revision, *deleted));
+                }
+                deletes_changed = true;
+            }
+            Change::SetNodeRegistry(node_registry) => {
+                head.node_registry = std::sync::Arc::clone(node_registry);
+                core.node_registry.send_replace(std::sync::Arc::clone(node_registry));
+            }
+            Change::Put { .. } | Change::Delete { .. } => {}
+        }
+        bytes += contents.push(change);
+    }
+    if deletes_changed {
+        core.deletes.send_modify(|deletes| {
+            deletes.open = std::sync::Arc::clone(&head.position.deletes);
+            if let Some((revision, deleted)) = finished {
+                deletes.remember(revision, deleted);
+            }
+        });
+    }
+    bytes
+}

@@ -1,0 +1,196 @@
+//! Giving free room back to the disk.
+//!
+//! LMDB uses free pages again, but its file never shrinks. So a copy without them is made beside it, in an
+//! epoch of its own, while everybody reads and writes:
+//!
+//! ```text
+//! copy the tables ──> verify the copy ──> write what was flushed meanwhile ──> CURRENT names the copy
+//! ```
+//!
+//! The changes that are flushed while the copy is made are kept in memory, for the copy lacks them. Flushes
+//! wait only for the last of them to be written to it.
+//!
+//! Failure: until `CURRENT` names the copy nothing has changed, and the copy is removed. A crash at any
+//! moment leaves the old epoch or the new one, whole.
+
+use std::sync::Arc;
+
+use crate::failpoint::crash_point;
+use crate::storage::StorageError;
+use crate::storage::environment::{Durability, disk_room};
+use crate::storage::layout::meta::CompactionProgress;
+use crate::storage::state::records::epoch::EpochDirectory;
+use crate::storage::state::records::tables::Tables;
+use crate::storage::state::records::verify::verify;
+use crate::storage::state::records::write::TableWriter;
+use crate::storage::state::shared::space::{has_room_for, measure};
+use crate::storage::state::shared::state_core::{FlushState, StateCore};
+use crate::storage::state::shared::state_core::{MISSED_BYTES_MAX, Missed};
+use crate::types::Defragmented;
+
+/// Flushes wait for the last of so many rounds of catching up, however much there is to write: under load
+/// there may always be something.
+const ROUNDS_MAX: usize = 8;
+
+/// Why no room was given back. Nothing has changed.
+#[derive(Debug, thiserror::Error)]
+pub enum DefragmentError {
+    /// The state is being replaced, was installed from a snapshot a short while ago, or is being copied
+    /// already.
+    #[error(
+        "this node is taking over a snapshot, or is being defragmented already; try again when that is done"
+    )]
+    Busy,
+    /// The copy does not fit on the disk.
+    #[error(
+        "a copy of the state takes {needed_bytes} bytes beside the old one, and the disk has {free_bytes} \
+         free; free some room first"
+    )]
+    NoRoom {
+        /// What the copy takes.
+        needed_bytes: u64,
+        /// What is free.
+        free_bytes: u64,
+    },
+    /// More was written than is kept in memory meanwhile.
+    #[error(
+        "more than {MISSED_BYTES_MAX} bytes were written meanwhile; defragment when less is written"
+    )]
+    Outpaced,
+    /// The copy could not be written.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+/// Makes the state's file as small as what is in it. Blocks; see the module's head.
+pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentError> {
+    // Nobody queues for it: each who waits would hold a thread, and copy everything once more.
+    let _building = core.try_building().ok_or(DefragmentError::Busy)?;
+    let epoch = EpochDirectory::beyond(&core.directory.state_path())?;
+    let (old, old_epoch) = begin(core)?;
+    let before_bytes = old.environment().file_bytes()?;
+    let switched = build(core, &old, &epoch).and_then(|mut copy| {
+        copy.switch(core, &old_epoch, &epoch)?;
+        Ok(copy.tables.environment().file_bytes()?)
+    });
+    core.flushing().missed = None;
+    let after_bytes = match switched {
+        Ok(bytes) => bytes,
+        Err(error) => {
+            // If the store failed, `CURRENT` may name the copy. The next start knows, and removes the other.
+            if core.check().is_ok() {
+                epoch.remove()?;
+            }
+            return Err(error);
+        }
+    };
+    drop(old);
+    if let Err(error) = old_epoch.remove() {
+        tracing::warn!(%error, "the old state is removed at the next start");
+    }
+    measure(core)?;
+    core.resume();
+    tracing::info!(before_bytes, after_bytes, "gave free room back to the disk");
+    Ok(Defragmented { before_bytes, after_bytes })
+}
+
+/// Has flushes kept from now on. Returns what is to be copied.
+fn begin(core: &StateCore) -> Result<(Arc<Tables>, EpochDirectory), DefragmentError> {
+    core.check()?;
+    let needed_bytes = core.measured.space(0).used_bytes;
+    let room = disk_room(&core.directory.state_path())?;
+    if !has_room_for(needed_bytes, needed_bytes, &room) {
+        return Err(DefragmentError::NoRoom { needed_bytes, free_bytes: room.free_bytes });
+    }
+    let mut flushing = core.flushing();
+    if flushing.backfill.is_some() || core.prepared().is_some() {
+        return Err(DefragmentError::Busy);
+    }
+    flushing.missed = Some(Missed::default());
+    Ok((Arc::clone(&core.head().tables), flushing.epoch.clone()))
+}
+
+/// Makes the copy, and reads it through before anybody relies on it.
+fn build(core: &StateCore, old: &Tables, epoch: &EpochDirectory) -> Result<Copy, DefragmentError> {
+    old.environment().copy_without_free_pages(&epoch.path())?;
+    crash_point("defragment.copied");
+    verify(&epoch.path())?;
+    let tables = Tables::open(&epoch.path(), core.options.map_bytes, Durability::EveryCommit)?;
+    let tables = Arc::new(tables);
+    tables.damage().tell(Arc::clone(&core.hooks));
+    let compaction = tables.meta(tables.read()?.txn())?.compaction;
+    Ok(Copy { tables, compaction })
+}
+
+/// A copy of the state that is not the state yet.
+struct Copy {
+    tables: Arc<Tables>,
+    compaction: CompactionProgress,
+}
+
+impl Copy {
+    /// Brings the copy up to date and makes it the state.
+    fn switch(
+        &mut self,
+        core: &StateCore,
+        old_epoch: &EpochDirectory,
+        epoch: &EpochDirectory,
+    ) -> Result<(), DefragmentError> {
+        let mut flushing = self.catch_up(core)?;
+        core.check()?;
+        if flushing.epoch != *old_epoch {
+            // A snapshot was installed meanwhile.
+            return Err(DefragmentError::Busy);
+        }
+        crash_point("defragment.before_switch");
+        // After a failure nobody knows which of them is current.
+        epoch.make_current().map_err(|error| core.fail(error))?;
+        crash_point("defragment.after_switch");
+        let old = {
+            let mut head = core.head_mut();
+            head.arrangement += 1;
+            std::mem::replace(&mut head.tables, Arc::clone(&self.tables))
+        };
+        // Outside the lock: the old environment may be closed by it.
+        drop(old);
+        flushing.compaction = self.compaction;
+        flushing.epoch = epoch.clone();
+        Ok(())
+    }
+
+    /// Writes to the copy what it lacks. Returns the right to flush, held since nothing is missing.
+    fn catch_up<'a>(
+        &mut self,
+        core: &'a StateCore,
+    ) -> Result<parking_lot::MutexGuard<'a, FlushState>, DefragmentError> {
+        for round in 1.. {
+            let mut flushing = core.flushing();
+            let missed = flushing.missed.replace(Missed::default()).unwrap_or_default();
+            if missed.bytes > MISSED_BYTES_MAX {
+                return Err(DefragmentError::Outpaced);
+            }
+            // No more than a flush writes: the next one waits no longer than it does anyway.
+            if missed.bytes <= core.options.flush_bytes || round == ROUNDS_MAX {
+                self.write(&missed)?;
+                return Ok(flushing);
+            }
+            drop(flushing);
+            self.write(&missed)?;
+        }
+        unreachable!("the last round returns")
+    }
+
+    fn write(&self, missed: &Missed) -> Result<(), StorageError> {
+        let Some((_, last)) = missed.flushed.last() else { return Ok(()) };
+        let mut writer = TableWriter::begin(&self.tables)?;
+        let held = self.tables.meta(writer.txn())?.applied;
+        // What was committed while the copy was begun may be in it.
+        for (generation, _) in missed.flushed.iter().filter(|(_, after)| after.applied > held) {
+            writer.write_generation(&generation.read())?;
+        }
+        if last.applied > held {
+            writer.write_meta(&last.to_meta(self.compaction, None))?;
+        }
+        writer.commit()
+    }
+}

@@ -1,0 +1,293 @@
+//! The state at one moment, to read from.
+//!
+//! A view is made under the lock of the state's head. It takes the current revision, references to
+//! the generations of the memory table, and an LMDB transaction, all at once. The flusher releases
+//! a generation only after its commit to LMDB, and under the same lock. So every change at or below
+//! the view's revision is in the view's generations, in its transaction, or in the snapshot file of
+//! a backfill, which its reader keeps open. It stays there while the view lives, whatever is
+//! flushed, compacted or installed meanwhile.
+//!
+//! A view pins generations in memory and pages on the disk. It is made for the computation of one
+//! request: never hold it across an `.await`, a client's pace or a network send.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+
+use super::scan::{Moment, scan};
+use crate::machine::{
+    Forgotten, KeptResponse, KeptSignature, LeaseTotals, Session, SessionLookup, SessionTotals,
+    SignatureTotals, StateView, StoredResponse, VersionVisitor, Visits,
+};
+use crate::storage::StorageError;
+use crate::storage::layout::Table;
+use crate::storage::layout::responses::{decode_response, encode_response_key};
+use crate::storage::layout::sessions::{ResponseRecord, ResponseSlot};
+use crate::storage::state::memory::memtable::Generation;
+use crate::storage::state::memory::recent_keys::RecentKeys;
+use crate::storage::state::memory::sessions::SharedSessions;
+use crate::storage::state::records::tables::TableReader;
+use crate::types::staged_delete::covering;
+use crate::types::{
+    AccessTables, ClientId, KeyRange, Lease, LeaseId, NodeRegistry, Principal, Revision,
+    SignatureKey, StagedDelete, VersionMeta,
+};
+
+/// The state at a fixed revision.
+///
+/// Its sessions are the exception: they are those of *now*. Only the one who applies looks at
+/// them, and for it now is the view's moment.
+pub struct View {
+    pub(crate) revision: u64,
+    pub(crate) compact_revision: u64,
+    pub(crate) leader_time_ms: u64,
+    pub(crate) forgotten: Forgotten,
+    pub(crate) node_registry: Arc<NodeRegistry>,
+    /// The newest first: the one that was active when the view was made, and the one that was
+    /// being flushed.
+    pub(crate) generations: [Option<Arc<Generation>>; 2],
+    pub(crate) reader: TableReader,
+    pub(crate) access: Arc<AccessTables>,
+    pub(crate) deletes: Arc<Vec<StagedDelete>>,
+    pub(crate) sessions: Arc<SharedSessions>,
+    /// In the view of the one who applies; empty in every other.
+    pub(crate) recent_keys: RecentKeys,
+    pub(crate) _open: OpenView,
+}
+
+/// Counts the open views while it lives.
+pub(crate) struct OpenView(Arc<AtomicUsize>);
+
+impl OpenView {
+    pub(crate) fn new(count: &Arc<AtomicUsize>) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::clone(count))
+    }
+}
+
+impl Drop for OpenView {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl View {
+    fn generations(&self) -> impl Iterator<Item = &Generation> {
+        self.generations.iter().flatten().map(|generation| &**generation)
+    }
+
+    /// The newest version of `key` at or below main revision `at`, when it is no tombstone; whatever
+    /// staged deletes there are.
+    fn version_at(&self, key: &[u8], at: u64) -> Result<Option<VersionMeta>, StorageError> {
+        if at == self.revision
+            && let Some(newest) = self.recent_keys.get(key)
+        {
+            return Ok(newest);
+        }
+        for generation in self.generations() {
+            if let Some(version) = generation.read().version_at(key, at) {
+                return Ok(version.existing());
+            }
+        }
+        let version = self.reader.version_at(key, at)?;
+        Ok(version.and_then(|version| version.existing()))
+    }
+
+    /// An answer with what it answers, wherever it lies.
+    fn kept_response(
+        &self,
+        client: ClientId,
+        sequence: u64,
+        record: ResponseRecord,
+    ) -> Result<KeptResponse, StorageError> {
+        let response = match record.slot {
+            ResponseSlot::Inline(response) => response,
+            ResponseSlot::Overflow { .. } => self.overflow_response(client, sequence)?,
+        };
+        Ok(KeptResponse { fingerprint: record.fingerprint, response })
+    }
+
+    /// An answer that is kept apart from its session: still in memory, or in the `answers` table.
+    fn overflow_response(
+        &self,
+        client: ClientId,
+        sequence: u64,
+    ) -> Result<StoredResponse, StorageError> {
+        for generation in self.generations() {
+            let contents = generation.read();
+            let changed = contents.sessions().get(&client).and_then(|delta| delta.changed.as_ref());
+            if let Some(response) = changed.and_then(|changed| changed.responses.get(&sequence)) {
+                return Ok(response.response.clone());
+            }
+        }
+        let tables = self.reader.tables();
+        let key = encode_response_key(client, sequence);
+        let bytes = tables.get(self.reader.txn(), Table::Answers, &key)?.ok_or_else(|| {
+            tables.broken(Table::Answers, format!("answer {sequence} of {client:?} is missing"))
+        })?;
+        decode_response(bytes).map_err(|error| tables.corrupt(Table::Answers, &error))
+    }
+}
+
+impl StateView for View {
+    type Error = StorageError;
+
+    fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    fn compact_revision(&self) -> u64 {
+        self.compact_revision
+    }
+
+    fn staged_deletes(&self) -> &[StagedDelete] {
+        &self.deletes
+    }
+
+    fn written(&self, key: &[u8]) -> Result<Option<VersionMeta>, StorageError> {
+        self.version_at(key, self.revision)
+    }
+
+    fn scan(
+        &self,
+        range: &KeyRange,
+        at: u64,
+        visits: &Visits<'_>,
+        visit: &mut VersionVisitor<'_>,
+    ) -> Result<(), StorageError> {
+        let mut visit =
+            |key: &[u8], meta: &VersionMeta| match covering(&self.deletes, key, meta, at) {
+                None => visit(key, meta),
+                Some(_) => ControlFlow::Continue(()),
+            };
+        if range.is_single() {
+            if visits.key(&range.key, true).is_continue()
+                && let Some(meta) = self.version_at(&range.key, at)?
+            {
+                let _one_key_is_all = visit(&range.key, &meta);
+            }
+            return Ok(());
+        }
+        let moment = Moment { at, compact_revision: self.compact_revision };
+        scan(self.generations(), &self.reader, range, moment, visits, &mut visit)
+    }
+
+    fn value(&self, revision: Revision) -> Result<Bytes, StorageError> {
+        for generation in self.generations() {
+            if let Some(value) = generation.read().value(revision) {
+                return Ok(value.clone());
+            }
+        }
+        self.reader.value(revision)
+    }
+
+    fn value_bytes(&self, revision: Revision) -> Result<usize, StorageError> {
+        for generation in self.generations() {
+            if let Some(value) = generation.read().value(revision) {
+                return Ok(value.len());
+            }
+        }
+        self.reader.value_bytes(revision)
+    }
+
+    fn session(&self, client: ClientId) -> Result<Option<Session>, StorageError> {
+        let Some(kept) = self.sessions.read().get(client).cloned() else { return Ok(None) };
+        let mut session = Session {
+            owner: kept.owner.name.clone(),
+            last_active_ms: kept.last_active_ms,
+            window_ms: kept.window_ms,
+            lowest_unanswered: kept.lowest_unanswered,
+            responses: BTreeMap::new(),
+        };
+        for (sequence, record) in kept.responses {
+            session.responses.insert(sequence, self.kept_response(client, sequence, record)?);
+        }
+        Ok(Some(session))
+    }
+
+    fn session_lookup(
+        &self,
+        client: ClientId,
+        sequence: u64,
+    ) -> Result<Option<SessionLookup>, StorageError> {
+        let sessions = self.sessions.read();
+        let Some(kept) = sessions.get(client) else { return Ok(None) };
+        let mut lookup = SessionLookup {
+            last_active_ms: kept.last_active_ms,
+            lowest_unanswered: kept.lowest_unanswered,
+            responses_kept: kept.responses.len(),
+            kept: kept.kept(&sessions),
+            response: None,
+        };
+        let record = kept.responses.get(&sequence).cloned();
+        drop(sessions);
+        if let Some(record) = record {
+            lookup.response = Some(self.kept_response(client, sequence, record)?);
+        }
+        Ok(Some(lookup))
+    }
+
+    fn node_registry(&self) -> Arc<NodeRegistry> {
+        Arc::clone(&self.node_registry)
+    }
+
+    fn session_totals(&self, user: &Principal) -> SessionTotals {
+        self.sessions.read().totals(user)
+    }
+
+    fn overdue_sessions(
+        &self,
+        user: Option<&Principal>,
+        before_ms: u64,
+        limit: usize,
+    ) -> Result<Vec<(ClientId, u64)>, StorageError> {
+        if !self.sessions.read().may_be_overdue(before_ms) {
+            return Ok(Vec::new());
+        }
+        Ok(self.sessions.write().overdue(user, before_ms, limit))
+    }
+
+    fn signature(&self, key: &SignatureKey) -> Result<Option<KeptSignature>, StorageError> {
+        Ok(self.sessions.read().signatures.get(key))
+    }
+
+    fn signature_totals(&self, user: &Principal) -> SignatureTotals {
+        self.sessions.read().signatures.totals(user)
+    }
+
+    fn oldest_signatures(&self, limit: usize) -> Result<Vec<(SignatureKey, u64)>, StorageError> {
+        Ok(self.sessions.read().signatures.oldest(limit))
+    }
+
+    fn forgotten(&self) -> Forgotten {
+        self.forgotten
+    }
+
+    fn lease(&self, id: LeaseId) -> Option<Lease> {
+        self.sessions.read().leases.get(id).cloned()
+    }
+
+    fn lease_ttls_ms(&self, ids: &[LeaseId]) -> Vec<u64> {
+        let sessions = self.sessions.read();
+        ids.iter().map(|id| sessions.leases.get(*id).map_or(0, |lease| lease.ttl_ms)).collect()
+    }
+
+    fn lease_totals(&self, user: &Principal) -> LeaseTotals {
+        self.sessions.read().leases.totals(user)
+    }
+
+    fn leased_keys(&self, id: LeaseId, from: &[u8], limit: usize) -> Vec<Bytes> {
+        self.sessions.read().leases.keys(id, from, limit)
+    }
+
+    fn leader_time_ms(&self) -> u64 {
+        self.leader_time_ms
+    }
+
+    fn access(&self) -> Arc<AccessTables> {
+        Arc::clone(&self.access)
+    }
+}

@@ -1,0 +1,11 @@
+//! The records on the disk: the tables of one epoch, checked on every read.
+
+pub(crate) mod backfill;
+pub(crate) mod chain;
+pub(crate) mod checked;
+pub(crate) mod damage_report;
+pub(crate) mod epoch;
+pub(crate) mod put;
+pub(crate) mod tables;
+pub(crate) mod verify;
+pub(crate) mod write;

@@ -1,0 +1,53 @@
+//! Verifying a whole environment without LMDB, before it is used.
+//!
+//! Beside the structure of the file ([`pages`](crate::storage::pages)) this checks the checksum of
+//! every record, the links between keys, and the number of records in each table.
+
+use std::path::Path;
+
+use crate::storage::StorageError;
+use crate::storage::layout::meta::{TABLES_KEY, TablesRecord, decode_tables};
+use crate::storage::layout::sealed_record::CheckedRecords;
+use crate::storage::layout::{Place, Table};
+use crate::storage::names::DATABASE;
+use crate::storage::pages::{PageError, PageFile};
+
+/// Reads the environment in `directory` through. Blocks for as long as that takes.
+///
+/// # Errors
+/// It is damaged.
+pub(crate) fn verify(directory: &Path) -> Result<(), StorageError> {
+    let path = directory.join(DATABASE);
+    match PageFile::open(&path)? {
+        Some(file) => verify_pages(&file).map_err(|error| error.of(&path)),
+        None => Err(StorageError::Missing { path }),
+    }
+}
+
+pub(crate) fn verify_pages(file: &PageFile) -> Result<(), PageError> {
+    let mut counts = [0; Place::ALL.len()];
+    let mut records = CheckedRecords::default();
+    let mut tables = None;
+    file.verify(&mut |name, key, stored| {
+        let known = Place::ALL.iter().position(|place| place.name() == name);
+        let at = known.ok_or("there is no such table")?;
+        let body = records.check(Place::ALL[at], key, stored).map_err(|error| error.to_string())?;
+        counts[at] += 1;
+        if Place::ALL[at] == Place::Of(Table::Meta) && key == TABLES_KEY {
+            tables = Some(decode_tables(body).map_err(|error| error.to_string())?);
+        }
+        Ok(())
+    })?;
+    let tables: TablesRecord = tables.unwrap_or_default();
+    for ((place, found), expected) in Place::ALL.into_iter().zip(counts).zip(tables.counts) {
+        if found != expected {
+            let (name, what) = (place.name().to_owned(), "records");
+            return Err(PageError::Count { name, what, found, expected });
+        }
+    }
+    if records.keys_end() != tables.keys_end {
+        let (name, reason) = ("keys".to_owned(), "its last record is missing".to_owned());
+        return Err(PageError::Record { name, reason });
+    }
+    Ok(())
+}

@@ -1,0 +1,341 @@
+//! Writing a generation into the tables.
+
+use std::sync::Arc;
+
+use heed::RwTxn;
+
+use super::chain::{Link, link};
+use super::checked::CheckedTable;
+use super::put::{Slot, WriteBuffers};
+use super::tables::Tables;
+use crate::storage::StorageError;
+use crate::storage::layout::Table;
+use crate::storage::layout::history::{HistoryRecord, encode_history_record};
+use crate::storage::layout::keys::{KeyRecord, encode_key_record};
+use crate::storage::layout::members::{encode_member, encode_node};
+use crate::storage::layout::meta::{
+    BACKLOG_KEY, META_KEY, StateMeta, TABLES_KEY, TablesRecord, encode_backfill, encode_meta,
+    encode_tables,
+};
+use crate::storage::layout::node_registry::{ROSTER_KEY, encode_node_registry};
+use crate::storage::layout::responses::{encode_response, encode_response_key};
+use crate::storage::layout::sessions::{
+    ResponseRecord, ResponseSlot, SessionRecord, decode_session, encode_client, encode_session,
+};
+use crate::storage::layout::signatures::encode_signature_key;
+use crate::storage::layout::version::{VersionRecord, encode_revision};
+use crate::storage::state::memory::memtable::{Contents, MemoryRecord};
+use crate::storage::state::memory::session_delta::SessionDelta;
+use crate::types::ClientId;
+
+/// Bytes of diverted versions held in memory while they are taken back, about.
+const TAKEN_BACK_BYTES: usize = 256 << 10;
+
+/// A response that is now in the `answers` table.
+pub(crate) type Overflowed = (ClientId, u64);
+
+/// A write transaction with the buffers it is fed from.
+pub(crate) struct TableWriter<'a> {
+    tables: &'a Arc<Tables>,
+    txn: RwTxn<'a>,
+    /// Where versions go.
+    history: &'a CheckedTable,
+    buffer: Vec<u8>,
+    buffers: WriteBuffers,
+}
+
+impl<'a> TableWriter<'a> {
+    /// Begins the one write transaction. To be committed, or dropped to change nothing, on this
+    /// thread.
+    pub(crate) fn begin(tables: &'a Arc<Tables>) -> Result<Self, StorageError> {
+        let txn = tables.write()?;
+        let history = tables.table(Table::History);
+        let (buffer, buffers) = Default::default();
+        Ok(Self { tables, txn, history, buffer, buffers })
+    }
+
+    /// Has versions go to the table for those that come after a backlog.
+    pub(crate) fn divert_history(&mut self) {
+        self.history = self.tables.recent();
+    }
+
+    /// The transaction, for reading what it holds.
+    pub(crate) fn txn(&self) -> &RwTxn<'a> {
+        &self.txn
+    }
+
+    /// The tables written to.
+    pub(crate) fn tables(&self) -> &'a Arc<Tables> {
+        self.tables
+    }
+
+    /// Makes everything written durable, or nothing.
+    pub(crate) fn commit(mut self) -> Result<(), StorageError> {
+        self.describe_tables()?;
+        self.tables.commit(self.txn)
+    }
+
+    /// Writes how many records there are, and what comes last.
+    fn describe_tables(&mut self) -> Result<(), StorageError> {
+        let (keys, meta) = (self.tables.table(Table::Keys), self.tables.table(Table::Meta));
+        let is_first = meta.peek(&self.txn, TABLES_KEY)?.is_none();
+        let keys_end = match self.buffers.keys_end {
+            Some(end) => end,
+            None => keys.stored_end(&self.txn)?,
+        };
+        let mut counts = self.tables.counts(&self.txn)?;
+        counts[Table::Meta as usize] += u64::from(is_first);
+        self.put(Table::Meta, TABLES_KEY, &encode_tables(&TablesRecord { counts, keys_end }))
+    }
+
+    /// The newest version of a key, as this transaction has it.
+    pub(crate) fn key_record(&self, key: &[u8]) -> Result<Option<KeyRecord<'_>>, StorageError> {
+        let bytes = self.tables.table(Table::Keys).peek(&self.txn, key)?;
+        bytes.map(|bytes| self.tables.decode_key(bytes)).transpose()
+    }
+
+    /// Writes every change of a generation. Returns which responses went to the `answers` table.
+    pub(crate) fn write_generation(
+        &mut self,
+        contents: &Contents,
+    ) -> Result<Vec<Overflowed>, StorageError> {
+        self.write_versions(contents)?;
+        for (node, member) in contents.members() {
+            self.put(Table::Members, &encode_node(*node), &encode_member(member))?;
+        }
+        for (key, value) in contents.access() {
+            match value {
+                Some(value) => self.put(Table::Access, key, value)?,
+                None => drop(self.delete(Table::Access, key)?),
+            }
+        }
+        for (key, value) in contents.signatures() {
+            let key = encode_signature_key(key);
+            match value {
+                Some(value) => self.put(Table::Signatures, &key, value)?,
+                None => drop(self.delete(Table::Signatures, &key)?),
+            }
+        }
+        for (key, value) in contents.leases() {
+            match value {
+                Some(value) => self.put(Table::Leases, key, value)?,
+                None => drop(self.delete(Table::Leases, key)?),
+            }
+        }
+        for (key, is_attached) in contents.leased_keys() {
+            match is_attached {
+                true => self.put(Table::LeasedKeys, key, &[])?,
+                false => drop(self.delete(Table::LeasedKeys, key)?),
+            }
+        }
+        if let Some(node_registry) = contents.node_registry() {
+            self.put(Table::Meta, ROSTER_KEY, &encode_node_registry(node_registry))?;
+        }
+        let mut overflowed = Vec::new();
+        for (client, delta) in contents.sessions() {
+            self.write_session(*client, delta, &mut overflowed)?;
+        }
+        Ok(overflowed)
+    }
+
+    /// Writes how far the state is.
+    pub(crate) fn write_meta(&mut self, meta: &StateMeta) -> Result<(), StorageError> {
+        match &meta.backfill {
+            Some(mark) => self.put(Table::Meta, BACKLOG_KEY, &encode_backfill(mark))?,
+            None => drop(self.delete(Table::Meta, BACKLOG_KEY)?),
+        }
+        self.put(Table::Meta, META_KEY, &encode_meta(meta))
+    }
+
+    /// Puts a record.
+    pub(crate) fn put(
+        &mut self,
+        table: Table,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), StorageError> {
+        let table = self.tables.table(table);
+        table.put(&mut self.txn, Slot::ByKey, (key, value), &mut self.buffers)
+    }
+
+    /// Puts a record whose key is above every other of the table; an error when it is not.
+    pub(crate) fn append(
+        &mut self,
+        table: Table,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), StorageError> {
+        // What this environment says of itself there may come after what a file says.
+        if table == Table::Meta {
+            return self.put(table, key, value);
+        }
+        let table = self.tables.table(table);
+        table.put(&mut self.txn, Slot::End, (key, value), &mut self.buffers)
+    }
+
+    /// Appends to `history` the first of the versions that were diverted, about `bytes_max` of them.
+    /// Returns whether there are no more.
+    pub(crate) fn take_back_history(&mut self, bytes_max: usize) -> Result<bool, StorageError> {
+        let recent = self.tables.recent();
+        let mut bytes = 0;
+        while bytes < bytes_max {
+            let mut taken = Vec::new();
+            let mut taken_bytes = 0;
+            for record in recent.iter(&self.txn)? {
+                let (key, value) = record?;
+                taken_bytes += key.len() + value.len();
+                taken.push((key.to_vec(), value.to_vec()));
+                if taken_bytes >= TAKEN_BACK_BYTES {
+                    break;
+                }
+            }
+            if taken.is_empty() {
+                return Ok(true);
+            }
+            for (key, value) in taken {
+                self.append(Table::History, &key, &value)?;
+                recent.delete(&mut self.txn, &key, &mut self.buffers)?;
+            }
+            bytes += taken_bytes;
+        }
+        Ok(recent.len(&self.txn)? == 0)
+    }
+
+    /// Removes a record; returns whether it was there.
+    pub(crate) fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, StorageError> {
+        self.tables.table(table).delete(&mut self.txn, key, &mut self.buffers)
+    }
+
+    /// Writes the changes of keys: each key once, in the order of the keys, and then their versions in
+    /// the order of the history.
+    fn write_versions(&mut self, contents: &Contents) -> Result<(), StorageError> {
+        let records = contents.records();
+        // By place: where each version is in its key's chain.
+        let mut links = vec![Link::default(); records.len()];
+        for (key, places) in contents.places() {
+            self.write_key(key, places, records, &mut links)?;
+        }
+        let mut bytes = std::mem::take(&mut self.buffer);
+        for (record, link) in records.iter().zip(&links) {
+            let MemoryRecord { key, value, .. } = record;
+            let history = HistoryRecord { version: linked(record, link), key, value };
+            encode_history_record(&mut bytes, &history);
+            let key = encode_revision(record.version.revision);
+            if record.is_staged {
+                self.put(Table::Tombstones, &key, &bytes)?;
+            } else {
+                self.history.put(&mut self.txn, Slot::End, (&key, &bytes), &mut self.buffers)?;
+            }
+        }
+        self.buffer = bytes;
+        Ok(())
+    }
+
+    /// Links the versions of a key, whose `places` in `records` ascend, and writes the newest.
+    fn write_key(
+        &mut self,
+        key: &[u8],
+        places: impl Iterator<Item = usize>,
+        records: &[MemoryRecord],
+        links: &mut [Link],
+    ) -> Result<(), StorageError> {
+        let keys = self.tables.table(Table::Keys);
+        let stored = keys.peek_linked(&self.txn, key)?;
+        let slot = stored.map_or(Slot::ByKey, |(link, _)| Slot::Over(link));
+        let stored = stored.map(|(_, bytes)| self.tables.decode_key(bytes)).transpose()?;
+        let mut newest: Option<usize> = None;
+        for place in places {
+            let record = &records[place];
+            let previous = match newest {
+                None => stored,
+                Some(newest) => Some(key_record(&records[newest], &links[newest])),
+            };
+            if previous.is_none() && record.version.live.is_none_or(|live| live.version > 1) {
+                let reason = "the version before a change is missing".to_owned();
+                return Err(self.tables.broken(Table::Keys, reason));
+            }
+            links[place] = link(previous.as_ref().map(|it| (it.revision, &it.version)));
+            newest = Some(place);
+        }
+        let newest = newest.expect("a key that is here was changed");
+        encode_key_record(&mut self.buffer, &key_record(&records[newest], &links[newest]));
+        keys.put(&mut self.txn, slot, (key, &self.buffer), &mut self.buffers)
+    }
+
+    fn write_session(
+        &mut self,
+        client: ClientId,
+        delta: &SessionDelta,
+        overflowed: &mut Vec<Overflowed>,
+    ) -> Result<(), StorageError> {
+        let key = encode_client(client);
+        let mut record = self.session(&key)?;
+        let Some(changed) = &delta.changed else {
+            if delta.forgets_earlier {
+                self.forget_responses(client, &record.responses)?;
+                self.delete(Table::Sessions, &key)?;
+            }
+            return Ok(());
+        };
+        let lowest = changed.lowest_unanswered;
+        let dropped = if delta.forgets_earlier {
+            std::mem::take(&mut record).responses
+        } else {
+            let dropped = record.responses.partition_point(|(sequence, _)| *sequence < lowest);
+            record.responses.drain(..dropped).collect()
+        };
+        self.forget_responses(client, &dropped)?;
+        // An answer that took another's place.
+        let (replaced, kept) = std::mem::take(&mut record.responses)
+            .into_iter()
+            .partition::<Vec<_>, _>(|(sequence, _)| changed.responses.contains_key(sequence));
+        record.responses = kept;
+        self.forget_responses(client, &replaced)?;
+        for (sequence, kept) in &changed.responses {
+            let mut response = ResponseRecord::inline(kept.clone());
+            if response.slot.is_long() {
+                let key = encode_response_key(client, *sequence);
+                self.put(Table::Answers, &key, &encode_response(&kept.response))?;
+                overflowed.push((client, *sequence));
+                response.slot = ResponseSlot::Overflow { kept_bytes: response.kept_bytes() };
+            }
+            record.responses.push((*sequence, response));
+        }
+        record.responses.sort_by_key(|(sequence, _)| *sequence);
+        if let Some(owner) = &changed.owner {
+            record.owner.clone_from(owner);
+        }
+        record.last_active_ms = changed.last_active_ms;
+        record.window_ms = record.window_ms.max(changed.window_ms);
+        record.lowest_unanswered = record.lowest_unanswered.max(lowest);
+        self.put(Table::Sessions, &key, &encode_session(&record))
+    }
+
+    fn session(&self, key: &[u8]) -> Result<SessionRecord, StorageError> {
+        let bytes = self.tables.get(&self.txn, Table::Sessions, key)?;
+        let record = bytes.map(decode_session).transpose();
+        let record = record.map_err(|error| self.tables.corrupt(Table::Sessions, &error))?;
+        Ok(record.unwrap_or_default())
+    }
+
+    fn forget_responses(
+        &mut self,
+        client: ClientId,
+        responses: &[(u64, ResponseRecord)],
+    ) -> Result<(), StorageError> {
+        for (sequence, response) in responses {
+            if matches!(response.slot, ResponseSlot::Overflow { .. }) {
+                self.delete(Table::Answers, &encode_response_key(client, *sequence))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn key_record<'a>(record: &MemoryRecord, link: &'a Link) -> KeyRecord<'a> {
+    KeyRecord { revision: record.version.revision, version: linked(record, link) }
+}
+
+fn linked<'a>(record: &MemoryRecord, link: &'a Link) -> VersionRecord<'a> {
+    VersionRecord { live: record.version.live, depth: link.depth, pointers: link.pointers() }
+}

@@ -1,0 +1,228 @@
+//! Deciding when the flusher works. Whoever makes changes wakes it here.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+use crate::clock;
+
+/// What the flusher should do next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Work {
+    /// Write the changes there are.
+    Flush,
+    /// Go on moving history into the tables.
+    Backfill,
+    /// Nothing is to be written: go on removing what was compacted.
+    Compact,
+    /// Write what is left, and end.
+    Stop,
+}
+
+/// Wakes the flusher.
+#[derive(Debug, Default)]
+pub(crate) struct FlushControl {
+    /// Whether the state below already knows of changes; spares the lock for every one of them.
+    dirty: AtomicBool,
+    /// Likewise of a full generation.
+    full: AtomicBool,
+    state: Mutex<ControlState>,
+    wake: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct ControlState {
+    dirty_since: Option<Instant>,
+    full: bool,
+    forced: bool,
+    /// When the next part of the history may be moved; none when all of it was.
+    backfill_at: Option<Instant>,
+    compacting: bool,
+    stopping: bool,
+    /// How many wait for the right to flush.
+    others: u32,
+}
+
+/// Keeps the flusher from new work while this lives.
+pub(crate) struct Turn<'a>(&'a FlushControl);
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.0.lock().others -= 1;
+        self.0.wake.notify_one();
+    }
+}
+
+impl FlushControl {
+    /// Lets somebody else have the right to flush after the work at hand. Under load the flusher would
+    /// take it again before anybody who waits for it wakes.
+    pub(crate) fn turn(&self) -> Turn<'_> {
+        self.lock().others += 1;
+        Turn(self)
+    }
+
+    /// Changes are there; `full` when they should be written without waiting for more. Called
+    /// after they can be frozen.
+    pub(crate) fn changed(&self, full: bool) {
+        let newly_dirty = !self.dirty.swap(true, Ordering::AcqRel);
+        let newly_full = full && !self.full.swap(true, Ordering::AcqRel);
+        if newly_dirty || newly_full {
+            let mut state = self.lock();
+            state.dirty_since.get_or_insert_with(clock::monotonic);
+            state.full |= full;
+            self.wake.notify_one();
+        }
+    }
+
+    /// Somebody waits for what is there to be written.
+    pub(crate) fn force(&self) {
+        self.lock().forced = true;
+        self.wake.notify_one();
+    }
+
+    /// Whether there is history left to move: in how long from now the flusher goes on with it.
+    pub(crate) fn set_backfilling(&self, rest: Option<Duration>) {
+        self.lock().backfill_at = rest.and_then(|rest| clock::monotonic().checked_add(rest));
+        self.wake.notify_one();
+    }
+
+    /// Whether there is something left to remove.
+    pub(crate) fn set_compacting(&self, compacting: bool) {
+        self.lock().compacting = compacting;
+        self.wake.notify_one();
+    }
+
+    /// Asks the flusher to end. Returns false when it was asked before.
+    pub(crate) fn stop(&self) -> bool {
+        let first = !std::mem::replace(&mut self.lock().stopping, true);
+        self.wake.notify_one();
+        first
+    }
+
+    /// Whether the flusher was asked to end.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.lock().stopping
+    }
+
+    /// Waits until there is work; for changes, until `interval` after the first of them. History
+    /// comes first when its time has come, for it rests between two steps and a flush need not.
+    pub(crate) fn wait(&self, interval: Duration) -> Work {
+        let mut state = self.lock();
+        loop {
+            if state.stopping {
+                return Work::Stop;
+            }
+            if state.others > 0 {
+                self.wake.wait(&mut state);
+                continue;
+            }
+            let now = clock::monotonic();
+            let rest = state.backfill_at.map(|at| at.saturating_duration_since(now));
+            if rest.is_some_and(|rest| rest.is_zero()) {
+                return Work::Backfill;
+            }
+            let wait = match state.dirty_since {
+                Some(since) => interval.checked_sub(now.duration_since(since)),
+                None if state.forced => None,
+                None if state.compacting => return Work::Compact,
+                None => Some(Duration::MAX),
+            };
+            match wait {
+                Some(wait) if !state.forced && !state.full => {
+                    let wait = wait.min(rest.unwrap_or(LONGEST_WAIT)).min(LONGEST_WAIT);
+                    self.wake.wait_for(&mut state, wait);
+                }
+                _ => {
+                    // Before the freeze: what is changed after it must wake the flusher again.
+                    self.dirty.store(false, Ordering::Release);
+                    self.full.store(false, Ordering::Release);
+                    (state.dirty_since, state.full, state.forced) = (None, false, false);
+                    return Work::Flush;
+                }
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ControlState> {
+        self.state.lock()
+    }
+}
+
+/// A bound for systems that cannot add [`Duration::MAX`] to their clock; waking early is harmless.
+const LONGEST_WAIT: Duration = Duration::from_secs(3_600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(600);
+
+    #[test]
+    fn changes_wait_for_the_interval_unless_full_or_forced() {
+        let control = FlushControl::default();
+        control.changed(false);
+        assert_eq!(control.wait(Duration::ZERO), Work::Flush);
+        control.changed(false);
+        control.changed(true);
+        assert_eq!(control.wait(LONG), Work::Flush);
+        control.changed(false);
+        control.force();
+        assert_eq!(control.wait(LONG), Work::Flush);
+    }
+
+    #[test]
+    fn stopping_comes_first_and_compacting_last() {
+        let control = FlushControl::default();
+        control.set_compacting(true);
+        assert_eq!(control.wait(LONG), Work::Compact);
+        control.changed(true);
+        assert_eq!(control.wait(LONG), Work::Flush);
+        assert_eq!(control.wait(LONG), Work::Compact);
+        assert!(control.stop());
+        assert!(!control.stop());
+        assert_eq!(control.wait(LONG), Work::Stop);
+    }
+
+    #[test]
+    fn whoever_waits_for_the_right_to_flush_has_it_next() {
+        let control = FlushControl::default();
+        control.changed(true);
+        let turn = control.turn();
+        std::thread::scope(|scope| {
+            let flusher = scope.spawn(|| control.wait(LONG));
+            std::thread::yield_now();
+            assert!(!flusher.is_finished());
+            drop(turn);
+            assert_eq!(flusher.join().unwrap(), Work::Flush);
+        });
+    }
+
+    #[test]
+    fn history_is_moved_when_its_time_has_come() {
+        let control = FlushControl::default();
+        control.set_compacting(true);
+        control.changed(true);
+        control.set_backfilling(Some(Duration::ZERO));
+        assert_eq!(control.wait(LONG), Work::Backfill);
+        control.set_backfilling(Some(LONG));
+        assert_eq!(control.wait(LONG), Work::Flush);
+        assert_eq!(control.wait(LONG), Work::Compact);
+        control.set_compacting(false);
+        control.set_backfilling(Some(Duration::from_millis(1)));
+        assert_eq!(control.wait(LONG), Work::Backfill);
+        control.set_backfilling(None);
+        control.stop();
+        assert_eq!(control.wait(LONG), Work::Stop);
+    }
+
+    #[test]
+    fn a_waiting_flusher_is_woken() {
+        let control = FlushControl::default();
+        std::thread::scope(|scope| {
+            let flusher = scope.spawn(|| control.wait(Duration::ZERO));
+            control.changed(false);
+            assert_eq!(flusher.join().unwrap(), Work::Flush);
+        });
+    }
+}

@@ -1,0 +1,9 @@
+//! What the handles and the threads of one state share.
+
+pub(crate) mod control;
+pub(crate) mod head;
+pub(crate) mod scrub_control;
+pub(crate) mod space;
+pub(crate) mod state_core;
+pub(crate) mod stats;
+pub(crate) mod whole_entries;

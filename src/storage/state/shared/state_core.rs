@@ -1,0 +1,262 @@
+//! Everything that the handles, the views and the threads of one state share.
+//!
+//! Locks, in the order in which they are taken: `applying` (one applies or installs at a time),
+//! `building` (one builds or installs another epoch at a time), `flushing` (one flushes or installs at
+//! a time), `whole_entries`, `head`, a generation's contents, `sessions`.
+//! `head` is held for microseconds: to publish the changes of one command, or to make a view.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::sync::watch;
+
+use super::control::FlushControl;
+use super::head::{Applied, Frozen, Head, PeerAddrs, Position};
+use super::scrub_control::ScrubControl;
+use super::space::Measured;
+use super::whole_entries::WholeEntries;
+use crate::storage::layout::meta::{BackfillMark, CompactionProgress};
+use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
+use crate::storage::state::memory::deletes::StagedDeletes;
+use crate::storage::state::memory::memtable::Generation;
+use crate::storage::state::memory::recent_keys::RecentKeys;
+use crate::storage::state::memory::sessions::SharedSessions;
+use crate::storage::state::options::StateOptions;
+use crate::storage::state::read::view::{OpenView, View};
+use crate::storage::state::records::epoch::EpochDirectory;
+use crate::storage::state::records::tables::Tables;
+use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
+use crate::types::{AccessTables, LogId, NodeRegistry, SpaceUse};
+
+/// See the module's head.
+pub(crate) struct StateCore {
+    pub(crate) directory: DataDir,
+    pub(crate) options: StateOptions,
+    pub(crate) hooks: Arc<dyn StorageHooks>,
+    pub(crate) sessions: Arc<SharedSessions>,
+    pub(crate) applied: watch::Sender<Applied>,
+    /// Users, roles and keys; sent under the lock of `head`.
+    pub(crate) access: watch::Sender<Arc<AccessTables>>,
+    pub(crate) durable: watch::Sender<Option<LogId>>,
+    pub(crate) node_registry: watch::Sender<Arc<NodeRegistry>>,
+    /// Where each member says that peers reach it; sent under the lock of `head`.
+    pub(crate) peer_addrs: watch::Sender<PeerAddrs>,
+    /// Sent under the lock of `head`.
+    pub(crate) deletes: watch::Sender<StagedDeletes>,
+    pub(crate) failed: watch::Sender<Option<Arc<StorageError>>>,
+    pub(crate) fatal: FatalSink,
+    pub(crate) control: FlushControl,
+    /// The memory taken by changes that are not on the disk, in bytes.
+    pub(crate) unflushed_bytes: AtomicUsize,
+    pub(crate) measured: Measured,
+    /// Batches that are still to be applied off the runtime's workers.
+    pub(crate) slow_batches: AtomicU32,
+    /// How long the last step of a staged delete took to be applied, in microseconds.
+    pub(crate) delete_step_us: AtomicU64,
+    pub(crate) open_views: Arc<AtomicUsize>,
+    pub(crate) scrub: ScrubControl,
+    pub(crate) snapshots: SnapshotStore,
+    /// Held by whoever writes a snapshot file: one at a time, and those who wait share it.
+    pub(crate) exporting: tokio::sync::Mutex<Exporting>,
+    /// A received state that was built and waits to be made the current one.
+    pub(crate) prepared: Mutex<Option<PreparedEpoch>>,
+    pub(crate) applying: tokio::sync::Mutex<RecentKeys>,
+    /// Takes changes out of the way between two entries; none when there are none.
+    pub(crate) whole_entries: WholeEntries<Option<Frozen>>,
+    pub(crate) building: Mutex<()>,
+    pub(crate) flushing: Mutex<FlushState>,
+    pub(crate) head: RwLock<Head>,
+}
+
+/// What belongs to whoever writes a snapshot file.
+#[derive(Debug, Default)]
+pub(crate) struct Exporting {
+    /// Written, and not yet given to consensus, which takes it for its next snapshot.
+    pub(crate) for_consensus: Option<SnapshotFile>,
+}
+
+/// What belongs to whoever flushes.
+#[derive(Debug)]
+pub(crate) struct FlushState {
+    /// As of the last commit.
+    pub(crate) compaction: CompactionProgress,
+    /// As of the last commit: what of the history is not in the tables yet.
+    pub(crate) backfill: Option<BackfillMark>,
+    /// Memory that was flushed since the last step of a backfill, in bytes.
+    pub(crate) diverted_bytes: usize,
+    /// Where it is written.
+    pub(crate) epoch: EpochDirectory,
+    /// What was flushed since a copy of the tables was begun; none when nobody makes one.
+    pub(crate) missed: Option<Missed>,
+}
+
+impl FlushState {
+    /// What compaction has to do now. It waits for the history to be whole.
+    pub(crate) fn compaction_pending(&self, compact_revision: u64) -> Option<CompactionProgress> {
+        match self.backfill {
+            Some(_) => None,
+            None => self.compaction.pending(compact_revision),
+        }
+    }
+}
+
+// Every lock below survives a panic of its holder: each holder changes what is behind it in steps
+// that are whole by themselves, and a thread that panics is reported as a failure of the store.
+
+impl StateCore {
+    pub(crate) fn head(&self) -> RwLockReadGuard<'_, Head> {
+        self.head.read()
+    }
+
+    pub(crate) fn head_mut(&self) -> RwLockWriteGuard<'_, Head> {
+        self.head.write()
+    }
+
+    pub(crate) fn flushing(&self) -> MutexGuard<'_, FlushState> {
+        let _turn = self.control.turn();
+        self.flushing.lock()
+    }
+
+    pub(crate) fn building(&self) -> MutexGuard<'_, ()> {
+        self.building.lock()
+    }
+
+    /// The same, unless somebody has it.
+    pub(crate) fn try_building(&self) -> Option<MutexGuard<'_, ()>> {
+        self.building.try_lock()
+    }
+
+    pub(crate) fn prepared(&self) -> MutexGuard<'_, Option<PreparedEpoch>> {
+        self.prepared.lock()
+    }
+
+    /// The state as it is now, and the arrangement it was made of.
+    pub(crate) fn view(&self) -> Result<(View, u64), StorageError> {
+        let head = self.head();
+        // Under the lock: nothing is released between taking the generations and this.
+        let reader = head.tables.read()?;
+        let view = View {
+            revision: head.position.revision,
+            compact_revision: head.position.compact_revision,
+            leader_time_ms: head.position.leader_time_ms,
+            forgotten: head.position.forgotten,
+            node_registry: Arc::clone(&head.node_registry),
+            generations: [Some(Arc::clone(&head.active)), head.frozen.clone()],
+            reader,
+            access: Arc::clone(&head.access),
+            deletes: Arc::clone(&head.position.deletes),
+            sessions: Arc::clone(&self.sessions),
+            recent_keys: RecentKeys::default(),
+            _open: OpenView::new(&self.open_views),
+        };
+        Ok((view, head.arrangement))
+    }
+
+    /// The room as it is now, with `coming_bytes` more that are on their way. Cheap.
+    pub(crate) fn space(&self, coming_bytes: u64) -> SpaceUse {
+        let unflushed_bytes = self.unflushed_bytes.load(Ordering::Relaxed) as u64;
+        self.measured.space(unflushed_bytes + coming_bytes)
+    }
+
+    /// Tells the node when an error says that the state is not what was written.
+    pub(crate) fn note_damage(&self, error: &StorageError) {
+        if error.is_damaged_state(self.directory.path()) {
+            self.hooks.state_damaged(error);
+        }
+    }
+
+    /// Takes the changes since the last flush out of the way of new ones; none when there are none. Between
+    /// two entries only.
+    pub(crate) fn freeze(&self) -> Option<Frozen> {
+        let mut head = self.head_mut();
+        (head.position.applied != *self.durable.borrow()).then(|| head.freeze())
+    }
+
+    /// Takes a failure after which the store refuses everything.
+    pub(crate) fn fail(&self, error: StorageError) -> StorageError {
+        // Told at once: whoever then hears that the store failed knows why.
+        self.note_damage(&error);
+        let error = Arc::new(error);
+        // Before anybody can find the store failed: the node names the first reason that it hears.
+        self.fatal.report(Arc::clone(&error));
+        self.failed.send_if_modified(|first| {
+            let is_first = first.is_none();
+            first.get_or_insert_with(|| Arc::clone(&error));
+            is_first
+        });
+        StorageError::Failed(error)
+    }
+
+    /// Refuses when the store failed or was shut down.
+    pub(crate) fn check(&self) -> Result<(), StorageError> {
+        if let Some(error) = &*self.failed.borrow() {
+            return Err(StorageError::Failed(Arc::clone(error)));
+        }
+        if self.control.is_stopping() { Err(StorageError::ShutDown) } else { Ok(()) }
+    }
+
+    /// Whether changes that are not on the disk take as much memory as they may.
+    pub(crate) fn is_full(&self) -> bool {
+        self.unflushed_bytes.load(Ordering::Acquire) > self.options.unflushed_bytes_max
+    }
+
+    /// Tells the flusher what is unfinished in the tables.
+    pub(crate) fn resume(&self) {
+        let flushing = self.flushing();
+        let compact_revision = self.head().position.removable_revision();
+        self.control.set_backfilling(flushing.backfill.map(|_| Duration::ZERO));
+        self.control.set_compacting(flushing.compaction_pending(compact_revision).is_some());
+    }
+
+    /// Waits until `done` holds, which is looked at after every flush; refuses as
+    /// [`check`](Self::check) does when it never will.
+    pub(crate) async fn wait_for_flush(&self, done: impl Fn() -> bool) -> Result<(), StorageError> {
+        let (mut durable, mut failed) = (self.durable.subscribe(), self.failed.subscribe());
+        loop {
+            durable.mark_unchanged();
+            failed.mark_unchanged();
+            if done() {
+                return Ok(());
+            }
+            self.check()?;
+            // The senders live in `self`, so neither channel is closed.
+            tokio::select! {
+                _ = durable.changed() => {}
+                _ = failed.changed() => {}
+            }
+        }
+    }
+}
+
+/// An epoch built from a file, to be made the state later.
+#[derive(Debug)]
+pub(crate) struct PreparedEpoch {
+    /// The digest of the file.
+    pub(crate) digest: [u8; 32],
+    pub(crate) epoch: EpochDirectory,
+    pub(crate) tables: Arc<Tables>,
+}
+
+/// The memory that it may take. Beyond it nothing is kept, and the copy is given up.
+pub(crate) const MISSED_BYTES_MAX: usize = 128 << 20;
+
+/// What was flushed since a copy was begun.
+#[derive(Debug, Default)]
+pub(crate) struct Missed {
+    pub(crate) flushed: Vec<(Arc<Generation>, Position)>,
+    pub(crate) bytes: usize,
+}
+
+impl Missed {
+    /// Takes note of a flush that was committed.
+    pub(crate) fn add(&mut self, frozen: &Frozen) {
+        self.bytes = self.bytes.saturating_add(frozen.bytes);
+        if self.bytes > MISSED_BYTES_MAX {
+            self.flushed = Vec::new();
+            return;
+        }
+        self.flushed.push((Arc::clone(&frozen.generation), frozen.position.clone()));
+    }
+}

@@ -1,0 +1,139 @@
+//! Keeps half an entry from the disk.
+//!
+//! An entry may hold several commands. Each is published when it is applied, because the next one must
+//! see it. What is written to the disk belongs to a position in the log, and there are none inside an
+//! entry: after a restart the whole entry would be applied again. So the flusher takes the changes
+//! between two entries. When it comes in the middle of one, whoever applies hands them over at the end.
+//!
+//! What must stay true: whoever applies never waits for the flusher's thread, which may not run for
+//! milliseconds while the processors are busy.
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+/// See the module's head. `T` is what the flusher takes.
+#[derive(Debug)]
+pub(crate) struct WholeEntries<T> {
+    state: Mutex<State<T>>,
+    changed: Condvar,
+}
+
+#[derive(Debug)]
+struct State<T> {
+    under_way: bool,
+    /// An entry ended halfway, by an error or a panic: the memory is good for nothing but reading.
+    is_broken: bool,
+    /// The flusher waits for the end of an entry.
+    is_wanted: bool,
+    /// What was taken for it.
+    taken: Option<T>,
+}
+
+impl<T> Default for WholeEntries<T> {
+    fn default() -> Self {
+        let state = State { under_way: false, is_broken: false, is_wanted: false, taken: None };
+        Self { state: Mutex::new(state), changed: Condvar::new() }
+    }
+}
+
+/// An entry that is being applied. Dropped before [`complete`](Self::complete), it ended halfway.
+pub(crate) struct EntryUnderWay<'a, T>(Option<&'a WholeEntries<T>>);
+
+impl<T> WholeEntries<T> {
+    /// Begins an entry.
+    pub(crate) fn begin(&self) -> EntryUnderWay<'_, T> {
+        self.lock().under_way = true;
+        EntryUnderWay(Some(self))
+    }
+
+    /// For the flusher: what `take` returns between two entries, or nothing after one that ended halfway.
+    pub(crate) fn between(&self, take: impl FnOnce() -> T) -> Option<T> {
+        let mut state = self.lock();
+        if !state.under_way {
+            return (!state.is_broken).then(take);
+        }
+        state.is_wanted = true;
+        while state.taken.is_none() && !state.is_broken {
+            self.changed.wait(&mut state);
+        }
+        state.taken.take()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State<T>> {
+        self.state.lock()
+    }
+}
+
+impl<T> EntryUnderWay<'_, T> {
+    /// All of the entry is applied. Calls `take` for a flusher that has come meanwhile.
+    pub(crate) fn complete(mut self, take: impl FnOnce() -> T) {
+        let Some(entries) = self.0.take() else { return };
+        let mut state = entries.lock();
+        state.under_way = false;
+        if std::mem::take(&mut state.is_wanted) && !state.is_broken {
+            state.taken = Some(take());
+            drop(state);
+            entries.changed.notify_all();
+        }
+    }
+}
+
+impl<T> Drop for EntryUnderWay<'_, T> {
+    fn drop(&mut self) {
+        let Some(entries) = self.0.take() else { return };
+        let mut state = entries.lock();
+        (state.under_way, state.is_broken) = (false, true);
+        drop(state);
+        entries.changed.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn the_flusher_gets_its_turn_and_never_sees_half_an_entry() {
+        let entries = WholeEntries::default();
+        let (halves, stops) = (AtomicU32::new(0), AtomicBool::new(false));
+        let take = || halves.load(Ordering::Relaxed);
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                // One entry follows the other without a pause.
+                while !stops.load(Ordering::Relaxed) {
+                    let entry = entries.begin();
+                    halves.fetch_add(1, Ordering::Relaxed);
+                    halves.fetch_add(1, Ordering::Relaxed);
+                    entry.complete(take);
+                }
+            });
+            for _ in 0..1_000 {
+                assert_eq!(entries.between(take).expect("no entry broke") % 2, 0);
+            }
+            stops.store(true, Ordering::Relaxed);
+        });
+    }
+
+    #[test]
+    fn nothing_is_taken_after_an_entry_that_ended_halfway() {
+        let entries = WholeEntries::default();
+        entries.begin().complete(|| 0);
+        assert_eq!(entries.between(|| 1), Some(1));
+        thread::scope(|scope| {
+            let half = entries.begin();
+            let waits = scope.spawn(|| entries.between(|| 2));
+            while !entries.lock().is_wanted {
+                thread::yield_now();
+            }
+            drop(half);
+            assert_eq!(waits.join().expect("it does not panic"), None);
+        });
+        assert_eq!(entries.between(|| 3), None);
+        let later = entries.begin();
+        assert_eq!(entries.between(|| 4), None);
+        later.complete(|| 0);
+        assert_eq!(entries.between(|| 5), None);
+    }
+}

@@ -1,0 +1,125 @@
+//! Loading an epoch: reading into memory what is kept there of its tables.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use heed::RoTxn;
+
+use crate::storage::StorageError;
+use crate::storage::layout::leases::{StoredLeases, decode_leased_key};
+use crate::storage::layout::members::{decode_member, decode_node};
+use crate::storage::layout::meta::StateMeta;
+use crate::storage::layout::sessions::{decode_client, decode_session};
+use crate::storage::layout::signatures::{decode_signature, decode_signature_key};
+use crate::storage::layout::{self, Table};
+use crate::storage::state::memory::change_hash::RecentHashes;
+use crate::storage::state::memory::leases::LeaseTable;
+use crate::storage::state::memory::sessions::SessionTable;
+use crate::storage::state::records::backfill::Backfill;
+use crate::storage::state::records::epoch::EpochDirectory;
+use crate::storage::state::records::tables::Tables;
+use crate::storage::state::shared::head::{Head, Position};
+use crate::storage::state::shared::state_core::FlushState;
+use crate::types::AccessTables;
+
+/// What an epoch's tables hold, in memory.
+pub(crate) struct Loaded {
+    pub(crate) head: Head,
+    pub(crate) sessions: SessionTable,
+    pub(crate) flush: FlushState,
+}
+
+/// Reads what is kept in memory.
+pub(crate) fn load(tables: Arc<Tables>, epoch: EpochDirectory) -> Result<Loaded, StorageError> {
+    let reader = tables.read()?;
+    tables.check_counts(reader.txn())?;
+    let meta = tables.meta(reader.txn())?;
+    open_backfill(&tables, &epoch, &meta)?;
+    let corrupt = |table| {
+        let tables = Arc::clone(&tables);
+        move |error| tables.corrupt(table, &error)
+    };
+
+    for record in tables.table(Table::Meta).iter(reader.txn())? {
+        layout::meta::check_key(record?.0).map_err(corrupt(Table::Meta))?;
+    }
+    let mut sessions = SessionTable::default();
+    for record in tables.table(Table::Sessions).iter(reader.txn())? {
+        let (client, session) = record?;
+        let client = decode_client(client).map_err(corrupt(Table::Sessions))?;
+        sessions.load(client, decode_session(session).map_err(corrupt(Table::Sessions))?);
+    }
+    for record in tables.table(Table::Signatures).iter(reader.txn())? {
+        let (key, kept) = record?;
+        let key = decode_signature_key(key).map_err(corrupt(Table::Signatures))?;
+        let kept = decode_signature(kept).map_err(corrupt(Table::Signatures))?;
+        sessions.signatures.record(key, &kept);
+    }
+    sessions.leases = load_leases(&tables, reader.txn())?;
+    let mut members = BTreeMap::new();
+    for record in tables.table(Table::Members).iter(reader.txn())? {
+        let (node, member) = record?;
+        let node = decode_node(node).map_err(corrupt(Table::Members))?;
+        members.insert(node, decode_member(member).map_err(corrupt(Table::Members))?);
+    }
+    let mut access = AccessTables::default();
+    for record in tables.table(Table::Access).iter(reader.txn())? {
+        let (key, value) = record?;
+        layout::access::load(&mut access, key, value).map_err(corrupt(Table::Access))?;
+    }
+    let node_registry = tables.node_registry(reader.txn())?;
+    drop(reader);
+    let mut hashes = RecentHashes::default();
+    if let Some(applied) = meta.applied {
+        hashes.push(applied.index, meta.hash);
+    }
+    let head = Head {
+        position: Position::from_meta(&meta, &tables)?,
+        members,
+        access: Arc::new(access),
+        node_registry: Arc::new(node_registry),
+        tables,
+        active: Arc::default(),
+        active_bytes: 0,
+        frozen: None,
+        arrangement: 0,
+        hashes,
+    };
+    let (compaction, backfill) = (meta.compaction, meta.backfill);
+    let flush = FlushState { compaction, backfill, diverted_bytes: 0, epoch, missed: None };
+    Ok(Loaded { head, sessions, flush })
+}
+
+fn load_leases(tables: &Tables, txn: &RoTxn<'_>) -> Result<LeaseTable, StorageError> {
+    let corrupt = |error| tables.corrupt(Table::Leases, &error);
+    let mut stored = StoredLeases::default();
+    for record in tables.table(Table::Leases).iter(txn)? {
+        let (key, value) = record?;
+        stored.add(key, value).map_err(corrupt)?;
+    }
+    let mut leases = LeaseTable::load(stored).map_err(corrupt)?;
+    for record in tables.table(Table::LeasedKeys).iter(txn)? {
+        let key = decode_leased_key(record?.0);
+        let (id, key) = key.map_err(|error| tables.corrupt(Table::LeasedKeys, &error))?;
+        leases.attach(id, key);
+    }
+    Ok(leases)
+}
+
+/// Opens the file that holds what the tables lack, unless that was done by the install. Reads all of
+/// it.
+fn open_backfill(
+    tables: &Tables,
+    epoch: &EpochDirectory,
+    meta: &StateMeta,
+) -> Result<(), StorageError> {
+    match &meta.backfill {
+        None => epoch.remove_backfill(),
+        Some(mark) if tables.backfill().is_none() => {
+            let backfill = Backfill::open(&epoch.backfill_path(), mark)?;
+            tables.set_backfill(Some(Arc::new(backfill)));
+        }
+        Some(_) => {}
+    }
+    Ok(())
+}
