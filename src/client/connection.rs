@@ -141,6 +141,7 @@ impl Store {
     }
 
     /// Runs a task for as long as the connection can live, whoever needs it first.
+    #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         drop(self.0.runtime.spawn(task));
     }

@@ -28,6 +28,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Starts following in the background, until the last clone of the client is dropped.
+    #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     pub(super) fn follow(&self) {
         if self.inner.follow_leader && self.inner.pool.len() > 1 {
             let task = tokio::spawn(follow(Arc::downgrade(&self.inner), self.inner.pool.left()));

@@ -125,6 +125,7 @@ impl Drop for Mirror {
 impl Request for ReadMirror {
     type Response = Mirror;
 
+    #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     async fn send(self, client: &Client, timeout: Duration) -> Result<Mirror, Error> {
         let listed = list(client, &self.range, timeout).await?;
         let returned_revision = listed.revision;

@@ -182,6 +182,7 @@ impl Pool {
     }
 
     /// The connection in one place, once it is open.
+    #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     async fn connection_in(
         self: &Arc<Self>,
         endpoint: usize,

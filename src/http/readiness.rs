@@ -85,6 +85,7 @@ impl Readiness {
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 mod tests {
     use std::sync::atomic::AtomicUsize;
 

@@ -1,5 +1,7 @@
 //! The listener, as those who connect to it see it.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

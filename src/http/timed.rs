@@ -89,6 +89,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TimedWrites<S> {
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

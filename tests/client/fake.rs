@@ -1,6 +1,8 @@
 //! A cluster in a few lines: the sessions of the state machine in memory, and nodes on real
 //! sockets that fail on command.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};

@@ -81,6 +81,7 @@ async fn a_request_that_is_dropped_takes_no_other_with_it() {
 }
 
 #[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_runtime_that_ends_holds_up_no_request_of_another() {
     let cluster = Cluster::new(1);
     let node = Node::start(1, &cluster).await;

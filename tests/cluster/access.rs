@@ -176,6 +176,7 @@ async fn a_key_that_is_deactivated_stops_at_once_also_where_it_is_in_use() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_key_that_is_deactivated_stops_on_every_node() {
     let cluster = Cluster::start(3);
     let root = root(&cluster);

@@ -1,5 +1,7 @@
 //! What is wrong, hostile or too large: a clear line for whoever sent it, and nobody else notices.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

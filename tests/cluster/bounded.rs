@@ -28,6 +28,7 @@ async fn count(client: &Client, prefix: &str, revision: u64) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_delete_of_many_keys_is_one_revision_and_goes_on_when_its_leader_dies() {
     let mut cluster = Cluster::new(3);
     let holds = Holds::new(cluster.directory());

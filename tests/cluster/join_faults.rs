@@ -318,6 +318,7 @@ async fn a_join_survives_or_fails_by_name_when_the_targets_disk_is_full_in_every
 
 /// All phases at the same time, in clusters of their own: each takes as long as the freeze.
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_join_survives_a_frozen_target_in_every_phase() {
     let scenes = PHASES.map(|phase| {
         // A thread each: what waits for a process blocks it.

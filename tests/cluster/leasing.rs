@@ -1,5 +1,7 @@
 //! Leases, and the locks and elections that are made of them.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::io::Read as _;
 use std::process::Stdio;
 use std::time::Duration;

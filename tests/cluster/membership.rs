@@ -1,5 +1,7 @@
 //! Changes of who is a member.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use chainfire::client::{ChangeMember, Client, Error};
 use chainfire::types::MemberRole;
 

@@ -11,6 +11,7 @@ const READERS: usize = 32;
 const READ_MAX: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_leader_that_was_paused_answers_no_stale_read() {
     let cluster = Cluster::start(3);
     let client = cluster.client();

@@ -13,6 +13,7 @@ use crate::harness::{Cluster, eventually};
 type Spans = Arc<Mutex<Vec<Value>>>;
 
 /// Something that takes OTLP over HTTP, for as long as the process lives.
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 fn collector() -> (SocketAddr, Spans) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("bound");

@@ -1,5 +1,7 @@
 //! Watches: every change once and in order, whatever happens to nodes, connections and readers.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

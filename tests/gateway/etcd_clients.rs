@@ -77,6 +77,7 @@ impl Etcd {
     }
 
     /// Sends one message and returns those of the response when it has ended.
+    #[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
     async fn messages(&self, method: &str, request: &impl Message) -> Result<Vec<Bytes>, Refusal> {
         let stream = TcpStream::connect(&self.address).await.unwrap();
         let (mut client, connection) =

@@ -1,5 +1,7 @@
 //! What openraft's suite does not ask of a log.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! Snapshot files that are read while they arrive.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::io::Write;
 use std::time::Duration;
 

@@ -112,6 +112,7 @@ fn backfilling() -> StateOptions {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "the other tests start it"]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn as_a_child() {
     let directory = std::env::var(DIRECTORY).unwrap();
     let scenario = std::env::var(SCENARIO).unwrap();

@@ -1,5 +1,7 @@
 //! Free room goes back to the disk while everybody reads and writes.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::path::Path;
 
 use chainfire::machine::StateView;

@@ -230,6 +230,7 @@ async fn when_the_newest_snapshot_is_damaged_no_older_one_is_served() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn writing_goes_on_while_a_snapshot_is_built() {
     let path = TempDir::new().unwrap();
     let store = with_some_data(path.path()).await;

@@ -45,6 +45,7 @@ impl Process {
     }
 
     /// Starts `command` with a standard error that need not lead to the file `log`.
+    #[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
     pub fn start_logging_to(command: &mut Command, log: &Path, stderr: Stdio) -> Self {
         let mut child = command.stdout(Stdio::piped()).stderr(stderr).spawn().expect("it starts");
         let pipe = BufReader::new(child.stdout.take().expect("it is piped"));

@@ -62,6 +62,7 @@ async fn next(watcher: &mut Watcher<'_>) -> Result<Picture, CommandError> {
 }
 
 /// Reads keys on a thread of its own: there is no other way to wait for them. It ends with the process.
+#[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
 fn read_inputs() -> mpsc::Receiver<Input> {
     let (send, receive) = mpsc::channel(KEYS_MAX);
     std::thread::spawn(move || {

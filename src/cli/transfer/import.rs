@@ -42,6 +42,7 @@ pub(in crate::cli) struct ImportArguments {
     etcd: super::etcd::EtcdArguments,
 }
 
+#[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
 pub(in crate::cli) async fn run(
     global: &Global,
     arguments: ImportArguments,

@@ -76,6 +76,7 @@ impl HeldLease {
 impl Request for HoldFor {
     type Response = HeldLease;
 
+    #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     async fn send(self, client: &Client, timeout: Duration) -> Result<HeldLease, Error> {
         let sent = Instant::now();
         let granted = client.leases().grant(self.ttl).timeout(timeout).await?;

@@ -48,6 +48,7 @@ const CHANGED_AT_ONCE: usize = 256;
 
 impl Client {
     /// Hands a watch to the task, which is started if there is none.
+    #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     pub(super) fn hand_to_line(&self, watch: NewWatch) {
         let mut line = self.inner.watches.line.lock().unwrap_or_else(PoisonError::into_inner);
         if line.as_ref().is_none_or(mpsc::UnboundedSender::is_closed) {

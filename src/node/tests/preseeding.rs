@@ -382,6 +382,7 @@ async fn bad_snapshots_are_refused_by_name_and_the_state_stays_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_transfer_goes_on_where_it_was_after_a_restart_of_either_end() {
     let directory = tempfile::tempdir().expect("a directory");
     let leader_dir = directory.path().join("1");

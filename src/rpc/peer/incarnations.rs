@@ -130,6 +130,7 @@ impl Incarnations {
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 mod tests {
     use super::*;
     use crate::types::CLAIMS_CONTINUED_MAX;

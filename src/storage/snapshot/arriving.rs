@@ -84,6 +84,7 @@ impl Shared {
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 mod tests {
     use super::*;
 

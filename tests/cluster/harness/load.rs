@@ -31,6 +31,7 @@ pub struct Written {
 
 impl Load {
     /// Starts `writers` tasks, each writing one key after the other under `prefix`.
+    #[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
     pub fn start(client: &Client, prefix: &str, writers: usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let acknowledged = Arc::new(AtomicU64::new(0));

@@ -1,5 +1,7 @@
 //! A connection to a node that can be cut and be slow.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

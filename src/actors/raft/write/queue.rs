@@ -149,6 +149,7 @@ fn entries(commands: Vec<Proposal>) -> Vec<Vec<Proposal>> {
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 mod tests {
     use std::sync::Arc;
 

@@ -41,6 +41,7 @@ struct Transport(SendRequest<Body>);
 
 impl Connection {
     /// Connects to `address` (`HOST:PORT`).
+    #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     pub(super) async fn open(address: &str, tls: Option<&TlsClient>) -> Result<Self, Status> {
         let socket = TcpStream::connect(address).await.map_err(unavailable)?;
         configure_socket(&socket, None).map_err(unavailable)?;

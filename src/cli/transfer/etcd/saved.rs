@@ -68,6 +68,7 @@ impl From<BoltError> for Stop {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
 pub(super) async fn import(
     global: &Global,
     path: PathBuf,

@@ -58,6 +58,7 @@ async fn a_connection_that_says_nothing_is_closed_after_the_handshake_timeout() 
 }
 
 #[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn a_connection_that_asks_nothing_is_closed_after_the_idle_timeout() {
     let idle_timeout = Duration::from_millis(100);
     let limits = ListenerLimits { idle_timeout, ..ListenerLimits::clients() };

@@ -1,5 +1,7 @@
 //! Overload: refused at once, in bounds, and without harm to others.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;

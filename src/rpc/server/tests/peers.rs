@@ -1,5 +1,7 @@
 //! Calls between nodes: lanes, reconnection, and what is known of a call that failed.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::time::Duration;
 
 use bytes::Bytes;

@@ -112,6 +112,7 @@ async fn one_connection_too_many_is_told_so_and_its_place_is_given_to_the_next()
 }
 
 #[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn nobody_listening_and_something_else_listening_are_told_apart() {
     let free = Listener::bind("127.0.0.1:0").await.expect("a free port");
     let address = free.local_addr().to_string();

@@ -1,5 +1,7 @@
 //! Who is let in with a signature, and what becomes of those who have none.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::sync::Arc;
 use std::time::Duration;
 

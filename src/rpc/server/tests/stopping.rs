@@ -1,5 +1,7 @@
 //! The end of a listener.
 
+#![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
+
 use std::time::Duration;
 
 use tokio::net::TcpStream;
