@@ -94,7 +94,7 @@ pub struct RaftConfig {
     /// moment is caught up from the log.
     pub log_kept_entries: u64,
     /// Bytes of log above which a follower that does not keep up is no longer waited for; it gets
-    /// a snapshot instead.
+    /// a snapshot instead. On a small disk the limit is lower.
     pub log_bytes_max: u64,
     /// Most entries in one append to a follower.
     pub append_entries_max: u64,
@@ -156,12 +156,12 @@ impl RaftConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageConfig {
-    /// Address space of the log's environment: its file grows up to this, and not beyond.
+    /// The most address space that the log's database may map.
     pub log_map_bytes: u64,
-    /// Address space of the state's environment.
+    /// The most address space that the state's database may map.
     pub state_map_bytes: u64,
     /// Bytes of the state in use from which on writes are refused (`NoSpace`), at any member: the
-    /// least counts. Where half of the map, or the disk less a reserve, is less, that is the limit.
+    /// least counts. The limit is lower when half of the map, or the state's share of the disk, is.
     pub quota_bytes: u64,
     /// Bytes of the newest log entries kept in memory, for followers and for apply.
     pub log_tail_bytes_max: u64,
@@ -195,7 +195,7 @@ pub struct HistoryConfig {
     pub compact: bool,
     /// For how long a revision stays readable, in seconds, while there is room for it.
     pub keep_s: u64,
-    /// How many revisions stay readable, however old they are.
+    /// How many revisions stay readable, however old they are, unless writes would be refused.
     pub keep_revisions: u64,
 }
 

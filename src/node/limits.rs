@@ -1,5 +1,7 @@
 //! Converts the configured limits into those of each part of the node.
 
+use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 #[cfg(feature = "etcd")]
@@ -11,7 +13,11 @@ use crate::rpc::server::ListenerLimits;
 use crate::rpc::server::limits::{PEER_BYTES_MAX, PEER_REQUESTS_MAX};
 use crate::service::{Admission, Pace};
 use crate::storage::log::LogOptions;
+use crate::storage::names::{LOG, STATE};
 use crate::storage::state::StateOptions;
+
+/// A map is sized for this much data at least: a limit may be exceeded while a disk lags.
+const MAPPED_DATA_BYTES_MIN: u64 = 2 << 30;
 
 /// The HTTP gateway may have as many bytes in flight as this number of client connections.
 const GATEWAY_CONNECTIONS: u64 = 4;
@@ -75,7 +81,11 @@ pub(super) fn etcd_limits(limits: &LimitsConfig, http: &HttpConfig) -> Connectio
 /// Returns the options of the log.
 pub(super) fn log_options(config: &NodeConfig) -> LogOptions {
     LogOptions {
-        map_bytes: config.storage.log_map_bytes,
+        map_bytes: map_bytes(
+            config.storage.log_map_bytes,
+            config.raft.log_bytes_max,
+            &config.data_dir.join(LOG),
+        ),
         tail_bytes_max: to_usize(config.storage.log_tail_bytes_max),
         read_bytes_max: to_usize(config.raft.append_bytes_max),
         ..LogOptions::default()
@@ -85,12 +95,38 @@ pub(super) fn log_options(config: &NodeConfig) -> LogOptions {
 /// Returns the options of the state.
 pub(super) fn state_options(config: &NodeConfig) -> StateOptions {
     StateOptions {
-        map_bytes: config.storage.state_map_bytes,
+        map_bytes: map_bytes(
+            config.storage.state_map_bytes,
+            config.storage.quota_bytes,
+            &config.data_dir.join(STATE),
+        ),
+        log_bytes_max: config.raft.log_bytes_max,
+        // Two logs, each with the file before the current one.
+        audit_bytes_max: config
+            .audit
+            .file
+            .as_ref()
+            .map_or(config.audit.file_bytes_max.saturating_mul(4), |_| 0),
         quota_bytes: config.storage.quota_bytes,
         unflushed_bytes_max: to_usize(config.storage.memory_table_bytes_max),
         scrub_bytes_per_second: config.storage.scrub_bytes_per_second,
         scrub_rest: Duration::from_secs(config.storage.scrub_rest_s),
         ..StateOptions::default()
+    }
+}
+
+/// Returns how much address space a database gets: a multiple of what it may hold and of what its
+/// `directory` holds already, within the configured size.
+fn map_bytes(configured: u64, limit_bytes: u64, directory: &Path) -> u64 {
+    let held_bytes = limit_bytes.max(length_of(directory)).max(MAPPED_DATA_BYTES_MIN);
+    configured.min(held_bytes.saturating_mul(4))
+}
+
+/// Returns the length of a file, or that of the longest file under a directory.
+fn length_of(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| length_of(&entry.path())).max().unwrap_or(0),
+        Err(_) => fs::metadata(path).map_or(0, |file| file.len()),
     }
 }
 

@@ -134,7 +134,9 @@ fn open_stores(
 /// every other access to its stores.
 pub(super) async fn prepare(config: &NodeConfig) -> Result<(), StartError> {
     let (path, sizes) = (config.data_dir.clone(), config.storage.clone());
-    let prepared =
-        blocking(move || prepare_directory(&path, sizes.log_map_bytes, sizes.state_map_bytes));
+    let prepared = blocking(move || {
+        crate::storage::reserve::release_if_full(&path);
+        prepare_directory(&path, sizes.log_map_bytes, sizes.state_map_bytes)
+    });
     Ok(prepared.await?)
 }

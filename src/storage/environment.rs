@@ -106,7 +106,7 @@ impl Environment {
         fs::create_dir_all(directory)
             .map_err(|source| StorageError::io("create directory", directory, source))?;
         durable_file::sync_parent(directory)?;
-        let map_bytes = options.map_bytes.next_multiple_of(MAP_GRANULARITY_BYTES);
+        let map_bytes = mappable(options.map_bytes).next_multiple_of(MAP_GRANULARITY_BYTES);
         let failed = |source| StorageError::database("open", directory, map_bytes, source);
         let map_size = usize::try_from(map_bytes)
             .map_err(|_| failed(heed::Error::Io(io::ErrorKind::InvalidInput.into())))?;
@@ -303,9 +303,16 @@ impl Environment {
     }
 }
 
+/// Limits a map to its share of the address space (`ulimit -v`): the log and two epochs of the state
+/// are mapped at once, and the heap needs the rest.
+fn mappable(map_bytes: u64) -> u64 {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::As).current;
+    limit.map_or(map_bytes, |limit| map_bytes.min(limit / 5))
+}
+
 /// Allocates what follows `end` in a file, without making it longer.
 #[cfg(target_os = "linux")]
-fn allocate_after(file: &fs::File, end: u64, bytes: u64) -> io::Result<()> {
+pub(super) fn allocate_after(file: &fs::File, end: u64, bytes: u64) -> io::Result<()> {
     use std::os::fd::AsRawFd as _;
 
     let too_long = |_| io::Error::from(io::ErrorKind::FileTooLarge);
@@ -331,7 +338,7 @@ fn allocate_after(file: &fs::File, end: u64, bytes: u64) -> io::Result<()> {
 
 /// A full disk shows when it is full.
 #[cfg(not(target_os = "linux"))]
-fn allocate_after(_file: &fs::File, _end: u64, _bytes: u64) -> io::Result<()> {
+pub(super) fn allocate_after(_file: &fs::File, _end: u64, _bytes: u64) -> io::Result<()> {
     Ok(())
 }
 

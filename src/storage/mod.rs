@@ -31,6 +31,7 @@
 //! process reads it. The store reports the failure to its [`FatalSink`] and refuses everything after it.
 //! The node stops; a restart recovers.
 
+pub mod budget;
 pub mod detached;
 pub mod directory;
 pub(crate) mod durable_file;
@@ -51,6 +52,7 @@ pub(crate) mod page_faults;
 pub(crate) mod pages;
 pub(crate) mod read_ahead;
 pub mod repair;
+pub mod reserve;
 pub mod salvage;
 pub mod snapshot;
 pub mod state;

@@ -21,6 +21,8 @@ pub(crate) const DISTRUSTED: &str = "DISTRUSTED";
 pub(crate) const PEERS: &str = "PEERS";
 /// Holds a byte for each death by a fault.
 pub(crate) const FAULT: &str = "FAULT";
+/// Holds disk space back for when the disk is full.
+pub(crate) const RESERVE: &str = "RESERVE";
 /// The audit log.
 pub(crate) const AUDIT: &str = "audit.log";
 /// The audit log before the current one.

@@ -14,6 +14,14 @@ pub struct SpaceUse {
     pub is_full: bool,
 }
 
+impl SpaceUse {
+    /// Returns whether the node can hold no more now. Unless it is also full, other programs have
+    /// taken its disk, and the cluster goes on without it if it can.
+    pub fn is_short(&self) -> bool {
+        self.is_full || self.used_bytes >= self.limit_bytes
+    }
+}
+
 /// A delete of many keys that is being written out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteProgress {

@@ -10,7 +10,7 @@ use crate::harness::{Cluster, Link, Proxy, eventually};
 const FAR: Duration = Duration::from_millis(125);
 
 /// Three nodes that reach each other through proxies only.
-async fn behind_proxies(link: Link) -> (Cluster, Vec<Proxy>) {
+pub async fn behind_proxies(link: Link) -> (Cluster, Vec<Proxy>) {
     let mut cluster = Cluster::new(3);
     let mut proxies = Vec::new();
     for node in &cluster.nodes {

@@ -32,6 +32,7 @@ mod identity;
 mod join;
 #[cfg(debug_assertions)]
 mod join_faults;
+mod lasting;
 mod leasing;
 mod log_limit;
 mod logging;

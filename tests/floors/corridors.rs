@@ -16,6 +16,7 @@ const CORRIDORS: &[(&str, &[&str])] = &[(
     &[
         // What everything else is made of.
         "names",
+        "budget",
         "field",
         "envelope",
         "error",
@@ -29,6 +30,7 @@ const CORRIDORS: &[(&str, &[&str])] = &[(
         "pages",
         "environment",
         // What a data directory holds.
+        "reserve",
         "directory",
         "snapshot",
         "fuzzing",

@@ -1,7 +1,7 @@
 //! Forgetting history by itself, so that it does not grow for ever.
 //!
-//! Every node has this actor and notes when the store was at which revision. Only the leader proposes
-//! to compact. What is kept is decided in `plan`; the flusher removes the rest from the disk in small
+//! Every node has this actor and notes when the store was at which revision. The leader proposes
+//! to compact, and so does a member that needs the space. What is kept is decided in `plan`; the flusher removes the rest from the disk in small
 //! steps (`storage::state::changes::compaction`).
 //!
 //! # On failure
@@ -22,10 +22,14 @@ use crate::machine::StateView as _;
 use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::Tasks;
 use crate::types::{CompactRequest, Operation, OperationError, RequestError};
-use plan::{Situation, Timeline, target};
+use plan::{Pressure, Situation, Timeline, target};
 
-/// How often the actor looks.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// How often the actor looks at the space.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often it compacts while there is enough space.
+const COMPACT_EVERY: Duration = Duration::from_secs(5);
+/// How long a leader with a full disk takes to hand over.
+const HAND_OVER_WITHIN: Duration = Duration::from_secs(1);
 /// How long a proposal may take.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
 
@@ -58,6 +62,9 @@ pub struct CompactionState {
     timeline: Timeline,
     myself: Myself<CompactionMessage>,
     is_compacting: bool,
+    due: Instant,
+    /// Since when this node leads with little space.
+    short_since: Option<Instant>,
 }
 
 /// See the module.
@@ -75,7 +82,14 @@ impl Actor for CompactionActor {
     ) -> Result<CompactionState, ActorProcessingErr> {
         let myself = Myself::new(myself, args.tasks.clone());
         myself.every("timer", LOOK_EVERY, || CompactionMessage::Look);
-        Ok(CompactionState { args, timeline: Timeline::default(), myself, is_compacting: false })
+        Ok(CompactionState {
+            args,
+            timeline: Timeline::default(),
+            myself,
+            is_compacting: false,
+            due: Instant::now(),
+            short_since: None,
+        })
     }
 
     async fn handle(
@@ -99,15 +113,29 @@ fn on_look(state: &mut CompactionState) {
     if !config.compact {
         return;
     }
+    let (space, is_removing) = raft.disk_space();
+    let leads = raft.leads();
+    // A leader that is short of space hands over if it can. Only if it stays does its history give way.
+    state.short_since = (leads && space.used_bytes >= space.budget.history_max)
+        .then(|| state.short_since.unwrap_or_else(Instant::now));
+    let stays = state.short_since.is_some_and(|since| since.elapsed() >= HAND_OVER_WITHIN);
+    let pressure = match Pressure::of(space.used_bytes, &space.budget, stays) {
+        // The space of the last compaction is still to come.
+        Pressure::Critical if is_removing => Pressure::Tight,
+        pressure => pressure,
+    };
+    if pressure == Pressure::None && Instant::now() < state.due {
+        return;
+    }
+    state.due = Instant::now() + COMPACT_EVERY;
     let (now_ms, revision) = (raft.replicated_time_ms(), raft.applied_revision());
     state.timeline.note(now_ms, revision, config.keep_s.saturating_mul(1_000));
-    if state.is_compacting || !raft.leads() {
+    if state.is_compacting || !leads && pressure == Pressure::None {
         return;
     }
     // A state that cannot be read is told of where it is read for a caller.
     let Ok(compact_revision) = raft.view().map(|view| view.compact_revision()) else { return };
-    let space = raft.space();
-    let unwatched = Situation { now_ms, revision, compact_revision, space, watched_from: None };
+    let unwatched = Situation { now_ms, revision, compact_revision, pressure, watched_from: None };
     // Most looks find nothing to forget, and the hub asks every watch whether it is behind.
     if target(config, &state.timeline, unwatched).is_none() {
         return;

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 
 use crate::config::HistoryConfig;
-use crate::types::SpaceUse;
+use crate::storage::budget::Budget;
 
 /// Samples kept, at most.
 const SAMPLES_MAX: usize = 256;
 /// Samples taken in the time for which history is kept.
 const SAMPLES_PER_KEEP: u64 = 64;
-/// From this many sixteenths of its limit on, a state keeps no more history than it must.
-const TIGHT_AT_SIXTEENTHS: u64 = 12;
+/// From this many sixteenths of its limit on, a state gives up the history that it should keep.
+const CRITICAL_AT_SIXTEENTHS: u64 = 14;
 /// A watch that is behind holds compaction up for this many times as long as history is kept.
 const WATCH_PATIENCE: u64 = 2;
 
@@ -40,13 +40,36 @@ impl Timeline {
     }
 }
 
+/// How much a member needs the space that history takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pressure {
+    /// History is kept as configured.
+    None,
+    /// Only the configured number of revisions is kept.
+    Tight,
+    /// Writes are about to be refused: each compaction halves the history.
+    Critical,
+}
+
+impl Pressure {
+    /// Of a state that uses so much of its budget. History that all members share does not give way to
+    /// another program on one member's disk, unless that member `leads` and so stops the writes.
+    pub(super) fn of(used_bytes: u64, budget: &Budget, leads: bool) -> Self {
+        let limit_bytes = if leads { budget.state_max } else { budget.capacity };
+        if used_bytes >= limit_bytes / 16 * CRITICAL_AT_SIXTEENTHS {
+            return Self::Critical;
+        }
+        if used_bytes >= budget.history_max { Self::Tight } else { Self::None }
+    }
+}
+
 /// What the decision rests on.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Situation {
     pub(super) now_ms: u64,
     pub(super) revision: u64,
     pub(super) compact_revision: u64,
-    pub(super) space: SpaceUse,
+    pub(super) pressure: Pressure,
     /// The first revision that a watch still has to be told of; none when no watch is behind.
     pub(super) watched_from: Option<u64>,
 }
@@ -57,11 +80,14 @@ pub(super) fn target(
     timeline: &Timeline,
     situation: Situation,
 ) -> Option<u64> {
-    let Situation { now_ms, revision, compact_revision, space, watched_from } = situation;
+    let Situation { now_ms, revision, compact_revision, pressure, watched_from } = situation;
     let by_count = revision.saturating_sub(config.keep_revisions);
-    let is_tight = space.used_bytes >= space.limit_bytes / 16 * TIGHT_AT_SIXTEENTHS;
+    if pressure == Pressure::Critical {
+        let target = by_count.max(revision - revision.saturating_sub(compact_revision) / 2);
+        return (target > compact_revision).then_some(target);
+    }
     let keep_ms = config.keep_s.saturating_mul(1_000);
-    let target = if is_tight {
+    let target = if pressure == Pressure::Tight {
         by_count
     } else {
         let by_time = timeline.before(now_ms, keep_ms);
@@ -82,8 +108,13 @@ mod tests {
     const HOUR_MS: u64 = 3_600_000;
 
     fn situation(now_ms: u64, revision: u64) -> Situation {
-        let space = SpaceUse { used_bytes: 1, limit_bytes: 1_600, is_full: false };
-        Situation { now_ms, revision, compact_revision: 0, space, watched_from: None }
+        Situation {
+            now_ms,
+            revision,
+            compact_revision: 0,
+            pressure: Pressure::None,
+            watched_from: None,
+        }
     }
 
     /// One revision a second for `hours`.
@@ -111,7 +142,7 @@ mod tests {
     fn near_the_quota_only_the_count_is_kept() {
         let mut tight = situation(HOUR_MS / 10, 50_000);
         assert_eq!(target(&HistoryConfig::default(), &Timeline::default(), tight), None);
-        tight.space.used_bytes = 1_200;
+        tight.pressure = Pressure::Tight;
         assert_eq!(target(&HistoryConfig::default(), &Timeline::default(), tight), Some(40_000));
     }
 
@@ -129,9 +160,26 @@ mod tests {
     #[test]
     fn a_few_revisions_are_not_worth_an_entry() {
         let mut tight = situation(0, 50_000);
-        tight.space.used_bytes = 1_600;
+        tight.pressure = Pressure::Tight;
         tight.compact_revision = 39_500;
         assert_eq!(target(&HistoryConfig::default(), &Timeline::default(), tight), None);
+    }
+
+    #[test]
+    fn before_writes_are_refused_history_is_halved_until_none_is_left() {
+        let budget =
+            Budget { capacity: 3_200, state_max: 1_600, history_max: 1_200, ..Budget::default() };
+        let of_leader = [1_199, 1_200, 1_400].map(|used| Pressure::of(used, &budget, true));
+        assert_eq!(of_leader, [Pressure::None, Pressure::Tight, Pressure::Critical]);
+        let of_follower = [1_600, 2_800].map(|used| Pressure::of(used, &budget, false));
+        assert_eq!(of_follower, [Pressure::Tight, Pressure::Critical]);
+        let mut full =
+            Situation { pressure: Pressure::Critical, watched_from: Some(1), ..situation(0, 8) };
+        for expected in [Some(4), Some(6), Some(7), Some(8), None] {
+            let target = target(&HistoryConfig::default(), &Timeline::default(), full);
+            assert_eq!(target, expected);
+            full.compact_revision = target.unwrap_or(0);
+        }
     }
 
     #[test]

@@ -5,15 +5,17 @@
 //!
 //! ```text
 //! this node knows the caller ─────────────────────────────────────> in
+//! it does not, and hears no leader ─> the caller was removed ─────> out
+//!                                   └> it was not ────────────────> in
 //! it does not, and leads, or is the only member ──────────────────> out
 //! it does not ─> it asks the members that it knows ─> one does ───> in
 //!                        │                         └> none does ──> out
 //!                        └> nobody answers ───────────────────────> in, and this is logged
 //! ```
 //!
-//! A node that was away while the cluster changed may not know its own leader. When all the members
-//! that it knew were replaced meanwhile, nobody can vouch for the leader, and the node must still
-//! find back.
+//! A node that was away while the cluster changed may not know its own leader, and the members that
+//! it asks may have been away as well, or replaced. So "unknown" counts only beside a leader: outdated
+//! knowledge must not keep a majority from forming.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -78,6 +80,9 @@ impl Vouching {
     fn at_once(&self, members: &RaftMembers, node: NodeId) -> Option<bool> {
         if members.knows(node).unwrap_or(true) {
             return Some(true);
+        }
+        if !members.is_led() {
+            return Some(!members.was_removed(node));
         }
         let said = self.said.lock();
         said.get(&node).filter(|said| Instant::now() < said.until).map(|said| said.belongs)

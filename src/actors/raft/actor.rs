@@ -55,8 +55,17 @@ impl Actor for RaftActor {
         args: RaftArgs,
     ) -> Result<RaftArgs, ActorProcessingErr> {
         let RaftArgs { raft, config, tasks } = &args;
-        let Parts { writes, reads, replication, election, snapshots, clock, integrity, .. } =
-            &*raft.parts;
+        let Parts {
+            writes,
+            reads,
+            replication,
+            election,
+            snapshots,
+            clock,
+            integrity,
+            members,
+            ..
+        } = &*raft.parts;
         tasks.run_loop("proposals", writes.clone().submit_queued());
         tasks.run_loop("staged-deletes", writes.clone().drive_deletes());
         tasks.run_loop("space", writes.clone().watch_space());
@@ -65,6 +74,8 @@ impl Actor for RaftActor {
         tasks.run_loop("candidacy", election.clone().stand_while_trusted());
         tasks.run_loop("failover", election.clone().stand_when_leaderless());
         tasks.run_loop("heartbeats", election.clone().send_heartbeats());
+        tasks.run_loop("leader-health", members.clone().lead_while_healthy());
+        tasks.run_loop("early-votes", election.clone().request_votes_early());
         tasks.run_loop("log-purge", snapshots.clone().purge_log(config.clone()));
         tasks.run_loop("snapshot-build", snapshots.clone().build_snapshots(config.clone()));
         tasks.run_loop("clock", clock.clone().keep_time());

@@ -11,6 +11,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{Fatal, RaftError};
 use tokio::time::{Instant, timeout_at};
 
+use super::machine::Machine;
 use crate::actors::trust::Trust;
 use crate::consensus::{TypeConfig, vote_from_openraft};
 use crate::rpc::peer::{PeerConnections, PeerRefusal};
@@ -29,7 +30,7 @@ const LEADER_POLL: Duration = Duration::from_millis(25);
 /// All of openraft's metrics.
 pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
 /// openraft with our types.
-pub(super) type Raft = openraft::Raft<TypeConfig, StateStore>;
+pub(super) type Raft = openraft::Raft<TypeConfig, Machine>;
 /// openraft's slowly changing metrics: who leads, who is a member.
 pub(super) type ServerMetrics = openraft::metrics::RaftServerMetrics<TypeConfig>;
 /// Follows these metrics.

@@ -14,7 +14,7 @@ use super::write::Proposals;
 use crate::actors::trust::Trust;
 use crate::rpc::peer::ForwardedWrite;
 use crate::storage::StorageError;
-use crate::storage::state::{Applied, StagedDeletes, View};
+use crate::storage::state::{Applied, Space, StagedDeletes, View};
 use crate::telemetry::SlowLog;
 use crate::types::{AccessTables, LeaseId, NodeId, OperationResponse, RequestError, SpaceUse};
 
@@ -153,6 +153,12 @@ impl RaftHandle {
     ) -> Result<(), RequestError> {
         self.parts.reads.read_index_local(deadline).await?;
         self.parts.reads.read_barrier(deadline).await
+    }
+
+    /// This node's disk budget, and whether compacted history is still to be removed from the disk.
+    pub(in crate::actors) fn disk_space(&self) -> (Space, bool) {
+        let state = self.parts.engine.state();
+        (state.space(0), state.is_compacting())
     }
 
     /// How much room this node has.

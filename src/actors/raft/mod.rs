@@ -13,7 +13,7 @@
 //! | `integrity` | `Integrity` | comparing the members' states |
 //! | `clock` | `Timekeeper` | the replicated clock |
 //!
-//! All of them build on `engine`. `start` puts them together, and `actor` owns their loops. Services
+//! All of them build on `engine` and `machine`. `start` puts them together, and `actor` owns their loops. Services
 //! and most actors use [`RaftHandle`], and peers [`RaftPeers`].
 
 mod actor;
@@ -25,6 +25,7 @@ mod error;
 mod handle;
 mod integrity;
 mod log;
+mod machine;
 mod members;
 mod peers;
 mod read;

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
-
 use super::clock::Timekeeper;
 use super::config::openraft_config;
 use super::election::Election;
@@ -12,6 +10,7 @@ use super::error::ConsensusError;
 use super::handle::RaftHandle;
 use super::integrity::Integrity;
 use super::log::RaftSnapshots;
+use super::machine::Machine;
 use super::members::RaftMembers;
 use super::peers::RaftPeers;
 use super::read::Reads;
@@ -20,7 +19,6 @@ use super::write::Writes;
 use crate::actors::transfer::RateLimiter;
 use crate::actors::trust::{Duty, Trust};
 use crate::config::RaftConfig;
-use crate::consensus::log_id_from_openraft;
 use crate::rpc::peer::PeerConnections;
 use crate::runtime::Tasks;
 use crate::storage::log::LogStore;
@@ -97,9 +95,6 @@ impl Consensus {
 /// actor runs.
 pub async fn start(parts: ConsensusParts) -> Result<Consensus, ConsensusError> {
     let config = openraft_config(&parts.config, parts.trust.may(Duty::Votes))?;
-    discard_useless_snapshots(&parts.log, &parts.state)
-        .await
-        .map_err(|error| ConsensusError::Start(error.to_string()))?;
     let acknowledged = AllAcknowledged::default();
     let raft = Raft::new(
         parts.node.node_id,
@@ -109,9 +104,10 @@ pub async fn start(parts: ConsensusParts) -> Result<Consensus, ConsensusError> {
             parts.rate_limiter.clone(),
             acknowledged.clone(),
             parts.log.clone(),
+            parts.state.clone(),
         ),
         parts.log.clone(),
-        parts.state.clone(),
+        Machine::new(parts.state.clone(), parts.log.clone()),
     )
     .await
     .map_err(|error| ConsensusError::Start(error.to_string()))?;
@@ -154,16 +150,4 @@ pub async fn start(parts: ConsensusParts) -> Result<Consensus, ConsensusError> {
     });
     let (raft, peers) = (RaftHandle { parts: parts.clone() }, RaftPeers { parts });
     Ok(Consensus { raft, members, peers, snapshots })
-}
-
-/// Discards snapshots that end before the log begins. A follower that lacks an entry between them could get
-/// neither the entry nor a snapshot that holds it. Consensus makes a new one when there is none.
-async fn discard_useless_snapshots(log: &LogStore, state: &StateStore) -> std::io::Result<()> {
-    let held = log.clone().get_log_state().await?;
-    let applied = state.clone().applied_state().await?.0;
-    // Of a log that ends before the state, consensus keeps nothing.
-    let ends_before = held.last_log_id < applied;
-    let begins_after = if ends_before { applied } else { held.last_purged_log_id };
-    state.discard_snapshots_before(begins_after.as_ref().map(log_id_from_openraft));
-    Ok(())
 }

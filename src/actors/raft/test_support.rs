@@ -27,7 +27,7 @@ impl RaftHandle {
 
     /// Has the log purged up to the snapshot that is written now.
     pub(crate) async fn purge_behind_a_snapshot(&self) -> u64 {
-        self.parts.engine.state().prepare_snapshot(|_| false).await.expect("written");
+        self.parts.engine.state().export(|_| false).await.expect("written");
         self.parts.engine.raft().trigger().snapshot().await.expect("running");
         let mut metrics = self.parts.engine.raft().metrics();
         let file = self.parts.engine.state().current_snapshot().expect("it was just written");

@@ -110,6 +110,9 @@ fn on_offer(state: &mut Receiver, offer: SnapshotOffer, reply: Reply<SnapshotPro
     if state.transfer.as_ref().is_some_and(|transfer| transfer.phase == Phase::Busy) {
         return response(reply, Err(PeerRefusal::Busy));
     }
+    if state.raft.state().space(0).budget.writable == 0 {
+        return response(reply, Err(unwritable(std::io::ErrorKind::StorageFull.into())));
+    }
     if let Err(refusal) = state.raft.check_vote(&offer.vote) {
         return response(reply, Err(refusal));
     }

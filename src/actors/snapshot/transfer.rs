@@ -199,7 +199,15 @@ impl Work {
             report.phase = SeedPhase::Transferring;
             report.snapshot = Some(name_of(&file));
         });
-        self.transfer(&target, &file, vote).await?;
+        if let Err(error) = self.transfer(&target, &file, vote).await {
+            // The fault may be the file's; then another one is written.
+            if matches!(error, TryError::Final(_)) && !self.raft.state().check_snapshot(&file).await
+            {
+                self.pinned = None;
+                return Err(TryError::Again("the snapshot was damaged".to_owned()));
+            }
+            return Err(error);
+        }
         // The target says itself what it holds now, and the log may have lost more meanwhile.
         let status = target.snapshot_status(STATUS_MAX).await.map_err(try_error)?;
         let purged = self.request().purged_index;

@@ -187,6 +187,10 @@ fn space(statuses: &[&NodeStatus]) -> Finding {
     if statuses.iter().any(|status| status.space.is_full) {
         return Finding::failed("space", format!("{found}, and writes are refused"), advice);
     }
+    if fullest.space.is_short() {
+        let advice = "free space on its disk, or it will fall behind";
+        return Finding::failed("space", found, advice);
+    }
     match used(fullest) > SPACE_USED_MAX {
         true => Finding::warning("space", found, advice),
         false => Finding::ok("space", found),

@@ -11,13 +11,14 @@
 //!   entry in this node's log.
 //!
 //! # On failure
-//! The node asks its peers in turn, without a limit and with growing pauses. If it has no peers, or
-//! its disk fails, it ends with a message that says what to do.
+//! The node asks its peers in turn, without a limit and with growing pauses. If it has no peers, was
+//! removed, or its disk fails, it ends with a message that says what to do.
 
 mod fetch;
 mod plan;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tokio::time::sleep;
 
@@ -29,7 +30,7 @@ use super::limits::log_options;
 use super::observer::Observer;
 use super::tls::Certificates;
 use crate::actors::Trust;
-use crate::actors::raft::{ask_hash, is_held};
+use crate::actors::raft::{ConsensusError, ask_hash, is_held};
 use crate::config::NodeConfig;
 use crate::entropy;
 use crate::http::{HttpServer, Readiness};
@@ -41,7 +42,10 @@ use crate::storage::repair::{DistrustMark, PeerBook, least_index, replace_state}
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::{DataDir, StorageError};
 use crate::telemetry::NodeMetrics;
-use crate::types::{Distrust, NodeId};
+use crate::types::{ClusterRequest, ClusterResponse, Distrust, MembershipStatus, NodeId};
+
+/// How long a peer may take to say whether this node is a member.
+const STATUS_MAX: Duration = Duration::from_secs(2);
 
 /// A repair in progress.
 struct Repair<'a> {
@@ -123,7 +127,7 @@ async fn repair(
     let (said, failure, fetched) = (BTreeMap::new(), None, None);
     let repair =
         Repair { config, directory, peers, connections, reason, least, fetched, said, failure };
-    Ok(Box::pin(repair.run()).await?)
+    Box::pin(repair.run()).await
 }
 
 /// Returns all other members that this node knows.
@@ -171,7 +175,7 @@ async fn answer_probes(
 }
 
 impl Repair<'_> {
-    async fn run(mut self) -> Result<(), HealError> {
+    async fn run(mut self) -> Result<(), StartError> {
         let peers = self.peers.len();
         tracing::warn!(reason = %self.reason, peers, least = self.least, "repairing the state");
         let mut phase = plan::begin(peers);
@@ -179,6 +183,9 @@ impl Repair<'_> {
             let outcome = match phase {
                 Phase::Fetch { peer, .. } => self.fetch(peer).await,
                 Phase::Install { peer, .. } => self.install(peer).await,
+                Phase::Wait { .. } if self.is_removed().await => {
+                    return Err(ConsensusError::Removed.into());
+                }
                 Phase::Wait { round } => {
                     sleep(plan::pause(round)).await;
                     Outcome::Done
@@ -186,14 +193,33 @@ impl Repair<'_> {
                 Phase::Healed => return Ok(()),
                 Phase::Alone => {
                     let path = self.directory.path().to_owned();
-                    return Err(HealError::Alone { path, reason: self.reason });
+                    return Err(HealError::Alone { path, reason: self.reason }.into());
                 }
                 Phase::Failed => {
-                    return Err(self.failure.unwrap_or(StorageError::ShutDown).into());
+                    return Err(
+                        HealError::from(self.failure.unwrap_or(StorageError::ShutDown)).into()
+                    );
                 }
             };
             phase = plan::next(phase, outcome, peers);
         }
+    }
+
+    /// Whether the leader says that this node is no member any more.
+    async fn is_removed(&self) -> bool {
+        let node_id = self.directory.identity().node_id;
+        for (node, address) in &self.peers {
+            let peer = self.connections.peer(*node, address, Lane::Control);
+            let asked =
+                peer.cluster(ClusterRequest::MembershipStatus { node_id }, STATUS_MAX).await;
+            if let Ok(ClusterResponse::MembershipStatus(status)) = asked {
+                return matches!(
+                    status,
+                    MembershipStatus::Removed | MembershipStatus::JoinFailed { .. }
+                );
+            }
+        }
+        false
     }
 
     async fn fetch(&mut self, peer: usize) -> Outcome {

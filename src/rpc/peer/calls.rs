@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use postcard::experimental::serialized_size;
 use tarpc::client::RpcError;
 use tarpc::context::Context;
 use tokio::time::error::Elapsed;
@@ -26,6 +27,7 @@ use super::messages::{
 use super::seed::{SeedReport, SeedRequest, SnapshotStatus};
 use crate::clock::monotonic;
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
+use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::rpc::transport::{call_context, is_refused};
 use crate::types::{
     ClusterRequest, ClusterResponse, LogId, NodeId, NodeStatus, RateSample, RequestError, Vote,
@@ -78,9 +80,10 @@ impl PeerConnection {
             let observer = &self.link.dialer().observer;
             observer.entries_sent(self.link.target, request.entries.len());
         }
+        let bytes = serialized_size(&request).unwrap_or(0);
         let send = |peer: PeerClient, context| async move { peer.append(context, request).await };
         let started = Instant::now();
-        let result = self.call("append", timeout, send).await;
+        let result = self.call_carrying("append", bytes, timeout, send).await;
         match &result {
             // The call was not sent, so it says nothing about the connection.
             Err(PeerCallError::Unreachable { .. }) => {}
@@ -166,8 +169,9 @@ impl PeerConnection {
         write: ForwardedWrite,
         timeout: Duration,
     ) -> Result<AppliedWrite, PeerCallError> {
+        let bytes = serialized_size(&write).unwrap_or(0);
         let send = |peer: PeerClient, context| async move { peer.propose(context, write).await };
-        self.call("propose", timeout, send).await
+        self.call_carrying("propose", bytes, timeout, send).await
     }
 
     /// Asks the leader what must be applied before a linearizable read.
@@ -199,9 +203,10 @@ impl PeerConnection {
         chunk: SnapshotChunk,
         timeout: Duration,
     ) -> Result<SnapshotProgress, PeerCallError> {
+        let bytes = chunk.bytes.len();
         let send =
             |peer: PeerClient, context| async move { peer.snapshot_chunk(context, chunk).await };
-        self.call("snapshot_chunk", timeout, send).await
+        self.call_carrying("snapshot_chunk", bytes, timeout, send).await
     }
 
     /// Reports that every piece was sent.
@@ -281,7 +286,7 @@ impl PeerConnection {
     ) -> Result<SnapshotPiece, PeerCallError> {
         let send =
             |peer: PeerClient, context| async move { peer.snapshot_read(context, request).await };
-        self.call("snapshot_read", timeout, send).await
+        self.call_carrying("snapshot_read", SNAPSHOT_CHUNK_BYTES_MAX, timeout, send).await
     }
 
     /// Returns the hash of the peer's state after a log entry.
@@ -329,8 +334,23 @@ impl PeerConnection {
         Sent: Future<Output = Result<Result<T, E>, RpcError>>,
         PeerCallError: From<E>,
     {
+        self.call_carrying(method, 0, timeout, send).await
+    }
+
+    /// Makes a call whose request or response has about `bytes`.
+    async fn call_carrying<T, E, Sent>(
+        &self,
+        method: &'static str,
+        bytes: usize,
+        timeout: Duration,
+        send: impl FnOnce(PeerClient, Context) -> Sent,
+    ) -> Result<T, PeerCallError>
+    where
+        Sent: Future<Output = Result<Result<T, E>, RpcError>>,
+        PeerCallError: From<E>,
+    {
         let started = Instant::now();
-        let result = self.exchange(started + timeout, send).await;
+        let result = self.exchange(bytes, started + timeout, send).await;
         let (target, lane) = (self.link.target, self.link.lane);
         let observer = &self.link.dialer().observer;
         match &result {
@@ -362,7 +382,7 @@ impl PeerConnection {
             if link.is_closed() && link.life().is_retired() {
                 return Err(nothing_heard());
             }
-            if !link.life().is_silent_for(limit) {
+            if !link.life().is_silent_for(limit + link.life().transfer_time()) {
                 continue;
             }
             let Some(asking) = link.life().begin_asking() else { continue };
@@ -393,6 +413,7 @@ impl PeerConnection {
 
     async fn exchange<T, E, Sent>(
         &self,
+        bytes: usize,
         deadline: Instant,
         send: impl FnOnce(PeerClient, Context) -> Sent,
     ) -> Result<T, PeerCallError>
@@ -414,6 +435,7 @@ impl PeerConnection {
         let call = send(link.client.clone(), call_context(left));
         // Boxed, because the future is large and every caller would need room for it.
         let call = Box::pin(AssertUnwindSafe(call).catch_unwind());
+        let _carried = link.life().carry(bytes);
         let answered = self.response(&link, call, deadline).await?.map(|answered| {
             link.life().heard();
             answered.map_err(|_panic| PeerCallError::Lost {

@@ -3,12 +3,18 @@
 //! Something between the nodes may accept bytes without passing them on, or the other process may
 //! be stopped. When a call takes longer than responses usually do, and nothing else arrived on the
 //! connection either, the node sends a trivial call. Without a response to that, the connection is
-//! retired and the next call opens a new one.
+//! retired and the next call opens a new one. Large messages get time to cross a thin link first,
+//! because the trivial call would wait behind them.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
+
+/// The slowest link that is not mistaken for a dead one, in bytes a millisecond.
+const THIN_BYTES_PER_MS: u64 = 100;
+/// A smaller message crosses such a link within the usual time limit.
+const LARGE_BYTES: usize = 16 * 1_024;
 
 /// The signs of life of one connection, shared by its calls.
 #[derive(Debug)]
@@ -19,6 +25,8 @@ pub(super) struct Life {
     /// Whether a call is already testing the connection. Only one does so at a time.
     asking: AtomicBool,
     retired: AtomicBool,
+    /// The size of the large messages that are under way.
+    carried_bytes: AtomicU64,
 }
 
 impl Life {
@@ -29,6 +37,7 @@ impl Life {
             heard_us: AtomicU64::new(0),
             asking: AtomicBool::new(false),
             retired: AtomicBool::new(false),
+            carried_bytes: AtomicU64::new(0),
         }
     }
 
@@ -44,6 +53,18 @@ impl Life {
         heard_at.elapsed() >= time
     }
 
+    /// Notes a message of `bytes` until the result is dropped.
+    pub(super) fn carry(&self, bytes: usize) -> Carried<'_> {
+        let bytes = if bytes < LARGE_BYTES { 0 } else { bytes as u64 };
+        self.carried_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Carried(self, bytes)
+    }
+
+    /// Returns how long a thin link needs for the messages that are under way.
+    pub(super) fn transfer_time(&self) -> Duration {
+        Duration::from_millis(self.carried_bytes.load(Ordering::Relaxed) / THIN_BYTES_PER_MS)
+    }
+
     /// Begins a test of the connection, unless one is under way.
     pub(super) fn begin_asking(&self) -> Option<Asking<'_>> {
         (!self.asking.swap(true, Ordering::Relaxed)).then(|| Asking(self))
@@ -57,6 +78,15 @@ impl Life {
     /// Returns whether the connection was retired.
     pub(super) fn is_retired(&self) -> bool {
         self.retired.load(Ordering::Relaxed)
+    }
+}
+
+/// A message that is under way.
+pub(super) struct Carried<'a>(&'a Life, u64);
+
+impl Drop for Carried<'_> {
+    fn drop(&mut self) {
+        self.0.carried_bytes.fetch_sub(self.1, Ordering::Relaxed);
     }
 }
 

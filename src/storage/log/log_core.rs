@@ -9,11 +9,12 @@
 //! gives up only entries that the tables hold. So a reader that opens its LMDB transaction under
 //! the lock finds every readable entry, whatever is truncated or purged afterwards.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::storage::IOFlushed;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::meta_layout::LostRecord;
 use super::options::LogOptions;
@@ -23,6 +24,12 @@ use super::tail::{self, Tail};
 use super::write::{Outcome, Pending, Task, Waiting, Write};
 use crate::consensus::{RaftEntry, RaftLogId, RaftVote, TypeConfig};
 use crate::storage::{FatalSink, StorageError};
+
+/// A write that took longer was a stall, and says little of the next one.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(4);
+
+/// A vote, and the last entry of the log.
+pub type SavingVote = (RaftVote, Option<RaftLogId>);
 
 /// Everything that was queued at one moment: one record of the journal.
 pub(super) struct Batch {
@@ -67,6 +74,8 @@ pub(super) struct LogCore {
     permits: Arc<Semaphore>,
     state: Mutex<LockedState>,
     work: Condvar,
+    /// The vote that is on its way to the disk, and where the log ended then.
+    pub(super) saving_vote: watch::Sender<Option<SavingVote>>,
 }
 
 /// What is under the lock.
@@ -85,6 +94,8 @@ pub(super) struct LockedState {
     pub(super) lost: Option<LostRecord>,
     /// The first entry that may be cut off: those before it are committed.
     cut_first: u64,
+    /// How long the last writes took.
+    pub(super) write_time: Duration,
     /// The entries in memory.
     pub(super) tail: Tail,
     committed_unsaved: bool,
@@ -121,6 +132,7 @@ impl LogCore {
             committed,
             lost,
             cut_first: committed.map_or(0, |committed| committed.index + 1),
+            write_time: Duration::ZERO,
             tail: Tail::default(),
             committed_unsaved: false,
             queue: Vec::new(),
@@ -135,11 +147,12 @@ impl LogCore {
             permits: Arc::new(Semaphore::new(permits)),
             state: Mutex::new(state),
             work: Condvar::new(),
+            saving_vote: watch::Sender::default(),
         }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, LockedState> {
-        self.state.lock().expect("nothing panics while it holds the log's lock")
+        self.state.lock()
     }
 
     /// Makes `entries` readable and queues them. Waits while too many bytes are queued.
@@ -174,6 +187,7 @@ impl LogCore {
         state.check_open()?;
         state.sequence += 1;
         let (done, outcome) = oneshot::channel();
+        self.saving_vote.send_replace(Some((vote, state.last)));
         self.enqueue(state, Task { write: Write::SaveVote(vote), waiting: Waiting::Caller(done) });
         Ok(outcome)
     }
@@ -272,8 +286,13 @@ impl LogCore {
         while state.queue.is_empty() {
             match state.phase {
                 Phase::Open => {
-                    let timed_out;
-                    (state, timed_out) = self.wait_for_work(state, wait_max);
+                    let timed_out = match wait_max {
+                        Some(wait_max) => self.work.wait_for(&mut state, wait_max).timed_out(),
+                        None => {
+                            self.work.wait(&mut state);
+                            false
+                        }
+                    };
                     if timed_out && state.queue.is_empty() && matches!(state.phase, Phase::Open) {
                         return Taken::Idle;
                     }
@@ -291,27 +310,17 @@ impl LogCore {
         Taken::Batch(Batch { tasks, sequence: state.sequence, last: state.last })
     }
 
-    fn wait_for_work<'lock>(
-        &self,
-        state: MutexGuard<'lock, LockedState>,
-        wait_max: Option<Duration>,
-    ) -> (MutexGuard<'lock, LockedState>, bool) {
-        const UNPOISONED: &str = "nothing panics while it holds the log's lock";
-        match wait_max {
-            None => (self.work.wait(state).expect(UNPOISONED), false),
-            Some(wait_max) => {
-                let (state, waited) = self.work.wait_timeout(state, wait_max).expect(UNPOISONED);
-                (state, waited.timed_out())
-            }
-        }
-    }
-
     /// The batch is on the disk: tells everybody, and returns its writes.
-    pub(super) fn complete(&self, batch: Batch) -> Vec<Write> {
+    pub(super) fn complete(&self, batch: Batch, took: Duration) -> Vec<Write> {
         let mut state = self.lock();
+        // It rises at once and falls gradually.
+        state.write_time = took.max((state.write_time + took) / 2).min(WRITE_TIME_MAX);
         for write in batch.writes() {
             match write {
-                Write::SaveVote(vote) => state.vote = Some(*vote),
+                Write::SaveVote(vote) => {
+                    state.vote = Some(*vote);
+                    self.saving_vote.send_replace(None);
+                }
                 Write::MadeGood => state.lost = None,
                 _ => {}
             }

@@ -205,7 +205,7 @@ fn intersection(asked: &impl RangeBounds<u64>, readable: &Range<u64>) -> Range<u
 /// fit into `bytes_max` (but at least one).
 fn read(
     core: &LogCore,
-    state: std::sync::MutexGuard<'_, LockedState>,
+    state: parking_lot::MutexGuard<'_, LockedState>,
     range: Range<u64>,
     bytes_max: usize,
 ) -> Result<Vec<RaftEntry>, StorageError> {

@@ -1,14 +1,18 @@
 //! The log's handle: opening, watching and closing it. `raft` has openraft's methods.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use tokio::sync::watch;
+
+use super::log_core::SavingVote;
 use super::meta_layout::LostRecord;
 use super::options::LogOptions;
 use super::reader::LogReader;
 use super::running::RunningLog;
 use super::stats::{self, LogStats};
 use super::writer;
-use crate::consensus::vote_from_openraft;
+use crate::consensus::{RaftLogId, vote_from_openraft};
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
 use crate::types::Vote;
 
@@ -57,6 +61,21 @@ impl LogStore {
         self.running.core.lock().vote.as_ref().map(vote_from_openraft)
     }
 
+    /// Follows the vote that is on its way to the disk.
+    pub fn saving_vote(&self) -> watch::Receiver<Option<SavingVote>> {
+        self.running.core.saving_vote.subscribe()
+    }
+
+    /// How long a write to the log has taken lately.
+    pub fn write_time(&self) -> Duration {
+        self.running.core.lock().write_time
+    }
+
+    /// The last entry that is gone.
+    pub fn purged(&self) -> Option<RaftLogId> {
+        self.running.core.lock().purged
+    }
+
     /// The index of the last entry that is known to be committed; 0 when none is.
     pub fn committed_index(&self) -> u64 {
         self.running.core.lock().committed.map_or(0, |committed| committed.index)
@@ -82,7 +101,7 @@ impl LogStore {
     }
 
     /// Refuses new writes, commits what is queued, and ends the writer thread. Blocks until then:
-    /// on a runtime call it from `spawn_blocking`. Further calls do nothing. Reads go on.
+    /// on a runtime call it through `runtime::blocking`. Further calls do nothing. Reads go on.
     pub fn shutdown(&self) {
         self.running.shutdown();
     }

@@ -14,12 +14,14 @@
 //! - A vote is in both files before anybody hears of it; `vote.0` is written and synced first.
 //! - The file with the higher number counts. So each file alone holds every vote that anybody heard
 //!   of, and a damaged, missing or older file is repaired from the other one.
+//! - That the candidate of a saved vote has won is written to `vote.0` alone, without a sync. Raft
+//!   does not need it after a crash, and two more syncs would delay each election.
 //!
 //! On failure: when neither file is whole, the log is refused. Nothing else knows how the node
 //! voted.
 
 use std::fs::{File, OpenOptions};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use crate::storage::field::Field;
@@ -48,6 +50,7 @@ const GRANTED: u8 = 2;
 pub(super) struct VoteSlots {
     files: [(PathBuf, File); 2],
     number: u64,
+    vote: Option<Vote>,
 }
 
 /// What one file says.
@@ -89,19 +92,28 @@ impl VoteSlots {
         }
         for (path, found) in paths.iter().zip(&found) {
             if *found != Ok(slot) {
-                if !new {
+                if !new && found.map(|found| found.number) != Ok(slot.number) {
                     tracing::warn!(path = %path.display(), "made good from the other copy of the vote");
                 }
                 durable_file::replace(path, &encode(&slot))?;
             }
         }
         let [first, second] = paths;
-        let slots = Self { files: [open(first)?, open(second)?], number: slot.number };
+        let slots =
+            Self { files: [open(first)?, open(second)?], number: slot.number, vote: slot.vote };
         Ok((slots, slot.vote))
     }
 
     /// Puts a vote in the place of the one before; on the disk, twice, when this returns.
     pub(super) fn save(&mut self, vote: Vote) -> Result<(), StorageError> {
+        let before = self.vote.replace(vote);
+        if vote.committed && before == Some(Vote { committed: false, ..vote }) {
+            let (path, bytes) =
+                (&self.files[0].0, encode(&Slot { number: self.number, vote: Some(vote) }));
+            let file = OpenOptions::new().write(true).open(path);
+            let written = file.and_then(|file| file.write_all_at(&bytes, 0));
+            return written.map_err(|source| StorageError::io("write", path, source));
+        }
         self.number += 1;
         let bytes = encode(&Slot { number: self.number, vote: Some(vote) });
         for (path, file) in &self.files {

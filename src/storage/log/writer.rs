@@ -112,9 +112,9 @@ impl Writer {
         .unwrap_or(Err(StorageError::ThreadPanicked { name: THREAD_NAME }));
         match outcome {
             Ok(written) => {
-                let seconds = begin.elapsed().as_secs_f64();
+                let took = begin.elapsed();
                 let sequence = batch.sequence;
-                let writes = self.core.complete(batch);
+                let writes = self.core.complete(batch, took);
                 if !written.checkpointed {
                     self.pending.extend(writes);
                     self.pending_sequence = sequence;
@@ -123,7 +123,7 @@ impl Writer {
                 if self.unoffered_bytes >= self.core.options.checkpoint_bytes {
                     self.offer_pending();
                 }
-                self.hooks.log_committed(written.entries, written.bytes, seconds);
+                self.hooks.log_committed(written.entries, written.bytes, took.as_secs_f64());
                 true
             }
             Err(error) => {

@@ -13,6 +13,10 @@ pub struct StateOptions {
     /// The bytes that may be in use before writes are refused; less where the map or the disk has
     /// less.
     pub quota_bytes: u64,
+    /// The bytes of log that are kept at most; less where the disk has less.
+    pub log_bytes_max: u64,
+    /// The bytes that the audit files in the data directory may take.
+    pub audit_bytes_max: u64,
     /// How long changes gather before they are written, at most.
     pub flush_interval: Duration,
     /// Changes are written sooner when they take this many bytes of memory.
@@ -44,6 +48,8 @@ impl Default for StateOptions {
         Self {
             map_bytes: 64 << 30,
             quota_bytes: 8 << 30,
+            log_bytes_max: 2 << 30,
+            audit_bytes_max: 0,
             flush_interval: Duration::from_millis(500),
             flush_bytes: 8 << 20,
             unflushed_bytes_max: 32 << 20,

@@ -8,6 +8,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 
 use super::changes::apply::apply_stream;
 use super::memory::recent_keys::RecentKeys;
+use super::shared::head::Position;
 use super::snapshots::install::install;
 use super::store::StateStore;
 use crate::consensus::{RaftLogId, TypeConfig, log_id_to_openraft};
@@ -63,6 +64,16 @@ impl RaftStateMachine<TypeConfig> for StateStore {
     }
 }
 
+impl StateStore {
+    /// Describes the state on the disk as if it were a snapshot.
+    pub(crate) fn durable_meta(&self) -> Result<SnapshotMetaOf<TypeConfig>, StorageError> {
+        let reader = self.core.head().tables.read()?;
+        let position = Position::from_meta(&reader.tables().meta(reader.txn())?, reader.tables())?;
+        let last_log_id = position.applied.as_ref().map(log_id_to_openraft);
+        Ok(openraft::SnapshotMeta { last_log_id, last_membership: position.membership })
+    }
+}
+
 /// Builds one snapshot.
 pub struct SnapshotBuilder {
     store: StateStore,
@@ -72,12 +83,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotFile>, io::Error> {
-        let mut exporting = self.store.core.exporting.lock().await;
-        let file = match exporting.for_consensus.take() {
-            Some(prepared) => prepared,
-            None => self.store.write_snapshot(&mut exporting).await?,
-        };
-        Ok(describe(file)?)
+        Ok(describe(self.store.export(|_| false).await?)?)
     }
 }
 

@@ -20,8 +20,8 @@ use super::records::tables::Tables;
 use super::records::verify::verify;
 use super::records::write::TableWriter;
 use super::shared::head::Applied;
-use super::shared::space::measure;
-use super::shared::state_core::{Exporting, StateCore};
+use super::shared::space::{Space, measure, tend};
+use super::shared::state_core::StateCore;
 use super::shared::stats::{StateStats, stats};
 use super::snapshots::export::export;
 use super::snapshots::install::{discard_prepared, prepare};
@@ -32,8 +32,7 @@ use crate::storage::log::LogReader;
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
 use crate::types::{
-    AccessTables, Defragmented, LeaseId, LogId, NodeId, NodeRegistry, PeerAddress, SpaceUse,
-    StateHash,
+    AccessTables, Defragmented, LeaseId, LogId, NodeId, NodeRegistry, PeerAddress, StateHash,
 };
 
 /// The state of one node, on the disk and in memory. Cheap to clone; the last handle shuts it
@@ -100,6 +99,7 @@ impl StateStore {
             measured: Default::default(),
             slow_batches: Default::default(),
             delete_step_us: Default::default(),
+            removed_revision: Default::default(),
             open_views: Default::default(),
             scrub: Default::default(),
             snapshots,
@@ -181,6 +181,11 @@ impl StateStore {
         self.core.head().position.membership.membership().voter_ids().collect()
     }
 
+    /// Whether a node is a voter or a learner, as this node has applied it.
+    pub fn is_member(&self, node: NodeId) -> bool {
+        self.core.head().position.membership.get_node(&node).is_some()
+    }
+
     /// Where each member says that peers reach it.
     pub fn peer_addrs(&self) -> watch::Receiver<Arc<BTreeMap<NodeId, String>>> {
         self.core.peer_addrs.subscribe()
@@ -213,23 +218,30 @@ impl StateStore {
     }
 
     /// How much room the state has, with `coming_bytes` more that are on their way. Cheap.
-    pub fn space(&self, coming_bytes: u64) -> SpaceUse {
+    pub fn space(&self, coming_bytes: u64) -> Space {
         self.core.space(coming_bytes)
     }
 
-    /// Measures the room anew: what else lies on the disk changes as well.
+    /// Measures the space anew, because other programs use the disk too, and frees what a full disk needs.
     ///
     /// # Errors
     /// The disk could not be asked.
     pub async fn measure_space(&self) -> Result<(), StorageError> {
         let core = self.core.clone();
-        blocking(move || measure(&core)).await
+        blocking(move || tend(&core)).await
     }
 
     /// How long the last step of a staged delete took to be applied.
     pub fn last_delete_step(&self) -> Duration {
         let micros = self.core.delete_step_us.load(std::sync::atomic::Ordering::Relaxed);
         Duration::from_micros(micros)
+    }
+
+    /// Whether compacted history is still being removed from the disk.
+    pub fn is_compacting(&self) -> bool {
+        let compacted = self.core.head().position.removable_revision();
+        self.core.control.is_compacting()
+            || self.core.removed_revision.load(std::sync::atomic::Ordering::Relaxed) < compacted
     }
 
     /// Whether as many changes wait to be written as are written at once.
@@ -258,21 +270,12 @@ impl StateStore {
         self.core.snapshots.files().into_iter().find(|file| file.digest() == *digest)
     }
 
-    /// Discards the finished snapshots that end before the entry `log_id`.
-    pub fn discard_snapshots_before(&self, log_id: Option<LogId>) {
-        for file in self.core.snapshots.files() {
-            if file.header().last_log_id < log_id {
-                self.core.snapshots.discard(&file);
-            }
-        }
-    }
-
     /// The finished snapshots, the newest first.
     pub fn snapshots(&self) -> Vec<SnapshotFile> {
         self.core.snapshots.files()
     }
 
-    /// A snapshot that is `good_enough`: the current one, or one written now. Those who ask
+    /// A snapshot that is `good_enough`: the current one if it is intact, or one written now. Those who ask
     /// meanwhile wait for the one who writes, and share what was written.
     ///
     /// # Errors
@@ -281,30 +284,30 @@ impl StateStore {
         &self,
         good_enough: impl Fn(&SnapshotFile) -> bool,
     ) -> Result<SnapshotFile, StorageError> {
-        let mut exporting = self.core.exporting.lock().await;
-        if let Some(current) = self.current_snapshot().filter(&good_enough) {
+        let _exporting = self.core.exporting.lock().await;
+        if let Some(current) = self.current_snapshot()
+            && self.may_serve(&current, good_enough(&current)).await
+        {
             return Ok(current);
         }
-        self.write_snapshot(&mut exporting).await
+        self.flush().await?;
+        let core = self.core.clone();
+        blocking(move || export(&core)).await.inspect_err(|error| self.note_damage(error))
     }
 
-    /// A snapshot for consensus, which takes it when it next builds one: the current one if that
-    /// is `good_enough`, or one written now. An error is the caller's alone: one that consensus met
-    /// while building would stop it.
-    ///
-    /// # Errors
-    /// As for [`export`](Self::export).
-    pub async fn prepare_snapshot(
-        &self,
-        good_enough: impl Fn(&SnapshotFile) -> bool,
-    ) -> Result<(), StorageError> {
-        let mut exporting = self.core.exporting.lock().await;
-        let file = match self.current_snapshot().filter(good_enough) {
-            Some(current) => current,
-            None => self.write_snapshot(&mut exporting).await?,
-        };
-        exporting.for_consensus = Some(file);
-        Ok(())
+    /// Whether a snapshot is wanted and intact. One of the newest state is checked anyway, because
+    /// writing a snapshot would return it.
+    async fn may_serve(&self, file: &SnapshotFile, is_wanted: bool) -> bool {
+        let is_newest = file.header().last_log_id >= self.core.head().position.applied;
+        (is_wanted || is_newest) && self.check_snapshot(file).await
+    }
+
+    /// Reads a snapshot through, and returns whether it is intact. A damaged one is discarded.
+    pub async fn check_snapshot(&self, file: &SnapshotFile) -> bool {
+        let (core, file) = (self.core.clone(), file.clone());
+        let verify =
+            move || file.verify(|_| {}).map_err(|error| core.discard_damaged(&file, &error));
+        blocking(verify).await.is_ok()
     }
 
     /// Verifies a received snapshot and builds the state in it beside the current one, so that
@@ -325,16 +328,6 @@ impl StateStore {
     pub async fn discard_prepared(&self, digest: [u8; 32]) {
         let core = self.core.clone();
         blocking(move || discard_prepared(&core, &digest)).await;
-    }
-
-    /// [`export`](Self::export), whatever there is already, by whoever holds the lock.
-    pub(super) async fn write_snapshot(
-        &self,
-        _exporting: &mut Exporting,
-    ) -> Result<SnapshotFile, StorageError> {
-        self.flush().await?;
-        let core = self.core.clone();
-        blocking(move || export(&core)).await
     }
 
     /// Makes the state's file as small as what is in it, while everybody reads and writes.

@@ -32,6 +32,8 @@ pub struct Node {
     working_directory: Option<PathBuf>,
     environment: Vec<(String, String)>,
     config: Option<PathBuf>,
+    /// The limit on its virtual memory, in bytes.
+    pub address_space: Option<u64>,
     process: Option<Process>,
 }
 
@@ -55,6 +57,7 @@ impl Node {
             working_directory: None,
             environment: Vec::new(),
             config: None,
+            address_space: None,
             process: None,
         }
     }
@@ -169,7 +172,9 @@ impl Node {
         self.logged_before = self.log_bytes().len();
         let etcd = self.etcd.map_or("off".to_owned(), |address| address.to_string());
         // A file at its limit is a failed write, not a signal that ends the process.
-        let mut command = launch::after_shell("trap '' XFSZ");
+        let limit = self.address_space.map(|bytes| format!("; ulimit -v {}", bytes >> 10));
+        let mut command =
+            launch::after_shell(&format!("trap '' XFSZ{}", limit.unwrap_or_default()));
         command
             .arg("serve")
             .args(["--listen-client", &self.client.to_string()])

@@ -28,18 +28,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use super::Election;
 use crate::actors::raft::engine::ServerMetrics;
 use crate::actors::trust::Duty;
 use crate::clock::monotonic;
-use crate::consensus::RaftVote;
+use crate::consensus::{RaftVote, log_id_from_openraft, vote_from_openraft};
 use crate::entropy;
-use crate::rpc::peer::Lane;
+use crate::rpc::peer::{Lane, VoteRequest};
 use crate::types::{NodeId, Vote};
 
 /// The pauses between two tries of the port of a leader whose connections ended, the first and the
@@ -48,6 +49,11 @@ const PROBE_PAUSE: Duration = Duration::from_millis(25);
 const PROBE_PAUSE_MAX: Duration = Duration::from_millis(400);
 /// How long one of them may take.
 const PROBE_MAX: Duration = Duration::from_millis(500);
+
+/// A log whose writes take longer is too slow for the fixed timeouts of openraft.
+const SLOW_WRITE: Duration = Duration::from_millis(200);
+/// How long a candidate saves its vote before it asks for others all the same.
+const EARLY_AFTER: Duration = Duration::from_millis(30);
 
 /// How many turns of a voter a candidate has until another one stands.
 const CANDIDATE_ROUNDS: u32 = 3;
@@ -90,7 +96,7 @@ impl Election {
         let mut drawn = timings.draw(entropy::draw());
         let mut tries = 0;
         let mut voted = (*server.borrow_watched().vote.leader_id(), monotonic());
-        let mut led = false;
+        let (mut led, mut saving) = (false, self.engine.log().saving_vote());
         loop {
             let seen = server.borrow_and_update().clone();
             let leads = seen.state == ServerState::Leader;
@@ -101,7 +107,15 @@ impl Election {
             if *seen.vote.leader_id() != voted.0 {
                 voted = (*seen.vote.leader_id(), monotonic());
             }
-            let due = self.due(&seen, drawn, voted.1);
+            if saving.borrow_and_update().is_some() {
+                // An election is under way, and openraft's metrics do not show it yet.
+                let _ = saving.wait_for(Option::is_none).await;
+                voted.1 = monotonic();
+                continue;
+            }
+            // The other side of that election needs as long for its vote, and may have to finish a write.
+            let earliest = voted.1 + self.engine.log().write_time() * 2;
+            let due = self.due(&seen, drawn, voted.1).map(|due| due.max(earliest));
             if due.is_some_and(|due| due <= monotonic()) {
                 self.stand(&seen).await;
                 let pause = self.silence.lock().retry(tries, entropy::draw());
@@ -127,16 +141,52 @@ impl Election {
         }
     }
 
-    /// Has openraft stand for election only while this node trusts what it holds. Ends with consensus.
+    /// Has openraft stand for election only while this node trusts what it holds, and while its timeouts
+    /// suit the disk. Ends with consensus.
     pub async fn stand_while_trusted(self: Arc<Self>) {
-        let (trust, mut server) = (self.engine.trust(), self.engine.server().clone());
-        let mut reasons = trust.watch();
+        let (trust, log, mut server) =
+            (self.engine.trust(), self.engine.log(), self.engine.server().clone());
+        let (mut reasons, mut saving) = (trust.watch(), log.saving_vote());
         loop {
-            self.engine.raft().runtime_config().elect(trust.may(Duty::Votes));
+            let is_slow = saving.borrow_and_update().is_some() || log.write_time() > SLOW_WRITE;
+            self.engine.raft().runtime_config().elect(trust.may(Duty::Votes) && !is_slow);
             tokio::select! {
                 changed = reasons.changed() => if changed.is_err() { return },
+                changed = saving.changed() => if changed.is_err() { return },
                 changed = server.changed() => if changed.is_err() { return },
             }
+        }
+    }
+
+    /// Asks for votes while a slow disk still saves this candidate's own.
+    ///
+    /// openraft asks only afterwards, and does not wait for a voter's disk as slow as this one. Asked
+    /// early, the voters have saved their votes by then. The responses are ignored: only those to
+    /// openraft's own requests count, and it counts its own vote when that is on the disk.
+    pub async fn request_votes_early(self: Arc<Self>) {
+        let (me, mut saving) = (self.engine.node().node_id, self.engine.log().saving_vote());
+        while saving.changed().await.is_ok() {
+            let Some((vote, last)) = *saving.borrow_and_update() else { continue };
+            if vote.is_committed() || vote.leader_id().voted_for != me {
+                continue;
+            }
+            if timeout(EARLY_AFTER, saving.clone().changed()).await.is_ok() {
+                continue;
+            }
+            let (vote, last_log_id) =
+                (vote_from_openraft(&vote), last.as_ref().map(log_id_from_openraft));
+            let request = VoteRequest { vote, last_log_id, leadership_transfer: false };
+            let members = self.engine.server().borrow_watched().membership_config.clone();
+            let voters = members.membership().voter_ids().filter(|voter| *voter != me);
+            let asked = voters.filter_map(|voter| {
+                let peer = self.engine.peers().peer(
+                    voter,
+                    &members.get_node(&voter)?.peer_addr,
+                    Lane::Control,
+                );
+                Some(async move { peer.vote(request, PROBE_MAX).await })
+            });
+            join_all(asked.collect::<Vec<_>>()).await;
         }
     }
 

@@ -101,7 +101,7 @@ impl RaftSnapshots {
             return Err(PeerRefusal::Busy);
         }
         self.check_snapshot(&vote, file.header().last_log_id)?;
-        let snapshot = openraft::Snapshot { meta, snapshot: file };
+        let snapshot = openraft::Snapshot { meta, snapshot: Some(file) };
         let offered = vote_to_openraft(&vote);
         let installed = self.engine.raft().install_full_snapshot(offered, snapshot).await;
         let known = vote_from_openraft(&installed.map_err(stopped_for_good)?.vote);

@@ -6,7 +6,8 @@
 //! limit in bytes, followers and joins that need older entries are given up.
 //!
 //! # What must stay true
-//! - Never purge past the last snapshot: it must be able to replace the purged entries.
+//! - Purging needs no disk space. While there is space and the log is below its limit, it stops at the
+//!   last snapshot file, so that a new member can begin with that file.
 //! - Never purge past what the state has on its own disk: after a crash those entries are applied
 //!   again.
 
@@ -18,6 +19,8 @@ const MUCH_BYTES: u64 = 16 * 1_024 * 1_024;
 pub(super) struct RetentionInput {
     /// ... the last snapshot holds.
     pub(super) snapshot: Option<u64>,
+    /// Whether there is space for snapshot files that nobody has asked for.
+    pub(super) keeps_snapshots: bool,
     /// ... the state has on its disk.
     pub(super) durable: Option<u64>,
     /// ... was purged.
@@ -51,7 +54,7 @@ pub(super) struct RetentionInput {
 /// stands in the way of purging it; one that comes near its cap has one not much older, so that it
 /// can be purged at once when it is there.
 pub(super) fn is_snapshot_due(input: &RetentionInput) -> bool {
-    let Some(applied) = input.applied else { return false };
+    let Some(applied) = input.applied.filter(|_| input.keeps_snapshots) else { return false };
     let since = applied.saturating_sub(input.snapshot.unwrap_or(0));
     let bytes_since = since.saturating_mul(entry_bytes(input));
     let has_passed = |bytes| since >= input.snapshot_every_entries || bytes_since >= bytes;
@@ -68,8 +71,11 @@ pub(super) fn is_snapshot_recent(input: &RetentionInput, last: Option<u64>) -> b
 
 /// The index up to which to purge (inclusive), or none when there is nothing worth purging.
 pub(super) fn purge_up_to(input: &RetentionInput) -> Option<u64> {
-    let mut up_to = unneeded(input)?.min(input.snapshot?);
+    let mut up_to = unneeded(input)?;
     if input.log_bytes <= input.log_bytes_max {
+        if input.keeps_snapshots {
+            up_to = up_to.min(input.snapshot?);
+        }
         up_to = up_to.checked_sub(input.kept_entries)?;
     }
     match input.purged {
@@ -116,6 +122,7 @@ mod tests {
     fn ample() -> RetentionInput {
         RetentionInput {
             snapshot: Some(100_000),
+            keeps_snapshots: true,
             durable: Some(100_000),
             purged: None,
             followers: vec![Some(100_000), Some(100_000)],
@@ -195,6 +202,15 @@ mod tests {
         assert_eq!(purge_up_to(&RetentionInput { durable: None, ..ample() }), None);
         assert_eq!(purge_up_to(&RetentionInput { followers: vec![None], ..ample() }), None);
         assert_eq!(purge_up_to(&RetentionInput { purged: Some(95_000), ..ample() }), None);
+    }
+
+    #[test]
+    fn purging_does_not_wait_for_a_snapshot_that_has_no_space_or_is_late() {
+        let none = RetentionInput { snapshot: None, ..ample() };
+        let tight = RetentionInput { keeps_snapshots: false, ..none.clone() };
+        assert_eq!(purge_up_to(&tight), Some(100_000 - 10_000));
+        assert!(!is_snapshot_due(&tight));
+        assert!(purge_up_to(&RetentionInput { log_bytes: 2_000_000, ..none }).is_some());
     }
 
     #[test]

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::RaftSnapshots;
 use super::retention::{RetentionInput, is_snapshot_due, is_snapshot_recent, purge_up_to};
-use crate::actors::raft::engine::Engine;
+use crate::actors::raft::engine::{Engine, Metrics};
 use crate::config::RaftConfig;
 use crate::runtime::blocking;
 use crate::storage::log::LogStats;
@@ -19,20 +19,37 @@ const RETENTION_INTERVAL: Duration = Duration::from_millis(1_000);
 const BUILD_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 impl RaftSnapshots {
-    /// Purges the log where that is due, and asks for the snapshots that this needs.
+    /// Purges the log where that is due, and asks for snapshots.
     pub(in crate::actors::raft) async fn purge_log(self, config: RaftConfig) {
+        let mut bytes_before = 0;
         loop {
             let input = self.retention_input(&config).await;
             if let Some(up_to) = purge_up_to(&input) {
-                tracing::debug!(up_to, "purging the log");
-                // An error means that consensus has stopped, which the supervisor reports.
-                let _ = self.engine.raft().trigger().purge_log(up_to).await;
+                self.purge(up_to).await;
             }
             if is_snapshot_due(&input) {
                 self.snapshot_due.notify_waiters();
             }
-            sleep(RETENTION_INTERVAL).await;
+            let change =
+                input.log_bytes.abs_diff(std::mem::replace(&mut bytes_before, input.log_bytes));
+            let is_busy = change > input.log_bytes_max / 256;
+            sleep(if is_busy { RETENTION_INTERVAL / 10 } else { RETENTION_INTERVAL }).await;
         }
+    }
+
+    /// Purges the log up to an entry that the state has on its disk. An error of a trigger means that
+    /// consensus has stopped, which the supervisor reports.
+    async fn purge(&self, up_to: u64) {
+        tracing::debug!(up_to, "purging the log");
+        let raft = self.engine.raft();
+        let is_covered =
+            move |metrics: &Metrics| metrics.snapshot.is_some_and(|it| it.index >= up_to);
+        if !is_covered(&self.engine.metrics()) {
+            // No file is written: see `machine`.
+            let _ = raft.trigger().snapshot().await;
+            let _ = raft.wait(Some(RETENTION_INTERVAL)).metrics(is_covered, "snapshot").await;
+        }
+        let _ = raft.trigger().purge_log(up_to).await;
     }
 
     /// Builds a snapshot whenever one is due.
@@ -44,14 +61,9 @@ impl RaftSnapshots {
             let is_recent = |file: &SnapshotFile| {
                 is_snapshot_recent(&input, file.header().last_log_id.map(|last| last.index))
             };
-            match self.state().prepare_snapshot(is_recent).await {
-                // Takes what was prepared. An error as in `purge_log`.
-                Ok(()) => drop(self.engine.raft().trigger().snapshot().await),
-                Err(error) => {
-                    self.state().note_damage(&error);
-                    tracing::error!(%error, "no snapshot was built; the log grows until one is");
-                    sleep(BUILD_RETRY_PAUSE).await;
-                }
+            if let Err(error) = self.state().export(is_recent).await {
+                tracing::warn!(%error, "no snapshot was built");
+                sleep(BUILD_RETRY_PAUSE).await;
             }
         }
     }
@@ -67,8 +79,10 @@ fn retention_input(engine: &Engine, config: &RaftConfig) -> RetentionInput {
     let metrics = engine.metrics();
     let me = engine.node().node_id;
     let followers = metrics.replication.iter().flatten().filter(|(id, _)| **id != me);
+    let (file, budget) = (engine.state().current_snapshot(), engine.state().space(0).budget);
     RetentionInput {
-        snapshot: metrics.snapshot.map(|log_id| log_id.index),
+        snapshot: file.and_then(|file| file.header().last_log_id).map(|log_id| log_id.index),
+        keeps_snapshots: budget.keeps_snapshots,
         durable: engine.state().durable().borrow().map(|log_id| log_id.index),
         purged: metrics.purged.map(|log_id| log_id.index),
         followers: followers.map(|(_, matched)| matched.map(|log_id| log_id.index)).collect(),
@@ -76,7 +90,7 @@ fn retention_input(engine: &Engine, config: &RaftConfig) -> RetentionInput {
         last: metrics.last_log_index,
         // Unreadable sizes only delay purging: the store reports its failures itself.
         log_bytes: engine.log().stats().map_or(0, |stats| live_bytes(&stats)),
-        log_bytes_max: config.log_bytes_max,
+        log_bytes_max: budget.log_max,
         state_bytes: engine
             .state()
             .stats()

@@ -1,11 +1,17 @@
 //! The members as a node knows them, and where they are reached.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::RaftMembers;
-use crate::types::{Member, MemberRole, NodeId};
+use crate::rpc::peer::Lane;
+use crate::types::{Member, MemberRole, NodeId, NodeStatus};
+
+/// How long a member may take to send its status.
+const STATUS_MAX: Duration = Duration::from_millis(500);
 
 impl RaftMembers {
     /// The members as this node knows them: the membership's voters and learners, with the
@@ -46,6 +52,15 @@ impl RaftMembers {
         members.into_values().collect()
     }
 
+    /// The statuses of the other members that answer soon.
+    pub(in crate::actors::raft) async fn statuses(&self) -> Vec<NodeStatus> {
+        let me = self.engine.node().node_id;
+        let asked = self.list().into_iter().filter(|member| member.id != me).map(async |member| {
+            self.connection(member.id, &member.peer_addr, Lane::Control).status(STATUS_MAX).await
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
     /// Whether another node is a member or joins, as far as this node has the log. A node that is no
     /// member itself cannot tell.
     pub fn knows(&self, node: NodeId) -> Option<bool> {
@@ -54,6 +69,15 @@ impl RaftMembers {
         membership.get_node(&self.engine.node().node_id)?;
         let is_member = membership.get_node(&node).is_some();
         Some(is_member || self.engine.node_registry().open_join_of(node).is_some())
+    }
+
+    /// Whether the applied state says that a node was a member and is none any more. That is final,
+    /// because no ID is assigned twice.
+    pub(in crate::actors) fn was_removed(&self, node: NodeId) -> bool {
+        let registry = self.node_registry();
+        node <= registry.last_node_id
+            && registry.open_join_of(node).is_none()
+            && !self.engine.state().is_member(node)
     }
 
     /// Whether this node is a member, and no join of it is under way, as far as it has applied.

@@ -3,6 +3,7 @@
 mod changes;
 mod formats;
 mod founding;
+mod leader_health;
 mod list;
 
 use std::collections::BTreeMap;
@@ -83,6 +84,11 @@ impl RaftMembers {
     /// The newest format of commands that this node reads.
     pub(crate) fn reads_format(&self) -> u8 {
         self.command_format
+    }
+
+    /// Whether this node has had a sign of a leader lately.
+    pub(in crate::actors) fn is_led(&self) -> bool {
+        self.election.is_led()
     }
 
     /// How long no leader was heard. Of no meaning on the leader.

@@ -14,6 +14,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use parking_lot::Mutex;
 
 use super::pacing::Urgency;
+use super::window::Window;
 use crate::consensus::{RaftLogId, RaftVote, TypeConfig};
 use crate::rpc::peer::PeerCallError;
 use crate::types::NodeId;
@@ -39,6 +40,8 @@ pub(super) struct Acknowledged {
     losses: AtomicU64,
     /// How soon it needs the next append.
     pub(super) urgency: Urgency,
+    /// How large that may be.
+    pub(super) window: Window,
 }
 
 /// An append on its way.

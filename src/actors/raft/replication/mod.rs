@@ -1,7 +1,8 @@
 //! Entries on their way from the leader to its followers.
 //!
 //! The leader's side is `network` (what openraft calls on peers), with `pipeline` (appends over a
-//! distance), `pacing` (which appends may wait) and `acknowledged` (what each follower holds).
+//! distance), `pacing` (which appends may wait), `window` (how large
+//! they are) and `acknowledged` (what each follower holds).
 //! `followers` and `distance` report on it. The follower's side is [`Replication::append`].
 
 mod acknowledged;
@@ -10,6 +11,7 @@ mod followers;
 mod network;
 mod pacing;
 mod pipeline;
+mod window;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -74,6 +76,10 @@ impl Replication {
     /// Takes a leader's entries, or its heartbeat.
     pub async fn append(&self, request: AppendRequest) -> Result<AppendResponse, PeerRefusal> {
         let request = request.without_later_commit();
+        // The member falls behind and stays up, instead of stopping at a write that fails.
+        if !request.entries.is_empty() && self.engine.state().space(0).budget.writable == 0 {
+            return Err(PeerRefusal::Storage { reason: "its disk is full".to_owned() });
+        }
         let entries: Option<Vec<_>> = request.entries.into_iter().map(entry_to_openraft).collect();
         let entries = entries.ok_or_else(|| PeerRefusal::Invalid {
             reason: "a membership entry names a voter without an address".to_owned(),

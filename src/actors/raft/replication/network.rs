@@ -20,10 +20,12 @@ use openraft::raft::{
     StreamAppendError, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
 };
 use openraft::{EntryPayload, RaftNetworkFactory};
+use tokio::time::{Instant, sleep};
 
 use super::acknowledged::{Acknowledged, AllAcknowledged};
 use super::pacing::paced;
 use super::pipeline::{FAR, Pipeline};
+use crate::actors::raft::machine::Snapshot;
 use crate::actors::transfer::{self, RateLimiter, SendError};
 use crate::consensus::{
     RaftEntry, RaftVote, TypeConfig, entry_from_openraft, log_id_from_openraft, log_id_to_openraft,
@@ -35,15 +37,20 @@ use crate::rpc::peer::{
 };
 use crate::storage::log::LogStore;
 use crate::storage::snapshot::SnapshotFile;
+use crate::storage::state::StateStore;
 use crate::types::{NodeId, PeerAddress};
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
-type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
 /// The pause after a peer could not be reached. It is short at first, so that a restarted peer is
 /// found at once, and never so long that a follower misses its leader.
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(250);
+
+/// The pause after a snapshot was not sent, or not installed.
+const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// How much longer than the round trip a heartbeat may take before the peer's disk is suspected.
+const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(100);
 
 /// Makes openraft's clients for each peer.
 pub struct Network {
@@ -51,6 +58,7 @@ pub struct Network {
     rate_limiter: RateLimiter,
     acknowledged: AllAcknowledged,
     log: LogStore,
+    state: StateStore,
 }
 
 impl Network {
@@ -60,8 +68,9 @@ impl Network {
         rate_limiter: RateLimiter,
         acknowledged: AllAcknowledged,
         log: LogStore,
+        state: StateStore,
     ) -> Self {
-        Self { peers, rate_limiter, acknowledged, log }
+        Self { peers, rate_limiter, acknowledged, log, state }
     }
 
     fn connection(&self, target: NodeId, node: &PeerAddress, entries: Lane) -> PeerNetwork {
@@ -73,6 +82,7 @@ impl Network {
             rate_limiter: self.rate_limiter.clone(),
             acknowledged: self.acknowledged.by(target),
             log: self.log.clone(),
+            state: self.state.clone(),
         }
     }
 }
@@ -99,6 +109,7 @@ pub struct PeerNetwork {
     rate_limiter: RateLimiter,
     acknowledged: Arc<Acknowledged>,
     log: LogStore,
+    state: StateStore,
 }
 
 impl PeerNetwork {
@@ -133,7 +144,7 @@ impl PeerNetwork {
 }
 
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
-    type SnapshotData = SnapshotFile;
+    type SnapshotData = Option<SnapshotFile>;
 
     async fn append_entries(
         &mut self,
@@ -143,7 +154,19 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let lane = self.lane(self.entries);
         // openraft does not wait longer for the response to a heartbeat.
         let limit = lane.append_limit().min(option.hard_ttl());
-        self.exchange(&lane, &rpc, limit).await.map_err(failed)
+        // A follower responds after its pending writes. Its vote shows sooner that it follows.
+        let follows = async {
+            sleep(lane.distance().unwrap_or_default() * 2 + HEARTBEAT_PATIENCE).await;
+            let ours = vote_from_openraft(&rpc.vote);
+            let theirs = lane.last_vote(limit).await.ok()??;
+            ((theirs.term, theirs.node_id) == (ours.term, ours.node_id)).then_some(())
+        };
+        tokio::select! {
+            biased;
+            response = self.exchange(&lane, &rpc, limit) => response.map_err(failed),
+            // openraft takes no position in the log from the response to a heartbeat.
+            Some(()) = follows, if self.entries == Lane::Control => Ok(raft::AppendEntriesResponse::Success),
+        }
     }
 
     fn stream_append<'s, S>(
@@ -211,9 +234,16 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<raft::SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let sent = async {
+            let sent = self.send_snapshot(vote, snapshot).await;
+            if sent.is_err() {
+                sleep(SNAPSHOT_RETRY_PAUSE).await;
+            }
+            sent
+        };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.send_snapshot(vote, snapshot) => sent.map_err(StreamingError::from),
+            sent = sent => sent.map_err(StreamingError::from),
         }
     }
 
@@ -241,9 +271,11 @@ impl PeerNetwork {
             let (mut pipeline, control, is_first) = state?;
             let send = |rpc: raft::AppendEntriesRequest<TypeConfig>| {
                 let is_near = control.distance().is_none_or(|distance| distance < FAR);
-                (request_bytes(&rpc), Box::pin(self.append(rpc, is_near)))
+                (rpc.entries.iter().map(entry_bytes).sum(), Box::pin(self.append(rpc, is_near)))
             };
-            let (done, outcome) = pipeline.next(|| control.distance(), send).await?;
+            // On a thin link, further appends would only make each other late.
+            let distance = || control.distance().filter(|_| self.acknowledged.window.is_open());
+            let (done, outcome) = pipeline.next(distance, send).await?;
             let outcome = if is_first { outcome } else { behind_another(outcome) };
             Some((outcome, done.then_some((pipeline, control, false))))
         })
@@ -252,17 +284,30 @@ impl PeerNetwork {
     /// Appends once: whether all of it was done, and the outcome.
     async fn append(
         &self,
-        rpc: raft::AppendEntriesRequest<TypeConfig>,
+        mut rpc: raft::AppendEntriesRequest<TypeConfig>,
         is_near: bool,
     ) -> (bool, Rpc<StreamAppendResult<TypeConfig>>) {
+        let window = &self.acknowledged.window;
+        let (count, bytes) = window.fit(rpc.entries.iter().map(entry_bytes));
+        let is_whole = count == rpc.entries.len();
+        rpc.entries.truncate(count);
         let before = rpc.prev_log_id;
         let last = rpc.entries.last().map(|entry| entry.log_id).or(before);
         let lane = self.lane(Lane::Append);
-        match self.exchange(&lane, &rpc, lane.append_limit()).await {
+        // The follower's disk is likely to be as slow as this one.
+        let limit = lane.append_limit().max(self.log.write_time() * 4) + window.extra_time(bytes);
+        let sent_at = Instant::now();
+        let exchanged = self.exchange(&lane, &rpc, limit).await;
+        match &exchanged {
+            Ok(_) => window.answered(bytes, sent_at.elapsed()),
+            Err(PeerCallError::Lost { .. }) => window.lost(bytes),
+            Err(_) => {}
+        }
+        match exchanged {
             Err(error) => (false, Err(failed(error))),
             Ok(response) => {
                 let result = response.into_stream_result(before, last);
-                let done = result.as_ref().is_ok_and(|up_to| *up_to == last);
+                let done = is_whole && result.as_ref().is_ok_and(|up_to| *up_to == last);
                 // Far followers have several appends under way, so all of them could look spare at once.
                 if done
                     && is_near
@@ -283,8 +328,15 @@ impl PeerNetwork {
         vote: RaftVote,
         snapshot: Snapshot,
     ) -> Rpc<raft::SnapshotResponse<TypeConfig>> {
-        let file = snapshot.snapshot;
         let snapshots = self.lane(Lane::Snapshot);
+        // None is written for a follower that is down.
+        snapshots.snapshot_status(transfer::PIECE_MAX).await.map_err(failed)?;
+        let least = snapshot.meta.last_log_id.as_ref().map(log_id_from_openraft);
+        let file = self.state.export(|file| file.header().last_log_id >= least).await;
+        let file = file.map_err(|error| {
+            tracing::error!(peer = self.target, %error, "cannot write the snapshot that a follower needs");
+            RPCError::Network(NetworkError::new(&error))
+        })?;
         snapshots.note_consensus_snapshot();
         let sent = transfer::send(
             &snapshots,
@@ -345,12 +397,11 @@ fn behind_another(
 }
 
 /// About how many bytes it takes in memory and on the wire.
-fn request_bytes(rpc: &raft::AppendEntriesRequest<TypeConfig>) -> usize {
-    let of_entry = |entry: &RaftEntry| match &entry.payload {
+fn entry_bytes(entry: &RaftEntry) -> usize {
+    match &entry.payload {
         EntryPayload::Normal(command) => command.0.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-    };
-    rpc.entries.iter().map(of_entry).sum()
+    }
 }
 
 fn not_sent(error: SendError) -> RPCError<TypeConfig> {
@@ -376,10 +427,12 @@ fn vote_response(reply: peer::VoteResponse) -> raft::VoteResponse<TypeConfig> {
     )
 }
 
-/// Tells openraft whether to back off (the peer is not there) or to try again soon.
+/// Tells openraft whether to back off (the peer is not there, or has no space) or to try again soon.
 fn failed(error: PeerCallError) -> RPCError<TypeConfig> {
     match error {
-        PeerCallError::Unreachable { .. } => RPCError::Unreachable(Unreachable::new(&error)),
+        PeerCallError::Unreachable { .. } | PeerCallError::Refused(PeerRefusal::Storage { .. }) => {
+            RPCError::Unreachable(Unreachable::new(&error))
+        }
         PeerCallError::Lost { .. } | PeerCallError::Refused(_) | PeerCallError::Request(_) => {
             RPCError::Network(NetworkError::new(&error))
         }

@@ -17,7 +17,7 @@ use self::counts::ProposalCounts;
 pub use self::counts::Proposals;
 use self::long_writes::LongWrites;
 use self::queue::ProposalQueue;
-use self::space::OtherMembers;
+use self::space::Shortage;
 use super::clock::Timekeeper;
 use super::engine::Engine;
 use super::members::RaftMembers;
@@ -35,7 +35,7 @@ pub struct Writes {
     proposals: ProposalCounts,
     queue: ProposalQueue,
     long_writes: LongWrites,
-    others: OtherMembers,
+    shortage: Shortage,
 }
 
 impl Writes {
@@ -48,9 +48,9 @@ impl Writes {
         slow: Arc<SlowLog>,
         tasks: Tasks,
     ) -> Self {
-        let (proposals, queue, others) = Default::default();
+        let (proposals, queue, shortage) = Default::default();
         let long_writes = LongWrites::new(tasks);
-        Self { engine, clock, replication, members, slow, proposals, queue, long_writes, others }
+        Self { engine, clock, replication, members, slow, proposals, queue, long_writes, shortage }
     }
 
     /// Counts of the proposals that this node made as a leader.

@@ -17,7 +17,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Writes;
 use super::counts::Pending;
@@ -29,11 +29,14 @@ use crate::consensus::{EncodedCommands, Told, TypeConfig};
 use crate::rpc::peer::{AppliedWrite, ForwardedWrite, Lane, PeerCallError};
 use crate::telemetry::SlowPart;
 use crate::types::entry_commands::join_commands;
-use crate::types::{Command, OperationResponse, RequestError};
+use crate::types::{Command, NodeId, OperationResponse, RequestError};
 
 /// How long the response to a forwarded write waits until this node has applied the write too. One that
 /// lags far behind, because it installs a snapshot for example, does not hold up the response.
 const FOLLOW_MAX: Duration = Duration::from_secs(1);
+
+/// How long a former leader may still take to respond to a forwarded write.
+const REPLACED_PATIENCE: Duration = Duration::from_millis(300);
 
 impl Writes {
     /// Proposes a write on any node and returns the state machine's response.
@@ -53,7 +56,14 @@ impl Writes {
                     let _awaits = self.replication.await_commits();
                     let left = deadline.saturating_duration_since(Instant::now());
                     // Boxed: a call to a peer is large, and every write would carry room for it.
-                    let answered = Box::pin(peer.propose(write.clone(), left)).await;
+                    let answered = Box::pin(async {
+                        tokio::select! {
+                            biased;
+                            answered = peer.propose(write.clone(), left) => answered,
+                            lost = self.replaced(node_id) => Err(lost),
+                        }
+                    })
+                    .await;
                     if let Ok(applied) = &answered {
                         self.follow(applied.index, deadline).await;
                     }
@@ -95,8 +105,10 @@ impl Writes {
             Ok(format) => format,
             Err(refused) => return Attempt::Done(Err(refused)),
         };
-        if let Err(refusal) = self.refuse_without_space(&write.operation) {
-            return Attempt::Done(Err(refusal));
+        match self.await_space(&write.operation, deadline).await {
+            Ok(()) => {}
+            Err(RequestError::Unavailable { reason }) => return Attempt::NotTaken(reason),
+            Err(refusal) => return Attempt::Done(Err(refusal)),
         }
         let command = self.command(write).encode_in(format);
         let bytes = command.len();
@@ -117,6 +129,18 @@ impl Writes {
             self.slow.write(part, format_args!("bytes={bytes}"));
         }
         attempt
+    }
+
+    /// Returns a while after another node has taken over from `leader`. A leader that has handed over
+    /// responds meanwhile; one that hangs or is cut off never does.
+    async fn replaced(&self, leader: NodeId) -> PeerCallError {
+        loop {
+            let is_replaced = self.engine.leader_id().is_some_and(|current| current != leader);
+            sleep(REPLACED_PATIENCE).await;
+            if is_replaced {
+                return PeerCallError::Lost { reason: "another node leads".to_owned() };
+            }
+        }
     }
 
     /// Waits until this node has applied the entry `index`, which the leader has. If it does not in

@@ -1,56 +1,67 @@
-//! The space quota. The leader checks it before a command enters the log, so that a refused write
-//! is never applied.
+//! Whether a write that adds data has space. The leader decides before the command enters the log, so
+//! that a refused write is never applied.
 //!
-//! While any member is full, a write that adds data is refused. What frees space, and what the
-//! cluster needs to go on, is always accepted: deletes, compaction, membership, users, reads. Each
-//! member measures its own space (`storage::state::shared::space`). The leader asks the others every
-//! second, and checks its own at every write.
+//! Each member measures its own space (`storage::budget`), and the leader asks the others. Writes stop
+//! while a member is at its capacity, while the leader is short of space, or while too few voters have
+//! space to form a majority. A minority whose disks other programs have filled falls behind instead.
+//!
+//! Writes wait at first, because compaction may make space. What frees space, and what the cluster
+//! needs to go on, is always accepted: deletes, compaction, membership, users, reads.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::Writes;
-use crate::actors::raft::engine::Leadership;
-use crate::rpc::peer::Lane;
-use crate::types::{NodeId, Operation, RequestError, SpaceUse, TxnOperation, TxnRequest};
+use crate::types::{
+    NodeId, NodeRole, NodeStatus, Operation, RequestError, SpaceUse, TxnOperation, TxnRequest,
+};
 
-/// How often the leader asks the other members.
+/// How often space is measured, and the leader asks the other members.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// How long it waits for a response. A member that gives none does not count as full.
-const ASK_MAX: Duration = Duration::from_millis(500);
+/// The same while writes wait, or may soon.
+const ASK_SOON: Duration = Duration::from_millis(100);
+/// How long after the space ran out writes wait for more, before they are refused.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+/// How often a write that waits looks again.
+const WAIT_POLL: Duration = Duration::from_millis(20);
 
-/// What the leader knows of the other members.
+/// What keeps the leader from taking writes.
 #[derive(Debug, Default)]
-pub(super) struct OtherMembers {
-    /// Whether any of them is full.
-    any_full: AtomicBool,
-    /// One that is.
-    fullest: Mutex<Option<(NodeId, SpaceUse)>>,
+pub(super) struct Shortage {
+    /// Whether there is any; it saves most writes the lock.
+    is_known: AtomicBool,
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    /// Another member that stops writes.
+    other: Option<(NodeId, SpaceUse)>,
+    /// Since when writes are held up.
+    since: Option<Instant>,
 }
 
 impl Writes {
-    /// Asks the other members while this node leads. Ends with consensus.
+    /// Measures this node's space, and asks the other members while it leads. Ends with consensus.
     pub async fn watch_space(self: Arc<Self>) {
-        let mut server = self.engine.server().clone();
+        let (mut server, mut applied) = (self.engine.server().clone(), None);
         loop {
             drop(server.borrow_and_update());
             if let Err(error) = self.engine.state().measure_space().await {
                 tracing::debug!(%error, "the room that is left cannot be measured");
             }
-            let full = match self.engine.leadership() {
-                Leadership::Local => self.fullest_of_others().await,
-                Leadership::Remote { .. } | Leadership::Unknown => None,
-            };
-            let others = &self.others;
-            let was_full = others.any_full.swap(full.is_some(), Ordering::Relaxed);
-            if let (Some((node_id, space)), false) = (&full, was_full) {
-                let (used_bytes, limit_bytes) = (space.used_bytes, space.limit_bytes);
+            let others =
+                if self.engine.leads() { self.members.statuses().await } else { Vec::new() };
+            let other = stops_writes(&others, self.members.view().voters().len());
+            let before = std::mem::replace(&mut self.shortage.known.lock().other, other);
+            if let (Some((node_id, SpaceUse { used_bytes, limit_bytes, .. })), None) =
+                (other, before)
+            {
                 tracing::warn!(
                     node_id,
                     used_bytes,
@@ -58,55 +69,70 @@ impl Writes {
                     "a member is full: writes are refused"
                 );
             }
-            *others.fullest.lock() = full;
+            self.shortage.is_known.fetch_or(other.is_some(), Relaxed);
+            let waits = self.shortage().is_some_and(|(_, since)| since.elapsed() < WAIT_MAX);
+            let is_writing =
+                std::mem::replace(&mut applied, self.engine.applied_log_id()) != applied;
+            let mut all = others.iter().map(|status| status.space).chain([self.space()]);
+            let is_near = is_writing && all.any(|space| space.used_bytes > space.limit_bytes / 2);
             tokio::select! {
-                () = sleep(ASK_EVERY) => {}
+                () = sleep(if waits || is_near { ASK_SOON } else { ASK_EVERY }) => {}
                 changed = server.changed() => if changed.is_err() { return },
             }
         }
     }
 
-    /// How much room this node has.
+    /// How much space this node has. A leader that is short of it refuses writes, and so is full.
     pub fn space(&self) -> SpaceUse {
-        let coming = self.proposals.pending_bytes();
-        self.engine.state().space(coming)
+        let space = self.engine.state().space(self.proposals.pending_bytes());
+        let is_full = space.is_at_capacity || space.is_short && self.engine.leads();
+        SpaceUse { is_full, ..space.report() }
     }
 
-    /// Refuses an operation that adds while a member is full. For the leader.
-    pub(super) fn refuse_without_space(&self, operation: &Operation) -> Result<(), RequestError> {
-        let own = self.space();
-        if !own.is_full && !self.others.any_full.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        if !adds(operation) {
-            return Ok(());
-        }
-        let known = self.others.fullest.lock();
-        let (node_id, space) = match *known {
-            Some(fullest) if !own.is_full => fullest,
-            _ => (self.engine.node().node_id, own),
-        };
-        let SpaceUse { used_bytes, limit_bytes, .. } = space;
-        Err(RequestError::NoSpace { node_id, used_bytes, limit_bytes })
-    }
-
-    /// The fullest of the other members that are full.
-    async fn fullest_of_others(&self) -> Option<(NodeId, SpaceUse)> {
-        let me = self.engine.node().node_id;
-        let mut asked = tokio::task::JoinSet::new();
-        for member in self.members.list().into_iter().filter(|member| member.id != me) {
-            let peer = self.engine.peers().peer(member.id, &member.peer_addr, Lane::Control);
-            asked.spawn(async move { (member.id, peer.status(ASK_MAX).await) });
-        }
-        let mut full = None;
-        while let Some(Ok((node_id, response))) = asked.join_next().await {
-            let Ok(status) = response else { continue };
-            if status.space.is_full {
-                full.get_or_insert((node_id, status.space));
+    /// Returns when an operation has space, or refuses it. For the leader.
+    pub(super) async fn await_space(
+        &self,
+        operation: &Operation,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        while let Some(((node_id, space), since)) = self.shortage().filter(|_| adds(operation)) {
+            if since.elapsed() >= WAIT_MAX {
+                let SpaceUse { used_bytes, limit_bytes, .. } = space;
+                return Err(RequestError::NoSpace { node_id, used_bytes, limit_bytes });
             }
+            if Instant::now() + WAIT_POLL >= self.engine.give_up_at(deadline)
+                || !self.engine.leads()
+            {
+                return Err(RequestError::Unavailable {
+                    reason: format!("member {node_id} is short of space"),
+                });
+            }
+            sleep(WAIT_POLL).await;
         }
-        full
+        Ok(())
     }
+
+    /// The member for which writes are held up, and since when.
+    fn shortage(&self) -> Option<((NodeId, SpaceUse), Instant)> {
+        let own = self.space();
+        if !own.is_full && !self.shortage.is_known.load(Relaxed) {
+            return None;
+        }
+        let mut known = self.shortage.known.lock();
+        let member = own.is_full.then_some((self.engine.node().node_id, own)).or(known.other);
+        known.since = member.map(|_| known.since.unwrap_or_else(Instant::now));
+        self.shortage.is_known.store(member.is_some(), Relaxed);
+        member.zip(known.since)
+    }
+}
+
+/// Returns which of the other members stops writes, if one does. `voters` includes the leader.
+fn stops_writes(others: &[NodeStatus], voters: usize) -> Option<(NodeId, SpaceUse)> {
+    let voting = others.iter().filter(|status| status.role != NodeRole::Learner);
+    let (short, able): (Vec<_>, Vec<_>) = voting.partition(|status| status.space.is_short());
+    let short = short.first().copied().filter(|_| 2 * (able.len() + 1) <= voters);
+    let member = others.iter().find(|status| status.space.is_full).or(short)?;
+    Some((member.node_id, member.space))
 }
 
 /// Whether an operation can make the state larger for good.

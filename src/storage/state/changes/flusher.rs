@@ -86,6 +86,7 @@ fn flush(core: &StateCore) -> Result<(), StorageError> {
     core.hooks.state_committed(changes, started.elapsed().as_secs_f64());
     let pending = flushing.compaction_pending(frozen.position.removable_revision());
     core.control.set_compacting(pending.is_some());
+    core.removed_revision.store(frozen.position.removable_revision(), Ordering::Relaxed);
     Ok(())
 }
 

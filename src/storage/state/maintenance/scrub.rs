@@ -153,11 +153,7 @@ fn files(core: &StateCore) -> Result<Pass, StorageError> {
         match read_through(core, &file) {
             Ok(true) => {}
             Ok(false) => return Ok(Pass::Stopped),
-            Err(error) if error.is_damage() => {
-                tracing::error!(%error, "a snapshot is damaged; it is given up");
-                core.hooks.snapshot_damaged(&error);
-                core.snapshots.discard(&file);
-            }
+            Err(error) if error.is_damage() => core.discard_damaged(&file, &error),
             Err(error) => return Err(error),
         }
     }

@@ -93,6 +93,10 @@ impl FlushControl {
         self.wake.notify_one();
     }
 
+    pub(crate) fn is_compacting(&self) -> bool {
+        self.lock().compacting
+    }
+
     /// Asks the flusher to end. Returns false when it was asked before.
     pub(crate) fn stop(&self) -> bool {
         let first = !std::mem::replace(&mut self.lock().stopping, true);

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use super::control::FlushControl;
 use super::head::{Applied, Frozen, Head, PeerAddrs, Position};
 use super::scrub_control::ScrubControl;
-use super::space::Measured;
+use super::space::{Measured, Space};
 use super::whole_entries::WholeEntries;
 use crate::storage::layout::meta::{BackfillMark, CompactionProgress};
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
@@ -28,7 +28,7 @@ use crate::storage::state::read::view::{OpenView, View};
 use crate::storage::state::records::epoch::EpochDirectory;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
-use crate::types::{AccessTables, LogId, NodeRegistry, SpaceUse};
+use crate::types::{AccessTables, LogId, NodeRegistry};
 
 /// See the module's head.
 pub(crate) struct StateCore {
@@ -55,11 +55,13 @@ pub(crate) struct StateCore {
     pub(crate) slow_batches: AtomicU32,
     /// How long the last step of a staged delete took to be applied, in microseconds.
     pub(crate) delete_step_us: AtomicU64,
+    /// The compact revision that the flusher has last seen.
+    pub(crate) removed_revision: AtomicU64,
     pub(crate) open_views: Arc<AtomicUsize>,
     pub(crate) scrub: ScrubControl,
     pub(crate) snapshots: SnapshotStore,
     /// Held by whoever writes a snapshot file: one at a time, and those who wait share it.
-    pub(crate) exporting: tokio::sync::Mutex<Exporting>,
+    pub(crate) exporting: tokio::sync::Mutex<()>,
     /// A received state that was built and waits to be made the current one.
     pub(crate) prepared: Mutex<Option<PreparedEpoch>>,
     pub(crate) applying: tokio::sync::Mutex<RecentKeys>,
@@ -68,13 +70,6 @@ pub(crate) struct StateCore {
     pub(crate) building: Mutex<()>,
     pub(crate) flushing: Mutex<FlushState>,
     pub(crate) head: RwLock<Head>,
-}
-
-/// What belongs to whoever writes a snapshot file.
-#[derive(Debug, Default)]
-pub(crate) struct Exporting {
-    /// Written, and not yet given to consensus, which takes it for its next snapshot.
-    pub(crate) for_consensus: Option<SnapshotFile>,
 }
 
 /// What belongs to whoever flushes.
@@ -101,9 +96,6 @@ impl FlushState {
         }
     }
 }
-
-// Every lock below survives a panic of its holder: each holder changes what is behind it in steps
-// that are whole by themselves, and a thread that panics is reported as a failure of the store.
 
 impl StateCore {
     pub(crate) fn head(&self) -> RwLockReadGuard<'_, Head> {
@@ -155,7 +147,7 @@ impl StateCore {
     }
 
     /// The room as it is now, with `coming_bytes` more that are on their way. Cheap.
-    pub(crate) fn space(&self, coming_bytes: u64) -> SpaceUse {
+    pub(crate) fn space(&self, coming_bytes: u64) -> Space {
         let unflushed_bytes = self.unflushed_bytes.load(Ordering::Relaxed) as u64;
         self.measured.space(unflushed_bytes + coming_bytes)
     }
@@ -165,6 +157,13 @@ impl StateCore {
         if error.is_damaged_state(self.directory.path()) {
             self.hooks.state_damaged(error);
         }
+    }
+
+    /// Gives up a snapshot that cannot be read. The state has everything that it held.
+    pub(crate) fn discard_damaged(&self, file: &SnapshotFile, error: &StorageError) {
+        tracing::error!(%error, "a snapshot is damaged; it is given up");
+        self.hooks.snapshot_damaged(error);
+        self.snapshots.discard(file);
     }
 
     /// Takes the changes since the last flush out of the way of new ones; none when there are none. Between
@@ -208,6 +207,7 @@ impl StateCore {
         let compact_revision = self.head().position.removable_revision();
         self.control.set_backfilling(flushing.backfill.map(|_| Duration::ZERO));
         self.control.set_compacting(flushing.compaction_pending(compact_revision).is_some());
+        self.removed_revision.store(compact_revision, Ordering::Relaxed);
     }
 
     /// Waits until `done` holds, which is looked at after every flush; refuses as

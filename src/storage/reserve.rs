@@ -1,0 +1,36 @@
+//! A file that holds some of the disk back, so that a node can still start, and be cleaned up, after
+//! another program has filled the rest. It has blocks but no length, so copies of it take no space.
+
+use std::fs::{self, File};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::Path;
+
+use super::budget::{margin, reserve_file};
+use super::environment::{allocate_after, disk_room};
+use super::names::RESERVE;
+
+/// Removes the file from a data directory when the disk is full. Blocks.
+pub fn release_if_full(data_dir: &Path) {
+    let is_full = disk_room(data_dir)
+        .is_ok_and(|room| room.free_bytes < reserve_file(room.total_bytes) / 8 * 3);
+    if is_full && fs::remove_file(data_dir.join(RESERVE)).is_ok() {
+        tracing::warn!("the disk is full; released the reserved space");
+    }
+}
+
+/// Releases the space when it is needed, and reserves it when there is plenty. Blocks.
+pub(super) fn tend(data_dir: &Path) {
+    let path = data_dir.join(RESERVE);
+    if fs::metadata(&path).is_ok_and(|file| file.blocks() > 0) {
+        return release_if_full(data_dir);
+    }
+    let Ok(room) = disk_room(data_dir) else { return };
+    if room.free_bytes > 2 * margin(room.total_bytes) {
+        let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path);
+        if let Err(error) =
+            file.and_then(|file| allocate_after(&file, 0, reserve_file(room.total_bytes)))
+        {
+            tracing::debug!(%error, "no space is reserved");
+        }
+    }
+}

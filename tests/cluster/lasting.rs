@@ -1,0 +1,172 @@
+//! Faults that do not heal: a healthy majority keeps serving, and what can catch up does.
+
+use std::fs;
+use std::time::Duration;
+
+use chainfire::types::MemberRole;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+
+use crate::distances::behind_proxies;
+use crate::harness::{Cluster, Holds, Link, dump, eventually};
+use crate::join::{metric, put_all};
+
+/// Overwrites one key with `bytes` of random values in all.
+async fn overwrite(cluster: &Cluster, bytes: usize) {
+    let (client, mut random) = (cluster.client(), StdRng::seed_from_u64(1));
+    let mut value = vec![0; 64 << 10];
+    for _ in 0..bytes / value.len() {
+        random.fill_bytes(&mut value);
+        client.put("key", value.clone()).await.expect("history gives way");
+    }
+    assert_eq!(client.get("key").await.expect("read").expect("put").value, value);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_gives_way_to_the_quota_of_the_leader_or_of_one_follower() {
+    for limited in [0, 1] {
+        let mut cluster = Cluster::new(3);
+        cluster.nodes[limited].set_config("[storage]\nquota_bytes = 16777216\n");
+        cluster.start_all();
+        let client = cluster.client();
+        eventually("n1 leads", async || client.cluster().move_leader(Some("n1".into())).await.ok())
+            .await;
+        overwrite(&cluster, 48 << 20).await;
+        assert!(cluster.status_of(limited).await.expect("it runs").compact_revision > 0);
+    }
+}
+
+#[cfg(debug_assertions)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_log_or_apply_hangs_hands_over() {
+    for place in ["log.before_commit", "state.apply"] {
+        let mut cluster = Cluster::new(3);
+        let holds = Holds::new(cluster.directory());
+        holds.govern(&mut cluster.nodes[0]);
+        cluster.start_all();
+        let client = cluster.client();
+        eventually("n1 leads", async || client.cluster().move_leader(Some("n1".into())).await.ok())
+            .await;
+        holds.hold(place);
+        let follower = cluster.client_of(1);
+        follower.put("during", place).timeout(Duration::from_secs(30)).await.expect("put");
+        eventually("another member leads", async || {
+            cluster.status_of(1).await?.leader_id.filter(|id| *id != 1)
+        })
+        .await;
+        follower.put("after", place).await.expect("put");
+        holds.release(place);
+        cluster.wait_converged().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_slept_through_changes_elect_a_member_they_do_not_know() {
+    let mut cluster = Cluster::start(3);
+    let (client, learner) = (cluster.client(), cluster.join("n4"));
+    eventually("a demotion", async || client.cluster().demote("n4").await.ok()).await;
+    eventually("n4 knows", async || {
+        let members = cluster.client_of(learner).cluster().members().await.ok()?;
+        members.iter().any(|member| member.role == MemberRole::Learner).then_some(())
+    })
+    .await;
+    let newcomer = cluster.add_joining("n5");
+    cluster.nodes[newcomer].set_config("learner = true\n");
+    cluster.nodes[2].kill();
+    cluster.nodes[learner].kill();
+    cluster.nodes[newcomer].start();
+    cluster.nodes[newcomer].wait_ready();
+    eventually("a replacement", async || client.cluster().replace("1", "n5").await.ok()).await;
+    cluster.client_of(newcomer).put("before", "1").await.expect("put");
+    cluster.nodes[1].kill();
+    cluster.nodes[0].kill();
+    // The learner first, so that it is there to say "unknown".
+    cluster.nodes[learner].start();
+    cluster.nodes[learner].wait_logged("the peer is not reached").await;
+    cluster.nodes[2].start();
+    let client = cluster.client_of(newcomer);
+    eventually("n3 and n5 are a majority", async || client.put("after", "1").await.ok()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_snapshot_is_rebuilt_when_a_follower_or_a_new_member_needs_it() {
+    let mut cluster = Cluster::new(3);
+    for node in &mut cluster.nodes {
+        node.set_config("[raft]\nlog_bytes_max = 2097152\n[storage]\nscrub_bytes_per_second = 0\n");
+    }
+    cluster.start_all();
+    let client = cluster.client();
+    let damage = async |cluster: &Cluster| {
+        for (place, node) in cluster.nodes.iter().enumerate().filter(|(_, node)| node.is_running())
+        {
+            let snapshot = cluster.client_of(place);
+            eventually("a snapshot", async || snapshot.snapshot().open().await.ok()).await;
+            for file in fs::read_dir(node.data_dir.join("snapshots")).expect("listed").flatten() {
+                let Ok(mut bytes) = fs::read(file.path()) else { continue };
+                let middle = bytes.len() / 2;
+                bytes[middle] ^= 1;
+                let file = fs::File::options().write(true).open(file.path());
+                let _removed_meanwhile =
+                    file.and_then(|mut file| std::io::Write::write_all(&mut file, &bytes));
+            }
+        }
+    };
+    cluster.nodes[2].kill();
+    put_all(&client, 96, 64 << 10).await;
+    let leader = cluster.leader().await;
+    let is_purged = async || {
+        (metric(&cluster.nodes[leader], "chainfire_raft_purged_log_index") > 50.0).then_some(())
+    };
+    eventually("the log is purged", is_purged).await;
+    damage(&cluster).await;
+    cluster.nodes[2].restart();
+    cluster.wait_converged().await;
+    damage(&cluster).await;
+    let joined = cluster.join("n4");
+    assert!(
+        dump(&cluster.client_of(joined)).await.expect("read") == dump(&client).await.expect("read")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_behind_a_thin_link_catches_up() {
+    let (cluster, proxies) = behind_proxies(Link::Open).await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    proxies[follower].set(Link::Cut);
+    put_all(&cluster.client_of(leader), 40, 64 << 10).await;
+    put_all(&cluster.client_of(leader), 2, 1 << 20).await;
+    proxies[follower].set(Link::Slow(400_000));
+    cluster.wait_converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_was_removed_while_it_was_damaged_ends_its_repair() {
+    let mut cluster = Cluster::start(3);
+    assert!(cluster.nodes[2].terminate().success());
+    let client = cluster.client();
+    eventually("a removal", async || client.cluster().remove("3").await.ok()).await;
+    for epoch in fs::read_dir(cluster.nodes[2].data_dir.join("state")).expect("listed").flatten() {
+        let _not_an_epoch = fs::File::options()
+            .write(true)
+            .open(epoch.path().join("data.mdb"))
+            .and_then(|file| file.set_len(4_096));
+    }
+    cluster.nodes[2].start();
+    assert_eq!(cluster.nodes[2].wait_exit().code(), Some(13), "{}", cluster.nodes[2].log());
+    assert!(cluster.nodes[2].log().contains("repairing the state"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_joins_and_defragments_within_16_gib_of_address_space() {
+    let mut cluster = Cluster::of_one();
+    let client = cluster.client();
+    put_all(&client, 16, 64 << 10).await;
+    let joining = cluster.add_joining("n2");
+    cluster.nodes[joining].address_space = Some(16 << 30);
+    cluster.nodes[joining].start();
+    cluster.nodes[joining].wait_ready();
+    let joined = cluster.client_of(joining);
+    eventually("a defragmentation", async || joined.cluster().defragment().await.ok()).await;
+    assert!(dump(&joined).await.expect("read") == dump(&client).await.expect("read"));
+}
