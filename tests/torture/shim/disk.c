@@ -8,6 +8,9 @@
 //
 // With TORTURE_DISK_LIES=1 syncs return at once and are not noted: nothing is ever safe.
 //
+// TORTURE_DISK_SLOW names a file. While it exists, every sync and every synchronous write takes
+// as many seconds longer as the file has bytes. This does not need TORTURE_DISK.
+//
 // Not covered: writes through a shared mapping. The product makes none (LMDB's WRITE_MAP is off).
 
 #define _GNU_SOURCE
@@ -56,6 +59,7 @@ static size_t directory_bytes;
 static char log_path[PATH_MAX];
 static int log_fd = -1;
 static int lies;
+static const char *slow_path;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 
 #define REAL(name, type, ...)                                                                      \
@@ -84,6 +88,7 @@ REAL(rmdir, int, const char *)
 __attribute__((constructor(102))) static void start(void) {
     const char *wanted = getenv("TORTURE_DISK");
     const char *log = getenv("TORTURE_DISK_LOG");
+    slow_path = getenv("TORTURE_DISK_SLOW");
     if (!wanted || !log)
         return;
     snprintf(directory, sizeof directory, "%s", wanted);
@@ -216,8 +221,17 @@ static uint64_t total_bytes(const struct iovec *parts, int count) {
     return total;
 }
 
+static void delay(int fd, int is_sync) {
+    struct stat marker;
+    int saved = errno;
+    if (slow_path && stat(slow_path, &marker) == 0 && (is_sync || fcntl(fd, F_GETFL) & O_DSYNC))
+        sleep((unsigned)marker.st_size);
+    errno = saved;
+}
+
 #define WRITE(call, where, length)                                                                 \
     struct stat status;                                                                            \
+    delay(fd, 0);                                                                                  \
     if ((length) == 0 || !watched(fd, &status))                                                    \
         return call;                                                                               \
     uint64_t at = before_write(fd, &status, (where), (length));                                    \
@@ -267,6 +281,7 @@ int ftruncate64(int fd, off_t size) { return ftruncate(fd, size); }
 static int synced(int fd, int (*sync)(int)) {
     struct stat status;
     char path[PATH_MAX];
+    delay(fd, 1);
     if (log_fd < 0 || fstat(fd, &status) != 0 || !path_of(fd, path))
         return sync(fd);
     if (lies)

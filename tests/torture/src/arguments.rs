@@ -31,6 +31,10 @@ pub struct Arguments {
     pub seconds: u64,
     /// How many, where a command counts.
     pub count: u64,
+    /// How much `small-disks` writes.
+    pub mib: u64,
+    /// The one row of `lasting` to run.
+    pub only: Option<String>,
     pub bin: PathBuf,
     /// The binary of the previous release. When it is given, the nodes start with it.
     pub previous: Option<PathBuf>,
@@ -57,6 +61,9 @@ const USAGE: &str = "usage: torture list
        torture plan [options]          what `mix` would do
        torture flips [options]         --count single-bit flips in what a node has on its disk
        torture planted [options]       each fault the binary was built with, and the same without
+       torture lasting [--only ROW]    faults that never heal; the majority must keep serving
+       torture small-disks [--mib N]   overwrites on disks of 1 GiB
+       torture soak --seconds N        memory, disk and descriptors must level off
        torture sessions|sessions-client [options]
        torture etcd                    distances and outages for etcd (ETCD_BIN: its folder)
 options: --seed N  --seconds N  --count N  --bin PATH  --load PERCENT  --fault NAME
@@ -70,6 +77,8 @@ impl Arguments {
             seed: 20_261_127,
             seconds: 30,
             count: 300,
+            mib: 20 * 1_024,
+            only: None,
             bin: std::env::var_os("CHAINFIRE_BIN").unwrap_or_else(|| "chainfire".into()).into(),
             previous: None,
             workload: "all".into(),
@@ -88,6 +97,8 @@ impl Arguments {
                 "--seed" => parsed.seed = number(&value()?)?,
                 "--seconds" => parsed.seconds = number(&value()?)?,
                 "--count" => parsed.count = number(&value()?)?,
+                "--mib" => parsed.mib = number(&value()?)?,
+                "--only" => parsed.only = Some(value()?),
                 "--load" => parsed.load = number(&value()?)?.max(1),
                 "--bin" => parsed.bin = value()?.into(),
                 "--previous" => parsed.previous = Some(value()?.into()),

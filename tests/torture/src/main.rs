@@ -7,6 +7,7 @@
 //! - `check`: what must be true of what was noted; `mutate`: that the checks can fail
 //! - `flips`: single-bit flips, counted by what became of them
 //! - `run`: one run from start to verdict; `mix`: many in turn
+//! - `lasting`: faults that never heal; `small_disks`, `soak`: long runs; `etcd`: their gRPC client
 //! - `planted`: faults that a binary was built with are found; `replicated_clock`: watched
 //! - `sessions`, `rival`: two questions asked apart
 //!
@@ -15,8 +16,10 @@
 mod arguments;
 mod check;
 mod cluster;
+mod etcd;
 mod flips;
 mod history;
+mod lasting;
 mod mix;
 mod mutate;
 mod nemesis;
@@ -27,6 +30,8 @@ mod replicated_clock;
 mod rival;
 mod run;
 mod sessions;
+mod small_disks;
+mod soak;
 mod system;
 mod workload;
 mod world;
@@ -66,6 +71,7 @@ fn command(arguments: &Arguments) -> Result<bool, String> {
             mix::print(&mix::plan(arguments));
             return Ok(true);
         }
+        "lasting" if arguments.only.is_none() => return lasting::run_all(arguments),
         _ => {}
     }
     prepare()?;
@@ -73,6 +79,9 @@ fn command(arguments: &Arguments) -> Result<bool, String> {
         "mix" => mix::run(arguments),
         "flips" => in_runtime(flips::run(arguments)),
         "planted" => in_runtime(planted::run(arguments)),
+        "lasting" => in_runtime(lasting::run_one(arguments)),
+        "small-disks" => in_runtime(small_disks::run(arguments)),
+        "soak" => in_runtime(soak::run(arguments)),
         "etcd" => rival::run(),
         "sessions" => in_runtime(sessions::through_protocol(arguments)),
         "sessions-client" => in_runtime(sessions::through_client(arguments)),

@@ -1,6 +1,6 @@
 //! A switch in user space: every node has a network namespace with one TUN device, whose other
-//! end is here. Each directed link can be blocked, lossy, slow, or send twice; and a link may be
-//! stuck for some connections only.
+//! end is here. Each directed link can be blocked, lossy, slow, thin, or send twice; and a link
+//! may be stuck for some connections only.
 //!
 //! The kernel of a build machine often has no `netem`, and this knows its own seed.
 
@@ -21,6 +21,8 @@ const FIRST_SLOT: u8 = 10;
 const CLIENTS: u8 = 100;
 const PACKET_BYTES_MAX: usize = 65_536;
 const PROTOCOL_TCP: u8 = 6;
+/// A thin link drops the packets that would wait longer than this.
+const QUEUE_MAX: Duration = Duration::from_millis(200);
 
 /// What happens on the way from one to another.
 #[derive(Clone, Copy, Default, Debug, PartialEq)]
@@ -32,6 +34,8 @@ pub struct Link {
     pub duplicate: u32,
     pub delay_us: u32,
     pub jitter_us: u32,
+    /// 0 = unlimited. A limited link ignores `duplicate` and the delays.
+    pub bytes_per_second: u32,
     /// Of TCP connections those whose port is `stuck` modulo `STUCK_OF` get nothing through: one
     /// lane of two peers hangs, the others go on.
     pub stuck: Option<u16>,
@@ -40,8 +44,15 @@ pub struct Link {
 /// Connections are told apart by their ephemeral port modulo this.
 pub const STUCK_OF: u16 = 3;
 
-pub const BLOCK: Link =
-    Link { block: true, loss: 0, duplicate: 0, delay_us: 0, jitter_us: 0, stuck: None };
+pub const BLOCK: Link = Link {
+    block: true,
+    loss: 0,
+    duplicate: 0,
+    delay_us: 0,
+    jitter_us: 0,
+    bytes_per_second: 0,
+    stuck: None,
+};
 
 impl Link {
     pub fn slow(delay_us: u64, jitter_us: u64) -> Self {
@@ -166,6 +177,8 @@ impl Network {
 
     fn pump(&self, from: usize, mut rng: Rng) {
         let mut buffer = vec![0u8; PACKET_BYTES_MAX];
+        // When each thin link will have sent what is queued on it.
+        let mut idle_at = vec![Instant::now(); self.devices.len()];
         while let Ok(n) = (&self.devices[from]).read(&mut buffer) {
             if n == 0 {
                 return;
@@ -178,15 +191,22 @@ impl Network {
                 self.dropped.fetch_add(1, Memory::Relaxed);
                 continue;
             }
+            if link.bytes_per_second > 0 {
+                let now = Instant::now();
+                if idle_at[to] < now + QUEUE_MAX {
+                    let takes = Duration::from_secs(n as u64) / link.bytes_per_second;
+                    idle_at[to] = idle_at[to].max(now) + takes;
+                    self.send_at(idle_at[to], to, packet);
+                }
+                continue;
+            }
             let twice = link.duplicate > 0 && rng.below(1000) < u64::from(link.duplicate);
             for _ in 0..1 + usize::from(twice) {
                 if link.delay_us == 0 && link.jitter_us == 0 {
                     self.send(to, packet);
                 } else {
                     let delay = u64::from(link.delay_us) + rng.below(u64::from(link.jitter_us) + 1);
-                    let at = Reverse(Instant::now() + Duration::from_micros(delay));
-                    self.late.lock().unwrap().push(Late { at, to, packet: packet.to_vec() });
-                    self.wake.notify_one();
+                    self.send_at(Instant::now() + Duration::from_micros(delay), to, packet);
                 }
             }
         }
@@ -195,6 +215,11 @@ impl Network {
     fn send(&self, to: usize, packet: &[u8]) {
         // A full queue or a device that is down drops packets, as networks do.
         let _ = (&self.devices[to]).write(packet);
+    }
+
+    fn send_at(&self, at: Instant, to: usize, packet: &[u8]) {
+        self.late.lock().unwrap().push(Late { at: Reverse(at), to, packet: packet.to_vec() });
+        self.wake.notify_one();
     }
 
     fn deliver(&self) {

@@ -1,14 +1,24 @@
 //! Disks of our own: small file systems that can be full, stall, and lose their power.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 
 use super::{Cluster, Disk, Loss};
 use crate::system::shell;
 
-/// How large a small file system is.
-const FILE_SYSTEM_BYTES: &str = "256M";
+/// A frozen file system, which is thawed when this is dropped or the harness dies: a process that
+/// waits for it cannot be killed.
+pub struct Hang(Child);
+
+impl Drop for Hang {
+    fn drop(&mut self) {
+        // Waiting closes the input of the shell, which then thaws.
+        let _ = self.0.wait();
+    }
+}
 
 impl Cluster {
     /// The directory under which a slot's data directories lie.
@@ -16,10 +26,10 @@ impl Cluster {
         self.root.join(format!("disk{slot}"))
     }
 
-    pub(super) fn make_file_system(&mut self, slot: usize) -> Result<(), String> {
+    pub(super) fn make_file_system(&mut self, slot: usize, mib: u64) -> Result<(), String> {
         let disk = self.disk_root(slot).display().to_string();
         shell(&format!(
-            "mkdir -p {disk} && truncate -s {FILE_SYSTEM_BYTES} {disk}.img && \
+            "mkdir -p {disk} && truncate -s {mib}M {disk}.img && \
              mkfs.ext4 -q -F {disk}.img && mount -o loop {disk}.img {disk}"
         ))
     }
@@ -39,6 +49,33 @@ impl Cluster {
         let disk = self.disk_root(slot);
         // To let go on what does not stall is no fault.
         let _ = Command::new("fsfreeze").arg(flag).arg(disk).status();
+    }
+
+    /// Stops every write to the disk under a slot for as long as the result lives.
+    pub fn freeze_disk(&self, slot: usize) -> Result<Hang, String> {
+        let disk = self.disk_root(slot).display().to_string();
+        let mut thaw = Command::new("sh");
+        thaw.args(["-c", &format!("read _; fsfreeze -u {disk}")]);
+        // Its own process group keeps Ctrl-C away from it.
+        let thaw = thaw.stdin(Stdio::piped()).process_group(0).spawn();
+        let hang = Hang(thaw.map_err(|error| error.to_string())?);
+        shell(&format!("fsfreeze -f {disk}")).map(|()| hang)
+    }
+
+    /// The file whose existence makes the shim delay the syncs of a slot.
+    pub(super) fn slow_marker(&self, slot: usize) -> PathBuf {
+        self.disk_root(slot).with_extension("slow")
+    }
+
+    /// Every sync of a slot takes so many seconds from now on.
+    pub fn slow_disk(&self, slot: usize, seconds: usize) {
+        let marker = vec![0; seconds];
+        fs::write(self.slow_marker(slot), marker).expect("the directory of the run is writable");
+    }
+
+    /// The space that the files of a slot occupy now.
+    pub fn disk_bytes(&self, slot: usize) -> u64 {
+        occupied_bytes(&self.disk_root(slot))
     }
 
     /// Leaves no byte free.
@@ -87,4 +124,11 @@ impl Cluster {
             self.surprise(error);
         }
     }
+}
+
+/// Files that are removed during the walk count as empty.
+fn occupied_bytes(path: &Path) -> u64 {
+    let below = fs::read_dir(path).into_iter().flatten().flatten();
+    let own = fs::metadata(path).map_or(0, |metadata| metadata.blocks() * 512);
+    own + below.map(|entry| occupied_bytes(&entry.path())).sum::<u64>()
 }

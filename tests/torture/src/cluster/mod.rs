@@ -24,7 +24,8 @@ use crate::run;
 use crate::world::Shared;
 use clocks::Clock;
 
-pub use processes::End;
+pub use disks::Hang;
+pub use processes::{End, REFUSALS};
 pub use unsynced::Loss;
 
 /// The variable that says which mended fault is back (`src/failpoint.rs` of the crate).
@@ -54,6 +55,8 @@ pub struct Machines {
     /// Places for nodes.
     pub slots: usize,
     pub disk: Disk,
+    /// The size of a [`Disk::FileSystem`].
+    pub disk_mib: u64,
     pub own_clocks: bool,
     /// Configuration of every node.
     pub config: &'static str,
@@ -62,8 +65,16 @@ pub struct Machines {
 impl Machines {
     /// Nodes on loopback and plain directories.
     pub const fn plain(initial_members: usize, slots: usize) -> Self {
-        let disk = Disk::Plain;
-        Self { switch: false, initial_members, slots, disk, own_clocks: false, config: "" }
+        let (disk, disk_mib) = (Disk::Plain, 256);
+        Self {
+            switch: false,
+            initial_members,
+            slots,
+            disk,
+            disk_mib,
+            own_clocks: false,
+            config: "",
+        }
     }
 
     pub const fn switched(self) -> Self {
@@ -72,6 +83,11 @@ impl Machines {
 
     pub const fn on(self, disk: Disk) -> Self {
         Self { disk, ..self }
+    }
+
+    /// Each node has a file system of this size.
+    pub const fn on_mib(self, disk_mib: u64) -> Self {
+        Self { disk: Disk::FileSystem, disk_mib, ..self }
     }
 
     pub const fn with_clocks(self) -> Self {
@@ -212,7 +228,10 @@ impl Cluster {
             damaged: None,
             refusals: 0,
         });
-        if machines.disk == Disk::FileSystem { self.make_file_system(slot) } else { Ok(()) }
+        if machines.disk == Disk::FileSystem {
+            self.make_file_system(slot, machines.disk_mib)?;
+        }
+        Ok(())
     }
 
     fn host(&self, slot: usize) -> String {
@@ -229,6 +248,10 @@ impl Cluster {
 
     pub fn http_addr(&self, slot: usize) -> String {
         format!("{}:{}", self.host(slot), FIRST_PORT + 2 + slot * 10)
+    }
+
+    pub fn etcd_addr(&self, slot: usize) -> String {
+        format!("{}:{}", self.host(slot), FIRST_PORT + 3 + slot * 10)
     }
 
     pub fn say(&mut self, what: impl Into<String>) {
@@ -279,6 +302,42 @@ impl Cluster {
     pub fn client_of_all(&self, timeout_ms: u64, attempt_ms: u64, follow: bool) -> Client {
         let all: Vec<usize> = (0..self.slots.len()).collect();
         self.client(&all, timeout_ms, attempt_ms, follow)
+    }
+
+    /// Starts the initial members and waits until each answers a linearizable read.
+    pub async fn bootstrap(&mut self) -> Result<(), String> {
+        for slot in 0..self.initial_members {
+            self.start(slot);
+        }
+        for slot in 0..self.initial_members {
+            let read = self.client(&[slot], 30_000, 1_000, false).get("ready").await;
+            read.map_err(|error| format!("n{slot}: {error}: {}", self.log_tail(slot, 3)))?;
+        }
+        self.admin = Some(self.client_of_all(800, 400, false));
+        Ok(())
+    }
+
+    /// Ends the nodes and prints the surprises and panics; returns whether there were none. The
+    /// logs are kept if there were, or with `keep`.
+    pub fn finish(mut self, keep: bool) -> bool {
+        self.look();
+        self.stop_all();
+        self.unmount_all();
+        let mut findings = std::mem::take(&mut self.surprises);
+        findings.extend(self.log_summary().panics);
+        for finding in &findings {
+            println!("    {finding}");
+        }
+        // Leftovers in a temporary directory are no finding.
+        if findings.is_empty() && !keep {
+            let _ = fs::remove_dir_all(&self.root);
+            return true;
+        }
+        for slot in (0..self.slots.len()).filter(|_| !keep) {
+            let _ = fs::remove_file(self.disk_root(slot).with_extension("img"));
+        }
+        println!("    logs kept in {}", self.root.display());
+        findings.is_empty()
     }
 
     /// Everything is put right: the network, the clocks, the frozen, the dead.

@@ -14,7 +14,7 @@ use crate::system;
 const RESTART_AFTER: Duration = Duration::from_millis(500);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// Exit codes with which a node refuses by name (docs/operations.md lists them).
-const REFUSALS: std::ops::RangeInclusive<i32> = 10..=29;
+pub const REFUSALS: std::ops::RangeInclusive<i32> = 10..=29;
 /// A command that failed says why in its last line, which begins so.
 const FAILED: i32 = 1;
 const FAILED_BEGINS: &str = "chainfire: ";
@@ -67,7 +67,8 @@ impl Cluster {
             .arg(&place.dir)
             .args(["--listen-client", &self.client_addr(slot)])
             .args(["--listen-peer", &self.peer_addr(slot)])
-            .args(["--listen-http", &self.http_addr(slot), "--listen-etcd", "off"])
+            .args(["--listen-http", &self.http_addr(slot)])
+            .args(["--listen-etcd", &self.etcd_addr(slot)])
             .args(["--listen-metrics", "off", "--cluster-key"])
             .arg(self.root.join("keys/cluster-key.toml"));
         match &place.join {
@@ -81,7 +82,11 @@ impl Cluster {
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         let clock = self.clocks[slot].as_ref().map(|clock| clock.path().to_owned());
         let noted = matches!(self.slots[slot].disk, Disk::Noted | Disk::Lying);
-        if clock.is_some() || noted {
+        let can_be_slow = self.slots[slot].disk == Disk::FileSystem;
+        if can_be_slow {
+            command.env("TORTURE_DISK_SLOW", self.slow_marker(slot));
+        }
+        if clock.is_some() || noted || can_be_slow {
             command.env("LD_PRELOAD", env!("TORTURE_SHIM"));
         }
         if let Some(clock) = clock {

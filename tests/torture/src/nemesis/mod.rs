@@ -28,9 +28,10 @@ use std::time::Instant;
 
 use crate::cluster::{Cluster, Disk, Machines};
 use crate::random::{Rng, Stream};
-use members::Upset;
 
-pub use damage::{FileKind, files, flip_bit};
+pub use damage::{BLOCK_BYTES, FileKind, files, flip_bit};
+pub use members::{Upset, await_join, leave};
+pub use operator::join_anew;
 
 type Strike = for<'a> fn(&'a mut Cluster, &'a mut Rng) -> Pin<Box<dyn Future<Output = ()> + 'a>>;
 

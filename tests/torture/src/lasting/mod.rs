@@ -1,0 +1,106 @@
+//! Faults that never heal, and the check that runs during them.
+//!
+//! While a healthy majority is connected, no client may pause for longer than [`PAUSE_MAX`], and no
+//! lease that is being renewed may expire. Each row has a new cluster in a process of its own.
+
+mod clients;
+mod faults;
+
+use std::process::Command;
+use std::time::Duration;
+
+use crate::arguments::Arguments;
+use crate::cluster::{Cluster, Hang};
+use crate::random::{Rng, Stream};
+use crate::system;
+use crate::world::World;
+use clients::Clients;
+use faults::{ROWS, Row};
+
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// How long the clients are observed after the fault: longer than an unrenewed lease lives.
+const OBSERVE: Duration = Duration::from_secs(12);
+
+/// What a fault works on.
+struct Scene {
+    /// Before `c`, because the nodes can only be killed once it is dropped.
+    hang: Option<Hang>,
+    c: Cluster,
+    rng: Rng,
+    victim: usize,
+}
+
+/// Runs every row; returns whether all passed.
+pub fn run_all(arguments: &Arguments) -> Result<bool, String> {
+    let program = std::env::current_exe().map_err(|error| error.to_string())?;
+    println!("seed {}; the longest pause of any client, at most {PAUSE_MAX:?}", arguments.seed);
+    let mut failed = 0;
+    for row in ROWS {
+        let mut command = Command::new(&program);
+        command
+            .args(["lasting", "--only", row.name, "--seed", &arguments.seed.to_string(), "--bin"])
+            .arg(&arguments.bin)
+            .args(arguments.trace.then_some("--trace"))
+            .args(arguments.keep.then_some("--keep"));
+        system::confine(&mut command, None);
+        failed += usize::from(!command.status().map_err(|error| error.to_string())?.success());
+    }
+    println!("{} passed, {failed} failed", ROWS.len() - failed);
+    Ok(failed == 0)
+}
+
+/// Runs the row that `--only` names; returns whether it passed.
+pub async fn run_one(arguments: &Arguments) -> Result<bool, String> {
+    let Some(row) = ROWS.iter().find(|row| Some(row.name) == arguments.only.as_deref()) else {
+        let names: Vec<&str> = ROWS.iter().map(|row| row.name).collect();
+        return Err(format!("--only takes one of: {}", names.join(" ")));
+    };
+    let machines = row.fault.machines();
+    let c = Cluster::new(arguments, &machines, World::new(machines.slots, None, true))?;
+    let rng = Rng::stream(arguments.seed, Stream::Strikes, 0);
+    let mut scene = Scene { hang: None, c, rng, victim: 0 };
+    let summary = observe(&mut scene, row).await.unwrap_or_else(|error| {
+        scene.c.surprise(error);
+        "not measured".into()
+    });
+    let Scene { hang, mut c, .. } = scene;
+    c.look();
+    drop(hang);
+    let passed = c.surprises.is_empty() && c.log_summary().panics.is_empty();
+    println!("{:22} {:6} {summary}", row.name, if passed { "ok" } else { "FAILED" });
+    Ok(c.finish(arguments.keep))
+}
+
+/// Injects the fault under load and notes what is wrong as surprises; returns the longest pause.
+async fn observe(scene: &mut Scene, row: &Row) -> Result<String, String> {
+    scene.c.bootstrap().await?;
+    let leader = scene.c.leader().await.ok_or("no leader before the fault")?;
+    let follower = (leader + 1) % scene.c.initial_members;
+    let (victim, healthy) = if row.on_leader { (leader, follower) } else { (follower, leader) };
+    scene.victim = victim;
+    let value_bytes_max = row.fault.value_bytes_max();
+    let clients =
+        Clients::start(&scene.c, victim, healthy, value_bytes_max, &mut scene.rng).await?;
+
+    row.fault.inject(scene).await?;
+    let since = *scene.c.faults.last().expect("every fault notes its start");
+    if let Err(error) = row.fault.follow_up(scene).await {
+        scene.c.surprise(error);
+    }
+    let c = &mut scene.c;
+    let left = OBSERVE.saturating_sub(Duration::from_nanos(c.world.now() - since));
+    c.rest(left.as_millis() as u64).await;
+
+    let pauses = clients.pauses(since);
+    let describe = |(name, pause): &(String, Duration)| format!("{pause:.1?} {name}");
+    let late: Vec<String> =
+        pauses.iter().filter(|(_, pause)| *pause > PAUSE_MAX).map(describe).collect();
+    if !late.is_empty() {
+        c.surprise(format!("paused: {}", late.join("; ")));
+    }
+    if let Err(error) = clients.check_leases().await {
+        c.surprise(error);
+    }
+    let (name, pause) = pauses.iter().max_by_key(|(_, pause)| *pause).expect("there are clients");
+    Ok(format!("{:5.1} s  {name}", pause.as_secs_f64()))
+}
