@@ -62,10 +62,12 @@ class Node(launch.Node):
 class Cluster:
     """Some nodes of one system. A context: left, its processes and data are gone."""
 
+    node_type = Node
+
     def __init__(self, parent, node_count):
         self.directory = os.path.join(parent, self.system)
         os.mkdir(self.directory)
-        self.nodes = [Node(name, self.directory) for name in NODE_NAMES[:node_count]]
+        self.nodes = [self.node_type(name, self.directory) for name in NODE_NAMES[:node_count]]
 
     def __enter__(self):
         try:
