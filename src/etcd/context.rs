@@ -14,6 +14,8 @@ pub(super) struct Context {
     pub(super) within: Duration,
     /// Whether the client wants an error rather than wait while there is no leader.
     pub(super) needs_leader: bool,
+    /// Whether the client resumes an interrupted watch without its program noticing, as Go's does.
+    pub(super) resumes_watches: bool,
 }
 
 impl Context {

@@ -9,6 +9,7 @@
 //! - A write whose outcome is unknown is `DeadlineExceeded`: clients do not repeat it by themselves.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 
 use tonic::{Code, Status};
 
@@ -80,6 +81,19 @@ impl Failure {
     /// Creates an error that etcd does not have, with a text that says what to do.
     pub(super) fn told(code: Code, text: impl Into<String>) -> Self {
         Self { code, text: Cow::Owned(text.into()) }
+    }
+
+    /// Creates the end of a stream that clients open again, at another member if they know one.
+    pub(super) fn resumable(reason: &impl Display) -> Self {
+        Self::told(Code::Unavailable, format!("etcdserver: {reason}"))
+    }
+
+    /// Converts the error with which a watcher ends its stream. Another member may well have a leader.
+    pub(super) fn of_watcher(error: RequestError) -> Self {
+        match error {
+            RequestError::Unavailable { reason } => Self::resumable(&reason),
+            other => other.into(),
+        }
     }
 
     /// Returns gRPC's code.

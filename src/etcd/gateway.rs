@@ -75,6 +75,9 @@ pub(super) async fn serve(
         Err(failure) => return refuse(&failure),
     };
     match handler {
+        Handler::Unary(_) if context.needs_leader && !api.service.has_leader() => {
+            refuse(&Failure::NO_LEADER)
+        }
         Handler::Unary(handler) => {
             let response = timeout(context.within, handler(api, context, message)).await;
             let response = response.unwrap_or(Err(Failure::OUTCOME_UNKNOWN));

@@ -7,6 +7,7 @@ use futures_util::StreamExt;
 
 use super::context::Context;
 use super::failure::Failure;
+use super::interruption::interruptible;
 use super::message::{Framed, Requests, Response, Responses, decode, encode};
 use super::{
     Api, access, cluster, health, identity, kv, lease, maintenance, recipes, reflection, watch,
@@ -79,7 +80,7 @@ macro_rules! unary {
 }
 
 macro_rules! streaming {
-    ($name:literal, $paths:expr, $handler:path) => {
+    ($name:literal, $paths:expr, $handler:expr) => {
         Method {
             name: $name,
             paths: &$paths,
@@ -89,6 +90,16 @@ macro_rules! streaming {
                 responses.map(|response| response.map(|response| encode(&response))).boxed()
             }),
         }
+    };
+}
+
+/// A stream that has no end of its own.
+macro_rules! endless {
+    ($name:literal, $paths:expr, $handler:path) => {
+        streaming!($name, $paths, |api: Arc<Api>, context, requests| {
+            let service = Arc::clone(&api.service);
+            interruptible(service, context, |context| $handler(api, context, requests))
+        })
     };
 }
 
@@ -106,14 +117,14 @@ pub(super) static METHODS: &[Method] = &[
     unary!("etcdserverpb.KV/DeleteRange", ["/v3/kv/deleterange"], kv::delete_range),
     unary!("etcdserverpb.KV/Txn", ["/v3/kv/txn"], kv::txn),
     unary!("etcdserverpb.KV/Compact", ["/v3/kv/compaction"], kv::compact),
-    streaming!("etcdserverpb.Watch/Watch", ["/v3/watch"], watch::watch),
+    endless!("etcdserverpb.Watch/Watch", ["/v3/watch"], watch::watch),
     unary!("etcdserverpb.Lease/LeaseGrant", ["/v3/lease/grant"], lease::grant),
     unary!(
         "etcdserverpb.Lease/LeaseRevoke",
         ["/v3/lease/revoke", "/v3/kv/lease/revoke"],
         lease::revoke
     ),
-    streaming!("etcdserverpb.Lease/LeaseKeepAlive", ["/v3/lease/keepalive"], lease::keep_alive),
+    endless!("etcdserverpb.Lease/LeaseKeepAlive", ["/v3/lease/keepalive"], lease::keep_alive),
     unary!(
         "etcdserverpb.Lease/LeaseTimeToLive",
         ["/v3/lease/timetolive", "/v3/kv/lease/timetolive"],
@@ -183,8 +194,8 @@ pub(super) static METHODS: &[Method] = &[
     unary!("v3electionpb.Election/Proclaim", ["/v3/election/proclaim"], recipes::proclaim),
     unary!("v3electionpb.Election/Leader", ["/v3/election/leader"], recipes::leader),
     unary!("v3electionpb.Election/Resign", ["/v3/election/resign"], recipes::resign),
-    streaming!("v3electionpb.Election/Observe", ["/v3/election/observe"], recipes::observe),
+    endless!("v3electionpb.Election/Observe", ["/v3/election/observe"], recipes::observe),
     unary!("grpc.health.v1.Health/Check", [], health::check),
     streaming!("grpc.health.v1.Health/Watch", [], health::watch),
-    streaming!("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", [], reflection::info),
+    endless!("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", [], reflection::info),
 ];

@@ -30,6 +30,7 @@ mod gathered;
 mod grpc;
 mod health;
 mod identity;
+mod interruption;
 mod json;
 mod kv;
 mod lease;

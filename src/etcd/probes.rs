@@ -7,6 +7,7 @@ use tonic::body::Body;
 use super::Api;
 use super::api::ETCD_VERSION;
 use super::gateway::respond;
+use super::health::READ_MAX;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -22,17 +23,20 @@ pub(super) async fn get(api: &Api, path: &str) -> Response<Body> {
                 format!("{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{cluster}.0\"}}");
             respond(StatusCode::OK, JSON, version)
         }
-        "/health" if api.service.has_leader() => {
-            respond(StatusCode::OK, TEXT, "{\"health\":\"true\",\"reason\":\"\"}")
+        "/health" if !api.service.has_leader() => unhealthy("RAFT NO LEADER"),
+        "/health" if !api.service.catch_up(READ_MAX).await => {
+            unhealthy("RANGE ERROR:etcdserver: request timed out")
         }
-        "/health" => {
-            let reason = "{\"health\":\"false\",\"reason\":\"RAFT NO LEADER\"}";
-            respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, reason)
-        }
+        "/health" => respond(StatusCode::OK, TEXT, "{\"health\":\"true\",\"reason\":\"\"}"),
         "/metrics" => match api.metrics.scrape().await {
             Some(text) => respond(StatusCode::OK, METRICS, text),
             None => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, "no metrics\n"),
         },
         _ => respond(StatusCode::NOT_FOUND, TEXT, "404 page not found\n"),
     }
+}
+
+fn unhealthy(reason: &str) -> Response<Body> {
+    let body = format!("{{\"health\":\"false\",\"reason\":\"{reason}\"}}");
+    respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, body)
 }

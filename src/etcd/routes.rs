@@ -22,6 +22,12 @@ use super::{Api, gateway, grpc, probes, unary};
 /// Longest time that a client may ask for, and that a call waits for something to happen.
 const DEADLINE_MAX: Duration = Duration::from_secs(7 * 86_400);
 
+/// How a client asks for an error while there is no leader: over gRPC, and with JSON.
+const LEADER_HEADERS: [&str; 2] = ["hasleader", "grpc-metadata-hasleader"];
+
+/// What etcd's own client, clientv3, sends with every call.
+const GO_CLIENT_HEADER: &str = "client-api-version";
+
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
 /// See the module.
@@ -121,7 +127,10 @@ impl Routes {
         Context {
             caller: self.api.caller(headers, peer),
             within: deadline.unwrap_or(usual).min(DEADLINE_MAX),
-            needs_leader: headers.get("hasleader").is_some_and(|value| value == "true"),
+            needs_leader: LEADER_HEADERS
+                .iter()
+                .any(|name| headers.get(*name).is_some_and(|value| value == "true")),
+            resumes_watches: headers.contains_key(GO_CLIENT_HEADER),
         }
     }
 }

@@ -10,7 +10,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
 use super::admission::{Admission, ConnectionAdmission, Cost};
@@ -23,9 +23,11 @@ use super::naming::WriteNames;
 use super::observer::{RefusedRequest, RequestLog, RequestObserver};
 use super::reads::ReadRange;
 use super::session::Session;
+use super::trouble::EndsOn;
 use super::watch::Watcher;
 use crate::access::Action;
 use crate::actors::NodeReport;
+use crate::actors::watch::Trouble;
 use crate::rpc::api::{
     LeaseRequest, LeaseResponse, SnapshotOpenRequest, SnapshotOpened, SnapshotPiece,
     SnapshotReadRequest, WatchResponse, WriteRequest,
@@ -292,9 +294,9 @@ impl FrontEnd {
         self.run(&session, self.calls.audit, 0, within, work).await
     }
 
-    /// Waits until this node has applied what was acknowledged before, if that is known in time.
-    pub async fn catch_up(&self, within: Duration) {
-        let _may_be_old = self.backend.raft.read_barrier(Instant::now() + within).await;
+    /// Waits until this node has applied what was acknowledged before. Returns whether it has in time.
+    pub async fn catch_up(&self, within: Duration) -> bool {
+        self.backend.raft.read_barrier(Instant::now() + within).await.is_ok()
     }
 
     /// Opens a snapshot that contains everything acknowledged until now.
@@ -390,6 +392,16 @@ impl FrontEnd {
     /// Returns whether this node knows a leader.
     pub fn has_leader(&self) -> bool {
         self.backend.raft.progress().leader_id.is_some()
+    }
+
+    /// Returns when a stream that is opened now has to end.
+    pub fn trouble(&self, ends_on: EndsOn) -> impl Future<Output = Trouble> + Send + use<> {
+        Arc::clone(&self.backend).trouble(ends_on, Instant::now())
+    }
+
+    /// Follows whether this node is in trouble.
+    pub fn troubles(&self) -> watch::Receiver<Option<Trouble>> {
+        self.backend.watches.troubles()
     }
 
     /// Returns the main revision that this node has applied.

@@ -35,6 +35,7 @@ mod peers;
 mod reads;
 mod session;
 mod sharing;
+mod trouble;
 mod watch;
 
 pub use admission::{Admission, Cost, Share};
@@ -49,4 +50,5 @@ pub use pages::{Pages, at};
 pub use peers::{CallingPeer, PeerCalls};
 pub use reads::{RangeSizeRequest, SortedRangeRequest};
 pub use session::Session;
+pub use trouble::EndsOn;
 pub use watch::Watcher;

@@ -20,6 +20,7 @@ use tokio::sync::{Notify, watch};
 
 use super::index::WatchIndex;
 use super::one_watch::{ReadyWatches, Watch};
+use super::pulse::Trouble;
 use super::recent::{REVISION_BYTES_MAX, RecentEvents, RevisionEvents, bytes_of};
 use crate::machine::StateView as _;
 use crate::storage::StorageError;
@@ -38,7 +39,7 @@ pub struct WatchHub {
 #[derive(Default)]
 struct Shared {
     state: Mutex<HubState>,
-    closed: watch::Sender<bool>,
+    trouble: watch::Sender<Option<Trouble>>,
     first_added: Notify,
 }
 
@@ -57,15 +58,30 @@ impl WatchHub {
         self.shared.state.lock()
     }
 
-    /// Ends every wait for something to tell: the node stops.
+    /// Ends every stream: the node stops.
     pub fn close(&self) {
-        self.shared.closed.send_replace(true);
+        self.shared.trouble.send_replace(Some(Trouble::Stopping));
     }
 
-    /// Returns when the hub is closed.
-    pub(crate) async fn closed(&self) {
-        // The sender lives as long as the hub.
-        let _ = self.shared.closed.subscribe().wait_for(|closed| *closed).await;
+    /// Follows whether the node is in trouble. That is checked for as long as anybody follows it.
+    pub(crate) fn troubles(&self) -> watch::Receiver<Option<Trouble>> {
+        self.shared.trouble.subscribe()
+    }
+
+    /// Whether there is a stream that would hear of trouble, or trouble that may be over.
+    pub(super) fn needs_pulse(&self) -> bool {
+        let trouble = *self.shared.trouble.borrow();
+        match trouble {
+            Some(trouble) => trouble != Trouble::Stopping,
+            None => self.shared.trouble.receiver_count() > 0 || self.watches() > 0,
+        }
+    }
+
+    /// Reports trouble, or that there is none. Returns whether that is a change.
+    pub(super) fn report(&self, trouble: Option<Trouble>) -> bool {
+        self.shared.trouble.send_if_modified(|known| {
+            *known != Some(Trouble::Stopping) && std::mem::replace(known, trouble) != trouble
+        })
     }
 
     /// Returns when a hub without watches has got one. Only one task may wait here.

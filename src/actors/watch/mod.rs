@@ -2,11 +2,13 @@
 //!
 //! Reading order: [`WatchHub`] (how changes meet watches), `one_watch` (one watch and how far it is),
 //! `index` (which watches want a key), `quota` (how many there may be), `recent` (the events of the
-//! last revisions). What a caller may ask of it is in `service::watch`.
+//! last revisions), `pulse` (whether this node keeps up). What a caller may ask of it is in
+//! `service::watch`.
 
 mod hub;
 mod index;
 mod one_watch;
+mod pulse;
 mod quota;
 mod recent;
 
@@ -17,6 +19,7 @@ use tokio::time::sleep;
 
 pub use hub::WatchHub;
 pub(crate) use one_watch::{ReadyWatches, Watch};
+pub use pulse::Trouble;
 
 use super::raft::RaftHandle;
 use crate::runtime::{Tasks, blocking};
@@ -58,6 +61,7 @@ impl Actor for WatchActor {
         _myself: ActorRef<WatchMessage>,
         args: WatchArgs,
     ) -> Result<(), ActorProcessingErr> {
+        args.tasks.run_loop("pulse", pulse::check(args.raft.clone(), args.hub.clone()));
         args.tasks.run_loop("feed", feed(args.raft, args.hub));
         Ok(())
     }

@@ -34,6 +34,8 @@ pub(super) struct Candidate {
     pub(super) entered_at: u64,
     /// What the key had as its value before, when it was there already.
     pub(super) value_before: Option<Bytes>,
+    /// Whether the client knows the lease, and so can find its place again.
+    pub(super) can_resume: bool,
     keeps_key: bool,
 }
 
@@ -89,13 +91,24 @@ impl Candidate {
             key,
             revision: known.as_ref().map_or(entered.revision, |pair| pair.create_revision),
             entered_at: entered.revision,
+            can_resume: true,
             keeps_key: known.is_some(),
             value_before: known.map(|pair| pair.value),
         })
     }
 
     /// Waits until the key is the first. Returns the revision at which that was seen.
+    ///
+    /// A wait that this node cannot continue leaves the key in the queue. The client asks another
+    /// member and finds its place again; a removal from here might then take the key of a holder.
     pub(super) async fn wait(&mut self) -> Result<u64, Failure> {
+        let waited = self.wait_for_turn().await;
+        let is_interrupted = waited.as_ref().is_err_and(|it| it.code() == Code::Unavailable);
+        self.keeps_key |= is_interrupted && self.can_resume;
+        waited
+    }
+
+    async fn wait_for_turn(&mut self) -> Result<u64, Failure> {
         loop {
             let (before, seen_at) = self.one_before().await?;
             let Some(before) = before else { break };
@@ -141,7 +154,9 @@ impl Candidate {
             return Err(reason.into());
         }
         // An ended watch is a reason to look again as well.
-        while watcher.next(ASK, EVENTS_BYTES).await?.updates.is_empty() {}
+        while watcher.next(ASK, EVENTS_BYTES).await.map_err(Failure::of_watcher)?.updates.is_empty()
+        {
+        }
         Ok(())
     }
 }

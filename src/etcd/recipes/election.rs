@@ -21,6 +21,7 @@ use crate::etcd::wire::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
+use crate::service::EndsOn;
 use crate::types::{
     CreateWatch, KeyRange, KeyValue, Operation, OperationResponse, PutRequest, RangeRequest, Sort,
     SortOrder, SortTarget, TxnOperation, TxnRequest, WatchUpdate,
@@ -157,15 +158,18 @@ async fn follow(
         let _ = send.send(Ok(response)).await;
     };
     let (mut leader, revision) = find(api, context, name).await?;
-    let watcher = api.service.watcher(context.caller()?);
+    let watcher = api.service.watcher(context.caller()?).ending_on(EndsOn::Lag);
     let start_revision = revision + 1;
     let watch = CreateWatch { start_revision, ..CreateWatch::new(0, candidates(name)) };
-    watcher.create(vec![watch], Instant::now() + api.timeout).await?;
+    let created = watcher.create(vec![watch], Instant::now() + api.timeout).await?;
+    if let Some(WatchUpdate::Ended { reason, .. }) = created.into_iter().next() {
+        return Err(reason.into());
+    }
     if let Some(leader) = &leader {
         tell(leader.clone(), revision).await;
     }
     loop {
-        for update in watcher.next(ASK, EVENTS_BYTES).await?.updates {
+        for update in watcher.next(ASK, EVENTS_BYTES).await.map_err(Failure::of_watcher)?.updates {
             let events = match update {
                 WatchUpdate::Events { events, .. } => events,
                 WatchUpdate::Ended { reason, .. } => return Err(reason.into()),

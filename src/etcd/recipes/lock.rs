@@ -24,9 +24,11 @@ pub(in crate::etcd) async fn lock(
     request: LockRequest,
 ) -> Result<LockResponse, Failure> {
     let LockRequest { name, lease } = request;
-    let lease = if lease == 0 { api.grant(context, LEASE_SECONDS).await? } else { lease };
+    let has_lease = lease != 0;
+    let lease = if has_lease { lease } else { api.grant(context, LEASE_SECONDS).await? };
     let entered = Candidate::enter(api, context, name, lease, Bytes::new()).await;
     let mut candidate = entered.map_err(as_recipe)?;
+    candidate.can_resume = has_lease;
     let revision = candidate.wait().await?;
     Ok(LockResponse { header: api.header(revision), key: candidate.key.clone() })
 }

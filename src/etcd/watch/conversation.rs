@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::fragments::cut;
 use crate::etcd::Api;
@@ -20,7 +20,7 @@ use crate::etcd::wire::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::rpc::api;
-use crate::service::Watcher;
+use crate::service::{EndsOn, Watcher};
 use crate::types::{CreateWatch, KeyRange, RequestError, WatchEnd, WatchEvent, WatchUpdate};
 
 /// About how much is read for one response, in bytes.
@@ -31,12 +31,6 @@ const REVISION_BYTES_MIN: usize = 4 * UPDATE_BYTES;
 
 /// How long nothing happens until it is looked whether anybody is to be told so.
 const QUIET: Duration = Duration::from_secs(30);
-
-/// How long there may be no leader until clients are told that want to know: a few elections.
-const LEADERLESS_MAX: Duration = Duration::from_secs(3);
-
-/// How often it is looked whether there is one.
-const LEADER_LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// After which time without events a watch is told how far it is, if it asked for that.
 const PROGRESS_EVERY: Duration = Duration::from_secs(600);
@@ -50,7 +44,6 @@ pub(super) struct Conversation {
     /// None: who asks is not known, for this reason.
     watcher: Result<Arc<Watcher>, Failure>,
     timeout: Duration,
-    needs_leader: bool,
     send: mpsc::Sender<Result<WatchResponse, Failure>>,
     watches: HashMap<i64, Watching>,
     /// The id for the next watch whose client names none.
@@ -95,13 +88,16 @@ impl Conversation {
     ) -> Self {
         let bytes_max =
             usize::try_from(api.range_bytes_max).unwrap_or(usize::MAX).max(REVISION_BYTES_MIN);
-        let watcher = context.caller().map(|caller| api.service.watcher(caller));
+        // On etcd a watch outlasts the loss of the quorum, and programs rely on that. One that asks
+        // for a leader is ended by `interruption`, in the words that it expects.
+        let moves_unnoticed = context.resumes_watches && !context.needs_leader;
+        let ends_on = if moves_unnoticed { EndsOn::AnyTrouble } else { EndsOn::Lag };
+        let watcher = context.caller().map(|caller| api.service.watcher(caller).ending_on(ends_on));
         let watcher = watcher.map(|watcher| Arc::new(watcher.with_whole_revisions(bytes_max)));
         Self {
             timeout: api.timeout,
             api,
             watcher,
-            needs_leader: context.needs_leader,
             send,
             watches: HashMap::new(),
             next_id: 0,
@@ -116,7 +112,6 @@ impl Conversation {
         let mut is_doing = false;
         let mut updates = self.updates();
         let gone = self.send.clone();
-        let mut leaderless = self.leaderless();
         loop {
             // All of them go on at the same time: the watcher may wait for the one that adds or ends a
             // watch, and that one for the watcher. First things first, so that events follow the
@@ -124,7 +119,6 @@ impl Conversation {
             let said = tokio::select! {
                 biased;
                 () = gone.closed() => return,
-                () = &mut leaderless => self.end(Failure::NO_LEADER).await,
                 Some(done) = &mut doing, if is_doing => {
                     is_doing = false;
                     self.on_done(done).await
@@ -155,23 +149,6 @@ impl Conversation {
                 return;
             }
         }
-    }
-
-    /// Ends when there was no leader for a while, if the client wants to know that.
-    fn leaderless(&self) -> BoxFuture<'static, ()> {
-        if !self.needs_leader {
-            return Box::pin(std::future::pending());
-        }
-        let api = Arc::clone(&self.api);
-        Box::pin(async move {
-            let mut led = Instant::now();
-            while led.elapsed() < LEADERLESS_MAX {
-                sleep(LEADER_LOOK_EVERY).await;
-                if api.service.has_leader() {
-                    led = Instant::now();
-                }
-            }
-        })
     }
 
     /// The next updates of the watches.
@@ -287,7 +264,7 @@ impl Conversation {
                 self.say(WatchResponse { header, watch_id, created, ..Default::default() }).await
             }
             Ok(Some(WatchUpdate::Events { .. }) | None) => Ok(()),
-            Err(error) => self.end(interrupted(error)).await,
+            Err(error) => self.end(Failure::of_watcher(error)).await,
         }
     }
 
@@ -319,7 +296,7 @@ impl Conversation {
     ) -> Result<(), Gone> {
         let api::WatchResponse { updates, progress_revision } = match updated {
             Ok(response) => response,
-            Err(error) => return self.end(interrupted(error)).await,
+            Err(error) => return self.end(Failure::of_watcher(error)).await,
         };
         for update in updates {
             match update {
@@ -410,12 +387,6 @@ impl Conversation {
         let _ = self.send.send(Err(failure)).await;
         Err(Gone)
     }
-}
-
-/// Why a stream ends whose watches cannot go on here. Another node may well have a leader.
-fn interrupted(error: RequestError) -> Failure {
-    let failure = Failure::from(error);
-    if failure == Failure::NO_LEADER { Failure::STOPPED } else { failure }
 }
 
 /// The text with which etcd refuses a watch. Clients search in it.

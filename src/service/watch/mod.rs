@@ -11,6 +11,7 @@
 //!   while the caller does not wait.
 //! - A response has a bounded size, whatever was there before each change: it holds one change at
 //!   least, and no more than fit.
+//! - A caller does not wait on a node that is in trouble (`service::trouble`).
 //! - An update that was made and did not reach the caller is lost with all its watches: a caller that
 //!   gave up on a call makes them anew, from where each was.
 
@@ -31,9 +32,10 @@ use super::limits::{
     WATCH_RESPONSE_BYTES, WATCH_WAIT_MAX, WATCHES_ENDED_AT_ONCE_MAX, WATCHES_PER_CALLER_MAX,
 };
 use super::session::Session;
+use super::trouble::EndsOn;
 use crate::access::Action;
 use crate::actors::AuthView;
-use crate::actors::watch::{ReadyWatches, Watch};
+use crate::actors::watch::{ReadyWatches, Trouble, Watch};
 use crate::machine::{self, StateView as _};
 use crate::rpc::api::{WatchRequest, WatchResponse};
 use crate::runtime::blocking;
@@ -57,6 +59,8 @@ pub struct Watcher {
     waiting: Mutex<watch::Receiver<Arc<AuthView>>>,
     /// Whether that call is to answer at once.
     report_asked: AtomicBool,
+    ends_on: EndsOn,
+    opened: Instant,
 }
 
 #[derive(Default)]
@@ -91,6 +95,8 @@ impl Session {
             watches: Mutex::default(),
             waiting: Mutex::new(rights),
             report_asked: AtomicBool::new(false),
+            ends_on: EndsOn::AnyTrouble,
+            opened: Instant::now(),
         }
     }
 }
@@ -106,6 +112,13 @@ impl Watcher {
     pub fn with_whole_revisions(mut self, bytes_max: usize) -> Self {
         let metrics = self.backend().metrics.clone();
         self.watches.get_mut().whole = Some(WholeRevisions::new(bytes_max, metrics));
+        self
+    }
+
+    /// Sets which trouble fails a wait for updates. Default: any.
+    #[must_use]
+    pub fn ending_on(mut self, ends_on: EndsOn) -> Self {
+        self.ends_on = ends_on;
         self
     }
 
@@ -232,8 +245,8 @@ impl Watcher {
     /// What there is to tell, about `bytes_max` of it; waits for it until `wait` has passed.
     ///
     /// # Errors
-    /// The state cannot be read; another call of the caller waits already; or an earlier call was given
-    /// up while it took updates: then the watches must be made anew.
+    /// The node is in trouble; the state cannot be read; another call of the caller waits already; or
+    /// an earlier call was given up while it took updates: then the watches must be made anew.
     pub async fn next(
         &self,
         wait: Duration,
@@ -245,6 +258,7 @@ impl Watcher {
         let give_up = Instant::now() + wait;
         self.session.catch_up(true, give_up).await?;
         let (mut key_ended, mut has_ended) = (pin!(self.session.key_ended()), false);
+        let mut trouble = pin!(Arc::clone(self.backend()).trouble(self.ends_on, self.opened));
         loop {
             let mut watches = self.watches.lock().await;
             if rights.has_changed().unwrap_or(false) {
@@ -272,7 +286,7 @@ impl Watcher {
                     has_ended = true;
                     rights.mark_changed();
                 }
-                () = self.backend().watches.closed() => return Err(stopping()),
+                trouble = &mut trouble => return Err(trouble.into()),
                 () = sleep_until(give_up) => {
                     return Ok(WatchResponse { updates, progress_revision });
                 }
@@ -400,7 +414,7 @@ impl Watcher {
             return Ok(Step::Nothing);
         }
         let place = self.backend().long_reads.clone().acquire_owned().await;
-        let place = place.map_err(|_| stopping())?;
+        let place = place.map_err(|_| Trouble::Stopping)?;
         let watch = Arc::clone(watch);
         let read = blocking(move || {
             let _place = place;
@@ -429,8 +443,4 @@ impl Drop for Watcher {
 
 fn denied(error: &RequestError) -> WatchEnd {
     WatchEnd::PermissionDenied { reason: error.to_string() }
-}
-
-fn stopping() -> RequestError {
-    RequestError::Unavailable { reason: "the node is stopping".to_owned() }
 }
