@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use super::connection::Connection;
 use super::retry::backoff;
 use crate::entropy;
-use crate::rpc::transport::ConnectOptions;
+use crate::rpc::transport::{ConnectError, ConnectOptions, HandshakeError, Refusal};
 use crate::types::limits::SHARING_MAX;
 use crate::types::{ClusterId, NodeId};
 
@@ -76,6 +76,25 @@ struct Opening {
     failures: u32,
     not_before: Option<Instant>,
     last_error: String,
+}
+
+/// Why there is no connection to an endpoint.
+#[derive(Debug)]
+pub(super) struct NotOpened {
+    pub(super) reason: String,
+    /// What the node said, if one answered.
+    pub(super) refusal: Option<Refusal>,
+}
+
+impl From<ConnectError> for NotOpened {
+    fn from(error: ConnectError) -> Self {
+        let reason = error.to_string();
+        let refusal = match error {
+            ConnectError::Handshake { source: HandshakeError::Refused(it), .. } => Some(it),
+            _ => None,
+        };
+        Self { reason, refusal }
+    }
 }
 
 impl Pool {
@@ -169,7 +188,7 @@ impl Pool {
     }
 
     /// A connection to the endpoint that nobody else uses.
-    pub(super) async fn connect_apart(&self, endpoint: usize) -> Result<Connection, String> {
+    pub(super) async fn connect_apart(&self, endpoint: usize) -> Result<Connection, NotOpened> {
         self.open(&self.endpoints[endpoint]).await
     }
 
@@ -231,24 +250,24 @@ impl Pool {
                 drop(current);
                 place.opening().succeeded(&endpoint.address);
             }
-            Err(reason) => place.opening().failed(reason),
+            Err(error) => place.opening().failed(error.reason),
         }
     }
 
-    async fn open(&self, endpoint: &Endpoint) -> Result<Connection, String> {
+    async fn open(&self, endpoint: &Endpoint) -> Result<Connection, NotOpened> {
         let cluster_id = self.cluster_id.get().copied();
         let options = ConnectOptions { cluster_id, ..self.options.clone() };
         let under_way = Arc::clone(&self.under_way);
-        let opened = Connection::open(&endpoint.address, &options, under_way).await;
-        let connection = opened.map_err(|error| error.to_string())?;
+        let connection = Connection::open(&endpoint.address, &options, under_way).await?;
         // Two first connections at once may have been to two clusters.
         let found = connection.cluster_id();
         let expected = *self.cluster_id.get_or_init(|| found);
         if found != expected {
-            return Err(format!(
+            let reason = format!(
                 "{} belongs to cluster {found}, the other endpoints to {expected}; name the endpoints of one cluster",
                 endpoint.address
-            ));
+            );
+            return Err(NotOpened { reason, refusal: None });
         }
         self.note_time(connection.time_ms());
         Ok(connection)

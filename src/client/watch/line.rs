@@ -17,13 +17,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::changes::Changes;
 use super::position::Position;
 use super::queue::Writer;
+use super::search::Search;
 use super::shared::{NewWatch, Refusal};
 use crate::client::connection::Connection;
+use crate::client::error::Failure;
 use crate::client::handle::Client;
 use crate::client::retry::backoff;
 use crate::entropy;
@@ -31,11 +33,15 @@ use crate::rpc::api::{WatchRequest, WatchResponse};
 use crate::rpc::transport::call_context;
 use crate::types::{CreateWatch, WatchEnd, WatchId, WatchUpdate};
 
-/// How long a node waits for something to tell. Whoever is silent for longer is given up.
-const WAIT: Duration = Duration::from_secs(5);
+/// How long a node waits for something to tell. Then it says that there is nothing.
+const WAIT: Duration = Duration::from_millis(1_500);
 
-/// How long a call may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a call may take. A node that is silent for longer is frozen or out of reach.
+const PATIENCE_MIN: Duration = Duration::from_millis(3_500);
+
+/// How long a call may take after one that ran out of time, until the watches have caught up: a large
+/// response on a thin link is no silence.
+const PATIENCE_MAX: Duration = Duration::from_secs(10);
 
 /// The wait before the next connection; doubles up to [`RECONNECT_MAX`].
 const RECONNECT_MIN: Duration = Duration::from_millis(10);
@@ -83,8 +89,14 @@ struct Progress {
     revision: u64,
 }
 
-/// A call under way; the error says why there is no response.
-type Calling = Pin<Box<dyn Future<Output = Result<WatchResponse, String>> + Send>>;
+/// Why a call has no response.
+struct Unanswered {
+    reason: String,
+    is_late: bool,
+}
+
+/// A call under way.
+type Calling = Pin<Box<dyn Future<Output = Result<WatchResponse, Unanswered>> + Send>>;
 
 /// The task's state.
 struct Line {
@@ -103,6 +115,7 @@ struct Line {
     progress: Progress,
     endpoint: usize,
     failures: u32,
+    patience: Duration,
 }
 
 impl Line {
@@ -119,18 +132,27 @@ impl Line {
             calls: 0,
             progress: Progress::default(),
             failures: 0,
+            patience: PATIENCE_MIN,
         }
     }
 
     async fn run(mut self) {
+        let mut search = Search::new(self.client.inner.pool.len());
         loop {
-            let connected = self.client.inner.pool.connect_apart(self.endpoint).await;
-            let reason = match connected {
-                Ok(connection) => match self.serve(&connection).await {
-                    Ok(()) => return,
-                    Err(reason) => reason,
-                },
-                Err(reason) => reason,
+            let reason = match self.client.inner.pool.connect_apart(self.endpoint).await {
+                Ok(connection) => {
+                    search.found();
+                    match self.serve(&connection).await {
+                        Ok(()) => return,
+                        Err(reason) => reason,
+                    }
+                }
+                Err(error) => {
+                    if let Some(failure) = search.failed(self.endpoint, error.refusal) {
+                        self.give_up(&failure);
+                    }
+                    error.reason
+                }
             };
             self.endpoint = self.client.inner.pool.leave(self.endpoint);
             self.interrupted(&reason);
@@ -148,23 +170,30 @@ impl Line {
         let client = self.client.clone();
         let (mut changing, mut waiting): (Option<Calling>, Option<Calling>) = (None, None);
         loop {
+            let patience = self.patience;
             if changing.is_none() {
-                changing = self.next_change().map(|request| call(connection, request));
+                changing = self.next_change().map(|request| call(connection, request, patience));
             }
             if waiting.is_none() && self.stands() {
                 self.calls += 1;
                 let wait_ms = u64::try_from(WAIT.as_millis()).unwrap_or(u64::MAX);
-                waiting = Some(call(connection, WatchRequest { wait_ms, ..Default::default() }));
+                let request = WatchRequest { wait_ms, ..Default::default() };
+                waiting = Some(call(connection, request, patience));
             }
             tokio::select! {
                 response = of(&mut changing) => {
                     changing = None;
-                    self.take(response?.updates);
+                    let response = self.answered(response)?;
+                    self.take(response.updates);
                 }
                 response = of(&mut waiting) => {
                     waiting = None;
+                    let response = self.answered(response)?;
                     self.failures = 0;
-                    self.told(response?);
+                    if response.progress_revision.is_some() {
+                        self.patience = PATIENCE_MIN;
+                    }
+                    self.told(response);
                 }
                 Some(watch) = self.handed.recv() => self.add(watch),
                 () = client.inner.watches.changed.notified() => self.look_at_readers(),
@@ -173,6 +202,19 @@ impl Line {
                 return Ok(());
             }
         }
+    }
+
+    /// Returns the response of a call, or why there is none.
+    fn answered(
+        &mut self,
+        response: Result<WatchResponse, Unanswered>,
+    ) -> Result<WatchResponse, String> {
+        response.map_err(|Unanswered { reason, is_late }| {
+            if is_late {
+                self.patience = PATIENCE_MAX;
+            }
+            reason
+        })
     }
 
     /// Whether a watch stands at the node, as far as is known.
@@ -288,7 +330,14 @@ impl Line {
         let Some(entry) = self.remove(id) else { return };
         match entry.started {
             Some(started) => drop(started.send(Err(Refusal::Ended(reason)))),
-            None => entry.writer.end(reason),
+            None => entry.writer.end(Failure::WatchEnded(reason)),
+        }
+    }
+
+    /// Ends the watches that have begun: no endpoint will continue them.
+    fn give_up(&mut self, failure: &Failure) {
+        for (_, entry) in self.watches.extract_if(|_, entry| entry.started.is_none()) {
+            entry.writer.end(failure.clone());
         }
     }
 
@@ -377,20 +426,22 @@ impl Entry {
     }
 }
 
-fn call(connection: &Connection, request: WatchRequest) -> Calling {
+fn call(connection: &Connection, request: WatchRequest, patience: Duration) -> Calling {
     let store = connection.calls().clone();
     Box::pin(async move {
-        match timeout(PATIENCE, store.watch(call_context(PATIENCE), request)).await {
-            Ok(Ok(Ok(response))) => Ok(response),
-            Ok(Ok(Err(refusal))) => Err(refusal.to_string()),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_elapsed) => Err(format!("no answer within {PATIENCE:?}")),
-        }
+        let sent = Instant::now();
+        let reason = match timeout(patience, store.watch(call_context(patience), request)).await {
+            Ok(Ok(Ok(response))) => return Ok(response),
+            Ok(Ok(Err(refusal))) => refusal.to_string(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_elapsed) => format!("no answer within {patience:?}"),
+        };
+        Err(Unanswered { reason, is_late: sent.elapsed() >= patience })
     })
 }
 
 /// The response of a call; never, when there is none.
-async fn of(call: &mut Option<Calling>) -> Result<WatchResponse, String> {
+async fn of(call: &mut Option<Calling>) -> Result<WatchResponse, Unanswered> {
     match call {
         Some(call) => call.await,
         None => pending().await,

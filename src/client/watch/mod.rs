@@ -8,6 +8,7 @@ mod line;
 mod list;
 mod position;
 mod queue;
+mod search;
 pub(super) mod shared;
 
 use std::time::Duration;
@@ -20,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::call::{Call, Request};
 use super::error::{Error, Failure};
 use super::handle::Client;
-use crate::types::{CreateWatch, KeyRange, WatchEnd};
+use crate::types::{CreateWatch, KeyRange};
 pub use changes::Changes;
 pub use list::Listed;
 use queue::{Reader, queue};
@@ -83,7 +84,7 @@ impl WatchCall {
 pub struct Watch {
     client: Client,
     changes: Reader,
-    end: Option<WatchEnd>,
+    end: Option<Failure>,
     revision: u64,
 }
 
@@ -92,7 +93,9 @@ impl Watch {
     ///
     /// # Errors
     /// The watch has ended: what it should tell was compacted, or the right to read was taken away.
-    /// What befalls nodes and connections is no error: the watch goes on at another one.
+    /// [`Failure::Refused`] says that the endpoints now belong to another cluster, as after a restore:
+    /// list the keys again with a new client. What else befalls nodes and connections is no error: the
+    /// watch goes on at another one.
     pub async fn next(&mut self) -> Result<Changes, Error> {
         match self.changes.read().await {
             Some(Ok((changes, is_awaited))) => {
@@ -104,10 +107,10 @@ impl Watch {
             }
             Some(Err(end)) => {
                 self.end = Some(end.clone());
-                Err(Failure::WatchEnded(end).into())
+                Err(end.into())
             }
             None => match &self.end {
-                Some(end) => Err(Failure::WatchEnded(end.clone()).into()),
+                Some(end) => Err(end.clone().into()),
                 None => {
                     let reason = "the runtime that the watch began in has ended".to_owned();
                     Err(Failure::Unavailable { reason }.into())

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tokio::sync::mpsc;
 
 use super::changes::Changes;
-use crate::types::{WatchEnd, WatchEvent};
+use crate::client::error::Failure;
+use crate::types::WatchEvent;
 
 /// Bytes that may wait for a reader. A watch whose reader is further behind is ended at the node,
 /// and made anew from where it was once half of them are read.
@@ -24,14 +25,14 @@ struct Shared {
 /// The end that the node's updates go into.
 #[derive(Debug)]
 pub(super) struct Writer {
-    told: mpsc::UnboundedSender<Result<Changes, WatchEnd>>,
+    told: mpsc::UnboundedSender<Result<Changes, Failure>>,
     shared: Arc<Shared>,
 }
 
 /// The end that the caller reads from.
 #[derive(Debug)]
 pub(super) struct Reader {
-    told: mpsc::UnboundedReceiver<Result<Changes, WatchEnd>>,
+    told: mpsc::UnboundedReceiver<Result<Changes, Failure>>,
     shared: Arc<Shared>,
 }
 
@@ -53,7 +54,7 @@ impl Writer {
     }
 
     /// Says that the watch has ended.
-    pub(super) fn end(self, reason: WatchEnd) {
+    pub(super) fn end(self, reason: Failure) {
         let _ = self.told.send(Err(reason));
     }
 
@@ -80,7 +81,7 @@ impl Writer {
 impl Reader {
     /// The next changes, and whether the writer waits for the room that they leave. None after the
     /// end, or when the writer is gone.
-    pub(super) async fn read(&mut self) -> Option<Result<(Changes, bool), WatchEnd>> {
+    pub(super) async fn read(&mut self) -> Option<Result<(Changes, bool), Failure>> {
         let changes = match self.told.recv().await? {
             Ok(changes) => changes,
             Err(reason) => return Some(Err(reason)),
