@@ -52,4 +52,6 @@ mod slow;
 mod spare;
 mod strangers;
 mod together;
+#[cfg(all(debug_assertions, feature = "etcd"))]
+mod trouble;
 mod watching;

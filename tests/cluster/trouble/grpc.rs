@@ -1,0 +1,110 @@
+//! A small gRPC client whose streams stay open in both directions, as those of real clients do.
+
+use std::task::{Context, Poll};
+
+use chainfire::etcd::wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, stream};
+use hyper::client::conn::http2::{SendRequest, handshake};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message;
+use tokio::net::TcpStream;
+use tonic::body::Body;
+use tonic::client::{Grpc, GrpcService};
+use tonic::{Request, Status, Streaming};
+use tonic_prost::ProstCodec;
+
+use super::heard;
+use crate::harness::{Node, root_credentials};
+
+/// One connection, logged in as root.
+#[derive(Clone)]
+pub struct Etcd {
+    grpc: Grpc<Transport>,
+    headers: Vec<(&'static str, String)>,
+}
+
+#[derive(Clone)]
+struct Transport(SendRequest<Body>);
+
+impl GrpcService<Body> for Transport {
+    type ResponseBody = hyper::body::Incoming;
+    type Error = hyper::Error;
+    type Future = BoxFuture<'static, hyper::Result<http::Response<Self::ResponseBody>>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<hyper::Result<()>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        Box::pin(self.0.send_request(request))
+    }
+}
+
+impl Etcd {
+    pub async fn connect(node: &Node) -> Self {
+        let address = node.etcd.expect("a listener");
+        let socket = TokioIo::new(TcpStream::connect(address).await.expect("connected"));
+        let (requests, connection) = handshake(TokioExecutor::new(), socket).await.expect("HTTP/2");
+        tokio::spawn(connection);
+        let origin = format!("http://{address}").parse().expect("a URI");
+        let etcd = Self { grpc: Grpc::with_origin(Transport(requests), origin), headers: vec![] };
+        let root = root_credentials();
+        let (name, password) = (root.access_key_id.clone(), root.secret_access_key.expose().into());
+        let login = AuthenticateRequest { name, password };
+        let login: Result<AuthenticateResponse, _> =
+            etcd.call("/etcdserverpb.Auth/Authenticate", login).await;
+        etcd.with("token", &login.expect("logged in").token)
+    }
+
+    /// The same connection, with one more header on each call.
+    pub fn with(&self, name: &'static str, value: &str) -> Self {
+        let mut etcd = self.clone();
+        etcd.headers.push((name, value.to_owned()));
+        etcd
+    }
+
+    /// Sends one request and waits for its response.
+    pub async fn call<Q, R>(&self, path: &'static str, message: Q) -> Result<R, Status>
+    where
+        Q: Message + 'static,
+        R: Message + Default + 'static,
+    {
+        let (mut grpc, path) = (self.grpc.clone(), path.parse().expect("a path"));
+        grpc.ready().await.expect("connected");
+        let response = grpc.unary(self.request(message), path, ProstCodec::default());
+        Ok(heard("a response", response).await?.into_inner())
+    }
+
+    /// Opens a stream with one request.
+    pub async fn open<Q, R>(&self, path: &'static str, message: Q) -> Streaming<R>
+    where
+        Q: Message + 'static,
+        R: Message + Default + 'static,
+    {
+        let (mut grpc, path) = (self.grpc.clone(), path.parse().expect("a path"));
+        grpc.ready().await.expect("connected");
+        let request = self.request(stream::iter([message]).chain(stream::pending()));
+        grpc.streaming(request, path, ProstCodec::default()).await.expect("opened").into_inner()
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        for (name, value) in &self.headers {
+            request.metadata_mut().insert(*name, value.parse().expect("ASCII"));
+        }
+        request
+    }
+}
+
+/// Returns the next message of a stream.
+pub async fn next<R>(stream: &mut Streaming<R>) -> R {
+    heard("a message", stream.message()).await.expect("no error").expect("no end")
+}
+
+/// Returns the text of the `Unavailable` with which a stream ends next.
+pub async fn end<R: std::fmt::Debug>(stream: &mut Streaming<R>) -> String {
+    let status = heard("the stream ends", stream.message()).await.expect_err("an error");
+    assert_eq!(status.code(), tonic::Code::Unavailable, "{status}");
+    status.message().to_owned()
+}

@@ -1,0 +1,94 @@
+//! The native client's watches and lock waiters, and watches over HTTP.
+
+use chainfire::auth::{AmzDate, CLIENT_SERVICE, Presign};
+use chainfire::client::{Error, Failure};
+use chainfire::types::KeyRange;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+
+use super::{Fault, LONG, Scene, heard};
+use crate::backup::{done, text};
+use crate::harness::{Cluster, Node, root_credentials};
+
+async fn a_watch_and_a_lock_waiter_move(fault: Fault) {
+    let scene = Scene::start().await;
+    let healthy = scene.cluster.client_of(scene.leader);
+    let held = healthy.lock("lock").ttl(LONG).await.expect("it is free");
+    let client = scene.client_at_victim();
+    let mut watch = client.watch(KeyRange::single("missed")).await.expect("the cluster serves");
+    // Its lease does not expire meanwhile, and no renewal makes the client change nodes.
+    let waiter = client.lock("lock").ttl(LONG);
+    let waiter = tokio::spawn(async move { waiter.await });
+    scene.wait_watched(2.0).await;
+    scene.inflict(fault).await;
+    held.release().await.expect("a majority is there");
+
+    let lock = heard("the lock is handed over", waiter).await.expect("no panic");
+    lock.expect("it is the waiter's turn");
+    let changes = heard("the watch moves", watch.next()).await.expect("it goes on");
+    assert_eq!(changes.events.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_and_a_lock_waiter_leave_a_member_that_is_cut_off() {
+    a_watch_and_a_lock_waiter_move(Fault::CutOff).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_and_a_lock_waiter_leave_a_member_that_applies_nothing() {
+    a_watch_and_a_lock_waiter_move(Fault::Stalled).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_and_a_lock_waiter_leave_a_member_that_is_frozen() {
+    a_watch_and_a_lock_waiter_move(Fault::Frozen).await;
+}
+
+/// Opens a watch over HTTP, and reads the response up to its first update.
+async fn watch_over_http(node: &Node) -> BufReader<TcpStream> {
+    let (authority, query) = (node.http.to_string(), [(&b"key"[..], &b"missed"[..])]);
+    let url =
+        Presign { authority: &authority, path: b"/v1/watch", query: &query, expires_seconds: 600 };
+    let now = AmzDate::from_unix(chainfire::clock::wall());
+    let target = root_credentials().signer(CLIENT_SERVICE).presign(&url, now);
+    let mut socket = BufReader::new(TcpStream::connect(node.http).await.expect("connected"));
+    let request = format!("GET {target} HTTP/1.0\r\nHost: {authority}\r\n\r\n");
+    socket.write_all(request.as_bytes()).await.expect("sent");
+    let mut response = String::new();
+    while !response.contains("\"revision\"") {
+        assert!(socket.read_line(&mut response).await.expect("read") > 0, "{response}");
+    }
+    socket
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_over_http_ends_with_an_error_on_a_member_that_applies_nothing() {
+    let scene = Scene::start().await;
+    let mut watch = watch_over_http(&scene.cluster.nodes[scene.victim]).await;
+    scene.inflict(Fault::Stalled).await;
+    let mut rest = String::new();
+    heard("the watch ends", watch.read_to_string(&mut rest)).await.expect("read");
+    assert!(rest.contains("{\"error\":") && rest.contains("use another node"), "{rest}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_says_to_list_again_when_the_cluster_was_restored_as_a_new_one() {
+    let mut cluster = Cluster::of_one();
+    let client = cluster.client();
+    let mut watch = client.watch(KeyRange::prefix("k/")).await.expect("the node serves");
+    let mut mirror = client.mirror("k/").await.expect("the node serves");
+    let (file, restored) = (cluster.directory().join("backup"), cluster.directory().join("new"));
+    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    let restore = ["snapshot", "restore", text(&file), "--data-dir", text(&restored)];
+    done(&[&restore[..], &["--name", &node.name, "--new-cluster"]].concat());
+    node.data_dir = restored;
+    node.clear_initial_cluster();
+    node.restart();
+
+    let error = heard("the watch ends", watch.next()).await.expect_err("its cluster is gone");
+    assert!(matches!(error, Error::Failed(Failure::Refused { .. })), "{error}");
+    assert!(error.to_string().contains("list the keys again"), "{error}");
+    assert_eq!(heard("the mirror ends", mirror.changed()).await, Err(error));
+}
