@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! clients --Renew--> waiting --one entry for all that wait--> the log --> each its time to live
-//! leader:  every quarter of a second: which are due? --Expire, each with its deadline--> the log
+//! leader:  ten times a second: which are due? --Expire, each with its deadline--> the log
 //! ```
 //!
 //! Every node has this actor. Renewals go to the leader as any write does; only the leader's clock
@@ -28,7 +28,7 @@ use crate::types::limits::LEASES_RENEWED_AT_ONCE_MAX;
 use crate::types::{LeaseId, Operation, OperationResponse, RequestError};
 
 /// How often the leader looks for leases that are due.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Leases ended at the same time, at most: the others wait, and other writes come in between.
 const EXPIRED_AT_ONCE_MAX: usize = 64;
 /// How long a proposal of this actor may take.

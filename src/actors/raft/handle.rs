@@ -12,6 +12,7 @@ use super::replication::AwaitsCommits;
 use super::start::Parts;
 use super::write::Proposals;
 use crate::actors::trust::Trust;
+use crate::machine::StateView as _;
 use crate::rpc::peer::ForwardedWrite;
 use crate::storage::StorageError;
 use crate::storage::state::{Applied, Space, StagedDeletes, View};
@@ -193,8 +194,17 @@ impl RaftHandle {
     /// Up to `limit` leases whose time is up for sure by the clock of this node, which leads, with the
     /// deadline of each.
     pub fn due_leases(&self, limit: usize) -> Vec<(LeaseId, u64)> {
-        let passed_ms = self.parts.clock.passed_ms();
-        self.parts.engine.state().due_leases(passed_ms, limit)
+        let mut due = self.parts.engine.state().due_leases(self.replicated_time_ms(), limit);
+        if due.is_empty() {
+            return due;
+        }
+        let Ok(view) = self.view() else { return Vec::new() };
+        due.retain(|&(id, deadline_ms)| {
+            view.lease(id).is_some_and(|lease| {
+                self.parts.clock.has_passed(deadline_ms.saturating_sub(lease.ttl_ms), deadline_ms)
+            })
+        });
+        due
     }
 
     /// Up to `limit` leases with a larger name than `after`, ascending.

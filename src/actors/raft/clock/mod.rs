@@ -24,9 +24,9 @@ impl Timekeeper {
         Self { engine, clock: ReplicatedClock::default() }
     }
 
-    /// See [`ReplicatedClock::passed_ms`].
-    pub fn passed_ms(&self) -> u64 {
-        self.clock.passed_ms(self.engine.applied_time_ms())
+    /// See [`ReplicatedClock::has_passed`].
+    pub fn has_passed(&self, began_ms: u64, deadline_ms: u64) -> bool {
+        self.clock.has_passed(began_ms, deadline_ms)
     }
 
     /// See [`ReplicatedClock::unwritten_ms`].
