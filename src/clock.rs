@@ -17,3 +17,24 @@ pub fn monotonic() -> Instant {
 pub fn wall() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
+
+/// Time since the machine booted, to 10 ms (`CLOCK_BOOTTIME`). Unlike [`monotonic`] it counts a
+/// suspend. None on other systems than Linux, and without `/proc`.
+pub(crate) fn since_boot() -> Option<Duration> {
+    #[cfg(target_os = "linux")]
+    {
+        use std::fs::File;
+        use std::os::unix::fs::FileExt as _;
+        use std::sync::OnceLock;
+
+        // The system call would cost a client three more crates, or `unsafe`.
+        static UPTIME: OnceLock<Option<File>> = OnceLock::new();
+        let uptime = UPTIME.get_or_init(|| File::open("/proc/uptime").ok()).as_ref()?;
+        let mut text = [0; 64];
+        let length = uptime.read_at(&mut text, 0).ok()?;
+        let seconds = str::from_utf8(&text[..length]).ok()?.split(' ').next()?;
+        Duration::try_from_secs_f64(seconds.parse().ok()?).ok()
+    }
+    #[cfg(not(target_os = "linux"))]
+    None
+}

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::sleep;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::moment::Moment;
 use crate::client::call::Request;
 use crate::client::error::{Error, Failure};
 use crate::client::handle::Client;
@@ -25,13 +27,17 @@ pub struct HoldFor {
 /// A lease that is kept alive until it is released or dropped, which revokes it.
 ///
 /// It counts as lost as soon as the cluster may have expired it: one time to live after the last
-/// renewal that succeeded was sent. A process that was frozen learns of it late; what must not be
-/// written after that has to be guarded in the store.
+/// renewal that succeeded was sent. On Linux that time includes a suspend of the machine. A process
+/// that was frozen learns of it late; what must not be written after that has to be guarded in the
+/// store.
 #[derive(Debug)]
 pub struct HeldLease {
     id: LeaseId,
-    /// From then on the cluster may have expired it. Closed when nobody keeps it alive any more.
-    until: watch::Receiver<Instant>,
+    ttl: Duration,
+    /// When the last renewal that succeeded was sent.
+    renewed: watch::Receiver<Moment>,
+    /// Cancelled when nobody keeps it alive any more.
+    lost: CancellationToken,
     /// Told that the lease is revoked already; dropped = revoke it.
     release: Option<oneshot::Sender<()>>,
     client: Client,
@@ -45,15 +51,31 @@ impl HeldLease {
 
     /// Whether it is still held, as far as is known.
     pub fn is_held(&self) -> bool {
+        !self.time_left().is_zero()
+    }
+
+    /// For how long it is held without another renewal.
+    pub(crate) fn time_left(&self) -> Duration {
+        if self.lost.is_cancelled() {
+            return Duration::ZERO;
+        }
         // The clock is asked, because a process that was frozen may look before its tasks run again.
-        self.until.has_changed().is_ok() && Instant::now() < *self.until.borrow()
+        self.renewed.borrow().left_of(self.ttl)
     }
 
     /// Waits until the lease is lost.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + 'static {
-        let mut until = self.until.clone();
-        // An error means that the task has ended: nobody keeps the lease alive.
-        async move { drop(until.wait_for(|until| *until <= Instant::now()).await) }
+        self.lost.clone().cancelled_owned()
+    }
+
+    /// Counts the lease as lost, and renews it no more, once `loss` ends.
+    #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
+    pub(in crate::client) fn lose_with(&self, loss: impl Future<Output = ()> + Send + 'static) {
+        let lost = self.lost.clone();
+        tokio::spawn(async move {
+            lost.run_until_cancelled(loss).await;
+            lost.cancel();
+        });
     }
 
     /// Ends the lease. The keys attached to it are deleted in one revision.
@@ -78,14 +100,15 @@ impl Request for HoldFor {
 
     #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     async fn send(self, client: &Client, timeout: Duration) -> Result<HeldLease, Error> {
-        let sent = Instant::now();
+        let sent = Moment::now();
         let granted = client.leases().grant(self.ttl).timeout(timeout).await?;
-        let ttl = Duration::from_secs(granted.ttl_seconds);
-        let (keeps, until) = watch::channel(sent + ttl);
+        let (id, ttl) = (granted.id, Duration::from_secs(granted.ttl_seconds));
+        let (renews, renewed) = watch::channel(sent);
         let (release, released) = oneshot::channel();
-        let keeper = Keeper { client: client.clone(), id: granted.id, ttl, until: sent + ttl };
-        tokio::spawn(keeper.keep(keeps, released));
-        Ok(HeldLease { id: granted.id, until, release: Some(release), client: client.clone() })
+        let lost = CancellationToken::new();
+        let keeper = Keeper { client: client.clone(), id, ttl, renews, lost: lost.clone() };
+        tokio::spawn(keeper.keep(lost.clone().drop_guard(), released));
+        Ok(HeldLease { id, ttl, renewed, lost, release: Some(release), client: client.clone() })
     }
 }
 
@@ -94,42 +117,55 @@ struct Keeper {
     client: Client,
     id: LeaseId,
     ttl: Duration,
-    /// From then on the cluster may have expired it.
-    until: Instant,
+    renews: watch::Sender<Moment>,
+    lost: CancellationToken,
 }
 
 impl Keeper {
-    async fn keep(mut self, keeps: watch::Sender<Instant>, mut released: oneshot::Receiver<()>) {
-        let mut next = self.until - self.ttl + self.ttl / RENEWALS;
-        loop {
-            tokio::select! {
-                is_revoked = &mut released => return self.end(is_revoked.is_ok()).await,
-                () = sleep_until(next.min(self.until)) => {}
+    /// `held` reports the loss however this task ends, also with its runtime.
+    async fn keep(self, held: DropGuard, mut released: oneshot::Receiver<()>) {
+        let is_revoked = tokio::select! {
+            is_revoked = &mut released => {
+                drop(held);
+                is_revoked
             }
-            let sent = Instant::now();
-            let left = self.until.saturating_duration_since(sent);
-            let renewed = tokio::select! {
-                is_revoked = &mut released => return self.end(is_revoked.is_ok()).await,
-                renewed = self.client.leases().keep_alive([self.id]).timeout(left) => renewed,
-                () = sleep_until(self.until) => Ok(vec![0]),
-            };
-            match renewed.as_deref() {
-                Ok([ttl_seconds]) if *ttl_seconds > 0 => {
-                    self.until = sent + Duration::from_secs(*ttl_seconds);
-                    keeps.send_replace(self.until);
-                    next = sent + self.ttl / RENEWALS;
-                }
-                Err(_) if Instant::now() < self.until => next = Instant::now() + TRY_AGAIN,
-                // Whoever waits for the loss hears of it as `keeps` goes.
-                _ => return,
+            _ = self.lost.run_until_cancelled(self.renew_until_lost()) => {
+                drop(held);
+                // Not revoked yet: the holder may use what time is left to stop its work.
+                released.await
             }
+        };
+        if is_revoked.is_err() {
+            // A lease that cannot be revoked now expires.
+            let _ = self.client.leases().revoke(self.id).timeout(self.ttl).await;
         }
     }
 
-    /// The holder has gone. A lease that cannot be revoked now ends by itself.
-    async fn end(self, is_revoked: bool) {
-        if !is_revoked {
-            let _ = self.client.leases().revoke(self.id).timeout(self.ttl).await;
+    async fn renew_until_lost(&self) {
+        loop {
+            let renewed = *self.renews.borrow();
+            renewed.wait(self.ttl / RENEWALS).await;
+            // Expiry comes first: a lease that once counted as lost must not be held again.
+            let sent = tokio::select! {
+                biased;
+                () = renewed.wait(self.ttl) => None,
+                sent = self.renew() => sent,
+            };
+            let Some(sent) = sent.filter(|_| !renewed.left_of(self.ttl).is_zero()) else { return };
+            self.renews.send_replace(sent);
+        }
+    }
+
+    /// Tries until the cluster answers. Returns when that renewal was sent; none = the lease is gone.
+    async fn renew(&self) -> Option<Moment> {
+        loop {
+            let left = self.renews.borrow().left_of(self.ttl);
+            let sent = Moment::now();
+            match self.client.leases().keep_alive([self.id]).timeout(left).await.as_deref() {
+                Ok([ttl_seconds]) if *ttl_seconds > 0 => return Some(sent),
+                Ok(_) => return None,
+                Err(_) => sleep(TRY_AGAIN).await,
+            }
         }
     }
 }

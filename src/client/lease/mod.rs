@@ -1,6 +1,7 @@
 //! Leases: granted for a time, kept alive, revoked.
 
 mod held;
+mod moment;
 
 use std::time::Duration;
 

@@ -3,7 +3,8 @@
 //! Both are one recipe over keys, which etcd's clients follow too, so that they take turns with ours.
 //! Whoever wants the lock `jobs` creates the key `jobs/` + the name of a lease of its own. The key that
 //! was created first has the lock; everybody else waits for the one key before its own to go. A holder
-//! that dies loses its lease, and with it the key.
+//! that dies loses its lease, and with it the key. Holders and waiters watch their own key, so they
+//! learn at once that somebody deleted it or revoked its lease.
 //!
 //! A holder may be frozen, and wake after it lost the lock. What it then writes must not get through:
 //! the *token* grows from holder to holder, for whatever refuses smaller ones, and
@@ -11,14 +12,15 @@
 
 mod election;
 
+use std::future::pending;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::call::{Call, Request};
 use super::error::{Error, Failure};
-use super::handle::Client;
+use super::handle::{Client, request_timeout};
 use super::lease::HeldLease;
 use super::txn::Condition;
 use crate::types::{Compare, KeyRange, KeyValue, SortOrder, SortTarget, WatchEnd};
@@ -26,6 +28,12 @@ pub use election::{Election, Leader, Observer};
 
 /// For how long a lock outlives a holder that died, unless told.
 const TTL: Duration = Duration::from_secs(10);
+
+/// How long a waiter that gives up waits for its key to be removed. Removal goes on after that.
+const LEAVE_MAX: Duration = Duration::from_secs(2);
+
+/// The wait after the own key could not be watched or read.
+const WATCH_AGAIN: Duration = Duration::from_millis(250);
 
 /// Waits for a lock; made by [`Client::lock`].
 pub type TakeLock = Call<TurnAtLock>;
@@ -56,6 +64,17 @@ impl TakeLock {
     pub fn wait(mut self, wait: Duration) -> Self {
         self.request.wait = Some(wait);
         self
+    }
+
+    /// Waits for the lock until `give_up` ends, and then leaves the queue. Dropping the call leaves it
+    /// in the background, which a process that exits does not live to see.
+    #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "for the command line"))]
+    pub(crate) async fn unless<E: From<Error>>(
+        self,
+        give_up: impl Future<Output = E>,
+    ) -> Result<Lock, E> {
+        let timeout = request_timeout(self.client.inner.timeout, self.timeout);
+        self.request.take(&self.client, timeout, give_up).await
     }
 }
 
@@ -91,7 +110,8 @@ impl Lock {
         &self.lease
     }
 
-    /// Waits until the lock is lost.
+    /// Waits until the lock is lost: its lease is lost, or its key was deleted. From then on
+    /// [`lease`](Self::lease) is not held either.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + 'static {
         self.lease.lost()
     }
@@ -109,7 +129,44 @@ impl Request for TurnAtLock {
     type Response = Lock;
 
     async fn send(self, client: &Client, request_timeout: Duration) -> Result<Lock, Error> {
-        let lease = client.leases().hold(self.ttl).timeout(request_timeout).await?;
+        self.take(client, request_timeout, pending()).await
+    }
+}
+
+impl TurnAtLock {
+    async fn take<E: From<Error>>(
+        self,
+        client: &Client,
+        request_timeout: Duration,
+        give_up: impl Future<Output = E>,
+    ) -> Result<Lock, E> {
+        tokio::pin!(give_up);
+        let lease = tokio::select! {
+            lease = client.leases().hold(self.ttl).timeout(request_timeout) => lease?,
+            error = &mut give_up => return Err(error),
+        };
+        let turn = tokio::select! {
+            turn = self.queue(client, &lease, request_timeout) => turn.map_err(E::from),
+            () = lease.lost() => Err(Error::from(Failure::LeaseLost).into()),
+            error = give_up => Err(error),
+        };
+        match turn {
+            Ok(Place { client, key, token }) => Ok(Lock { client, key, token, lease }),
+            Err(error) => {
+                // A lease that cannot be revoked expires.
+                let _ = timeout(LEAVE_MAX, lease.release()).await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Joins the queue, and waits to be its first.
+    async fn queue(
+        self,
+        client: &Client,
+        lease: &HeldLease,
+        request_timeout: Duration,
+    ) -> Result<Place, Error> {
         let mut key = self.name.to_vec();
         key.push(b'/');
         let prefix = KeyRange::prefix(key.clone());
@@ -117,9 +174,9 @@ impl Request for TurnAtLock {
         let key = Bytes::from(key);
         let put = client.put(key.clone(), self.value).lease(lease.id()).timeout(request_timeout);
         // Nobody else has a lease of this name: this put creates the key.
-        let token = put.await?.revision;
-        let lock = Lock { client: client.clone(), key, token, lease };
-        let turn = lock.wait_for_turn(&prefix);
+        let place = Place { client: client.clone(), key, token: put.await?.revision };
+        lease.lose_with(place.clone().wait_until_lost());
+        let turn = place.wait_for_turn(&prefix);
         match self.wait {
             None => turn.await?,
             Some(wait) => timeout(wait, turn).await.map_err(|_elapsed| {
@@ -127,26 +184,46 @@ impl Request for TurnAtLock {
                 Error::from(Failure::Unavailable { reason })
             })??,
         }
-        Ok(lock)
+        // The answer may have waited through a pause of this process.
+        if lease.is_held() { Ok(place) } else { Err(Failure::LeaseLost.into()) }
     }
 }
 
-impl Lock {
+/// A place in the queue of a lock: a key, and the revision that created it.
+#[derive(Clone)]
+struct Place {
+    client: Client,
+    key: Bytes,
+    token: u64,
+}
+
+impl Place {
     /// Waits until no key of `prefix` is older than the own one.
     async fn wait_for_turn(&self, prefix: &KeyRange) -> Result<(), Error> {
-        let turn = async {
-            while let Some((before, revision)) = self.one_before(prefix).await? {
-                self.wait_until_gone(before, revision).await?;
-            }
-            match self.client.get(self.key.clone()).keys_only().await? {
-                Some(pair) if pair.create_revision == self.token => Ok(()),
-                _ => Err(Failure::LeaseLost.into()),
-            }
-        };
-        tokio::select! {
-            turn = turn => turn,
-            () = self.lost() => Err(Failure::LeaseLost.into()),
+        while let Some((before, revision)) = self.one_before(prefix).await? {
+            self.watch_for_delete(before.key, revision).await?;
         }
+        self.exists_at().await?.map(drop).ok_or_else(|| Failure::LeaseLost.into())
+    }
+
+    /// Waits until the own key is deleted. While the cluster cannot say, the lease's time decides.
+    async fn wait_until_lost(self) {
+        let mut revision = self.token;
+        while !matches!(self.watch_for_delete(self.key.clone(), revision).await, Ok(true)) {
+            match self.exists_at().await {
+                Ok(None) => return,
+                Ok(Some(seen)) => revision = seen,
+                Err(_) => {}
+            }
+            sleep(WATCH_AGAIN).await;
+        }
+    }
+
+    /// The current revision, if the own key is still there.
+    async fn exists_at(&self) -> Result<Option<u64>, Error> {
+        let response = self.client.range(KeyRange::single(self.key.clone())).keys_only().await?;
+        let exists = response.kvs.iter().any(|pair| pair.create_revision == self.token);
+        Ok(exists.then_some(response.revision))
     }
 
     /// The holder's or the waiter's key that was created last before the own one, and the revision
@@ -158,12 +235,13 @@ impl Lock {
         Ok(response.kvs.pop().map(|pair| (pair, response.revision)))
     }
 
-    async fn wait_until_gone(&self, pair: KeyValue, revision: u64) -> Result<(), Error> {
-        let watch = self.client.watch(KeyRange::single(pair.key)).skip_puts();
+    /// Waits until `key` is deleted after `revision`. False = that history is compacted: read again.
+    async fn watch_for_delete(&self, key: Bytes, revision: u64) -> Result<bool, Error> {
+        let watch = self.client.watch(KeyRange::single(key)).skip_puts();
         let gone = async { watch.from_revision(revision + 1).await?.next().await };
         match gone.await {
-            // Of a compacted history nothing is known: the caller looks again.
-            Ok(_) | Err(Error::Failed(Failure::WatchEnded(WatchEnd::Compacted { .. }))) => Ok(()),
+            Ok(changes) => Ok(!changes.events.is_empty()),
+            Err(Error::Failed(Failure::WatchEnded(WatchEnd::Compacted { .. }))) => Ok(false),
             Err(error) => Err(error),
         }
     }
