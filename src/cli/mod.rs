@@ -73,6 +73,10 @@ use terminal::Terminal;
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
+    #[cfg(target_os = "linux")]
+    if let Some(outcome) = lock::guard::run_if_called(std::env::args_os()) {
+        return outcome.map_or_else(|error| report(&error), |()| ExitCode::SUCCESS);
+    }
     run(std::env::args_os())
 }
 

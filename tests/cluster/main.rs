@@ -34,6 +34,7 @@ mod join;
 mod join_faults;
 mod lasting;
 mod leasing;
+mod locking;
 mod log_limit;
 mod logging;
 mod lost_entries;

@@ -1,0 +1,197 @@
+//! `lock` and `elect`.
+//!
+//! With a command, `lock` holds the lock while it runs, and kills it when the lock is lost: it would go
+//! on beside the next holder. Without one, both hold it until interrupted.
+
+#[cfg(target_os = "linux")]
+pub(super) mod guard;
+#[cfg(target_os = "linux")]
+mod job;
+#[cfg(target_os = "linux")]
+mod tree;
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+
+use super::bytes::{from_argument, to_argument};
+use super::child;
+use super::failure::CommandError;
+use super::global::{Global, duration};
+use super::signals::{Signals, die_of};
+use super::terminal::Terminal;
+use crate::client::{Failure, Leader, Lock, TakeLock};
+use crate::json::Base64;
+
+/// `lock`.
+#[derive(Clone, Debug, Args)]
+pub(super) struct LockArguments {
+    /// The lock
+    name: OsString,
+    #[command(flatten)]
+    hold: HoldArguments,
+    /// How long the command may take to exit after SIGINT, SIGTERM or SIGHUP, before it is killed
+    #[arg(long, default_value = "10s", value_name = "TIME", value_parser = duration)]
+    grace: Duration,
+    /// Run this while the lock is held, with CHAINFIRE_LOCK_KEY and CHAINFIRE_LOCK_TOKEN in its
+    /// environment; it is killed when the lock is lost
+    #[arg(last = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+}
+
+/// `elect`.
+#[derive(Clone, Debug, Args)]
+pub(super) struct ElectArguments {
+    /// The election
+    name: OsString,
+    /// What everybody can read of the leader
+    #[arg(required_unless_present = "listen", conflicts_with = "listen")]
+    proposal: Option<OsString>,
+    /// Write who leads, now and after each change, in place of standing for election
+    #[arg(short, long)]
+    listen: bool,
+    #[command(flatten)]
+    hold: HoldArguments,
+}
+
+/// How a lock is held.
+#[derive(Clone, Copy, Debug, Args)]
+struct HoldArguments {
+    /// For how long the lock outlives its holder when that dies
+    #[arg(long, default_value = "10s", value_name = "TIME", value_parser = duration)]
+    ttl: Duration,
+    /// Give up when somebody else holds it for so long [default: never]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    wait: Option<Duration>,
+}
+
+pub(super) async fn lock(
+    global: &Global,
+    arguments: LockArguments,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    let client = global.client()?.connect().await?;
+    let call = client.lock(from_argument(arguments.name));
+    hold(call, arguments.hold, async |lock, signals| {
+        if !arguments.command.is_empty() {
+            return run_under(lock, &arguments.command, arguments.grace, signals).await;
+        }
+        if global.json() {
+            terminal.json(&json!({ "key": Base64(lock.key().clone()), "token": lock.token() }))?;
+        } else {
+            terminal.line(lock.key())?;
+            terminal.line(format!("token {}", lock.token()))?;
+        }
+        terminal.flush()?;
+        until_interrupted(lock, signals).await
+    })
+    .await
+}
+
+pub(super) async fn elect(
+    global: &Global,
+    arguments: ElectArguments,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    let client = global.client()?.connect().await?;
+    let election = client.election(from_argument(arguments.name));
+    let Some(proposal) = arguments.proposal.map(from_argument) else {
+        let mut leaders = election.observe();
+        loop {
+            print_leader(global, terminal, &leaders.next().await?)?;
+        }
+    };
+    hold(election.campaign(proposal.clone()), arguments.hold, async |lock, signals| {
+        let leader = Leader { key: lock.key().clone(), value: proposal, token: lock.token() };
+        print_leader(global, terminal, &leader)?;
+        until_interrupted(lock, signals).await
+    })
+    .await
+}
+
+fn print_leader(
+    global: &Global,
+    terminal: &mut Terminal,
+    leader: &Leader,
+) -> Result<(), CommandError> {
+    let Leader { key, value, token } = leader;
+    if global.json() {
+        let (key, value) = (Base64(key.clone()), Base64(value.clone()));
+        terminal.json(&json!({ "key": key, "value": value, "token": token }))?;
+    } else {
+        terminal.line(key)?;
+        terminal.line(value)?;
+    }
+    Ok(terminal.flush()?)
+}
+
+/// Waits for a lock, does `work` under it, and releases it however that ends.
+async fn hold(
+    call: TakeLock,
+    HoldArguments { ttl, wait }: HoldArguments,
+    work: impl AsyncFnOnce(&Lock, &mut Signals) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    let mut call = call.ttl(ttl);
+    if let Some(wait) = wait {
+        call = call.wait(wait);
+    }
+    let mut signals = Signals::listen()?;
+    let mut interrupted = None;
+    let give_up = async {
+        interrupted = Some(signals.next().await);
+        lost()
+    };
+    let lock = call.unless(give_up).await;
+    if let Some(signal) = interrupted {
+        die_of(signal);
+    }
+    let lock = lock?;
+    let outcome = work(&lock, &mut signals).await;
+    if !lock.lease().is_held() {
+        // The cluster may be out of reach, and the lease expires anyway.
+        return outcome;
+    }
+    lock.release().await?;
+    outcome
+}
+
+async fn until_interrupted(lock: &Lock, signals: &mut Signals) -> Result<(), CommandError> {
+    tokio::select! {
+        () = lock.lost() => Err(lost()),
+        _ = signals.next() => Ok(()),
+    }
+}
+
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "there is no grace period"))]
+async fn run_under(
+    lock: &Lock,
+    command: &[OsString],
+    grace: Duration,
+    signals: &mut Signals,
+) -> Result<(), CommandError> {
+    let key = to_argument(lock.key().to_vec());
+    let key =
+        key.map_err(|reason| CommandError::Usage(format!("the name is no text: {reason}")))?;
+    let token = lock.token().to_string().into();
+    let environment = [("CHAINFIRE_LOCK_KEY", key), ("CHAINFIRE_LOCK_TOKEN", token)];
+    #[cfg(target_os = "linux")]
+    if let Some(holder) = tree::Process::own() {
+        return job::Job::start(lock, &holder, command, environment)?.run(grace, signals).await;
+    }
+    // Without `/proc`, the command is the only process that is known.
+    let mut child = child::start(command, environment)?;
+    tokio::select! {
+        status = child.wait() => child::ended(status?),
+        interrupted = until_interrupted(lock, signals) => {
+            child.kill().await?;
+            interrupted?;
+            child::ended(child.wait().await?)
+        }
+    }
+}
+
+fn lost() -> CommandError {
+    CommandError::Client(Failure::LeaseLost.into())
+}

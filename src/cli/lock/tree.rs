@@ -1,0 +1,128 @@
+//! The descendants of this process, found in `/proc`.
+//!
+//! A process group is not enough: `timeout`, `setsid` and shells with job control leave it. Nothing
+//! leaves the tree of a subreaper, which becomes the parent of every orphan below it.
+
+use std::io;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, getpid, kill_process, set_child_subreaper};
+use tokio::time::{sleep, timeout};
+
+/// How long killed processes are waited for. One that hangs in the kernel runs no more of its code.
+const KILL_MAX: Duration = Duration::from_secs(2);
+
+/// The wait between two rounds of killing.
+const KILL_AGAIN: Duration = Duration::from_millis(10);
+
+/// A process at one moment, from `/proc/PID/stat` (see proc(5)).
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Process {
+    id: i32,
+    state: char,
+    parent: i32,
+    /// Its process group.
+    pub(super) group: i32,
+    /// The foreground process group of its terminal; none without a terminal.
+    pub(super) foreground: Option<i32>,
+}
+
+impl Process {
+    /// This process; none if `/proc` is missing or belongs to another PID namespace.
+    pub(super) fn own() -> Option<Self> {
+        Self::read("self").filter(|own| own.id == getpid().as_raw_pid())
+    }
+
+    pub(super) fn read(id: impl std::fmt::Display) -> Option<Self> {
+        Self::parse(&String::from_utf8_lossy(&std::fs::read(format!("/proc/{id}/stat")).ok()?))
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.state == 'T'
+    }
+
+    fn parse(stat: &str) -> Option<Self> {
+        // The name between the parentheses may contain anything.
+        let (id, fields) = (stat.split_once(' ')?.0, stat.rsplit_once(") ")?.1);
+        let fields: Vec<_> = fields.splitn(7, ' ').collect();
+        let [state, parent, group, _session, _terminal, foreground, _] = fields[..] else {
+            return None;
+        };
+        Some(Self {
+            id: id.parse().ok()?,
+            state: state.parse().ok()?,
+            parent: parent.parse().ok()?,
+            group: group.parse().ok()?,
+            foreground: foreground.parse().ok().filter(|group| *group >= 0),
+        })
+    }
+
+    /// Returns whether the process is alive and may be signalled.
+    fn signal(&self, signal: Signal) -> bool {
+        // A zombie is signalled too: only its first thread may have exited.
+        Pid::from_raw(self.id).is_some_and(|id| kill_process(id, signal).is_ok())
+            && self.state != 'Z'
+    }
+}
+
+/// The processes that this one starts from now on, and all that they start.
+pub(super) struct Tree {
+    /// Those that it had before, from a shell that ran `exec`.
+    strangers: Vec<i32>,
+}
+
+impl Tree {
+    pub(super) fn adopt() -> io::Result<Self> {
+        set_child_subreaper(Some(getpid()))?;
+        let before = Self { strangers: Vec::new() }.processes();
+        Ok(Self { strangers: before.iter().map(|process| process.id).collect() })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.processes().iter().all(|process| process.state == 'Z')
+    }
+
+    /// Signals every process outside the group `except`. Returns whether any was reached.
+    pub(super) fn signal(&self, signal: Signal, except: Option<i32>) -> bool {
+        let chosen = self.processes().into_iter().filter(|process| Some(process.group) != except);
+        chosen.filter(|process| process.signal(signal)).count() > 0
+    }
+
+    /// Kills every process, including those that are started meanwhile.
+    pub(super) async fn kill(&self) {
+        let rounds = async {
+            while self.signal(Signal::KILL, None) {
+                sleep(KILL_AGAIN).await;
+            }
+        };
+        let _ = timeout(KILL_MAX, rounds).await;
+    }
+
+    /// Parents come first, so that a script is signalled before it sees its current command exit.
+    fn processes(&self) -> Vec<Process> {
+        let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+        let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
+        let mut others: Vec<_> =
+            ids.filter(|id| !self.strangers.contains(id)).filter_map(Process::read).collect();
+        let (mut found, mut parents) = (Vec::new(), vec![getpid().as_raw_pid()]);
+        while let Some(parent) = parents.pop() {
+            for child in others.extract_if(.., |process| process.parent == parent) {
+                parents.push(child.id);
+                found.push(child);
+            }
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_does_not_shift_the_fields_after_it() {
+        let process = Process::parse("7 (a) S 1 (b) T 5 6 4 0 -1 4194304 81");
+        let expected = Process { id: 7, state: 'T', parent: 5, group: 6, foreground: None };
+        assert_eq!(process, Some(expected));
+    }
+}
