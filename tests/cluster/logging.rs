@@ -19,6 +19,12 @@ async fn log_lines_are_dropped_and_counted_while_standard_error_fails() {
     }
     while writer.write(b"\n").is_ok() {}
     let mut cluster = Cluster::new(1);
+    let backups = cluster.directory().join("backups");
+    std::fs::create_dir(&backups).expect("created");
+    cluster.nodes[0].set_config(&format!(
+        "[history]\nkeep_s = 1\nkeep_revisions = 1\n[backup]\nevery_seconds = 1\ndirectory = '{}'\n",
+        text(&backups)
+    ));
     cluster.nodes[0].start_logging_to(OwnedFd::from(writer).into());
     cluster.nodes[0].wait_ready();
     let (endpoint, file) = (cluster.endpoints(), cluster.directory().join("backup.snap"));
@@ -36,7 +42,15 @@ async fn log_lines_are_dropped_and_counted_while_standard_error_fails() {
     drop(reader);
     let before = metric(&cluster.nodes[0], DROPPED);
     let joined = cluster.join("n2");
-    cluster.client().put("key", "value").await.expect("put");
+    let (client, saved) =
+        (cluster.client(), || std::fs::read_dir(&backups).expect("listed").count());
+    let saved_before = saved();
+    eventually("a compaction and two backups", async || {
+        client.put("key", "value").await.expect("put");
+        let is_compacted = cluster.status_of(0).await?.compact_revision > 0;
+        (is_compacted && saved() >= saved_before + 2).then_some(())
+    })
+    .await;
     assert!(metric(&cluster.nodes[0], DROPPED) > before);
     assert_eq!(metric(&cluster.nodes[joined], DROPPED), 0.0);
     assert!(cluster.nodes[0].terminate().success());
