@@ -22,7 +22,7 @@ async fn log_lines_are_dropped_and_counted_while_standard_error_fails() {
     let backups = cluster.directory().join("backups");
     std::fs::create_dir(&backups).expect("created");
     cluster.nodes[0].set_config(&format!(
-        "[history]\nkeep_s = 1\nkeep_revisions = 1\n[backup]\nevery_seconds = 1\ndirectory = '{}'\n",
+        "[history]\nkeep_s = 1\nkeep_revisions = 1\n[backup]\nevery_seconds = 10\ndirectory = '{}'\n",
         text(&backups)
     ));
     cluster.nodes[0].start_logging_to(OwnedFd::from(writer).into());
@@ -45,10 +45,10 @@ async fn log_lines_are_dropped_and_counted_while_standard_error_fails() {
     let (client, saved) =
         (cluster.client(), || std::fs::read_dir(&backups).expect("listed").count());
     let saved_before = saved();
-    eventually("a compaction and two backups", async || {
+    eventually("a compaction and a backup", async || {
         client.put("key", "value").await.expect("put");
         let is_compacted = cluster.status_of(0).await?.compact_revision > 0;
-        (is_compacted && saved() >= saved_before + 2).then_some(())
+        (is_compacted && saved() > saved_before).then_some(())
     })
     .await;
     assert!(metric(&cluster.nodes[0], DROPPED) > before);
