@@ -16,6 +16,9 @@ use crate::actors::{ExitReason, NodeHandles};
 use crate::config::NodeConfig;
 use crate::runtime::{TaskTree, blocking};
 
+/// How long requests may take after the storage has failed. Most cannot complete any more.
+const FAILED_SHUTDOWN_MAX: std::time::Duration = std::time::Duration::from_secs(1);
+
 /// What a [`Node`](super::Node) and its task share.
 pub(super) struct Life {
     current: Mutex<Current>,
@@ -109,6 +112,9 @@ pub(super) async fn live(
     stop.cancelled().await;
     tracing::info!(%reason, "stopping");
     life.current.lock().handles = None;
+    if let ExitReason::StorageFailed(_) = reason {
+        instance.shutdown_max = instance.shutdown_max.min(FAILED_SHUTDOWN_MAX);
+    }
     Box::pin(instance.stop()).await;
     if let ExitReason::JoinFailed(_) = reason {
         // Nobody may write there any more.

@@ -18,11 +18,12 @@ pub fn release_if_full(data_dir: &Path) {
     }
 }
 
-/// Releases the space when it is needed, and reserves it when there is plenty. Blocks.
+/// Reserves the space when there is plenty. Only a start releases it: a running node would spend it, or
+/// lose it to the other program, and then could not start. Blocks.
 pub(super) fn tend(data_dir: &Path) {
     let path = data_dir.join(RESERVE);
     if fs::metadata(&path).is_ok_and(|file| file.blocks() > 0) {
-        return release_if_full(data_dir);
+        return;
     }
     let Ok(room) = disk_room(data_dir) else { return };
     if room.free_bytes > 2 * margin(room.total_bytes) {

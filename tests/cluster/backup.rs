@@ -334,8 +334,13 @@ async fn a_snapshot_that_rots_on_the_disk_becomes_no_backup() {
         bytes[middle] ^= 1;
         fs::write(&path, bytes).expect("written");
     }
-    cluster.nodes[0].wait_logged("no backup was taken").await;
-    assert_eq!(taken(), 1);
+    cluster.nodes[0].wait_logged("a snapshot is damaged").await;
+    let count = || cluster.nodes[0].log().matches("a backup was taken").count();
+    eventually("a backup of a new snapshot", async || (count() == 2).then_some(())).await;
+    assert_eq!(taken(), 2);
+    for backup in fs::read_dir(&directory).expect("there") {
+        done(&["snapshot", "rehearse", text(&backup.expect("there").path())]);
+    }
 }
 
 #[tokio::test]

@@ -10,10 +10,11 @@ use tonic::Code;
 use crate::etcd::Api;
 use crate::etcd::context::Context;
 use crate::etcd::failure::Failure;
+use crate::service::EndsOn;
 use crate::types::{
     Compare, CompareOperator, CompareTarget, CreateWatch, DeleteRangeRequest, KeyRange, KeyValue,
-    Operation, OperationResponse, PutRequest, RangeRequest, Sort, SortOrder, SortTarget,
-    TxnOperation, TxnOperationResponse, TxnRequest, WatchUpdate,
+    Operation, OperationResponse, PutRequest, RangeRequest, RangeResponse, Sort, SortOrder,
+    SortTarget, TxnOperation, TxnOperationResponse, TxnRequest, WatchUpdate,
 };
 
 /// How long one question to the watcher may take. Then it is asked again.
@@ -102,7 +103,12 @@ impl Candidate {
     /// A wait that this node cannot continue leaves the key in the queue. The client asks another
     /// member and finds its place again; a removal from here might then take the key of a holder.
     pub(super) async fn wait(&mut self) -> Result<u64, Failure> {
-        let waited = self.wait_for_turn().await;
+        let trouble = self.api.service.trouble(EndsOn::AnyTrouble);
+        let waited = tokio::select! {
+            biased;
+            waited = self.wait_for_turn() => waited,
+            trouble = trouble => Err(Failure::of_watcher(trouble.into())),
+        };
         let is_interrupted = waited.as_ref().is_err_and(|it| it.code() == Code::Unavailable);
         self.keeps_key |= is_interrupted && self.can_resume;
         waited
@@ -114,8 +120,7 @@ impl Candidate {
             let Some(before) = before else { break };
             self.wait_for_end_of(before.key, seen_at).await?;
         }
-        let own = RangeRequest::new(KeyRange::single(self.key.clone()));
-        let own = self.api.service.range(self.context.caller()?, own, self.context.within).await?;
+        let own = self.read(RangeRequest::new(KeyRange::single(self.key.clone()))).await?;
         let is_there = own.kvs.first().is_some_and(|pair| pair.create_revision == self.revision);
         self.keeps_key = true;
         match is_there {
@@ -137,9 +142,17 @@ impl Candidate {
             keys_only: true,
             ..RangeRequest::new(candidates(&self.name))
         };
-        let context = &self.context;
-        let found = self.api.service.range(context.caller()?, request, context.within).await?;
+        let found = self.read(request).await?;
         Ok((found.kvs.into_iter().next(), found.revision))
+    }
+
+    /// Reads a revision that was current at some time during this call. Any from `entered_at` on was, so
+    /// a member that has applied it need not catch up, which on a slow disk would hold up the queue.
+    async fn read(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {
+        let (service, context) = (&self.api.service, &self.context);
+        let request =
+            RangeRequest { serializable: service.revision() >= self.entered_at, ..request };
+        Ok(service.range(context.caller()?, request, context.within).await?)
     }
 
     async fn wait_for_end_of(&self, key: Bytes, seen_at: u64) -> Result<(), Failure> {

@@ -91,8 +91,8 @@ impl VoteSlots {
             return Err(StorageError::Missing { path: directory.join(DATABASE) });
         }
         for (path, found) in paths.iter().zip(&found) {
-            if *found != Ok(slot) {
-                if !new && found.map(|found| found.number) != Ok(slot.number) {
+            if found.map(|found| found.number) != Ok(slot.number) {
+                if !new {
                     tracing::warn!(path = %path.display(), "made good from the other copy of the vote");
                 }
                 durable_file::replace(path, &encode(&slot))?;

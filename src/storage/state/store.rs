@@ -292,7 +292,12 @@ impl StateStore {
         }
         self.flush().await?;
         let core = self.core.clone();
-        blocking(move || export(&core)).await.inspect_err(|error| self.note_damage(error))
+        let exported = blocking(move || export(&core)).await;
+        // The tables report their own damage, but not that of the file with the rest of the history.
+        if let Err(error @ StorageError::Snapshot { .. }) = &exported {
+            self.note_damage(error);
+        }
+        exported
     }
 
     /// Whether a snapshot is wanted and intact. One of the newest state is checked anyway, because

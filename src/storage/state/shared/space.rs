@@ -93,7 +93,7 @@ pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Measures, after giving back what a full disk needs: the reserve, and snapshots. Touches the disk.
+/// Measures, after dropping the snapshots that a full disk has no space for. Touches the disk.
 pub(crate) fn tend(core: &StateCore) -> Result<(), StorageError> {
     reserve::tend(core.directory.path());
     let room = disk_room(core.directory.path())?;
