@@ -31,7 +31,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} does not trust what it holds ({{ $labels.reason }})."
-          action: It serves nothing until it has repaired itself from a healthy peer. If it stays so, see "A node that does not trust itself" in docs/operations.md.
+          action: It serves nothing until it has repaired itself from a healthy peer. If it stays so, see docs/operations/repair.md.
           runbook: docs/operations/alerts.md#chainfireuntrusted
 
       - alert: ChainfireStatesDiffer
@@ -41,7 +41,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} found that members' states differ, and no majority holds one of them."
-          action: None is replaced. See "A node that does not trust itself" in docs/operations.md.
+          action: None is replaced. See "Members whose states differ" in docs/operations/repair.md.
           runbook: docs/operations/alerts.md#chainfirestatesdiffer
 
       - alert: ChainfireHeals

@@ -120,7 +120,7 @@ tests:
           - exp_labels: {severity: critical, job: chainfire, instance: a, reason: state_damaged}
             exp_annotations:
               summary: a does not trust what it holds (state_damaged).
-              action: It serves nothing until it has repaired itself from a healthy peer. If it stays so, see "A node that does not trust itself" in docs/operations.md.
+              action: It serves nothing until it has repaired itself from a healthy peer. If it stays so, see docs/operations/repair.md.
               runbook: docs/operations/alerts.md#chainfireuntrusted
 
   - name: a follower that is silent, lags, or lost what it acknowledged
@@ -178,7 +178,7 @@ tests:
           - exp_labels: {severity: critical, job: chainfire, instance: a}
             exp_annotations:
               summary: a found that members' states differ, and no majority holds one of them.
-              action: None is replaced. See "A node that does not trust itself" in docs/operations.md.
+              action: None is replaced. See "Members whose states differ" in docs/operations/repair.md.
               runbook: docs/operations/alerts.md#chainfirestatesdiffer
 
   - name: a state that was replaced

@@ -98,6 +98,13 @@ async fn check_quorum(global: &Global, each: &Answers) -> Result<(), CommandErro
     let voters = members.into_iter().filter(|member| member.role == MemberRole::Voter);
     let voters: Vec<_> = voters.map(|member| member.client_addr).collect();
     let all = voters.len();
+    // A member registers its address through the first leader.
+    if voters.iter().any(String::is_empty) {
+        return Err(CommandError::NoQuorum {
+            answering: each.iter().filter(|it| it.1.is_ok()).count(),
+            all,
+        });
+    }
     let asked = global.at(voters).client_for_one()?.build()?.cluster().status_of_each().await;
     let answering = asked.iter().filter(|(_, status)| status.is_ok()).count();
     Err(CommandError::NoQuorum { answering, all })

@@ -11,6 +11,8 @@ mod unseal;
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use rustix::fs::Mode;
+use rustix::process::umask;
 
 use super::failure::CommandError;
 use super::global::Global;
@@ -82,7 +84,11 @@ pub(super) async fn run(
             unseal::run(global, &sealed, &Output::new(&file, false)?, &cluster_key, terminal)
         }
         SnapshotCommand::Rehearse { path } => rehearse::run(global, &path, terminal).await,
-        SnapshotCommand::Restore(arguments) => restore::restore(global, &arguments, terminal),
+        SnapshotCommand::Restore(arguments) => {
+            // As a node does: the directory is for its owner alone.
+            umask(Mode::RWXG | Mode::RWXO);
+            restore::restore(global, &arguments, terminal)
+        }
         SnapshotCommand::Detach(arguments) => restore::detach(global, &arguments, terminal),
     }
 }

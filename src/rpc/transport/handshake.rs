@@ -226,7 +226,7 @@ pub enum HandshakeError {
     /// TLS, where none is spoken.
     #[error(
         "the other end speaks TLS and this end does not; set both up for it, or neither \
-         (docs/operations.md, TLS)"
+         (docs/operations/secure.md, TLS)"
     )]
     TlsUnexpected,
     /// TLS was not set up.
