@@ -260,7 +260,7 @@ pub struct LimitsConfig {
 impl Default for LimitsConfig {
     fn default() -> Self {
         Self {
-            client_connections_max: 4_096,
+            client_connections_max: 8_192,
             peer_connections_max: 256,
             connection_requests_max: 1_024,
             node_requests_max: 16_384,
@@ -311,14 +311,14 @@ pub struct TlsSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct EtcdConfig {
-    /// Most bytes in the response to one range. A larger range is refused. Also limits the events
-    /// that a watch receives for one revision, though never to less than 16 MiB.
+    /// Most bytes in the response to one range. A larger range is refused. A watch receives up to an
+    /// eighth of it for one revision, and at least 16 MiB.
     pub range_bytes_max: u64,
 }
 
 impl Default for EtcdConfig {
     fn default() -> Self {
-        Self { range_bytes_max: 256 * MIB }
+        Self { range_bytes_max: 2 * GIB - MIB }
     }
 }
 

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::context::Context;
 use super::failure::Failure;
@@ -18,6 +20,9 @@ use crate::types::{Operation, OperationResponse};
 
 /// The release of etcd whose API this is. Clients choose by it what they may ask.
 pub(super) const ETCD_VERSION: &str = "3.5.30";
+
+/// The shortest time between two log lines about refused clients.
+const REFUSAL_LOG_EVERY: Duration = Duration::from_secs(5);
 
 /// Most passwords that are checked at the same time.
 const LOGINS_MAX: usize = 2;
@@ -68,6 +73,8 @@ pub struct Api {
     pub(super) logins: Arc<Semaphore>,
     /// Limits how many wait for that, or are checked.
     pub(super) waiting_logins: Semaphore,
+    /// When a refused client was last logged.
+    refusal_logged: Mutex<Option<Instant>>,
 }
 
 impl Api {
@@ -91,7 +98,18 @@ impl Api {
             arrivals,
             logins,
             waiting_logins: Semaphore::new(WAITING_LOGINS_MAX),
+            refusal_logged: Mutex::default(),
         })
+    }
+
+    /// Returns whether a refused client may be logged now. Anybody can cause refusals.
+    pub(super) fn may_log_refusal(&self) -> bool {
+        let mut logged = self.refusal_logged.lock();
+        let may = logged.is_none_or(|at| at.elapsed() >= REFUSAL_LOG_EVERY);
+        if may {
+            *logged = Some(Instant::now());
+        }
+        may
     }
 
     /// Applies a write once, and tries again while its outcome is not known.

@@ -66,7 +66,7 @@ pub(super) async fn serve(
 ) -> Response<Body> {
     let read = read(&api, body).await.and_then(|body| {
         if let Some((checked, peer)) = signature {
-            context.caller = Ok(signed::signer(checked, body.clone(), peer)?);
+            context.caller = Ok(signed::signer(&api, checked, body.clone(), peer)?);
         }
         types.read(&body)
     });

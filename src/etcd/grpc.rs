@@ -2,10 +2,11 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::task::{Poll, ready};
 
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::StreamExt;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{BoxStream, poll_fn};
 use hyper::body::Incoming;
 use tonic::body::Body;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder, Streaming};
@@ -19,6 +20,7 @@ use super::context::Context;
 use super::failure::Failure;
 use super::message::Requests;
 use super::methods::StreamingHandler;
+use crate::telemetry::GrpcCall;
 
 /// Longest message of a client: those on streams name keys and have no values. A part of one stays in
 /// memory for as long as the client wants.
@@ -67,6 +69,8 @@ struct Call {
     api: Arc<Api>,
     context: Context,
     handler: StreamingHandler,
+    /// Goes with the responses.
+    counted: Option<GrpcCall>,
 }
 
 type Replies = BoxStream<'static, Result<Bytes, Status>>;
@@ -78,8 +82,19 @@ impl StreamingService<Bytes> for Call {
 
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
         let (api, context) = (Arc::clone(&self.api), self.context.clone());
-        let responses = (self.handler)(api, context, requests(request.into_inner()));
-        let replies = responses.map(|response| response.map_err(Status::from)).boxed();
+        let mut responses = (self.handler)(api, context, requests(request.into_inner()));
+        let mut counted = self.counted.take();
+        let replies = poll_fn(move |waker| {
+            let response = ready!(responses.poll_next_unpin(waker));
+            if !matches!(response, Some(Ok(_)))
+                && let Some(mut ended) = counted.take()
+            {
+                let failure = response.as_ref().and_then(|response| response.as_ref().err());
+                ended.code = failure.map_or("OK", Failure::code_name);
+            }
+            Poll::Ready(response.map(|response| response.map_err(Status::from)))
+        })
+        .boxed();
         Box::pin(std::future::ready(Ok(Response::new(replies))))
     }
 }
@@ -95,11 +110,12 @@ pub(super) async fn serve(
     context: Context,
     handler: StreamingHandler,
     request: http::Request<Incoming>,
+    counted: GrpcCall,
 ) -> http::Response<Body> {
     let mut grpc = Grpc::new(Raw)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(usize::MAX);
-    grpc.streaming(Call { api, context, handler }, request).await
+    grpc.streaming(Call { api, context, handler, counted: Some(counted) }, request).await
 }
 
 /// Answers a call of a method that there is none of. `services`: the names of those that there are.

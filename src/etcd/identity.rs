@@ -24,7 +24,7 @@ use crate::auth::web_page::is_foreign;
 use crate::net::Stream;
 use crate::net::listener::Place;
 use crate::runtime::blocking;
-use crate::service::Caller;
+use crate::service::{Caller, CallerRefused};
 use crate::{clock, entropy};
 
 /// How long a token is accepted. Many clients never ask for another.
@@ -62,14 +62,6 @@ impl Peer {
         Self { remote, certificate, is_known: AtomicBool::new(false), place }
     }
 
-    /// A request of `caller` has arrived. Beyond its share its connections stay with those of unknown
-    /// callers, and are served as long as there is room.
-    pub(super) fn becomes_known(&self, caller: &Caller) {
-        if !self.is_known.swap(true, Ordering::Relaxed) {
-            let _ = self.place.admit(&caller.holder());
-        }
-    }
-
     /// Returns when the client has not said for long who it is, and never when it has.
     pub(super) async fn stays_unknown(&self) {
         sleep(UNKNOWN_MAX).await;
@@ -86,6 +78,52 @@ impl Peer {
 }
 
 impl Api {
+    /// Admits a connection with a verified certificate at once. Kubernetes opens hundreds, and may not
+    /// use them for minutes.
+    pub(super) fn admit_certified(&self, peer: &Peer) {
+        let Some(certificate) = &peer.certificate else { return };
+        let holder = certificate.name.clone().unwrap_or_else(|| peer.remote.ip().to_string());
+        self.admit(peer, &holder);
+    }
+
+    /// Admits the connection on which a request of `caller` has arrived.
+    pub(super) fn admit_caller(&self, peer: &Peer, caller: &Caller) {
+        self.admit(peer, &caller.holder());
+    }
+
+    /// Beyond its share, a holder's connections stay with those of unknown callers, and are served as
+    /// long as there is room.
+    fn admit(&self, peer: &Peer, holder: &str) {
+        if !peer.is_known.swap(true, Ordering::Relaxed)
+            && let Err(error) = peer.place.admit(holder)
+            && self.may_log_refusal()
+        {
+            tracing::warn!(
+                user = ?holder, %error,
+                "further connections of this etcd client may be closed; raise limits.client_connections_max"
+            );
+        }
+    }
+
+    /// Counts, audits and logs a request whose certificate names no user.
+    fn refuse_certificate(&self, certificate: &PeerCertificate, remote: SocketAddr) {
+        let name = certificate.name.as_deref();
+        let (listener, reason) = ("etcd", "unknown_certificate_user");
+        self.service.caller_refused(&CallerRefused {
+            listener,
+            reason,
+            access_key_id: name,
+            remote,
+        });
+        if self.may_log_refusal() {
+            tracing::warn!(
+                %remote, common_name = ?name.unwrap_or_default(),
+                "the certificate of an etcd client names no active user; create it with \
+                 'chainfire user add' and grant it a role"
+            );
+        }
+    }
+
     /// Returns whether a web page makes a request that may not: without authentication everybody who
     /// reaches this address may do everything.
     pub(super) fn is_foreign_page(&self, headers: &HeaderMap) -> bool {
@@ -97,14 +135,22 @@ impl Api {
     ///
     /// # Errors
     /// It has neither token nor certificate, the token is not valid, or the certificate names no
-    /// active user. A wrong token is never taken for none.
-    pub(super) fn caller(&self, headers: &HeaderMap, peer: &Peer) -> Result<Caller, Failure> {
+    /// active user. A wrong token is never taken for none. `is_for_everybody`: the method needs no user.
+    pub(super) fn caller(
+        &self,
+        headers: &HeaderMap,
+        peer: &Peer,
+        is_for_everybody: bool,
+    ) -> Result<Caller, Failure> {
         let token = TOKEN_HEADERS.iter().find_map(|name| headers.get(*name));
         let user = match (&self.keyring, token) {
             (None, _) => None,
             (Some(keyring), None) => {
                 let certificate = peer.certificate_for(headers).ok_or(Failure::NO_USER)?;
                 let user = certificate.name.as_ref().and_then(|name| keyring.certified(name));
+                if user.is_none() && !is_for_everybody {
+                    self.refuse_certificate(certificate, peer.remote);
+                }
                 Some(user.ok_or(Failure::PERMISSION_DENIED)?)
             }
             (Some(keyring), Some(token)) => {
@@ -115,7 +161,7 @@ impl Api {
         };
         let caller =
             Caller { user, remote: peer.remote, request_id: entropy::draw(), signed: None };
-        peer.becomes_known(&caller);
+        self.admit_caller(peer, &caller);
         Ok(caller)
     }
 }

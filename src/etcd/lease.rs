@@ -69,6 +69,7 @@ pub(super) fn keep_alive(
 async fn renew(api: &Api, context: &Context, id: i64) -> Result<LeaseKeepAliveResponse, Failure> {
     // A client may rely on the header: what it reads at this revision, the lease still had.
     let header = api.header_now();
+    api.service.check_leased_keys(context.caller()?, &[id], true)?;
     let request = LeaseRequest::KeepAlive { ids: vec![id] };
     match api.service.lease(context.caller()?, request, context.within).await? {
         LeaseResponse::KeptAlive(ttl) => {
@@ -87,6 +88,9 @@ pub(super) async fn time_to_live(
     let LeaseTimeToLiveRequest { id, keys } = request;
     let request = LeaseRequest::TimeToLive { id, keys };
     let response = api.service.lease(context.caller()?, request, context.within).await?;
+    if keys {
+        api.service.check_leased_keys(context.caller()?, &[id], false)?;
+    }
     let header = api.header_now();
     match response {
         LeaseResponse::TimeToLive(Some(lease)) => Ok(LeaseTimeToLiveResponse {
@@ -110,6 +114,7 @@ pub(super) async fn leases(
         let request = LeaseRequest::List { after };
         let response = api.service.lease(context.caller()?, request, context.within).await?;
         let LeaseResponse::List(ids, more) = response else { break };
+        api.service.check_leased_keys(context.caller()?, &ids, false)?;
         after = ids.last().copied().unwrap_or(after);
         leases.extend(ids.into_iter().map(|id| LeaseStatus { id }));
         if !more {

@@ -46,9 +46,12 @@ impl Method {
     /// Returns whether the method has to look at the request of a client that is not known: because it
     /// is for everybody, or since streams refuse in their own words.
     fn hears_strangers(&self) -> bool {
-        let is_open =
-            matches!(self.name, "etcdserverpb.Auth/Authenticate" | "grpc.health.v1.Health/Check");
-        is_open || matches!(self.handler, Handler::Streaming(_))
+        self.is_for_everybody() || matches!(self.handler, Handler::Streaming(_))
+    }
+
+    /// Returns whether the method needs no user.
+    pub(super) fn is_for_everybody(&self) -> bool {
+        self.name == "etcdserverpb.Auth/Authenticate" || self.name.starts_with("grpc.health.")
     }
 }
 

@@ -15,7 +15,7 @@ const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const METRICS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 
 /// Responds to a `GET`.
-pub(super) async fn get(api: &Api, path: &str) -> Response<Body> {
+pub(super) async fn get(api: &Api, path: &str, query: Option<&str>) -> Response<Body> {
     match path {
         "/version" => {
             let cluster = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(series, _)| series);
@@ -23,20 +23,19 @@ pub(super) async fn get(api: &Api, path: &str) -> Response<Body> {
                 format!("{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{cluster}.0\"}}");
             respond(StatusCode::OK, JSON, version)
         }
-        "/health" if !api.service.has_leader() => unhealthy("RAFT NO LEADER"),
-        "/health" if !api.service.catch_up(READ_MAX).await => {
-            unhealthy("RANGE ERROR:etcdserver: request timed out")
+        "/health" => {
+            let can_read = api.service.catch_up(READ_MAX);
+            let (is_healthy, body) = api.service.condition().health(query, can_read).await;
+            let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+            respond(status, TEXT, body)
         }
-        "/health" => respond(StatusCode::OK, TEXT, "{\"health\":\"true\",\"reason\":\"\"}"),
+        "/livez" => respond(StatusCode::OK, TEXT, "ok\n"),
+        "/readyz" if api.service.catch_up(READ_MAX).await => respond(StatusCode::OK, TEXT, "ok\n"),
+        "/readyz" => respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, "linearizable_read failed\n"),
         "/metrics" => match api.metrics.scrape().await {
             Some(text) => respond(StatusCode::OK, METRICS, text),
             None => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, "no metrics\n"),
         },
         _ => respond(StatusCode::NOT_FOUND, TEXT, "404 page not found\n"),
     }
-}
-
-fn unhealthy(reason: &str) -> Response<Body> {
-    let body = format!("{{\"health\":\"false\",\"reason\":\"{reason}\"}}");
-    respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, body)
 }

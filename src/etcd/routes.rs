@@ -59,28 +59,7 @@ impl Routes {
             .is_some_and(|content_type| content_type.as_bytes().starts_with(b"application/grpc"));
         let path = request.uri().path();
         if is_grpc {
-            return match self.by_name.get(path.trim_start_matches('/')) {
-                Some(method) => {
-                    let context = self.context(method, request.headers(), peer);
-                    if let Some(failure) = method.refusal(&context) {
-                        return Status::from(failure).into_http();
-                    }
-                    let api = Arc::clone(&self.api);
-                    match method.handler {
-                        Handler::Unary(handler) => {
-                            unary::serve(api, context, handler, request.into_body()).await
-                        }
-                        Handler::Streaming(handler) => {
-                            grpc::serve(api, context, handler, request).await
-                        }
-                    }
-                }
-                None => {
-                    let services =
-                        METHODS.iter().filter_map(|method| method.name.split('/').next());
-                    grpc::unknown_method(path, services)
-                }
-            };
+            return self.serve_grpc(peer, request).await;
         }
         let path = match path.strip_prefix("/v3beta/") {
             Some(rest) => format!("/v3/{rest}"),
@@ -91,7 +70,7 @@ impl Routes {
         }
         if !path.starts_with("/v3/") {
             return match request.method() {
-                &Verb::GET => probes::get(&self.api, &path).await,
+                &Verb::GET => probes::get(&self.api, &path, request.uri().query()).await,
                 _ => gateway::respond(StatusCode::NOT_FOUND, TEXT, "404 page not found\n"),
             };
         }
@@ -120,12 +99,34 @@ impl Routes {
         }
     }
 
+    async fn serve_grpc(&self, peer: &Peer, request: Request<Incoming>) -> Response<Body> {
+        let path = request.uri().path();
+        let Some(method) = self.by_name.get(path.trim_start_matches('/')) else {
+            let services = METHODS.iter().filter_map(|method| method.name.split('/').next());
+            return grpc::unknown_method(path, services);
+        };
+        let context = self.context(method, request.headers(), peer);
+        let is_unary = matches!(method.handler, Handler::Unary(_));
+        let mut call = self.api.metrics.grpc_call(method.name, is_unary);
+        if let Some(failure) = method.refusal(&context) {
+            call.code = failure.code_name();
+            return Status::from(failure).into_http();
+        }
+        let api = Arc::clone(&self.api);
+        match method.handler {
+            Handler::Unary(handler) => {
+                unary::serve(api, context, handler, request.into_body(), call).await
+            }
+            Handler::Streaming(handler) => grpc::serve(api, context, handler, request, call).await,
+        }
+    }
+
     fn context(&self, method: &Method, headers: &HeaderMap, peer: &Peer) -> Context {
         let deadline = headers.get("grpc-timeout");
         let deadline = deadline.and_then(|value| parse_timeout(value.to_str().ok()?));
         let usual = if method.waits() { DEADLINE_MAX } else { self.api.timeout };
         Context {
-            caller: self.api.caller(headers, peer),
+            caller: self.api.caller(headers, peer, method.is_for_everybody()),
             within: deadline.unwrap_or(usual).min(DEADLINE_MAX),
             needs_leader: LEADER_HEADERS
                 .iter()

@@ -26,8 +26,9 @@ use crate::telemetry::NodeMetrics;
 const STREAMS_MAX: u32 = 4_096;
 /// Bytes that a client may send on a stream before they are read.
 const STREAM_WINDOW_BYTES: u32 = 2 * 1_024 * 1_024;
-/// Bytes that a client may send on a connection before they are read.
-const CONNECTION_WINDOW_BYTES: u32 = 4 * 1_024 * 1_024;
+/// Bytes that a client may send on a connection before they are read. h2 closes a connection that has
+/// more small frames waiting than one for each 512 bytes of this, so it allows 32,768 lease renewals.
+const CONNECTION_WINDOW_BYTES: u32 = 16 * 1_024 * 1_024;
 /// Longest headers of a request, in bytes.
 const HEADERS_BYTES_MAX: u32 = 16 * 1_024;
 /// How long a silent connection is left alone, and how long it may take to answer then.
@@ -50,7 +51,7 @@ impl EtcdServer {
         limits: ConnectionLimits,
         metrics: NodeMetrics,
     ) -> Self {
-        let protocol = EtcdProtocol { routes: Arc::new(Routes::new(api)), metrics };
+        let protocol = EtcdProtocol { routes: Arc::new(Routes::new(api.clone())), api, metrics };
         Self { listening: listener.serve(protocol, limits) }
     }
 
@@ -70,6 +71,7 @@ impl EtcdServer {
 /// What the connections of the listener share.
 struct EtcdProtocol {
     routes: Arc<Routes>,
+    api: Arc<Api>,
     metrics: NodeMetrics,
 }
 
@@ -82,6 +84,7 @@ impl Protocol for EtcdProtocol {
         let Connection { stream, remote, place, mut stop, .. } = connection;
         let routes = Arc::clone(&self.routes);
         let peer = Arc::new(Peer::new(remote, place, &stream));
+        self.api.admit_certified(&peer);
         let client = Arc::clone(&peer);
         let service = service_fn(move |request: Request<Incoming>| {
             let (routes, peer) = (Arc::clone(&routes), Arc::clone(&peer));
@@ -93,6 +96,8 @@ impl Protocol for EtcdProtocol {
             .http2()
             .timer(TokioTimer::new())
             .max_concurrent_streams(STREAMS_MAX)
+            // A client cancels all of its calls when the node pauses for longer than their deadlines.
+            .max_pending_accept_reset_streams(STREAMS_MAX as usize)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_header_list_size(HEADERS_BYTES_MAX)
@@ -118,16 +123,22 @@ impl Protocol for EtcdProtocol {
 
     async fn refuse_plain(&self, _refused: PlainConnection) {
         self.metrics.connection_refused("etcd", "no_tls");
+        if self.api.may_log_refusal() {
+            tracing::warn!("refused an etcd client without TLS; use https:// in its endpoints");
+        }
     }
 
     fn record_failure(&self, remote: SocketAddr, error: SetupError) {
-        tracing::debug!(%remote, %error, "a connection of an etcd client was refused");
-        let reason = match error {
+        let reason = match &error {
             SetupError::Crowded => "crowded",
             SetupError::Socket(_) | SetupError::Tls(TlsError::Socket(_)) => "broken",
             SetupError::Tls(_) => "tls",
             SetupError::Timeout => "timeout",
         };
         self.metrics.connection_refused("etcd", reason);
+        // A probe that only opens the port is no news.
+        if reason != "broken" && self.api.may_log_refusal() {
+            tracing::warn!(%remote, %error, "refused the connection of an etcd client");
+        }
     }
 }

@@ -47,13 +47,14 @@ impl Api {
 
 /// Returns who signed a request, now that its body is there.
 pub(super) fn signer(
+    api: &Api,
     checked: CheckedHead,
     body: bytes::Bytes,
     peer: &Peer,
 ) -> Result<Caller, Failure> {
     let verified = checked.with_body(body)?;
     let caller = Caller::of(&verified, now(), peer.remote, entropy::draw());
-    peer.becomes_known(&caller);
+    api.admit_caller(peer, &caller);
     Ok(caller)
 }
 

@@ -21,6 +21,7 @@ use super::failure::Failure;
 use super::message::{FRAME_HEAD_BYTES, Framed, Responses};
 use super::methods::UnaryHandler;
 use super::received::Received;
+use crate::telemetry::GrpcCall;
 
 /// Longest message of a client. Larger ones than the store takes arrive, so that they are refused by
 /// name.
@@ -32,8 +33,11 @@ pub(super) async fn serve(
     context: Context,
     handler: UnaryHandler,
     request: Incoming,
+    mut counted: GrpcCall,
 ) -> Response<Body> {
-    match call(api, context, handler, request).await {
+    let outcome = call(api, context, handler, request).await;
+    counted.code = outcome.as_ref().map_or_else(Failure::code_name, |_| "OK");
+    match outcome {
         Ok(framed) => {
             let mut response = Response::new(Body::new(ResponseBody::new(framed)));
             let grpc = HeaderValue::from_static("application/grpc");

@@ -14,6 +14,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::config::HttpConfig;
+use crate::service::Condition;
 use crate::types::RequestError;
 
 /// A linearizable read that succeeds by the deadline or fails.
@@ -24,6 +25,7 @@ type ProbeFuture = Pin<Box<dyn Future<Output = Result<(), RequestError>> + Send>
 #[derive(Clone)]
 pub struct Readiness {
     inner: Arc<Inner>,
+    condition: Arc<dyn Fn() -> Condition + Send + Sync>,
 }
 
 struct Inner {
@@ -48,7 +50,18 @@ impl Readiness {
             stopping: AtomicBool::new(false),
             last: Mutex::default(),
         };
-        Self { inner: Arc::new(inner) }
+        Self { inner: Arc::new(inner), condition: Arc::new(Condition::default) }
+    }
+
+    /// Sets where [`health`](Self::health) learns the node's condition. Without it there is no leader.
+    #[must_use]
+    pub fn with_condition(self, condition: impl Fn() -> Condition + Send + Sync + 'static) -> Self {
+        Self { condition: Arc::new(condition), ..self }
+    }
+
+    /// Answers etcd's `/health`: see [`Condition::health`].
+    pub(super) async fn health(&self, query: Option<&str>) -> (bool, String) {
+        (self.condition)().health(query, async { self.check().await.is_ok() }).await
     }
 
     /// Marks the node as not ready from now on, so that clients turn to another one.

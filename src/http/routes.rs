@@ -4,7 +4,7 @@
 //! the route itself, because it must use only what it has verified.
 
 use axum::extract::{Extension, Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use axum::{Router, middleware};
@@ -50,6 +50,8 @@ pub(super) fn router(
     gateway: Option<Gateway>,
 ) -> Router {
     let probes = OPEN.iter().fold(Router::new(), |router, path| router.route(path, open(path)));
+    // Part of etcd's API, whose probes ask on the port for metrics.
+    let probes = probes.route("/health", get(health));
     let probes =
         probes.layer(middleware::map_response(close)).with_state(Sources { metrics, readiness });
     probes.fallback(async move |Extension(remote): Extension<Remote>, request: Request| {
@@ -94,6 +96,12 @@ async fn ready(State(sources): State<Sources>) -> Response {
             (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {error}\n")).into_response()
         }
     }
+}
+
+async fn health(State(sources): State<Sources>, uri: Uri) -> Response {
+    let (is_healthy, body) = sources.readiness.health(uri.query()).await;
+    (if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, body)
+        .into_response()
 }
 
 const VERSION: &str = concat!("{\"version\":\"", env!("CARGO_PKG_VERSION"), "\"}\n");

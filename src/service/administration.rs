@@ -67,7 +67,7 @@ impl FrontEnd {
             Ok((session.access(request, until).await?, changes))
         };
         let work = async |deadline| {
-            let (response, changes) = attempts.run(deadline, ask).await?;
+            let (response, changes) = attempts.run(deadline, ask, |_| 0).await?;
             session.remember(signed.filter(|_| changes), deadline).await;
             Ok(response)
         };

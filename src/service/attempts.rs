@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::naming::WriteNames;
 use super::session::Session;
 use crate::types::{OperationError, RequestError, RequestId};
 
-/// How long one attempt may take. A leader that is gone answers nothing; another is elected sooner.
-const ATTEMPT_MAX: Duration = Duration::from_secs(2);
+/// How often an attempt that is not answered looks whether another leader was elected.
+const ATTEMPT_LOOK: Duration = Duration::from_secs(2);
 
 /// The first pause between two attempts; doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -26,11 +26,12 @@ pub(super) struct Attempts<'a> {
 
 impl Attempts<'_> {
     /// Has a change applied once: tries under the same name until the outcome is known or the deadline
-    /// has passed. `attempt` gets the name, and the time until which it may take.
+    /// has passed. `attempt` gets the name and the deadline; `bytes_of` gives the size of a response.
     pub(super) async fn run<T, F>(
         &self,
         deadline: Instant,
         attempt: impl Fn(RequestId, Instant) -> F,
+        bytes_of: fn(&T) -> usize,
     ) -> Result<T, RequestError>
     where
         F: Future<Output = Result<T, RequestError>>,
@@ -39,11 +40,23 @@ impl Attempts<'_> {
         let mut name = self.names.take(user, now_ms, self.within);
         let (mut pause, mut is_in_doubt) = (PAUSE_MIN, false);
         loop {
-            let until = deadline.min(Instant::now() + ATTEMPT_MAX);
-            let error = match timeout_at(until, attempt(name.id(), until)).await {
-                Ok(Ok(response)) => return Ok(response),
-                Ok(Err(error)) => error,
-                Err(_elapsed) => unknown(),
+            let outcome = tokio::select! {
+                biased;
+                outcome = attempt(name.id(), deadline) => outcome,
+                () = self.superseded(deadline) => Err(unknown()),
+            };
+            let error = match outcome {
+                Ok(response) => {
+                    if let Some(id) = name.delivered(bytes_of(&response)) {
+                        // The caller must still get its response in time.
+                        let left = deadline.saturating_duration_since(Instant::now());
+                        let until = Instant::now() + ATTEMPT_LOOK.min(left / 2);
+                        let _ =
+                            timeout_at(until, Box::pin(self.session.acknowledge(id, until))).await;
+                    }
+                    return Ok(response);
+                }
+                Err(error) => error,
             };
             if let RequestError::Operation(OperationError::SessionExpired { now_ms }) = &error
                 && !is_in_doubt
@@ -65,6 +78,19 @@ impl Attempts<'_> {
             }
             sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    /// Returns when an attempt should be given up. Under the same leader it is not: the state may keep
+    /// only the revision of a large response, so a second attempt could learn less than the first.
+    async fn superseded(&self, deadline: Instant) {
+        let term = || self.session.backend.raft.progress().term;
+        let began = term();
+        loop {
+            sleep_until(deadline.min(Instant::now() + ATTEMPT_LOOK)).await;
+            if Instant::now() >= deadline || term() != began {
+                return;
+            }
         }
     }
 }

@@ -18,9 +18,10 @@ use super::attempts::Attempts;
 use super::audit::{AuditLines, AuditQuery};
 use super::backend::Backend;
 use super::caller::Caller;
+use super::health::Condition;
 use super::limits::CONNECTION_LONG_READS_MAX;
 use super::naming::WriteNames;
-use super::observer::{RefusedRequest, RequestLog, RequestObserver};
+use super::observer::{CallerRefused, RefusedRequest, RequestLog, RequestObserver};
 use super::reads::ReadRange;
 use super::session::Session;
 use super::trouble::EndsOn;
@@ -169,7 +170,7 @@ impl FrontEnd {
         let write = |request_id, until| {
             session.write(WriteRequest { request_id, operation: operation.clone() }, until)
         };
-        let work = async |deadline| attempts.run(deadline, write).await;
+        let work = async |deadline| attempts.run(deadline, write, WireSize::wire_bytes).await;
         self.run(&session, self.calls.write, bytes, within, work).await
     }
 
@@ -392,6 +393,21 @@ impl FrontEnd {
     /// Returns whether this node knows a leader.
     pub fn has_leader(&self) -> bool {
         self.backend.raft.progress().leader_id.is_some()
+    }
+
+    /// Returns what this node knows of itself.
+    pub fn condition(&self) -> Condition {
+        Condition::of(&self.backend.raft)
+    }
+
+    /// Returns whether compacted history is still being removed from this node's disk.
+    pub fn is_compacting(&self) -> bool {
+        self.backend.raft.is_compacting()
+    }
+
+    /// Counts and audits a caller that was refused before its request was read.
+    pub fn caller_refused(&self, refused: &CallerRefused<'_>) {
+        self.log.caller_refused(refused);
     }
 
     /// Returns when a stream that is opened now has to end.

@@ -1,21 +1,49 @@
 //! What a caller may ask about leases.
 //!
-//! That there is a lease is no secret. Its keys are told to whoever may read them, one by one.
+//! That there is a lease is no secret. Its keys are told to whoever may read them, one by one. On
+//! etcd's port, etcd's stricter rules apply.
 
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::limits::LEASES_LISTED_MAX;
 use super::session::Session;
+use super::{Caller, FrontEnd};
 use crate::access::Action;
 use crate::machine::StateView as _;
 use crate::rpc::api::{LeaseRequest, LeaseResponse};
 use crate::storage::state::View;
 use crate::types::limits::ANSWER_BYTES_MAX;
-use crate::types::{KeyRange, LeaseId, LeaseStatus, RangeRequest, RequestError};
+use crate::types::{
+    DeleteRangeRequest, KeyRange, LeaseId, LeaseStatus, Operation, RangeRequest, RequestError,
+};
 
 /// Keys of a lease that are looked at for one response.
 const KEYS_LOOKED_AT_MAX: usize = 65_536;
+
+impl FrontEnd {
+    /// Checks that a caller may read, or may write, every key of these leases, as etcd requires.
+    ///
+    /// # Errors
+    /// It may not.
+    pub fn check_leased_keys(
+        &self,
+        caller: Caller,
+        ids: &[LeaseId],
+        writes: bool,
+    ) -> Result<(), RequestError> {
+        let session = self.session(caller);
+        // Somebody who may touch every key costs no look at the leases.
+        if touching(KeyRange::all(), writes, |action| session.may(action)) {
+            return Ok(());
+        }
+        let view = session.backend.raft.view()?;
+        let mut keys = ids.iter().flat_map(|id| view.leased_keys(*id, &[], usize::MAX));
+        keys.try_for_each(|key| {
+            touching(KeyRange::single(key), writes, |action| session.may_or_refuse(action))
+        })
+    }
+}
 
 impl Session {
     /// Keeps leases alive, or tells of them.
@@ -88,4 +116,13 @@ impl Session {
         }
         Ok((readable, more))
     }
+}
+
+/// Calls `decide` with an action that needs the right to read, or to write, a range.
+fn touching<T>(range: KeyRange, writes: bool, decide: impl FnOnce(Action<'_>) -> T) -> T {
+    if writes {
+        let delete = DeleteRangeRequest { range, prev_kv: false };
+        return decide(Action::Operation(&Operation::DeleteRange(delete)));
+    }
+    decide(Action::Range(&RangeRequest::new(range)))
 }

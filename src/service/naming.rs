@@ -21,6 +21,13 @@ use crate::types::{ClientId, Principal, RequestId};
 /// After which time without use a session is given up. The state keeps it for longer.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
+/// Bytes of delivered responses that the state may keep for one user's idle sessions on this node. The
+/// user's budget (32 MiB) is shared by all members.
+const DELIVERED_BYTES_MAX: usize = 2 * 1_024 * 1_024;
+
+/// A response below this size is not worth an entry that frees it.
+const LARGE_BYTES: usize = 1_024;
+
 /// The sessions that no write uses at present, by user. The last one used comes first.
 #[derive(Default)]
 pub(super) struct WriteNames {
@@ -34,6 +41,8 @@ struct Session {
     /// The sequence of its last write.
     sequence: u64,
     used: Instant,
+    /// The size of the response to its last write.
+    delivered_bytes: usize,
 }
 
 /// The name of one write. Dropping it frees the session for the next write.
@@ -56,8 +65,9 @@ impl WriteNames {
             begun_ms: now_ms,
             sequence: 0,
             used: Instant::now(),
+            delivered_bytes: 0,
         });
-        session.sequence += 1;
+        (session.sequence, session.delivered_bytes) = (session.sequence + 1, 0);
         let Session { client, begun_ms, sequence, .. } = session;
         let window_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
         // Every earlier write of the session has its answer, or was given up.
@@ -74,6 +84,21 @@ impl WriteName<'_> {
     /// Returns the name; the same for every attempt.
     pub(super) fn id(&self) -> RequestId {
         self.id
+    }
+
+    /// Notes the size of the response. When too much is kept for this user, returns the name for an empty
+    /// write that lets the state drop this response.
+    pub(super) fn delivered(&mut self, bytes: usize) -> Option<RequestId> {
+        let session = self.session.as_mut().filter(|_| bytes >= LARGE_BYTES)?;
+        let idle = |free: &VecDeque<Session>| free.iter().map(|it| it.delivered_bytes).sum();
+        let kept_bytes: usize = self.names.lock().get(&self.user).map_or(0, idle);
+        if kept_bytes + bytes <= DELIVERED_BYTES_MAX {
+            session.delivered_bytes = bytes;
+            return None;
+        }
+        session.sequence += 1;
+        let sequence = session.sequence;
+        Some(RequestId { sequence, lowest_unanswered: sequence, ..self.id })
     }
 
     /// Gives the session up: the state has forgotten it.

@@ -211,6 +211,18 @@ impl Session {
         self.propose(Some(request_id), operation, None, deadline).await
     }
 
+    /// Lets the state drop the responses before `request_id`, by a write that changes nothing.
+    pub(super) async fn acknowledge(&self, request_id: RequestId, deadline: Instant) {
+        let write = ForwardedWrite {
+            request_id: Some(self.own(request_id).into()),
+            principal: self.principal().clone(),
+            auth_revision: self.backend.auth.view().revision(),
+            operation: Operation::Txn(TxnRequest::default()),
+        };
+        // Otherwise they are dropped when the session is used again, or expires.
+        let _ = self.backend.raft.propose(&write, deadline).await;
+    }
+
     /// Applies a write outside any session. A `signed` write is applied only once, however often it
     /// is sent. Any other write is applied again each time.
     pub(super) async fn write_alone(

@@ -14,6 +14,7 @@
 
 pub mod catalogue;
 mod dropped_lines;
+mod etcd;
 mod family;
 mod node;
 mod node_metrics;
@@ -30,6 +31,7 @@ mod tests;
 mod tls;
 
 pub use dropped_lines::count_dropped_log_line;
+pub use etcd::GrpcCall;
 pub use node_metrics::{NodeMetrics, UPKEEP_INTERVAL};
 pub use peers::{JoinGauges, PeerProgress};
 pub use raft::RaftGauges;

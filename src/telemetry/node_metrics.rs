@@ -10,6 +10,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::catalogue::{Metric, node, peers, requests};
 use super::dropped_lines::dropped_log_lines;
+use super::etcd::{GrpcCounters, renamed};
 use super::peers::PeerMetrics;
 use super::raft::RaftMetrics;
 use super::rates::Rates;
@@ -42,6 +43,7 @@ pub(super) struct Inner {
     pub(super) peers: PeerMetrics,
     pub(super) requests: RequestMetrics,
     pub(super) rates: Rates,
+    pub(super) grpc: GrpcCounters,
 }
 
 /// Sets its figures when it is asked.
@@ -65,6 +67,7 @@ impl NodeMetrics {
             peers: PeerMetrics::new(),
             requests: RequestMetrics::new(&registry),
             rates: Rates::new(),
+            grpc: GrpcCounters::new(),
             registry,
         };
         let metrics = Self { inner: Arc::new(inner) };
@@ -99,7 +102,9 @@ impl NodeMetrics {
         self.ask_sources();
         self.registry().counter(&node::LOG_LINES_DROPPED, Vec::new()).absolute(dropped_log_lines());
         metrics::with_local_recorder(&self.registry().recorder, || self.inner.process.collect());
-        self.inner.handle.render()
+        let ours = self.inner.handle.render();
+        let etcds = renamed(&ours);
+        ours + &etcds
     }
 
     /// The same for whoever must not block, one at a time: strangers may ask as often as they like. None

@@ -22,6 +22,7 @@ fn busy_metrics() -> NodeMetrics {
     metrics.join_progress(4, &JoinGauges::default());
     metrics.requests_answered("write", "ok", 1, Duration::from_millis(2));
     metrics.connection_refused("client", "handshake");
+    drop(metrics.grpc_call("etcdserverpb.KV/Put", true));
     metrics.auth_refused("not_permitted");
     let gauges = DatabaseGauges { file_bytes: 4096, ..Default::default() };
     metrics.database("log", &gauges);

@@ -19,6 +19,8 @@ mod bounded;
 mod defragmenting;
 mod distances;
 mod etcd_clients;
+mod etcd_limits;
+mod etcd_monitoring;
 mod etcd_streams;
 mod failover;
 mod fallen_behind;

@@ -3,6 +3,7 @@
 mod certificates;
 mod clients;
 mod command_line;
+mod etcd;
 mod files;
 mod http;
 #[path = "../support/launch.rs"]

@@ -113,7 +113,7 @@ fn on_look(state: &mut CompactionState) {
     if !config.compact {
         return;
     }
-    let (space, is_removing) = raft.disk_space();
+    let space = raft.disk_space();
     let leads = raft.leads();
     // A leader that is short of space hands over if it can. Only if it stays does its history give way.
     state.short_since = (leads && space.used_bytes >= space.budget.history_max)
@@ -121,7 +121,7 @@ fn on_look(state: &mut CompactionState) {
     let stays = state.short_since.is_some_and(|since| since.elapsed() >= HAND_OVER_WITHIN);
     let pressure = match Pressure::of(space.used_bytes, &space.budget, stays) {
         // The space of the last compaction is still to come.
-        Pressure::Critical if is_removing => Pressure::Tight,
+        Pressure::Critical if raft.is_compacting() => Pressure::Tight,
         pressure => pressure,
     };
     if pressure == Pressure::None && Instant::now() < state.due {

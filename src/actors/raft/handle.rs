@@ -156,10 +156,14 @@ impl RaftHandle {
         self.parts.reads.read_barrier(deadline).await
     }
 
-    /// This node's disk budget, and whether compacted history is still to be removed from the disk.
-    pub(in crate::actors) fn disk_space(&self) -> (Space, bool) {
-        let state = self.parts.engine.state();
-        (state.space(0), state.is_compacting())
+    /// This node's disk budget.
+    pub(in crate::actors) fn disk_space(&self) -> Space {
+        self.parts.engine.state().space(0)
+    }
+
+    /// Whether compacted history is still to be removed from this node's disk.
+    pub fn is_compacting(&self) -> bool {
+        self.parts.engine.state().is_compacting()
     }
 
     /// How much room this node has.

@@ -4,6 +4,10 @@ mod whole;
 
 pub(super) use whole::{range, range_stream};
 
+use std::time::Duration;
+
+use tokio::time::sleep;
+
 use super::api::to_i64;
 use super::context::Context;
 use super::convert::{key_range, pair, request_of_put, request_of_txn, response_of_txn, to_u64};
@@ -13,6 +17,9 @@ use super::wire::etcdserverpb::{
 };
 use super::{Api, failure::Failure};
 use crate::types::{self, CompactRequest, Operation, OperationResponse};
+
+/// How often a physical compaction looks whether it is done.
+const PHYSICAL_POLL: Duration = Duration::from_millis(20);
 
 pub(super) async fn put(
     api: &Api,
@@ -62,8 +69,8 @@ pub(super) async fn txn(
     Ok(response_of_txn(api.header(response.revision), response))
 }
 
-/// Answers when the compaction is ordered. What is forgotten leaves the disk in small steps, whether
-/// the client wants to wait for it or not.
+/// Answers when the compaction is ordered. With `physical`, it waits until the history has left this
+/// node's disk.
 pub(super) async fn compact(
     api: &Api,
     context: &Context,
@@ -72,6 +79,9 @@ pub(super) async fn compact(
     let compact = CompactRequest { revision: to_u64(request.revision) };
     match api.write(context, Operation::Compact(compact)).await? {
         OperationResponse::Compact(response) => {
+            while request.physical && api.service.is_compacting() {
+                sleep(PHYSICAL_POLL).await;
+            }
             Ok(CompactionResponse { header: api.header(response.revision) })
         }
         _ => Err(Failure::OUTCOME_UNKNOWN),

@@ -195,7 +195,7 @@ fn exactly(bytes: usize, parts: Receiver<Result<Bytes, Failure>>) -> Responses {
     .boxed()
 }
 
-/// Sends a range page by page, as it is read. Clients merge the parts.
+/// Sends a range page by page, as it is read. Clients merge the parts, and take the count from the last.
 pub(in crate::etcd) fn range_stream(
     api: Arc<Api>,
     context: Context,
@@ -208,7 +208,10 @@ pub(in crate::etcd) fn range_stream(
             let (caller, within) = (context.caller()?, context.within);
             let range = request_of_range(request)?;
             let mut pages = Pages::new(&api.service, caller, within, range);
-            while let Some(page) = pages.next().await? {
+            let mut count = None;
+            while let Some(mut page) = pages.next().await? {
+                let counted = *count.get_or_insert(page.count);
+                page.count = if pages.is_read() { counted } else { 0 };
                 let header = api.header(page.revision);
                 let range_response = Some(response_of_range(header, page));
                 if send.send(Ok(RangeStreamResponse { range_response })).await.is_err() {

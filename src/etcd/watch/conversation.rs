@@ -26,6 +26,8 @@ use crate::types::{CreateWatch, KeyRange, RequestError, WatchEnd, WatchEvent, Wa
 /// About how much is read for one response, in bytes.
 const UPDATE_BYTES: usize = 4 * 1_024 * 1_024;
 
+/// The share of `range_bytes_max` for one revision. Unlike a range, it is in memory as a whole.
+const REVISION_PARTS: u64 = 8;
 /// Bytes of events in one revision that a watch is sent, however low `range_bytes_max` is.
 const REVISION_BYTES_MIN: usize = 4 * UPDATE_BYTES;
 
@@ -86,8 +88,9 @@ impl Conversation {
         context: Context,
         send: mpsc::Sender<Result<WatchResponse, Failure>>,
     ) -> Self {
-        let bytes_max =
-            usize::try_from(api.range_bytes_max).unwrap_or(usize::MAX).max(REVISION_BYTES_MIN);
+        let bytes_max = usize::try_from(api.range_bytes_max / REVISION_PARTS)
+            .unwrap_or(usize::MAX)
+            .max(REVISION_BYTES_MIN);
         // On etcd a watch outlasts the loss of the quorum, and programs rely on that. One that asks
         // for a leader is ended by `interruption`, in the words that it expects.
         let moves_unnoticed = context.resumes_watches && !context.needs_leader;

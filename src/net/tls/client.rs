@@ -4,13 +4,13 @@ use std::fmt;
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use rustls::ClientConfig;
 use rustls::client::Resumption;
+use rustls::{ClientConfig, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::files::{TlsClientFiles, TlsFileError, authorities};
-use super::{TlsStream, VERSIONS, name_at, provider, reason, tls_error};
+use super::{TlsStream, for_versions, name_at, provider, reason, tls_error};
 use crate::net::tls_error::TlsError;
 
 /// The way to nodes that speak TLS. Clones share what was loaded last.
@@ -23,7 +23,7 @@ pub struct TlsClient {
 
 struct Shared {
     files: TlsClientFiles,
-    config: RwLock<Arc<ClientConfig>>,
+    configs: RwLock<[Arc<ClientConfig>; 2]>,
 }
 
 impl TlsClient {
@@ -32,11 +32,11 @@ impl TlsClient {
     /// # Errors
     /// [`TlsFileError`]: one of them is missing, or is not what it should be.
     pub fn load(files: TlsClientFiles) -> Result<Self, TlsFileError> {
-        let config = RwLock::new(Arc::new(read(&files)?));
-        Ok(Self { shared: Arc::new(Shared { files, config }), protocols: &[] })
+        let configs = RwLock::new(for_versions(|versions| read(&files, versions))?);
+        Ok(Self { shared: Arc::new(Shared { files, configs }), protocols: &[] })
     }
 
-    /// Offers these protocols to each server (ALPN, RFC 7301).
+    /// Offers these protocols to each server (ALPN, RFC 7301), and TLS 1.2 too.
     #[must_use]
     pub fn with_protocols(self, protocols: &'static [&'static str]) -> Self {
         Self { protocols, ..self }
@@ -47,8 +47,8 @@ impl TlsClient {
     /// # Errors
     /// As [`load`](Self::load); what was loaded before stays in use.
     pub fn reload(&self) -> Result<(), TlsFileError> {
-        let config = Arc::new(read(&self.shared.files)?);
-        *self.shared.config.write().unwrap_or_else(PoisonError::into_inner) = config;
+        let configs = for_versions(|versions| read(&self.shared.files, versions))?;
+        *self.shared.configs.write().unwrap_or_else(PoisonError::into_inner) = configs;
         Ok(())
     }
 
@@ -57,7 +57,10 @@ impl TlsClient {
     pub async fn connect(&self, socket: TcpStream, address: &str) -> Result<TlsStream, TlsError> {
         let name = name_at(address)?;
         let host = name.to_str().into_owned();
-        let mut config = self.shared.config.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut config = {
+            let configs = self.shared.configs.read().unwrap_or_else(PoisonError::into_inner);
+            configs[usize::from(!self.protocols.is_empty())].clone()
+        };
         if !self.protocols.is_empty() {
             let protocols = self.protocols.iter().map(|protocol| protocol.as_bytes().to_vec());
             Arc::make_mut(&mut config).alpn_protocols = protocols.collect();
@@ -82,9 +85,12 @@ impl fmt::Debug for TlsClient {
     }
 }
 
-fn read(files: &TlsClientFiles) -> Result<ClientConfig, TlsFileError> {
+fn read(
+    files: &TlsClientFiles,
+    versions: &[&'static SupportedProtocolVersion],
+) -> Result<ClientConfig, TlsFileError> {
     let builder = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(VERSIONS)
+        .with_protocol_versions(versions)
         .expect("the provider has what these versions need")
         .with_root_certificates(authorities(&files.ca)?);
     let mut config = match &files.identity {

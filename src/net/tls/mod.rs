@@ -1,9 +1,9 @@
 //! TLS between the socket and the handshake.
 //!
 //! TLS keeps what is said from others on the way; who may ask what is decided by signatures above
-//! it, with TLS and without. Version 1.3 alone, with one provider of cryptography (ring), which is
-//! named in every configuration: nothing is installed for the process, so several nodes and
-//! whatever else uses rustls live in one.
+//! it, with TLS and without. Our own protocols use version 1.3; HTTP and gRPC also accept 1.2, for
+//! other people's programs. The provider of cryptography (ring) is named in every configuration and
+//! not installed for the process, so several nodes and other users of rustls can share one.
 //!
 //! Sessions are not resumed: connections live long, and a certificate that is trusted no more
 //! must not come back in an old session.
@@ -26,6 +26,7 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
+use rustls::version::{TLS12, TLS13};
 use rustls::{AlertDescription, CertificateError, Error, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 
@@ -41,8 +42,16 @@ use super::tls_error::TlsError;
 /// TLS over a socket, either end.
 pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;
 
-/// The versions that are spoken.
-const VERSIONS: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13];
+/// The versions for our own protocols, and for those that are negotiated by ALPN. With 1.2, rustls
+/// offers only suites with ECDHE and AEAD.
+const VERSIONS: [&[&SupportedProtocolVersion]; 2] = [&[&TLS13], &[&TLS13, &TLS12]];
+
+/// Builds one configuration for each set of [`VERSIONS`].
+fn for_versions<T>(
+    build: impl Fn(&[&'static SupportedProtocolVersion]) -> Result<T, TlsFileError>,
+) -> Result<[Arc<T>; 2], TlsFileError> {
+    Ok([Arc::new(build(VERSIONS[0])?), Arc::new(build(VERSIONS[1])?)])
+}
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())

@@ -8,17 +8,17 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
-use rustls::ServerConfig;
 use rustls::client::verify_server_name;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::files::{TlsFileError, TlsServerFiles, authorities, unfit};
-use super::{TlsStream, VERSIONS, name_at, provider, reason, tls_error, validity};
+use super::{TlsStream, for_versions, name_at, provider, reason, tls_error, validity};
 use crate::net::tls_error::TlsError;
 
 /// The first byte of TLS: a record of its handshake.
@@ -44,7 +44,7 @@ struct Shared {
 }
 
 struct Loaded {
-    config: Arc<ServerConfig>,
+    configs: [Arc<ServerConfig>; 2],
     not_after: Option<u64>,
 }
 
@@ -82,7 +82,7 @@ impl TlsServer {
     }
 
     /// Agrees with each client on one of `protocols` (ALPN, RFC 7301), and refuses one that offers
-    /// only others. A client that offers none is served.
+    /// only others. A client that offers none is served. TLS 1.2 is accepted too.
     #[must_use]
     pub fn with_protocols(self, protocols: &'static [&'static str]) -> Self {
         Self { protocols, ..self }
@@ -124,7 +124,7 @@ impl TlsServer {
     async fn accept(&self, socket: TcpStream) -> Result<TlsStream, TlsError> {
         let mut config = {
             let current = self.shared.current.read().unwrap_or_else(PoisonError::into_inner);
-            current.config.clone()
+            current.configs[usize::from(!self.protocols.is_empty())].clone()
         };
         if !self.protocols.is_empty() {
             let protocols = self.protocols.iter().map(|protocol| protocol.as_bytes().to_vec());
@@ -167,8 +167,18 @@ async fn say_goodbye(mut socket: TcpStream) -> io::Result<()> {
 fn read(files: &TlsServerFiles) -> Result<Loaded, TlsFileError> {
     let (chain, key) = files.identity.read()?;
     let not_after = chain.first().and_then(|certificate| validity::not_after(certificate));
+    let configs = for_versions(|versions| config(files, versions, chain.clone(), key.clone_key()))?;
+    Ok(Loaded { configs, not_after })
+}
+
+fn config(
+    files: &TlsServerFiles,
+    versions: &[&'static SupportedProtocolVersion],
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<ServerConfig, TlsFileError> {
     let builder = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(VERSIONS)
+        .with_protocol_versions(versions)
         .expect("the provider has what these versions need");
     let builder = match &files.client_ca {
         None => builder.with_no_client_auth(),
@@ -183,5 +193,5 @@ fn read(files: &TlsServerFiles) -> Result<Loaded, TlsFileError> {
     let mut config = config.map_err(|error| files.identity.refused(&error))?;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    Ok(Loaded { config: Arc::new(config), not_after })
+    Ok(config)
 }

@@ -217,11 +217,12 @@ impl Running {
     }
 
     fn readiness(&self) -> Readiness {
-        let handles = self.actors.handles.clone();
+        let (handles, raft) = (self.actors.handles.clone(), self.actors.handles.raft.clone());
         Readiness::new(&self.prepared.config.http, move |deadline| {
             let handles = handles.clone();
             async move { handles.check_ready(deadline).await }
         })
+        .with_condition(move || crate::service::Condition::of(&raft))
     }
 }
 

@@ -102,6 +102,14 @@ pub const SIGNATURES: Metric = gauge(
      524288, half of one user.",
 );
 
+/// Labels: `grpc_method`, `grpc_service`, `grpc_type`.
+pub const GRPC_STARTED: Metric =
+    counter("chainfire_grpc_started_total", "gRPC calls that have begun.");
+
+/// Labels: `grpc_code`, `grpc_method`, `grpc_service`, `grpc_type`.
+pub const GRPC_HANDLED: Metric =
+    counter("chainfire_grpc_handled_total", "gRPC calls that have ended.");
+
 /// All of them.
 pub(super) const ALL: &[Metric] = &[
     REQUESTS,
@@ -119,4 +127,6 @@ pub(super) const ALL: &[Metric] = &[
     SESSIONS,
     SESSION_ANSWER_BYTES,
     SIGNATURES,
+    GRPC_STARTED,
+    GRPC_HANDLED,
 ];

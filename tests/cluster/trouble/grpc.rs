@@ -4,7 +4,7 @@ use std::task::{Context, Poll};
 
 use chainfire::etcd::wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use futures_util::future::BoxFuture;
-use futures_util::{StreamExt, stream};
+use futures_util::{Stream, StreamExt, stream};
 use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
@@ -50,8 +50,13 @@ impl Etcd {
         let origin = format!("http://{address}").parse().expect("a URI");
         let etcd = Self { grpc: Grpc::with_origin(Transport(requests), origin), headers: vec![] };
         let root = root_credentials();
-        let (name, password) = (root.access_key_id.clone(), root.secret_access_key.expose().into());
-        let login = AuthenticateRequest { name, password };
+        etcd.log_in(&root.access_key_id, root.secret_access_key.expose()).await
+    }
+
+    /// The same connection, logged in as somebody else.
+    pub async fn log_in(&self, name: &str, password: &str) -> Self {
+        let etcd = Self { grpc: self.grpc.clone(), headers: vec![] };
+        let login = AuthenticateRequest { name: name.into(), password: password.into() };
         let login: Result<AuthenticateResponse, _> =
             etcd.call("/etcdserverpb.Auth/Authenticate", login).await;
         etcd.with("token", &login.expect("logged in").token)
@@ -82,9 +87,22 @@ impl Etcd {
         Q: Message + 'static,
         R: Message + Default + 'static,
     {
+        self.open_with(path, stream::iter([message])).await
+    }
+
+    /// Opens a stream with these requests.
+    pub async fn open_with<Q, R>(
+        &self,
+        path: &'static str,
+        messages: impl Stream<Item = Q> + Send + 'static,
+    ) -> Streaming<R>
+    where
+        Q: Message + 'static,
+        R: Message + Default + 'static,
+    {
         let (mut grpc, path) = (self.grpc.clone(), path.parse().expect("a path"));
         grpc.ready().await.expect("connected");
-        let request = self.request(stream::iter([message]).chain(stream::pending()));
+        let request = self.request(messages.chain(stream::pending()));
         grpc.streaming(request, path, ProstCodec::default()).await.expect("opened").into_inner()
     }
 

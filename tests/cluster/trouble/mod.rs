@@ -3,7 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 
 mod etcd;
-mod grpc;
+pub mod grpc;
 mod native;
 
 use std::time::Duration;

@@ -1,0 +1,95 @@
+//! The series that etcd's alert rules read, under etcd's names.
+
+use std::fmt::Write as _;
+
+use metrics::Counter;
+
+use super::NodeMetrics;
+use super::catalogue::{Kind, Metric, peers, raft, requests, storage};
+use super::family::Family;
+use super::registry::static_labels;
+
+/// Each of etcd's names, our metric with the same meaning, and the labels that select its series.
+const NAMES: &[(&str, &Metric, &str)] = &[
+    ("etcd_server_has_leader", &raft::HAS_LEADER, ""),
+    ("etcd_server_is_leader", &raft::IS_LEADER, ""),
+    ("etcd_server_leader_changes_seen_total", &raft::LEADER_CHANGES, ""),
+    ("etcd_server_proposals_committed_total", &raft::PROPOSALS_COMMITTED, ""),
+    ("etcd_server_proposals_applied_total", &raft::PROPOSALS_APPLIED, ""),
+    ("etcd_server_proposals_pending", &raft::PROPOSALS_PENDING, ""),
+    ("etcd_server_proposals_failed_total", &raft::PROPOSALS_FAILED, ""),
+    ("etcd_server_quota_backend_bytes", &storage::SPACE_LIMIT_BYTES, ""),
+    ("etcd_mvcc_db_total_size_in_bytes", &storage::DATABASE_BYTES, STATE),
+    ("etcd_mvcc_db_total_size_in_use_in_bytes", &storage::DATABASE_USED_BYTES, STATE),
+    ("etcd_disk_wal_fsync_duration_seconds", &storage::LOG_COMMIT_SECONDS, ""),
+    ("etcd_disk_backend_commit_duration_seconds", &storage::STATE_COMMIT_SECONDS, ""),
+    ("etcd_network_peer_sent_failures_total", &peers::PEER_CALLS_FAILED, ""),
+    ("grpc_server_started_total", &requests::GRPC_STARTED, ""),
+    ("grpc_server_handled_total", &requests::GRPC_HANDLED, ""),
+];
+const STATE: &str = "{environment=\"state\"}";
+
+/// Returns the series of a scrape that etcd has too, under its names. Pure.
+pub(super) fn renamed(scrape: &str) -> String {
+    let mut text = String::new();
+    for (name, metric, selector) in NAMES {
+        let kind = match metric.kind {
+            Kind::Counter => "counter",
+            Kind::Gauge => "gauge",
+            Kind::Histogram(_) => "histogram",
+        };
+        let _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} {kind}", metric.description);
+        for rest in scrape.lines().filter_map(|line| line.strip_prefix(metric.name)) {
+            let is_part = ["{", " ", "_bucket{", "_sum ", "_count "].map(|it| rest.starts_with(it));
+            if let Some(rest) = rest.strip_prefix(selector).filter(|_| is_part.contains(&true)) {
+                let _ = writeln!(text, "{name}{}", rest.replace("{peer=", "{To="));
+            }
+        }
+    }
+    text
+}
+
+/// The counters of gRPC calls: by method those that began, and by method and code those that ended.
+pub(super) type GrpcCounters = Family<(&'static str, Option<&'static str>), Counter>;
+
+/// A gRPC call that is under way. Dropping it counts it as handled.
+pub struct GrpcCall {
+    metrics: NodeMetrics,
+    method: &'static str,
+    is_unary: bool,
+    /// How it ended; `Canceled` until it is set.
+    pub code: &'static str,
+}
+
+impl NodeMetrics {
+    /// Counts a gRPC call of `PACKAGE.SERVICE/METHOD` as started.
+    pub fn grpc_call(&self, method: &'static str, is_unary: bool) -> GrpcCall {
+        let call = GrpcCall { metrics: self.clone(), method, is_unary, code: "Canceled" };
+        call.count(&requests::GRPC_STARTED, None);
+        call
+    }
+}
+
+impl GrpcCall {
+    fn count(&self, metric: &Metric, code: Option<&'static str>) {
+        let register = || {
+            let (service, method) = self.method.split_once('/').unwrap_or_default();
+            let kind = match method {
+                _ if self.is_unary => "unary",
+                "Snapshot" | "Observe" | "RangeStream" => "server_stream",
+                _ => "bidi_stream",
+            };
+            let mut labels = code.map_or_else(Vec::new, |it| static_labels([("grpc_code", it)]));
+            let names = [("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];
+            labels.extend(static_labels(names));
+            self.metrics.registry().counter(metric, labels)
+        };
+        self.metrics.inner.grpc.get(&(self.method, code), register).increment(1);
+    }
+}
+
+impl Drop for GrpcCall {
+    fn drop(&mut self) {
+        self.count(&requests::GRPC_HANDLED, Some(self.code));
+    }
+}

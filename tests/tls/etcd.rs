@@ -1,0 +1,109 @@
+//! The listener for etcd's clients.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use chainfire::config::{ListenEtcd, TlsConfig};
+use chainfire::net::tls::IdentityFiles;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use super::certificates::{Authority, section};
+use super::nodes::Alone;
+use super::soon;
+
+/// A node that demands certificates on its ports for clients.
+struct Certified {
+    alone: Alone,
+    authority: Authority,
+    identity: IdentityFiles,
+    _files: tempfile::TempDir,
+}
+
+impl Certified {
+    async fn start() -> Self {
+        let files = tempfile::tempdir().expect("a directory");
+        let authority = Authority::new(files.path(), "ours");
+        let identity = authority.issue("node", &["127.0.0.1"]);
+        let tls = Some(section(&identity, Some(&authority.ca)));
+        let tls = TlsConfig { http: tls.clone(), client: tls, ..TlsConfig::default() };
+        let free_port = ListenEtcd::At("127.0.0.1:0".parse().expect("an address"));
+        let alone = Alone::start_with(tls, |config| config.listen_etcd = free_port).await;
+        Self { alone, authority, identity, _files: files }
+    }
+
+    fn etcd(&self) -> SocketAddr {
+        self.alone.node.etcd_addr().expect("a listener")
+    }
+
+    async fn connect(
+        &self,
+        address: SocketAddr,
+        version: &'static SupportedProtocolVersion,
+    ) -> std::io::Result<TlsStream<TcpStream>> {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(&self.authority.ca).expect("PEM")).expect("a CA");
+        let chain = vec![CertificateDer::from_pem_file(&self.identity.certificate).expect("PEM")];
+        let key = PrivateKeyDer::from_pem_file(&self.identity.key).expect("PEM");
+        let config =
+            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+                .with_protocol_versions(&[version])
+                .expect("a version")
+                .with_root_certificates(roots)
+                .with_client_auth_cert(chain, key)
+                .expect("an identity");
+        let name = ServerName::try_from("127.0.0.1").expect("an address");
+        let socket = TcpStream::connect(address).await?;
+        soon(TlsConnector::from(Arc::new(config)).connect(name, socket)).await
+    }
+}
+
+/// Sends a request without a body, and returns the status line.
+async fn ask(mut stream: TlsStream<TcpStream>, request: &str) -> String {
+    let request = format!("{request} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
+    let mut response = String::new();
+    // A connection that was closed gives no status.
+    let _ = stream.write_all(request.as_bytes()).await;
+    let _ = soon(stream.read_to_string(&mut response)).await;
+    response.lines().next().unwrap_or_default().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tls_1_2_is_accepted_for_http_and_etcd_but_not_for_rpc() {
+    let node = Certified::start().await;
+    for address in [node.etcd(), node.alone.node.http_addr()] {
+        let stream = node.connect(address, &TLS12).await.expect("TLS 1.2");
+        assert_eq!(ask(stream, "GET /livez").await, "HTTP/1.1 200 OK");
+    }
+    node.connect(node.alone.node.client_addr(), &TLS12).await.expect_err("only 1.3");
+    node.alone.node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_connections_with_a_certificate_are_kept() {
+    let node = Certified::start().await;
+    let mut idle = Vec::new();
+    for _ in 0..400 {
+        idle.push(node.connect(node.etcd(), &TLS13).await.expect("TLS"));
+    }
+    for stream in idle {
+        assert_eq!(ask(stream, "GET /livez").await, "HTTP/1.1 200 OK");
+    }
+    node.alone.node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_that_names_no_user_is_counted() {
+    let node = Certified::start().await;
+    let stream = node.connect(node.etcd(), &TLS13).await.expect("TLS");
+    assert_eq!(ask(stream, "POST /v3/kv/range").await, "HTTP/1.1 403 Forbidden");
+    let counted = r#"chainfire_auth_refusals_total{reason="unknown_certificate_user"} 1"#;
+    node.alone.counted(counted).await;
+    node.alone.node.shutdown().await;
+}
