@@ -7,6 +7,7 @@ use signal_hook::consts::SIGINT;
 use signal_hook::consts::{SIGHUP, SIGTERM};
 
 /// Waits until this process is asked to end, from the keyboard or by a signal.
+#[cfg(feature = "etcd")]
 pub(super) async fn asked_to_end() -> io::Result<()> {
     #[cfg(unix)]
     {

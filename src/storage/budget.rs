@@ -44,7 +44,7 @@ pub(crate) struct Usage {
     pub(crate) log_max: u64,
 }
 
-/// What follows from a [`Usage`]. Sizes are in bytes.
+/// How a disk is divided. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Budget {
     /// The largest state that this member could hold with the disk to itself. At this size the

@@ -203,7 +203,7 @@ impl Place {
         while let Some((before, revision)) = self.one_before(prefix).await? {
             self.watch_for_delete(before.key, revision).await?;
         }
-        self.exists_at().await?.map(drop).ok_or_else(|| Failure::LeaseLost.into())
+        Ok(())
     }
 
     /// Waits until the own key is deleted. While the cluster cannot say, the lease's time decides.
@@ -227,12 +227,14 @@ impl Place {
     }
 
     /// The holder's or the waiter's key that was created last before the own one, and the revision
-    /// at which it was there.
+    /// at which it was there. Fails when the own key is gone.
     async fn one_before(&self, prefix: &KeyRange) -> Result<Option<(KeyValue, u64)>, Error> {
-        let earlier = self.client.range(prefix.clone()).max_create_revision(self.token - 1);
+        let earlier = self.client.range(prefix.clone()).max_create_revision(self.token);
         let earlier = earlier.sort(SortTarget::CreateRevision, SortOrder::Descending);
-        let mut response = earlier.limit(1).keys_only().skip_count().await?;
-        Ok(response.kvs.pop().map(|pair| (pair, response.revision)))
+        let response = earlier.limit(2).keys_only().skip_count().await?;
+        let mut newest_first = response.kvs.into_iter();
+        newest_first.next().filter(|own| own.key == self.key).ok_or(Failure::LeaseLost)?;
+        Ok(newest_first.next().map(|pair| (pair, response.revision)))
     }
 
     /// Waits until `key` is deleted after `revision`. False = that history is compacted: read again.

@@ -12,6 +12,7 @@ mod queue;
 mod space;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use self::counts::ProposalCounts;
 pub use self::counts::Proposals;
@@ -36,6 +37,8 @@ pub struct Writes {
     queue: ProposalQueue,
     long_writes: LongWrites,
     shortage: Shortage,
+    /// The last forwarded write that this node did not apply in time.
+    late_for: AtomicU64,
 }
 
 impl Writes {
@@ -48,9 +51,20 @@ impl Writes {
         slow: Arc<SlowLog>,
         tasks: Tasks,
     ) -> Self {
-        let (proposals, queue, shortage) = Default::default();
+        let (proposals, queue, shortage, late_for) = Default::default();
         let long_writes = LongWrites::new(tasks);
-        Self { engine, clock, replication, members, slow, proposals, queue, long_writes, shortage }
+        Self {
+            engine,
+            clock,
+            replication,
+            members,
+            slow,
+            proposals,
+            queue,
+            long_writes,
+            shortage,
+            late_for,
+        }
     }
 
     /// Counts of the proposals that this node made as a leader.

@@ -11,6 +11,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
@@ -146,11 +147,18 @@ impl Writes {
     /// Waits until this node has applied the entry `index`, which the leader has. If it does not in
     /// time, the write is applied all the same.
     async fn follow(&self, index: u64, deadline: Instant) {
+        // It still lacks an entry that it was late for, so waiting would only slow every write.
+        if self.engine.applied_log_id().map_or(0, |id| id.index) < self.late_for.load(Relaxed) {
+            return;
+        }
         let mut applied = self.engine.state().applied();
         let follows =
             applied.wait_for(|applied| applied.log_id.is_some_and(|id| id.index >= index));
-        let give_up = self.engine.give_up_at(deadline).min(Instant::now() + FOLLOW_MAX);
-        let _ = timeout_at(give_up, follows).await;
+        let late = Instant::now() + FOLLOW_MAX;
+        let give_up = self.engine.give_up_at(deadline).min(late);
+        if timeout_at(give_up, follows).await.is_err() && give_up == late {
+            self.late_for.fetch_max(index, Relaxed);
+        }
     }
 
     /// Hands over commands as they come. Ends with consensus.
