@@ -92,6 +92,11 @@ pub(crate) fn divide(usage: &Usage) -> Budget {
     }
 }
 
+/// Whether a state is so close to its limit that it gives up the history that it should keep.
+pub(crate) fn is_critical(used_bytes: u64, limit_bytes: u64) -> bool {
+    used_bytes >= limit_bytes / 8 * 7
+}
+
 /// What is left free of a disk of `total` bytes.
 pub(crate) fn margin(total: u64) -> u64 {
     MARGIN_BYTES_MAX.min(total / MARGIN_PARTS)

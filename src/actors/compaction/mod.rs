@@ -119,7 +119,8 @@ fn on_look(state: &mut CompactionState) {
     state.short_since = (leads && space.used_bytes >= space.budget.history_max)
         .then(|| state.short_since.unwrap_or_else(Instant::now));
     let stays = state.short_since.is_some_and(|since| since.elapsed() >= HAND_OVER_WITHIN);
-    let pressure = match Pressure::of(space.used_bytes, &space.budget, stays) {
+    let own = Pressure::of(space.used_bytes, &space.budget, stays);
+    let pressure = match if raft.followers_need_space() { Pressure::Critical } else { own } {
         // The space of the last compaction is still to come.
         Pressure::Critical if raft.is_compacting() => Pressure::Tight,
         pressure => pressure,

@@ -3,14 +3,12 @@
 use std::collections::VecDeque;
 
 use crate::config::HistoryConfig;
-use crate::storage::budget::Budget;
+use crate::storage::budget::{Budget, is_critical};
 
 /// Samples kept, at most.
 const SAMPLES_MAX: usize = 256;
 /// Samples taken in the time for which history is kept.
 const SAMPLES_PER_KEEP: u64 = 64;
-/// From this many sixteenths of its limit on, a state gives up the history that it should keep.
-const CRITICAL_AT_SIXTEENTHS: u64 = 14;
 /// A watch that is behind holds compaction up for this many times as long as history is kept.
 const WATCH_PATIENCE: u64 = 2;
 
@@ -56,7 +54,7 @@ impl Pressure {
     /// another program on one member's disk, unless that member `leads` and so stops the writes.
     pub(super) fn of(used_bytes: u64, budget: &Budget, leads: bool) -> Self {
         let limit_bytes = if leads { budget.state_max } else { budget.capacity };
-        if used_bytes >= limit_bytes / 16 * CRITICAL_AT_SIXTEENTHS {
+        if is_critical(used_bytes, limit_bytes) {
             return Self::Critical;
         }
         if used_bytes >= budget.history_max { Self::Tight } else { Self::None }

@@ -161,6 +161,11 @@ impl RaftHandle {
         self.parts.engine.state().space(0)
     }
 
+    /// Whether this node leads, and followers that it needs for a majority are nearly out of space.
+    pub(in crate::actors) fn followers_need_space(&self) -> bool {
+        self.parts.writes.followers_need_space()
+    }
+
     /// Whether compacted history is still to be removed from this node's disk.
     pub fn is_compacting(&self) -> bool {
         self.parts.engine.state().is_compacting()

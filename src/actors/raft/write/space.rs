@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::Writes;
+use crate::storage::budget::is_critical;
 use crate::types::{
     NodeId, NodeRole, NodeStatus, Operation, RequestError, SpaceUse, TxnOperation, TxnRequest,
 };
@@ -36,6 +37,8 @@ pub(super) struct Shortage {
     /// Whether there is any; it saves most writes the lock.
     is_known: AtomicBool,
     known: Mutex<Known>,
+    /// Whether the followers that a majority needs are close to their limits.
+    is_near: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -57,7 +60,10 @@ impl Writes {
             }
             let others =
                 if self.engine.leads() { self.members.statuses().await } else { Vec::new() };
-            let other = stops_writes(&others, self.members.view().voters().len());
+            let voters = self.members.view().voters().len();
+            let other = stops_writes(&others, voters);
+            let is_tight = |space: &SpaceUse| is_critical(space.used_bytes, space.limit_bytes);
+            self.shortage.is_near.store(needed(&others, voters, is_tight).is_some(), Relaxed);
             let before = std::mem::replace(&mut self.shortage.known.lock().other, other);
             if let (Some((node_id, SpaceUse { used_bytes, limit_bytes, .. })), None) =
                 (other, before)
@@ -87,6 +93,11 @@ impl Writes {
         let space = self.engine.state().space(self.proposals.pending_bytes());
         let is_full = space.is_at_capacity || space.is_short && self.engine.leads();
         SpaceUse { is_full, ..space.report() }
+    }
+
+    /// Whether this leader will soon refuse writes because followers that it needs are short of space.
+    pub fn followers_need_space(&self) -> bool {
+        self.shortage.is_near.load(Relaxed)
     }
 
     /// Returns when an operation has space, or refuses it. For the leader.
@@ -128,11 +139,20 @@ impl Writes {
 
 /// Returns which of the other members stops writes, if one does. `voters` includes the leader.
 fn stops_writes(others: &[NodeStatus], voters: usize) -> Option<(NodeId, SpaceUse)> {
-    let voting = others.iter().filter(|status| status.role != NodeRole::Learner);
-    let (short, able): (Vec<_>, Vec<_>) = voting.partition(|status| status.space.is_short());
-    let short = short.first().copied().filter(|_| 2 * (able.len() + 1) <= voters);
+    let short = needed(others, voters, SpaceUse::is_short);
     let member = others.iter().find(|status| status.space.is_full).or(short)?;
     Some((member.node_id, member.space))
+}
+
+/// Returns a voter that `lacks` space, if the leader and those that do not are no majority.
+fn needed(
+    others: &[NodeStatus],
+    voters: usize,
+    lacks: impl Fn(&SpaceUse) -> bool,
+) -> Option<&NodeStatus> {
+    let voting = others.iter().filter(|status| status.role != NodeRole::Learner);
+    let (short, able): (Vec<_>, Vec<_>) = voting.partition(|status| lacks(&status.space));
+    short.first().copied().filter(|_| 2 * (able.len() + 1) <= voters)
 }
 
 /// Whether an operation can make the state larger for good.
