@@ -7,7 +7,6 @@ use tokio::sync::watch;
 /// Why a node ended. Each has an exit code of its own, so that a service manager (and the person
 /// who reads its log at night) can tell them apart.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ExitReason {
     /// Somebody asked for it.
     #[error("stopped on request")]
@@ -42,14 +41,6 @@ pub enum ExitReason {
     /// The node's state is not to be trusted. Started again it repairs itself from its peers.
     #[error("this node does not trust its state: {0}; it repairs itself from its peers")]
     Distrusted(String),
-    /// The node stopped to repair its state, and could not start again.
-    #[error("{reason}")]
-    RepairFailed {
-        /// The exit code for that failure to start.
-        code: u8,
-        /// Why.
-        reason: String,
-    },
     /// The node was given another cluster's key file.
     #[error(
         "the secrets in the state were sealed under another cluster key; start the node with the \
@@ -73,7 +64,6 @@ impl ExitReason {
             Self::JoinFailed(_) => 15,
             Self::OtherClusterKey => 16,
             Self::Distrusted(_) => 18,
-            Self::RepairFailed { code, .. } => *code,
         }
     }
 }

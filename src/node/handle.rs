@@ -184,6 +184,11 @@ impl Node {
         self.life.ended().await
     }
 
+    /// Takes the error of a repair that failed, which has an exit code of its own.
+    pub(super) fn take_repair_error(&self) -> Option<StartError> {
+        self.life.take_repair_error()
+    }
+
     /// Stops the node in order. When this returns, the data directory is free, and the same process
     /// may start a node on it again.
     pub async fn shutdown(self) {

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
+use super::error::StartError;
 use super::instance::{Instance, wait_until_free};
 use super::joining;
 use crate::actors::{ExitReason, NodeHandles};
@@ -30,11 +31,17 @@ struct Current {
     handles: Option<NodeHandles>,
     /// Whether the embedder holds them.
     is_pinned: bool,
+    /// Why the node did not start again after it had stopped for a repair.
+    repair_error: Option<StartError>,
 }
 
 impl Life {
     pub(super) fn new(first: &Instance) -> Self {
-        let current = Current { handles: Some(first.actors.handles.clone()), is_pinned: false };
+        let current = Current {
+            handles: Some(first.actors.handles.clone()),
+            is_pinned: false,
+            repair_error: None,
+        };
         Self { current: Mutex::new(current), ended: SetOnce::new() }
     }
 
@@ -53,6 +60,11 @@ impl Life {
     /// Waits until the node cannot go on.
     pub(super) async fn ended(&self) -> ExitReason {
         self.ended.wait().await.clone()
+    }
+
+    /// Takes the error of a repair that failed.
+    pub(super) fn take_repair_error(&self) -> Option<StartError> {
+        self.current.lock().repair_error.take()
     }
 
     fn end(&self, reason: ExitReason) {
@@ -99,10 +111,9 @@ pub(super) async fn live(
         instance = match stop.run_until_cancelled(Instance::start(&config, &metrics)).await {
             Some(Ok(repaired)) => Box::new(repaired),
             Some(Err(error)) => {
-                return life.end(ExitReason::RepairFailed {
-                    code: error.code(),
-                    reason: error.to_string(),
-                });
+                let reason = ExitReason::Distrusted(format!("its repair failed: {error}"));
+                life.current.lock().repair_error = Some(error);
+                return life.end(reason);
             }
             None => return,
         };

@@ -60,8 +60,9 @@ async fn run_to_the_end(
         reason = node.failed() => reason,
         () = signals.stop.received() => ExitReason::Requested,
     };
+    let repair_error = node.take_repair_error();
     node.stop().await;
-    Ok(reason)
+    repair_error.map_or(Ok(reason), Err)
 }
 
 /// The signals that the process handles from its start on.
