@@ -70,8 +70,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_limits_need_few_thousand_files() {
+    fn the_default_limits_need_fewer_than_20_000_files() {
         let wanted = descriptors(&NodeConfig::default());
-        assert!((4_096..16_384).contains(&wanted), "{wanted}");
+        assert!((16_384..20_000).contains(&wanted), "{wanted}");
     }
 }

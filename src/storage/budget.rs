@@ -58,6 +58,8 @@ pub struct Budget {
     pub log_max: u64,
     /// Whether there is space for snapshots that nobody has asked for.
     pub keeps_snapshots: bool,
+    /// Whether so little of the disk is free that no compaction would let the state grow.
+    pub is_nearly_full: bool,
     /// How much may still be written before the member takes no more entries.
     pub writable: u64,
 }
@@ -88,6 +90,7 @@ pub(crate) fn divide(usage: &Usage) -> Budget {
         history_max: (state_max / 4 * 3).min(state_room / COPIES),
         log_max,
         keeps_snapshots: spare / COPIES >= state_used,
+        is_nearly_full,
         writable: free.saturating_sub(reserve_file(total) / 2),
     }
 }

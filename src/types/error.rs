@@ -327,7 +327,7 @@ pub enum RequestError {
     /// Not applied: a member has no space left. Deletes, compaction and reads still work.
     #[error(
         "no space: node {node_id} uses {used_bytes} of {limit_bytes} bytes; delete keys and compact, or \
-         raise storage.quota_bytes or the disk's room; see 'chainfire alarm list'"
+         raise storage.quota_bytes; if other files fill its disk, remove them; see 'chainfire alarm list'"
     )]
     NoSpace {
         /// The fullest member that the leader knows of.

@@ -114,6 +114,10 @@ fn on_look(state: &mut CompactionState) {
         return;
     }
     let space = raft.disk_space();
+    // It would lose history for nothing, and its own writes might stop the node.
+    if space.budget.is_nearly_full {
+        return;
+    }
     let leads = raft.leads();
     // A leader that is short of space hands over if it can. Only if it stays does its history give way.
     state.short_since = (leads && space.used_bytes >= space.budget.history_max)

@@ -161,9 +161,11 @@ impl RaftHandle {
         self.parts.engine.state().space(0)
     }
 
-    /// Whether this node leads, and followers that it needs for a majority are nearly out of space.
+    /// Whether this node leads, and followers that it needs for a majority are nearly out of space, or
+    /// one needs a snapshot that does not fit here.
     pub(in crate::actors) fn followers_need_space(&self) -> bool {
         self.parts.writes.followers_need_space()
+            || self.parts.engine.state().is_snapshot_too_large()
     }
 
     /// Whether compacted history is still to be removed from this node's disk.

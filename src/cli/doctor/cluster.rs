@@ -177,13 +177,17 @@ fn lag(statuses: &[&NodeStatus]) -> Finding {
 fn space(statuses: &[&NodeStatus]) -> Finding {
     let used = |status: &NodeStatus| {
         let space = status.space;
-        space.used_bytes.saturating_mul(100).checked_div(space.limit_bytes).unwrap_or(0)
+        space
+            .used_bytes
+            .saturating_mul(100)
+            .checked_div(space.limit_bytes)
+            .unwrap_or(100 * u64::from(space.is_full))
     };
     let Some(fullest) = statuses.iter().max_by_key(|status| used(status)) else {
         return Finding::ok("space", "unknown");
     };
     let found = format!("{} uses {}% of its space", fullest.name, used(fullest));
-    let advice = "delete and compact, or raise storage.quota_bytes (docs/operations/run.md)";
+    let advice = "free its disk, or delete and compact, or raise storage.quota_bytes (docs/operations/run.md)";
     if statuses.iter().any(|status| status.space.is_full) {
         return Finding::failed("space", format!("{found}, and writes are refused"), advice);
     }

@@ -100,6 +100,7 @@ impl StateStore {
             slow_batches: Default::default(),
             delete_step_us: Default::default(),
             removed_revision: Default::default(),
+            snapshot_refused: Default::default(),
             open_views: Default::default(),
             scrub: Default::default(),
             snapshots,
@@ -235,6 +236,16 @@ impl StateStore {
     pub fn last_delete_step(&self) -> Duration {
         let micros = self.core.delete_step_us.load(std::sync::atomic::Ordering::Relaxed);
         Duration::from_micros(micros)
+    }
+
+    /// Notes that a snapshot which a follower needs does not fit on the disk.
+    pub fn note_snapshot_too_large(&self) {
+        *self.core.snapshot_refused.lock() = Some(crate::clock::monotonic());
+    }
+
+    /// Whether that was noted just now.
+    pub fn is_snapshot_too_large(&self) -> bool {
+        self.core.snapshot_refused.lock().is_some_and(|at| at.elapsed() < Duration::from_secs(1))
     }
 
     /// Whether compacted history is still being removed from the disk.

@@ -334,6 +334,9 @@ impl PeerNetwork {
         let least = snapshot.meta.last_log_id.as_ref().map(log_id_from_openraft);
         let file = self.state.export(|file| file.header().last_log_id >= least).await;
         let file = file.map_err(|error| {
+            if let crate::storage::StorageError::DiskFull { .. } = error {
+                self.state.note_snapshot_too_large();
+            }
             tracing::error!(peer = self.target, %error, "cannot write the snapshot that a follower needs");
             RPCError::Network(NetworkError::new(&error))
         })?;

@@ -57,6 +57,8 @@ pub(crate) struct StateCore {
     pub(crate) delete_step_us: AtomicU64,
     /// The compact revision that the flusher has last seen.
     pub(crate) removed_revision: AtomicU64,
+    /// When a snapshot that a follower needs last did not fit on the disk.
+    pub(crate) snapshot_refused: Mutex<Option<std::time::Instant>>,
     pub(crate) open_views: Arc<AtomicUsize>,
     pub(crate) scrub: ScrubControl,
     pub(crate) snapshots: SnapshotStore,
