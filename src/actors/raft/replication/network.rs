@@ -294,8 +294,9 @@ impl PeerNetwork {
         let before = rpc.prev_log_id;
         let last = rpc.entries.last().map(|entry| entry.log_id).or(before);
         let lane = self.lane(Lane::Append);
+        let largest = rpc.entries.iter().map(entry_bytes).max().unwrap_or(0);
         // The follower's disk is likely to be as slow as this one.
-        let limit = lane.append_limit().max(self.log.write_time() * 4) + window.extra_time(bytes);
+        let limit = lane.append_limit().max(self.log.write_time() * 4) + window.extra_time(largest);
         let sent_at = Instant::now();
         let exchanged = self.exchange(&lane, &rpc, limit).await;
         match &exchanged {

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// The smallest window. One entry always goes, whatever its size.
 const BYTES_MIN: usize = 32 * 1_024;
+/// What a thin link takes in a second. A large entry gets that much time before the link is known.
+const THIN_BYTES: usize = 160 * 1_024;
 /// From this size on, the window is no limit.
 const BYTES_OPEN: usize = 8 * 1_024 * 1_024;
 /// An append that is answered sooner widens the window, and one that takes four times as long narrows it.
@@ -39,9 +41,10 @@ impl Window {
         (count, bytes)
     }
 
-    /// Returns how much longer to wait for an entry that is larger than the window.
+    /// Returns how much longer to wait for an append whose largest entry has `bytes`. An entry cannot be
+    /// split, so giving up early would only send it again.
     pub(super) fn extra_time(&self, bytes: usize) -> Duration {
-        Duration::from_secs((bytes / self.0.load(Relaxed)) as u64)
+        Duration::from_secs((bytes / self.0.load(Relaxed).min(THIN_BYTES)) as u64)
     }
 
     /// An append of `bytes` was answered after `took`. A small one shows little: a fast response may
@@ -86,6 +89,7 @@ mod tests {
     #[test]
     fn the_window_follows_the_link_down_and_up_again() {
         let window = Window::default();
+        assert_eq!([1_000, 1 << 20].map(|bytes| window.extra_time(bytes).as_secs()), [0, 6]);
         assert!((100_000..=800_000).contains(&send(&window, 400_000, 3)));
         assert!((30_000..=80_000).contains(&send(&window, 20_000, 5)));
         assert_eq!(window.fit([1_500_000, 1].into_iter()), (1, 1_500_000));
