@@ -13,6 +13,7 @@ use std::fmt::Display;
 
 use tonic::{Code, Status};
 
+use crate::actors::watch::Trouble;
 use crate::types::{AccessError, OperationError, RequestError, WatchEnd};
 
 /// Why a call failed.
@@ -91,6 +92,7 @@ impl Failure {
     /// Converts the error with which a watcher ends its stream. Another member may well have a leader.
     pub(super) fn of_watcher(error: RequestError) -> Self {
         match error {
+            stopping if stopping == Trouble::Stopping.into() => Self::STOPPED,
             RequestError::Unavailable { reason } => Self::resumable(&reason),
             other => other.into(),
         }
