@@ -131,3 +131,8 @@ pub const NODE_KEY_ID: &str = "@node";
 /// key can have this id.
 #[cfg(feature = "server")]
 pub const CERTIFICATE_ID: &str = "@certificate";
+
+/// The beginning of the credential ID of a caller that `chainfire etcd` trusts until `auth enable`.
+/// The caller's name follows.
+#[doc(hidden)]
+pub const TRUSTED_ID: &str = "@trusted:";

@@ -23,6 +23,8 @@ mod defragment;
 mod delete;
 mod doctor;
 mod endpoint;
+#[cfg(feature = "etcd")]
+mod etcd;
 mod failure;
 mod fields;
 #[cfg(fuzzing)]
@@ -76,6 +78,10 @@ pub fn main() -> ExitCode {
     #[cfg(target_os = "linux")]
     if let Some(outcome) = lock::guard::run_if_called(std::env::args_os()) {
         return outcome.map_or_else(|error| report(&error), |()| ExitCode::SUCCESS);
+    }
+    #[cfg(feature = "etcd")]
+    if let Some(flags) = etcd::flags_of(std::env::args_os().collect()) {
+        return etcd::run(&flags);
     }
     run(std::env::args_os())
 }

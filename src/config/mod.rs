@@ -10,6 +10,7 @@
 
 mod deprecated;
 mod error;
+mod etcd_api;
 mod initial_cluster;
 mod legacy_timings;
 mod optional_listener;
@@ -25,6 +26,9 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 pub use error::ConfigError;
+pub use etcd_api::EtcdApiConfig;
+#[doc(hidden)]
+pub use etcd_api::{EtcdMode, ListenUrl};
 pub use initial_cluster::{InitialCluster, InitialClusterError};
 pub use optional_listener::{
     ETCD_PORT, ListenEtcd, ListenMetrics, METRICS_PORT, OptionalListener, OptionalListenerError,
@@ -120,6 +124,12 @@ pub struct NodeConfig {
     pub http: HttpConfig,
     /// The listener for etcd's clients.
     pub etcd: EtcdConfig,
+    /// Limits and timings for etcd's clients.
+    pub etcd_api: EtcdApiConfig,
+    /// Present when the node runs with etcd's command line.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub etcd_mode: Option<EtcdMode>,
     /// Which listeners speak TLS.
     pub tls: TlsConfig,
     /// The newest format of commands that the node says it reads: for tests of clusters of two
@@ -161,6 +171,8 @@ impl Default for NodeConfig {
             limits: LimitsConfig::default(),
             http: HttpConfig::default(),
             etcd: EtcdConfig::default(),
+            etcd_api: EtcdApiConfig::default(),
+            etcd_mode: None,
             tls: TlsConfig::default(),
             command_format: newest_command_format(),
         }
@@ -313,7 +325,13 @@ impl NodeConfig {
 
     /// The URL that etcd's clients are told. `bound` is the address of their listener.
     pub fn etcd_url(&self, bound: SocketAddr) -> String {
-        let scheme = if self.tls.http.is_some() { "https" } else { "http" };
+        let mode = self.etcd_mode.as_ref();
+        if let Some(url) = mode.and_then(|mode| mode.advertised_url.clone()) {
+            return url;
+        }
+        let first = mode.and_then(|mode| mode.clients.first());
+        let has_tls = first.map_or(self.tls.http.is_some(), |url| url.has_tls);
+        let scheme = if has_tls { "https" } else { "http" };
         let address = self.advertise_etcd.clone().unwrap_or_else(|| bound.to_string());
         format!("{scheme}://{address}")
     }

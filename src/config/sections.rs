@@ -222,11 +222,13 @@ impl Default for SnapshotConfig {
     }
 }
 
-/// What the listeners admit. Beyond a limit a request is refused at once, never queued.
+/// What the listeners admit. Beyond a limit a native or HTTP request is refused at once, and its client
+/// retries. Requests of etcd's clients wait.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitsConfig {
-    /// Client connections at one time, over RPC and as many on the port for etcd's clients.
+    /// Client connections at one time, over RPC. If changed, also the default of
+    /// `etcd_api.connections_max`.
     pub client_connections_max: u64,
     /// Peer connections at one time.
     pub peer_connections_max: u64,
@@ -260,7 +262,7 @@ pub struct LimitsConfig {
 impl Default for LimitsConfig {
     fn default() -> Self {
         Self {
-            client_connections_max: 8_192,
+            client_connections_max: 4_096,
             peer_connections_max: 256,
             connection_requests_max: 1_024,
             node_requests_max: 16_384,
@@ -311,8 +313,8 @@ pub struct TlsSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct EtcdConfig {
-    /// Most bytes in the response to one range. A larger range is refused. A watch receives up to an
-    /// eighth of it for one revision, and at least 16 MiB.
+    /// Most bytes in the response to one range. A larger range is refused. An eighth of it, and at
+    /// least 32 MiB, limits a sorted range, a transaction, and one revision of a watch.
     pub range_bytes_max: u64,
 }
 

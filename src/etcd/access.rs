@@ -1,5 +1,7 @@
 //! Users and roles. They are the same for every client of the store.
 
+use std::sync::Arc;
+
 use super::Api;
 use super::context::Context;
 use super::convert::key_range;
@@ -18,13 +20,23 @@ use super::wire::etcdserverpb::{
     AuthUserListRequest, AuthUserListResponse, AuthUserRevokeRoleRequest,
     AuthUserRevokeRoleResponse,
 };
-use crate::types::access::{Listing, NewPassword, ROOT};
+use crate::actors::Keyring;
+use crate::entropy;
+use crate::types::access::{ETCD_AUTH_ENABLED, Listing, NewPassword, ROOT};
 use crate::types::{
     AccessOperation, AccessRequest, AccessResponse, KeyRange, Permission, PermissionKind, Role,
     User,
 };
 
 impl Api {
+    /// Returns whether etcd would have no user root yet. Here it exists from the start, for the
+    /// `chainfire` command.
+    async fn lacks_root(&self, context: &Context) -> bool {
+        self.service.catch_up(context.within).await;
+        let lacks = |keyring: &Arc<Keyring>| !keyring.view().tables().passwords.contains_key(ROOT);
+        self.is_open() && self.keyring.as_ref().is_some_and(lacks)
+    }
+
     async fn change_access(
         &self,
         context: &Context,
@@ -79,13 +91,20 @@ fn user_name(name: String) -> Result<String, Failure> {
     if name.is_empty() { Err(Failure::NO_USER) } else { Ok(name) }
 }
 
-/// Authentication is on from the first moment.
+/// Authentication is on from the first moment, except under `chainfire etcd`.
 pub(super) async fn enable(
     api: &Api,
     context: &Context,
     _request: AuthEnableRequest,
 ) -> Result<AuthEnableResponse, Failure> {
     api.administer(context)?;
+    if api.is_open() {
+        if api.lacks_root(context).await {
+            return Err(Failure::NO_ROOT);
+        }
+        let name = ETCD_AUTH_ENABLED.to_owned();
+        api.change_access(context, AccessOperation::AddRole { name }).await?;
+    }
     Ok(AuthEnableResponse { header: api.header_now() })
 }
 
@@ -95,7 +114,13 @@ pub(super) async fn disable(
     _request: AuthDisableRequest,
 ) -> Result<AuthDisableResponse, Failure> {
     api.administer(context)?;
-    Err(Failure::CANNOT_DISABLE)
+    api.trusted.ok_or(Failure::CANNOT_DISABLE)?;
+    api.service.catch_up(context.within).await;
+    if !api.is_open() {
+        let name = ETCD_AUTH_ENABLED.to_owned();
+        api.change_access(context, AccessOperation::RemoveRole { name }).await?;
+    }
+    Ok(AuthDisableResponse { header: api.header_now() })
 }
 
 pub(super) async fn status(
@@ -105,7 +130,7 @@ pub(super) async fn status(
 ) -> Result<AuthStatusResponse, Failure> {
     context.caller()?;
     let auth_revision = api.service.auth_revision().max(1);
-    let enabled = api.keyring.is_some();
+    let enabled = api.keyring.is_some() && !api.is_open();
     Ok(AuthStatusResponse { header: api.header_now(), enabled, auth_revision })
 }
 
@@ -116,8 +141,11 @@ pub(super) async fn user_add(
 ) -> Result<AuthUserAddResponse, Failure> {
     let AuthUserAddRequest { name, password, options } = request;
     let has_none = options.is_some_and(|options| options.no_password);
-    let password = (!has_none).then_some(password);
-    let new = NewPassword { user: user_name(name)?, password, adds_user: true };
+    let is_new_root = name == ROOT && api.lacks_root(context).await;
+    // Root counts as added once it has a password, be it one that nobody knows.
+    let unknown = || is_new_root.then(|| format!("{:032x}", entropy::draw::<u128>()));
+    let password = if has_none { unknown() } else { Some(password) };
+    let new = NewPassword { user: user_name(name)?, password, adds_user: !is_new_root };
     api.set_password(context, new).await?;
     Ok(AuthUserAddResponse { header: api.header_now() })
 }
@@ -138,7 +166,9 @@ pub(super) async fn user_list(
     _request: AuthUserListRequest,
 ) -> Result<AuthUserListResponse, Failure> {
     let users = api.users(context, Listing::default()).await?;
-    let users = users.into_iter().map(|user| user.name).collect();
+    let lacks_root = api.lacks_root(context).await;
+    let names = users.into_iter().map(|user| user.name);
+    let users = names.filter(|name| !lacks_root || name != ROOT).collect();
     Ok(AuthUserListResponse { header: api.header_now(), users })
 }
 
@@ -191,7 +221,10 @@ pub(super) async fn role_add(
     if name.is_empty() {
         return Err(Failure::NO_ROLE);
     }
-    api.change_access(context, AccessOperation::AddRole { name }).await?;
+    match name == ROOT && api.is_open() {
+        true => api.administer(context)?,
+        false => api.change_access(context, AccessOperation::AddRole { name }).await?,
+    }
     Ok(AuthRoleAddResponse { header: api.header_now() })
 }
 
@@ -233,6 +266,7 @@ pub(super) async fn role_list(
 ) -> Result<AuthRoleListResponse, Failure> {
     let roles = api.roles(context, Listing::default()).await?;
     let mut roles: Vec<_> = roles.into_iter().map(|role| role.name).collect();
+    roles.retain(|name| name != ETCD_AUTH_ENABLED);
     roles.push(ROOT.to_owned());
     roles.sort();
     Ok(AuthRoleListResponse { header: api.header_now(), roles })

@@ -9,17 +9,20 @@ use tokio::time::Instant;
 
 use super::context::Context;
 use super::failure::Failure;
-use super::received::Arrivals;
+use super::received::{Arrivals, SMALL_MESSAGE_BYTES};
+use super::tokens::Tokens;
 use super::wire::etcdserverpb::ResponseHeader;
 use crate::actors::Keyring;
 use crate::auth::{CLIENT_SERVICE, VerifyRules};
+use crate::config::EtcdApiConfig;
+use crate::machine::Rules;
 use crate::service::FrontEnd;
 use crate::telemetry::NodeMetrics;
 use crate::types::limits::ANSWER_BYTES_MAX;
 use crate::types::{Operation, OperationResponse};
 
 /// The release of etcd whose API this is. Clients choose by it what they may ask.
-pub(super) const ETCD_VERSION: &str = "3.5.30";
+pub const ETCD_VERSION: &str = "3.5.30";
 
 /// The shortest time between two log lines about refused clients.
 const REFUSAL_LOG_EVERY: Duration = Duration::from_secs(5);
@@ -34,10 +37,30 @@ const WAITING_LOGINS_MAX: usize = 4_096;
 const LARGE_RESPONSE_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 
 /// Bytes that one of them has in memory: three pages, and one of them twice while it is encoded.
-pub(super) const LARGE_RESPONSE_BYTES: usize = 4 * ANSWER_BYTES_MAX;
+const LARGE_RESPONSE_BYTES: usize = 4 * ANSWER_BYTES_MAX;
 
 /// Most such responses at the same time.
 const LARGE_RESPONSES_MAX: usize = LARGE_RESPONSE_BYTES_MAX / LARGE_RESPONSE_BYTES;
+
+/// The share of `range_bytes_max` for a response that is in memory as a whole.
+const HELD_PARTS: u64 = 8;
+/// The limit of such a response, however low `range_bytes_max` is.
+const HELD_BYTES_MIN: u64 = 32 * 1_024 * 1_024;
+/// Most such responses to unary calls at the same time.
+const HELD_RESPONSES_MAX: usize = 2;
+
+/// What a message may have beyond the largest request. Such a message is refused as too large, in
+/// etcd's words.
+const MESSAGE_OVERHEAD_BYTES: usize = 512 * 1_024;
+
+/// Who has full rights under `chainfire etcd` until `auth enable`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trusted {
+    /// Callers on this machine.
+    Loopback,
+    /// Those, and callers with a verified certificate.
+    Certificates,
+}
 
 /// What an [`Api`] is made of.
 pub struct ApiParts {
@@ -52,6 +75,14 @@ pub struct ApiParts {
     pub timeout: Duration,
     /// Most bytes in the response to a range.
     pub range_bytes_max: u64,
+    /// The section `[etcd_api]`.
+    pub config: EtcdApiConfig,
+    /// Who has full rights until `auth enable`; none = authentication is always on.
+    pub trusted: Option<Trusted>,
+    /// How many revisions automatic compaction keeps; none = it is off.
+    pub kept_revisions: Option<u64>,
+    /// The scheme of the members' peer URLs.
+    pub peer_scheme: &'static str,
     /// What `/metrics` shows.
     pub metrics: NodeMetrics,
 }
@@ -64,10 +95,17 @@ pub struct Api {
     pub(super) signature_rules: VerifyRules,
     pub(super) timeout: Duration,
     pub(super) range_bytes_max: u64,
+    pub(super) config: EtcdApiConfig,
+    pub(super) trusted: Option<Trusted>,
+    pub(super) kept_revisions: Option<u64>,
+    pub(super) peer_scheme: &'static str,
+    pub(super) tokens: Tokens,
+    /// Limits how many responses of more than a page are in memory as a whole. Others wait.
+    pub(super) held_responses: Arc<Semaphore>,
     /// Limits how many responses are sent at the same time that take more than a page. Others wait.
     pub(super) large_responses: Arc<Semaphore>,
     pub(super) metrics: NodeMetrics,
-    /// Limits what requests take that have not arrived whole.
+    /// Limits the memory of requests.
     pub(super) arrivals: Arrivals,
     /// Limits how many passwords are checked at the same time: each takes memory and a processor.
     pub(super) logins: Arc<Semaphore>,
@@ -80,19 +118,39 @@ pub struct Api {
 impl Api {
     /// Creates the API.
     pub fn new(parts: ApiParts) -> Arc<Self> {
-        let ApiParts { service, keyring, authorities, timeout, range_bytes_max, metrics } = parts;
+        let ApiParts {
+            service,
+            keyring,
+            authorities,
+            timeout,
+            range_bytes_max,
+            config,
+            metrics,
+            ..
+        } = parts;
+        let rules = Rules {
+            request_bytes: to_usize(config.request_bytes_max),
+            txn_operations: to_usize(config.txn_operations_max),
+            ..Rules::DEFAULT
+        };
         let region = keyring.as_ref().map_or_else(String::new, |keys| keys.cluster_name().into());
         let service_name = CLIENT_SERVICE.to_owned();
         let signature_rules = VerifyRules { region, service: service_name, authorities };
         let large_responses = Arc::new(Semaphore::new(LARGE_RESPONSES_MAX));
         let logins = Arc::new(Semaphore::new(LOGINS_MAX));
-        let arrivals = Arrivals::new(timeout);
+        let arrivals = Arrivals::new(to_usize(config.pending_bytes_max), timeout);
         Arc::new(Self {
-            service: Arc::new(service),
+            service: Arc::new(service.with_rules(rules)),
             keyring,
             signature_rules,
             timeout,
             range_bytes_max,
+            tokens: Tokens::new(Duration::from_secs(config.token_ttl_s)),
+            config,
+            trusted: parts.trusted,
+            kept_revisions: parts.kept_revisions,
+            peer_scheme: parts.peer_scheme,
+            held_responses: Arc::new(Semaphore::new(HELD_RESPONSES_MAX)),
             large_responses,
             metrics,
             arrivals,
@@ -110,6 +168,30 @@ impl Api {
             *logged = Some(Instant::now());
         }
         may
+    }
+
+    /// Counts and logs a failure if it is that of a limit.
+    pub(super) fn note_limit(&self, failure: &Failure) {
+        let Some(limit) = failure.limit() else { return };
+        self.metrics.etcd_limit_exceeded(limit);
+        if self.may_log_refusal() {
+            let error = failure.text();
+            tracing::warn!(limit, error, "an etcd request exceeded a limit; see docs/limits.md");
+        }
+    }
+
+    /// Returns the longest message that the caller may send, in bytes. One that is not known can only
+    /// log in.
+    pub(super) fn message_bytes_max(&self, context: &Context) -> usize {
+        match context.caller {
+            Ok(_) => to_usize(self.config.request_bytes_max) + MESSAGE_OVERHEAD_BYTES,
+            Err(_) => SMALL_MESSAGE_BYTES,
+        }
+    }
+
+    /// Returns the limit of a response that is in memory as a whole, in bytes.
+    pub(super) fn held_bytes_max(&self) -> usize {
+        to_usize((self.range_bytes_max / HELD_PARTS).max(HELD_BYTES_MIN))
     }
 
     /// Applies a write once, and tries again while its outcome is not known.
@@ -158,4 +240,9 @@ impl Api {
 /// Converts a number that is never negative. None comes near the limit.
 pub(super) fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+/// Converts a configured limit.
+pub(super) fn to_usize(limit: u64) -> usize {
+    usize::try_from(limit).unwrap_or(usize::MAX)
 }

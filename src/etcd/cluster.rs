@@ -21,7 +21,7 @@ impl Api {
     /// The members, as every call about them returns them.
     async fn members(&self, context: &Context) -> Result<Vec<MemberMessage>, Failure> {
         let members = self.service.members(context.caller()?, context.within).await?;
-        Ok(members.into_iter().map(member).collect())
+        Ok(members.into_iter().map(|it| member(it, self.peer_scheme)).collect())
     }
 
     async fn find(&self, context: &Context, id: u64) -> Result<Member, Failure> {
@@ -43,13 +43,13 @@ impl Api {
     }
 }
 
-fn member(member: Member) -> MemberMessage {
+fn member(member: Member, peer_scheme: &str) -> MemberMessage {
     let Member { id, name, peer_addr, role, etcd_url, .. } = member;
     MemberMessage {
         id,
         // A member without a name was added and has not started.
         name: if role == MemberRole::Joining { String::new() } else { name },
-        peer_ur_ls: vec![format!("http://{peer_addr}")],
+        peer_ur_ls: vec![format!("{peer_scheme}://{peer_addr}")],
         client_ur_ls: Some(etcd_url).filter(|url| !url.is_empty()).into_iter().collect(),
         is_learner: role != MemberRole::Voter,
     }
@@ -122,6 +122,10 @@ pub(super) async fn promote(
     let member = api.find(context, request.id).await?;
     if member.role == MemberRole::Voter {
         return Err(Failure::NOT_A_LEARNER);
+    }
+    if member.role == MemberRole::Joining {
+        api.administer(context)?;
+        return Err(Failure::LEARNER_NOT_READY);
     }
     let node = member.id.to_string();
     api.change(context, ClusterRequest::Promote { node, force: false }).await?;

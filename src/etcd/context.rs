@@ -1,5 +1,6 @@
 //! What a call brings along besides its message.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::failure::Failure;
@@ -10,6 +11,8 @@ use crate::service::Caller;
 pub(super) struct Context {
     /// Who asks, or why that is not known. Calls that need nobody do not look.
     pub(super) caller: Result<Caller, Failure>,
+    /// Where the call comes from.
+    pub(super) remote: SocketAddr,
     /// How long the call may take.
     pub(super) within: Duration,
     /// Whether the client wants an error rather than wait while there is no leader.

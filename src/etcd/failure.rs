@@ -11,10 +11,16 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use crate::actors::watch::Trouble;
 use crate::types::{AccessError, OperationError, RequestError, WatchEnd};
+
+/// The limit on a response that goes through the log.
+pub(super) const RESPONSE_BYTES: &str = "response_bytes";
+/// The limit on the keys that one write visits.
+pub(super) const KEYS_VISITED: &str = "keys_visited";
 
 /// Why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,6 +28,8 @@ use crate::types::{AccessError, OperationError, RequestError, WatchEnd};
 pub struct Failure {
     code: Code,
     text: Cow<'static, str>,
+    /// The limit that was exceeded, if one was: its setting, or its name in the manual.
+    limit: Option<&'static str>,
 }
 
 impl Failure {
@@ -30,14 +38,16 @@ impl Failure {
     pub(super) const VALUE_PROVIDED: Self = invalid("etcdserver: value is provided");
     pub(super) const LEASE_PROVIDED: Self = invalid("etcdserver: lease is provided");
     pub(super) const TOO_MANY_OPERATIONS: Self =
-        invalid("etcdserver: too many operations in txn request");
+        invalid("etcdserver: too many operations in txn request")
+            .of_limit("etcd_api.txn_operations_max");
     pub(super) const COMPACTED: Self =
         Self::new(Code::OutOfRange, "etcdserver: mvcc: required revision has been compacted");
     pub(super) const FUTURE_REVISION: Self =
         Self::new(Code::OutOfRange, "etcdserver: mvcc: required revision is a future revision");
     pub(super) const LEASE_NOT_FOUND: Self =
         Self::new(Code::NotFound, "etcdserver: requested lease not found");
-    pub(super) const REQUEST_TOO_LARGE: Self = invalid("etcdserver: request is too large");
+    pub(super) const REQUEST_TOO_LARGE: Self =
+        invalid("etcdserver: request is too large").of_limit("etcd_api.request_bytes_max");
     pub(super) const TOO_MANY_REQUESTS: Self =
         Self::new(Code::ResourceExhausted, "etcdserver: too many requests");
     pub(super) const MEMBER_NOT_FOUND: Self =
@@ -46,6 +56,9 @@ impl Failure {
     pub(super) const PEER_URL_EXISTS: Self = precondition("etcdserver: Peer URLs already exists");
     pub(super) const NOT_A_LEARNER: Self =
         precondition("etcdserver: can only promote a learner member");
+    pub(super) const LEARNER_NOT_READY: Self =
+        precondition("etcdserver: can only promote a learner member which is in sync with leader");
+    pub(super) const NO_ROOT: Self = precondition("etcdserver: root user does not exist");
     pub(super) const BAD_LEADER: Self = precondition("etcdserver: bad leader transferee");
     pub(super) const NO_ROLE: Self = invalid("etcdserver: role name is empty");
     pub(super) const NO_PERMISSION_GIVEN: Self = invalid("etcdserver: permission not given");
@@ -76,12 +89,33 @@ impl Failure {
 
     /// Creates an error with one of the texts that clients know.
     pub(super) const fn new(code: Code, text: &'static str) -> Self {
-        Self { code, text: Cow::Borrowed(text) }
+        Self { code, text: Cow::Borrowed(text), limit: None }
+    }
+
+    /// Names the limit that was exceeded. Clients compare etcd's texts exactly, so the name goes into a
+    /// trailer, the log and a metric.
+    pub(super) const fn of_limit(mut self, limit: &'static str) -> Self {
+        self.limit = Some(limit);
+        self
+    }
+
+    /// Creates the error for a response that exceeds `bytes_max`.
+    pub(super) fn too_large(bytes_max: u64) -> Self {
+        let text = format!(
+            "etcdserver: the response exceeds {bytes_max} bytes; read in pages with a limit, or raise \
+             range_bytes_max in the section [etcd] of the node's configuration"
+        );
+        Self::told(Code::ResourceExhausted, text).of_limit("etcd.range_bytes_max")
+    }
+
+    /// Returns the limit that was exceeded.
+    pub(super) fn limit(&self) -> Option<&'static str> {
+        self.limit
     }
 
     /// Creates an error that etcd does not have, with a text that says what to do.
     pub(super) fn told(code: Code, text: impl Into<String>) -> Self {
-        Self { code, text: Cow::Owned(text.into()) }
+        Self { code, text: Cow::Owned(text.into()), limit: None }
     }
 
     /// Creates the end of a stream that clients open again, at another member if they know one.
@@ -162,7 +196,11 @@ impl Failure {
 
 impl From<Failure> for Status {
     fn from(failure: Failure) -> Self {
-        Self::new(failure.code, failure.text)
+        let mut status = Self::new(failure.code, failure.text);
+        if let Some(limit) = failure.limit {
+            status.metadata_mut().insert("chainfire-limit", MetadataValue::from_static(limit));
+        }
+        status
     }
 }
 
@@ -190,15 +228,21 @@ impl From<OperationError> for Failure {
             | Error::TooManySessions { .. }
             | Error::TooManyResponsesKept { .. }
             | Error::TooManySignatures { .. }
-            | Error::TooManyDeletes { .. } => Self::TOO_MANY_REQUESTS,
-            Error::KeyTooLong { .. }
-            | Error::NestedTooDeep { .. }
-            | Error::IgnoredFieldGiven
-            | Error::InvalidLeaseId { .. }
-            | Error::TooManyKeysVisited { .. } => told(Code::InvalidArgument, &error),
-            Error::ResponseTooLarge { .. } | Error::TooManyLeases { .. } => {
-                told(Code::ResourceExhausted, &error)
+            | Error::TooManyDeletes { .. } => Self::TOO_MANY_REQUESTS.of_limit("writes_in_flight"),
+            Error::KeyTooLong { .. } => told(Code::InvalidArgument, &error).of_limit("key_bytes"),
+            Error::NestedTooDeep { .. } => {
+                told(Code::InvalidArgument, &error).of_limit("txn_depth")
             }
+            Error::TooManyKeysVisited { .. } => {
+                told(Code::InvalidArgument, &error).of_limit(KEYS_VISITED)
+            }
+            Error::IgnoredFieldGiven | Error::InvalidLeaseId { .. } => {
+                told(Code::InvalidArgument, &error)
+            }
+            Error::ResponseTooLarge { .. } => {
+                told(Code::ResourceExhausted, &error).of_limit(RESPONSE_BYTES)
+            }
+            Error::TooManyLeases { .. } => told(Code::ResourceExhausted, &error).of_limit("leases"),
             other => told(Code::FailedPrecondition, &other),
         }
     }
@@ -227,10 +271,13 @@ impl From<AccessError> for Failure {
             AccessError::Invalid { .. } => {
                 Self::told(Code::InvalidArgument, format!("etcdserver: {error}"))
             }
+            AccessError::TooMany { .. } => {
+                Self::told(Code::FailedPrecondition, format!("etcdserver: {error}"))
+                    .of_limit("users_and_roles")
+            }
             AccessError::KeyNotFound { .. }
             | AccessError::KeyExists { .. }
-            | AccessError::TooManyKeys { .. }
-            | AccessError::TooMany { .. } => {
+            | AccessError::TooManyKeys { .. } => {
                 Self::told(Code::FailedPrecondition, format!("etcdserver: {error}"))
             }
         }
@@ -245,7 +292,9 @@ impl From<RequestError> for Failure {
                 Self::OUTCOME_UNKNOWN
             }
             RequestError::Unavailable { .. } => Self::NO_LEADER,
-            RequestError::Overloaded { .. } => Self::TOO_MANY_REQUESTS,
+            RequestError::Overloaded { .. } => {
+                Self::TOO_MANY_REQUESTS.of_limit("limits.node_requests_max")
+            }
             RequestError::DeadlinePassed => Self::TIMED_OUT,
             RequestError::Invalid { reason } => {
                 Self::told(Code::InvalidArgument, format!("etcdserver: {reason}"))
@@ -256,6 +305,7 @@ impl From<RequestError> for Failure {
             }
             RequestError::NoSpace { .. } => {
                 Self::new(Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded")
+                    .of_limit("storage.quota_bytes")
             }
         }
     }
@@ -266,7 +316,7 @@ impl From<WatchEnd> for Failure {
         match end {
             WatchEnd::Compacted { .. } => Self::COMPACTED,
             WatchEnd::PermissionDenied { .. } => Self::PERMISSION_DENIED,
-            WatchEnd::TooMany { .. } => Self::TOO_MANY_REQUESTS,
+            WatchEnd::TooMany { .. } => Self::TOO_MANY_REQUESTS.of_limit("watches"),
             WatchEnd::DuplicateId => {
                 invalid("mvcc: duplicate watch ID provided on the WatchStream")
             }

@@ -7,6 +7,7 @@ use super::message::decode;
 use super::methods::METHODS;
 use crate::machine;
 use crate::types::Operation;
+use crate::types::limits::TXN_OPERATIONS_MAX;
 
 /// Reads bytes as the message of each method, and as JSON of it, and validates what the store would
 /// get.
@@ -17,7 +18,8 @@ pub fn request(bytes: &[u8]) {
     // Any outcome is right; a panic is not.
     for message in of_json.chain([bytes.to_vec().into()]) {
         let put = decode(message.clone()).and_then(request_of_put).map(Operation::Put);
-        let txn = decode(message.clone()).and_then(request_of_txn).map(Operation::Txn);
+        let txn = decode(message.clone()).and_then(|txn| request_of_txn(txn, TXN_OPERATIONS_MAX));
+        let txn = txn.map(Operation::Txn);
         for operation in [put, txn].into_iter().flatten() {
             let _ = machine::validate(&operation);
         }

@@ -15,22 +15,23 @@ use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
 use serde::Serialize;
 use tokio::time::timeout;
+use tonic::Code;
 use tonic::body::Body;
-use tonic::{Code, Status};
 
 use super::Api;
+use super::api::to_usize;
 use super::context::Context;
 use super::failure::Failure;
 use super::identity::Peer;
 use super::json::{Types, joined};
-use super::message::Framed;
+use super::message::{Framed, holding};
 use super::methods::Handler;
+use super::received::{Received, SMALL_MESSAGE_BYTES};
 use super::signed;
 use crate::auth::CheckedHead;
 
-/// Longest body of a request: the longest request in base64, and some more, so that a longer one is
-/// refused by name.
-const BODY_BYTES_MAX: usize = 4 * 1_024 * 1_024;
+/// Most bytes that are discarded of a refused request.
+const DISCARD_BYTES_MAX: usize = 4 * 1_024 * 1_024;
 
 /// For how long the body of a refused request is discarded.
 const DISCARD_MAX: Duration = Duration::from_millis(500);
@@ -64,7 +65,17 @@ pub(super) async fn serve(
     body: Incoming,
     signature: Option<(CheckedHead, &Peer)>,
 ) -> Response<Body> {
-    let read = read(&api, body).await.and_then(|body| {
+    let mut body = api.arrivals.limit(body);
+    let bytes_max = match signature {
+        Some(_) => to_usize(api.config.request_bytes_max) + SMALL_MESSAGE_BYTES,
+        None => api.message_bytes_max(&context),
+    };
+    let refuse = |failure: &Failure| {
+        api.note_limit(failure);
+        refuse(failure)
+    };
+    // Base64 and the names of fields take up to twice as much.
+    let read = read(&mut body, 2 * bytes_max).await.and_then(|body| {
         if let Some((checked, peer)) = signature {
             context.caller = Ok(signed::signer(&api, checked, body.clone(), peer)?);
         }
@@ -79,11 +90,14 @@ pub(super) async fn serve(
             refuse(&Failure::NO_LEADER)
         }
         Handler::Unary(handler) => {
-            let response = timeout(context.within, handler(api, context, message)).await;
+            let response =
+                timeout(context.within, handler(Arc::clone(&api), context, message)).await;
             let response = response.unwrap_or(Err(Failure::OUTCOME_UNKNOWN));
             let written = response.and_then(|framed| Ok((types.write(framed.message())?, framed)));
             match written {
-                Ok((json, Framed { rest: None, .. })) => respond(StatusCode::OK, JSON, json),
+                Ok((json, Framed { begin, rest: None })) => {
+                    respond(StatusCode::OK, JSON, holding(json, begin))
+                }
                 Ok((begin, Framed { rest: Some(rest), .. })) => {
                     let parts = joined(begin, rest, types.clone());
                     with_headers(StatusCode::OK, JSON, Body::new(StreamBody::new(parts)))
@@ -94,7 +108,7 @@ pub(super) async fn serve(
         Handler::Streaming(handler) => {
             let requests = stream::iter([Ok(message)]).boxed();
             let types = types.clone();
-            let lines = handler(api, context, requests).map(move |response| {
+            let lines = handler(Arc::clone(&api), context, requests).map(move |response| {
                 let line = match response.and_then(|response| types.write(response)) {
                     Ok(json) => [&b"{\"result\":"[..], &json, b"}\n"].concat(),
                     Err(failure) => error_line(&failure),
@@ -106,10 +120,10 @@ pub(super) async fn serve(
     }
 }
 
-async fn read(api: &Api, body: Incoming) -> Result<Bytes, Failure> {
-    let body = Limited::new(api.arrivals.limit(body), BODY_BYTES_MAX).collect().await;
-    let body = body.map_err(|error| match error.downcast::<Status>() {
-        Ok(status) => Failure::told(status.code(), status.message()),
+async fn read(body: &mut Received, bytes_max: usize) -> Result<Bytes, Failure> {
+    let body = Limited::new(body, bytes_max).collect().await;
+    let body = body.map_err(|error| match error.downcast::<Failure>() {
+        Ok(failure) => *failure,
         Err(_) => Failure::REQUEST_TOO_LARGE,
     });
     Ok(body?.to_bytes())
@@ -118,7 +132,7 @@ async fn read(api: &Api, body: Incoming) -> Result<Bytes, Failure> {
 /// Refuses a request that nobody will look at. What the client still sends is discarded for a short
 /// time, so that it gets to read the response.
 pub(super) async fn refuse_unread(body: Incoming, failure: &Failure) -> Response<Body> {
-    let mut body = Limited::new(body, BODY_BYTES_MAX);
+    let mut body = Limited::new(body, DISCARD_BYTES_MAX);
     let discarded = async { while let Some(Ok(_)) = body.frame().await {} };
     // Either way the response follows.
     let _ = timeout(DISCARD_MAX, discarded).await;

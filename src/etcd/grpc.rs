@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use futures_util::stream::{BoxStream, poll_fn};
 use hyper::body::Incoming;
 use tonic::body::Body;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder, Streaming};
+use tonic::codec::{Codec, CompressionEncoding, DecodeBuf, Decoder, EncodeBuf, Encoder, Streaming};
 use tonic::server::{Grpc, StreamingService};
 use tonic::{Code, Request, Response, Status};
 
@@ -113,6 +113,7 @@ pub(super) async fn serve(
     counted: GrpcCall,
 ) -> http::Response<Body> {
     let mut grpc = Grpc::new(Raw)
+        .accept_compressed(CompressionEncoding::Gzip)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(usize::MAX);
     grpc.streaming(Call { api, context, handler, counted: Some(counted) }, request).await

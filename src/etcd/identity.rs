@@ -2,7 +2,8 @@
 //!
 //! etcd's clients send a name and a password once, and then a token with each request. The name is the
 //! id of an access key and the password its secret, or they are those of a user that was given a
-//! password. Or they send neither, and their certificate names a user.
+//! password. Or they send neither, and their certificate names a user. Under `chainfire etcd`, callers
+//! on this machine and those with a verified certificate need no user until `auth enable`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,22 +14,22 @@ use http::header::ORIGIN;
 use http::{HeaderMap, HeaderValue};
 use tokio::time::sleep;
 
-use super::Api;
 use super::certificate::common_name;
 use super::context::Context;
 use super::failure::Failure;
 use super::wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use super::{Api, Trusted};
 use crate::actors::Keyring;
-use crate::auth::password::PASSWORD_BYTES_MAX;
+use crate::auth::TRUSTED_ID;
+use crate::auth::password::{self, PASSWORD_BYTES_MAX};
 use crate::auth::web_page::is_foreign;
 use crate::net::Stream;
 use crate::net::listener::Place;
+use crate::rpc::transport::SessionUser;
 use crate::runtime::blocking;
 use crate::service::{Caller, CallerRefused};
+use crate::types::Principal;
 use crate::{clock, entropy};
-
-/// How long a token is accepted. Many clients never ask for another.
-const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3_600);
 
 /// How long a client may keep a connection without saying on whose behalf it asks. Places for
 /// connections are few, and whoever was cut off connects again.
@@ -100,7 +101,7 @@ impl Api {
         {
             tracing::warn!(
                 user = ?holder, %error,
-                "further connections of this etcd client may be closed; raise limits.client_connections_max"
+                "further connections of this etcd client may be closed; raise etcd_api.connections_max"
             );
         }
     }
@@ -127,8 +128,66 @@ impl Api {
     /// Returns whether a web page makes a request that may not: without authentication everybody who
     /// reaches this address may do everything.
     pub(super) fn is_foreign_page(&self, headers: &HeaderMap) -> bool {
+        self.keyring.is_none() && self.is_foreign(headers)
+    }
+
+    fn is_foreign(&self, headers: &HeaderMap) -> bool {
         let header = |name| headers.get(name).map(HeaderValue::as_bytes);
-        self.keyring.is_none() && is_foreign(header, &self.signature_rules.authorities)
+        is_foreign(header, &self.signature_rules.authorities)
+    }
+
+    /// Returns whether this is `chainfire etcd` before `auth enable`.
+    pub(super) fn is_open(&self) -> bool {
+        let is_open = |keyring: &Arc<Keyring>| !keyring.view().tables().is_etcd_auth_enabled();
+        self.trusted.is_some() && self.keyring.as_ref().is_some_and(is_open)
+    }
+
+    /// Returns the caller with full rights, named for the audit log, if the request needs no user.
+    fn trusted_user(&self, headers: &HeaderMap, peer: &Peer) -> Option<SessionUser> {
+        if !self.is_open() || self.is_foreign(headers) {
+            return None;
+        }
+        let certificate = peer.certificate_for(headers);
+        let is_trusted = peer.remote.ip().to_canonical().is_loopback()
+            || certificate.is_some() && self.trusted == Some(Trusted::Certificates);
+        let name = certificate.and_then(|it| it.name.as_deref()).unwrap_or("@anonymous");
+        let access_key_id = format!("{TRUSTED_ID}{name}");
+        is_trusted.then(|| SessionUser { principal: Principal::anyone(), access_key_id })
+    }
+
+    /// Returns whether the caller's rights came from something that it can replace by connecting again:
+    /// an earlier password, or the trust that `auth enable` has ended.
+    pub(super) fn must_log_in_again(&self, caller: &Caller) -> bool {
+        let (Some(keyring), Some(user)) = (&self.keyring, &caller.user) else { return false };
+        let (view, id) = (keyring.view(), &user.access_key_id);
+        let has_new_password =
+            password::version_in(id).is_some() && view.password(&user.principal.0).is_some();
+        (has_new_password || id.starts_with(TRUSTED_ID)) && !view.is_active(id, &user.principal)
+    }
+
+    /// Counts and logs a request without valid credentials.
+    pub(super) fn note_stranger(&self, peer: &Peer, failure: &Failure) {
+        let reason = match failure {
+            failure if *failure == Failure::NO_USER => "no_credentials",
+            failure if *failure == Failure::INVALID_TOKEN => "invalid_token",
+            _ => return,
+        };
+        self.refuse(reason, None, peer.remote);
+    }
+
+    fn refuse(&self, reason: &'static str, access_key_id: Option<&str>, remote: SocketAddr) {
+        self.service.caller_refused(&CallerRefused {
+            listener: "etcd",
+            reason,
+            access_key_id,
+            remote,
+        });
+        if self.may_log_refusal() {
+            tracing::warn!(
+                %remote, reason,
+                "refused an etcd client; it needs a user name and password, or a client certificate"
+            );
+        }
     }
 
     /// Returns on whose behalf a request is: by its headers, and else by its client's certificate.
@@ -145,6 +204,7 @@ impl Api {
         let token = TOKEN_HEADERS.iter().find_map(|name| headers.get(*name));
         let user = match (&self.keyring, token) {
             (None, _) => None,
+            _ if let Some(trusted) = self.trusted_user(headers, peer) => Some(trusted),
             (Some(keyring), None) => {
                 let certificate = peer.certificate_for(headers).ok_or(Failure::NO_USER)?;
                 let user = certificate.name.as_ref().and_then(|name| keyring.certified(name));
@@ -155,7 +215,9 @@ impl Api {
             }
             (Some(keyring), Some(token)) => {
                 let token = token.to_str().ok();
-                let user = token.and_then(|token| keyring.bearer(token, clock::wall().as_secs()));
+                let now = clock::wall().as_secs();
+                let user =
+                    token.and_then(|it| self.tokens.bearer(it, now, |at| keyring.bearer(it, at)));
                 Some(user.ok_or(Failure::INVALID_TOKEN)?)
             }
         };
@@ -169,11 +231,14 @@ impl Api {
 /// Exchanges a name and a password for a token.
 pub(super) async fn authenticate(
     api: &Api,
-    _context: &Context,
+    context: &Context,
     request: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Failure> {
     let keyring = api.keyring.as_ref().ok_or(Failure::NOT_ENABLED)?;
-    let expires = (clock::wall() + TOKEN_LIFE).as_secs();
+    if api.is_open() && context.caller.as_ref().is_ok_and(is_trusted) {
+        return Err(Failure::NOT_ENABLED);
+    }
+    let expires = api.tokens.expiry(clock::wall().as_secs());
     let AuthenticateRequest { name, password } = request;
     if password.len() > PASSWORD_BYTES_MAX {
         return Err(Failure::WRONG_PASSWORD);
@@ -181,9 +246,17 @@ pub(super) async fn authenticate(
     // Whoever shows an access key does not wait for those who try passwords.
     let token = match keyring.log_in_with_key(&name, &password, expires) {
         Some(token) => token,
-        None => log_in(api, keyring, name, password, expires).await?,
+        None => log_in(api, keyring, name, password, expires).await.inspect_err(|failure| {
+            if *failure == Failure::WRONG_PASSWORD {
+                api.refuse("wrong_password", None, context.remote);
+            }
+        })?,
     };
     Ok(AuthenticateResponse { header: api.header_now(), token })
+}
+
+fn is_trusted(caller: &Caller) -> bool {
+    caller.user.as_ref().is_some_and(|user| user.access_key_id.starts_with(TRUSTED_ID))
 }
 
 async fn log_in(

@@ -1,8 +1,10 @@
 //! Leases.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt;
+use tokio::time::{Instant, sleep};
 
 use super::Api;
 use super::api::to_i64;
@@ -16,7 +18,7 @@ use super::wire::etcdserverpb::{
 };
 use crate::entropy;
 use crate::rpc::api::{LeaseRequest, LeaseResponse};
-use crate::types::{GrantLeaseRequest, Operation, OperationResponse, drawn_lease_id};
+use crate::types::{GrantLeaseRequest, Operation, OperationResponse, RequestError, drawn_lease_id};
 
 /// Renewals of one stream under way at a time. They are answered in order.
 const RENEWED_AT_ONCE_MAX: usize = 256;
@@ -70,8 +72,19 @@ async fn renew(api: &Api, context: &Context, id: i64) -> Result<LeaseKeepAliveRe
     // A client may rely on the header: what it reads at this revision, the lease still had.
     let header = api.header_now();
     api.service.check_leased_keys(context.caller()?, &[id], true)?;
-    let request = LeaseRequest::KeepAlive { ids: vec![id] };
-    match api.service.lease(context.caller()?, request, context.within).await? {
+    let (began, request) = (Instant::now(), LeaseRequest::KeepAlive { ids: vec![id] });
+    let response = loop {
+        match api.service.lease(context.caller()?, request.clone(), context.within).await {
+            // An error would end the stream, with the renewals of all its other leases.
+            Err(RequestError::Overloaded { retry_after_ms })
+                if began.elapsed() < context.within =>
+            {
+                sleep(Duration::from_millis(retry_after_ms)).await;
+            }
+            response => break response?,
+        }
+    };
+    match response {
         LeaseResponse::KeptAlive(ttl) => {
             let ttl = to_i64(ttl.first().copied().unwrap_or(0));
             Ok(LeaseKeepAliveResponse { header, id, ttl })
@@ -86,11 +99,9 @@ pub(super) async fn time_to_live(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Failure> {
     let LeaseTimeToLiveRequest { id, keys } = request;
-    let request = LeaseRequest::TimeToLive { id, keys };
+    let request = LeaseRequest::TimeToLive { id, keys: false };
     let response = api.service.lease(context.caller()?, request, context.within).await?;
-    if keys {
-        api.service.check_leased_keys(context.caller()?, &[id], false)?;
-    }
+    let keys = if keys { api.service.leased_keys(context.caller()?, id)? } else { Vec::new() };
     let header = api.header_now();
     match response {
         LeaseResponse::TimeToLive(Some(lease)) => Ok(LeaseTimeToLiveResponse {
@@ -98,7 +109,7 @@ pub(super) async fn time_to_live(
             id,
             ttl: to_i64(lease.ttl_seconds),
             granted_ttl: to_i64(lease.granted_ttl_seconds),
-            keys: lease.keys,
+            keys,
         }),
         _ => Ok(LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() }),
     }
@@ -109,7 +120,7 @@ pub(super) async fn leases(
     context: &Context,
     _request: LeaseLeasesRequest,
 ) -> Result<LeaseLeasesResponse, Failure> {
-    let (mut leases, mut after) = (Vec::new(), 0);
+    let (mut leases, mut after) = (Vec::new(), i64::MIN);
     loop {
         let request = LeaseRequest::List { after };
         let response = api.service.lease(context.caller()?, request, context.within).await?;

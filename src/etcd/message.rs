@@ -4,6 +4,7 @@ use bytes::{BufMut, Bytes};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use prost::Message;
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::Code;
 
 use super::failure::Failure;
@@ -36,6 +37,12 @@ impl Framed {
         Self { begin: frame(message, 0), rest: None }
     }
 
+    /// Frames a message that keeps its `room`, if it has any, until it has been sent.
+    pub(super) fn held(message: &impl Message, room: Option<OwnedSemaphorePermit>) -> Self {
+        let Some(room) = room else { return Self::whole(message) };
+        Self { begin: holding(frame(message, 0), room), rest: None }
+    }
+
     /// Frames a message that goes on with `rest`, which takes `rest_bytes`.
     pub(super) fn begin(message: &impl Message, rest_bytes: usize, rest: Responses) -> Self {
         Self { begin: frame(message, rest_bytes), rest: Some(rest) }
@@ -45,6 +52,20 @@ impl Framed {
     pub(super) fn message(&self) -> Bytes {
         self.begin.slice(FRAME_HEAD_BYTES..)
     }
+}
+
+/// Returns bytes that keep `held` until the last of them is dropped.
+pub(super) fn holding(
+    bytes: impl AsRef<[u8]> + Send + 'static,
+    held: impl Send + 'static,
+) -> Bytes {
+    struct Holding<B, H>(B, H);
+    impl<B: AsRef<[u8]>, H> AsRef<[u8]> for Holding<B, H> {
+        fn as_ref(&self) -> &[u8] {
+            self.0.as_ref()
+        }
+    }
+    Bytes::from_owner(Holding(bytes, held))
 }
 
 /// Frames a message that goes on for `rest_bytes` more.

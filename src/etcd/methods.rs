@@ -82,6 +82,19 @@ macro_rules! unary {
     };
 }
 
+/// A unary method whose response may be large, so that its handler frames it.
+macro_rules! framed {
+    ($name:literal, $paths:expr, $handler:path) => {
+        Method {
+            name: $name,
+            paths: &$paths,
+            handler: Handler::Unary(|api, context, message| {
+                Box::pin(async move { $handler(&api, &context, decode(message)?).await })
+            }),
+        }
+    };
+}
+
 macro_rules! streaming {
     ($name:literal, $paths:expr, $handler:expr) => {
         Method {
@@ -108,17 +121,11 @@ macro_rules! endless {
 
 /// The methods.
 pub(super) static METHODS: &[Method] = &[
-    Method {
-        name: "etcdserverpb.KV/Range",
-        paths: &["/v3/kv/range"],
-        handler: Handler::Unary(|api, context, message| {
-            Box::pin(async move { kv::range(api, context, decode(message)?).await })
-        }),
-    },
+    framed!("etcdserverpb.KV/Range", ["/v3/kv/range"], kv::range),
     streaming!("etcdserverpb.KV/RangeStream", [], kv::range_stream),
-    unary!("etcdserverpb.KV/Put", ["/v3/kv/put"], kv::put),
-    unary!("etcdserverpb.KV/DeleteRange", ["/v3/kv/deleterange"], kv::delete_range),
-    unary!("etcdserverpb.KV/Txn", ["/v3/kv/txn"], kv::txn),
+    framed!("etcdserverpb.KV/Put", ["/v3/kv/put"], kv::put),
+    framed!("etcdserverpb.KV/DeleteRange", ["/v3/kv/deleterange"], kv::delete_range),
+    framed!("etcdserverpb.KV/Txn", ["/v3/kv/txn"], kv::txn),
     unary!("etcdserverpb.KV/Compact", ["/v3/kv/compaction"], kv::compact),
     endless!("etcdserverpb.Watch/Watch", ["/v3/watch"], watch::watch),
     unary!("etcdserverpb.Lease/LeaseGrant", ["/v3/lease/grant"], lease::grant),

@@ -12,7 +12,7 @@
 //! - The code and the text of an error are part of the API: clients look the text up. Every refusal
 //!   is a `Failure`, and the table is in `failure.rs`.
 //! - A call is made for a [`Caller`](crate::service::Caller). Only `identity` creates one, from a
-//!   token or a client's certificate or, on a node without authentication, for anybody; and `signed`,
+//!   token or a client's certificate or, where no authentication is asked, for anybody; and `signed`,
 //!   from a signature.
 //! - `wire` is generated from the definitions in `proto/`; names and numbers there are etcd's.
 
@@ -44,11 +44,12 @@ mod reflection;
 mod routes;
 mod server;
 mod signed;
+mod tokens;
 mod unary;
 mod watch;
 #[rustfmt::skip]
 #[allow(missing_docs, clippy::all, clippy::pedantic, clippy::unwrap_used)]
 pub mod wire;
 
-pub use api::{Api, ApiParts};
+pub use api::{Api, ApiParts, ETCD_VERSION, Trusted};
 pub use server::EtcdServer;

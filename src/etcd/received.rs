@@ -1,7 +1,8 @@
 //! The body of a request with one message, within limits of memory and time.
 //!
 //! A request is read whole before anybody looks at it. So a client that sends much and never ends
-//! would fill the memory, on thousands of streams of one connection.
+//! would fill the memory, on thousands of streams of one connection. So would calls that wait for
+//! admission, which is why a request counts until its call ends.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,17 +13,23 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep};
-use tonic::Status;
+use tonic::Code;
 
 use super::failure::Failure;
 
-/// Most bytes in memory of all requests that have not arrived whole.
-const BYTES_MAX: usize = 128 * 1_024 * 1_024;
+/// A request of up to this many bytes is small. Small ones alone may use the last eighth of the memory,
+/// so that large ones keep no other caller out.
+pub(super) const SMALL_MESSAGE_BYTES: usize = 16 * 1_024;
+
+/// What a call counts besides its message.
+const CALL_BYTES: usize = 4 * 1_024;
 
 /// The memory for requests that arrive. Clones share it.
 #[derive(Clone)]
 pub(super) struct Arrivals {
     bytes: Arc<Semaphore>,
+    /// What large requests leave free.
+    reserved_bytes: usize,
     /// How long a request may take to arrive.
     within: Duration,
 }
@@ -37,8 +44,8 @@ pub(super) struct Received<B = Incoming> {
 }
 
 impl Arrivals {
-    pub(super) fn new(within: Duration) -> Self {
-        Self { bytes: Arc::new(Semaphore::new(BYTES_MAX)), within }
+    pub(super) fn new(bytes_max: usize, within: Duration) -> Self {
+        Self { bytes: Arc::new(Semaphore::new(bytes_max)), reserved_bytes: bytes_max / 8, within }
     }
 
     /// Returns the body with limits. Its bytes count until it is dropped.
@@ -48,10 +55,17 @@ impl Arrivals {
 }
 
 impl<B> Received<B> {
-    fn take(&mut self, bytes: usize) -> Result<(), Failure> {
-        let bytes = u32::try_from(bytes).map_err(|_| Failure::REQUEST_TOO_LARGE)?;
-        let taken = Arc::clone(&self.arrivals.bytes).try_acquire_many_owned(bytes);
-        let taken = taken.map_err(|_| Failure::TOO_MANY_REQUESTS)?;
+    /// Counts more bytes of the request.
+    pub(super) fn take(&mut self, bytes: usize) -> Result<(), Failure> {
+        let Arrivals { bytes: free, reserved_bytes, .. } = &self.arrivals;
+        let held = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let bytes = bytes + if held == 0 { CALL_BYTES } else { 0 };
+        let is_large = held + bytes > CALL_BYTES + SMALL_MESSAGE_BYTES;
+        let fits = !is_large || free.available_permits() >= reserved_bytes + bytes;
+        let taken = u32::try_from(bytes).ok().filter(|_| fits);
+        let taken = taken.and_then(|bytes| Arc::clone(free).try_acquire_many_owned(bytes).ok());
+        let taken =
+            taken.ok_or(Failure::TOO_MANY_REQUESTS.of_limit("etcd_api.pending_bytes_max"))?;
         match &mut self.held {
             Some(held) => held.merge(taken),
             None => self.held = Some(taken),
@@ -62,25 +76,25 @@ impl<B> Received<B> {
 
 impl<B: Body<Data = Bytes, Error = hyper::Error> + Unpin> Body for Received<B> {
     type Data = Bytes;
-    type Error = Status;
+    type Error = Failure;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {
         match Pin::new(&mut self.body).poll_frame(cx) {
             Poll::Ready(Some(Ok(frame))) => {
                 let bytes = frame.data_ref().map_or(0, Bytes::len);
-                Poll::Ready(Some(self.take(bytes).map(|()| frame).map_err(Status::from)))
+                Poll::Ready(Some(self.take(bytes).map(|()| frame)))
             }
             Poll::Ready(Some(Err(error))) => {
-                Poll::Ready(Some(Err(Status::cancelled(error.to_string()))))
+                Poll::Ready(Some(Err(Failure::told(Code::Cancelled, error.to_string()))))
             }
             Poll::Ready(None) => Poll::Ready(None),
             Poll::Pending => {
                 let within = self.arrivals.within;
                 let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(within)));
-                timer.as_mut().poll(cx).map(|()| Some(Err(Failure::TIMED_OUT.into())))
+                timer.as_mut().poll(cx).map(|()| Some(Err(Failure::TIMED_OUT)))
             }
         }
     }

@@ -9,6 +9,7 @@ use http::header::{
 };
 use http::{HeaderMap, Method as Verb, Request, Response, StatusCode};
 use hyper::body::Incoming;
+use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -57,6 +58,18 @@ impl Routes {
             .headers()
             .get(CONTENT_TYPE)
             .is_some_and(|content_type| content_type.as_bytes().starts_with(b"application/grpc"));
+        if let (Some(_), Some(keyring)) = (self.api.trusted, &self.api.keyring)
+            && !keyring.has_users()
+            && request.method() == Verb::POST
+        {
+            // A change of users before this would take the place of the first user.
+            if timeout(self.api.timeout, keyring.first_user()).await.is_err() {
+                return match is_grpc {
+                    true => Status::from(Failure::NO_LEADER).into_http(),
+                    false => gateway::refuse(&Failure::NO_LEADER),
+                };
+            }
+        }
         let path = request.uri().path();
         if is_grpc {
             return self.serve_grpc(peer, request).await;
@@ -91,7 +104,10 @@ impl Routes {
         };
         let api = Arc::clone(&self.api);
         match signature {
-            Err(failure) => gateway::refuse_unread(body, &failure).await,
+            Err(failure) => {
+                api.note_stranger(peer, &failure);
+                gateway::refuse_unread(body, &failure).await
+            }
             Ok(signature) => {
                 let signature = signature.map(|checked| (checked, peer));
                 gateway::serve(api, context, method.handler, types, body, signature).await
@@ -108,15 +124,17 @@ impl Routes {
         let context = self.context(method, request.headers(), peer);
         let is_unary = matches!(method.handler, Handler::Unary(_));
         let mut call = self.api.metrics.grpc_call(method.name, is_unary);
+        if let Some(failure) = context.caller.as_ref().err().filter(|_| !method.is_for_everybody())
+        {
+            self.api.note_stranger(peer, failure);
+        }
         if let Some(failure) = method.refusal(&context) {
             call.code = failure.code_name();
             return Status::from(failure).into_http();
         }
         let api = Arc::clone(&self.api);
         match method.handler {
-            Handler::Unary(handler) => {
-                unary::serve(api, context, handler, request.into_body(), call).await
-            }
+            Handler::Unary(handler) => unary::serve(api, context, handler, request, call).await,
             Handler::Streaming(handler) => grpc::serve(api, context, handler, request, call).await,
         }
     }
@@ -127,6 +145,7 @@ impl Routes {
         let usual = if method.waits() { DEADLINE_MAX } else { self.api.timeout };
         Context {
             caller: self.api.caller(headers, peer, method.is_for_everybody()),
+            remote: peer.remote,
             within: deadline.unwrap_or(usual).min(DEADLINE_MAX),
             needs_leader: LEADER_HEADERS
                 .iter()

@@ -21,9 +21,6 @@ use crate::net::listener::{Connection, ConnectionLimits, PlainConnection, Protoc
 use crate::net::{Listener, ListenerHandle, TlsError};
 use crate::telemetry::NodeMetrics;
 
-/// Streams that one connection may have open. Some clients put everything on one connection, and
-/// wait without a word when there are no more.
-const STREAMS_MAX: u32 = 4_096;
 /// Bytes that a client may send on a stream before they are read.
 const STREAM_WINDOW_BYTES: u32 = 2 * 1_024 * 1_024;
 /// Bytes that a client may send on a connection before they are read. h2 closes a connection that has
@@ -37,6 +34,10 @@ const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(60), Duration::from
 const HEAD_MAX: Duration = Duration::from_secs(30);
 /// How long a connection may go on that nobody knows the client of, once it was told to end.
 const GOODBYE_MAX: Duration = Duration::from_secs(10);
+
+/// A client whose certificate cannot be used often sends none.
+const REISSUE: &str = "; if it has a certificate, reissue that as X.509 version 3 (with openssl x509 -req, \
+    add an -extfile with extendedKeyUsage=clientAuth) and with an RSA, P-256, P-384 or Ed25519 key";
 
 /// A running listener for etcd's clients. Dropping it cuts off all requests.
 pub struct EtcdServer {
@@ -90,14 +91,16 @@ impl Protocol for EtcdProtocol {
             let (routes, peer) = (Arc::clone(&routes), Arc::clone(&peer));
             async move { Ok::<_, Infallible>(routes.serve(&peer, request).await) }
         });
+        let streams_max = self.api.config.streams_max;
+        let stream = stream.counted(self.metrics.etcd_traffic());
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_MAX);
         builder
             .http2()
             .timer(TokioTimer::new())
-            .max_concurrent_streams(STREAMS_MAX)
+            .max_concurrent_streams(streams_max)
             // A client cancels all of its calls when the node pauses for longer than their deadlines.
-            .max_pending_accept_reset_streams(STREAMS_MAX as usize)
+            .max_pending_accept_reset_streams(streams_max as usize)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_header_list_size(HEADERS_BYTES_MAX)
@@ -138,7 +141,11 @@ impl Protocol for EtcdProtocol {
         self.metrics.connection_refused("etcd", reason);
         // A probe that only opens the port is no news.
         if reason != "broken" && self.api.may_log_refusal() {
-            tracing::warn!(%remote, %error, "refused the connection of an etcd client");
+            let advice = match error {
+                SetupError::Tls(TlsError::CertificateMissing | TlsError::Failed { .. }) => REISSUE,
+                _ => "",
+            };
+            tracing::warn!(%remote, %error, "refused the connection of an etcd client{advice}");
         }
     }
 }

@@ -1,14 +1,16 @@
 //! Calls with one message each way, over gRPC. These are nearly all calls, so nothing is done twice.
 
 use std::convert::Infallible;
+use std::io::Read as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as Waker, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use flate2::read::GzDecoder;
 use futures_util::StreamExt;
 use http::header::{CONTENT_TYPE, HeaderValue};
-use http::{HeaderMap, Response};
+use http::{HeaderMap, Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
 use tokio::time::timeout;
@@ -23,19 +25,15 @@ use super::methods::UnaryHandler;
 use super::received::Received;
 use crate::telemetry::GrpcCall;
 
-/// Longest message of a client. Larger ones than the store takes arrive, so that they are refused by
-/// name.
-const MESSAGE_BYTES_MAX: usize = 2 * 1_024 * 1_024;
-
 /// Serves a call.
 pub(super) async fn serve(
     api: Arc<Api>,
     context: Context,
     handler: UnaryHandler,
-    request: Incoming,
+    request: Request<Incoming>,
     mut counted: GrpcCall,
 ) -> Response<Body> {
-    let outcome = call(api, context, handler, request).await;
+    let outcome = call(Arc::clone(&api), context, handler, request).await;
     counted.code = outcome.as_ref().map_or_else(Failure::code_name, |_| "OK");
     match outcome {
         Ok(framed) => {
@@ -44,7 +42,10 @@ pub(super) async fn serve(
             response.headers_mut().insert(CONTENT_TYPE, grpc);
             response
         }
-        Err(failure) => Status::from(failure).into_http(),
+        Err(failure) => {
+            api.note_limit(&failure);
+            Status::from(failure).into_http()
+        }
     }
 }
 
@@ -52,9 +53,11 @@ async fn call(
     api: Arc<Api>,
     context: Context,
     handler: UnaryHandler,
-    request: Incoming,
+    request: Request<Incoming>,
 ) -> Result<Framed, Failure> {
-    let message = read(api.arrivals.limit(request)).await?;
+    let is_gzip = request.headers().get("grpc-encoding").is_some_and(|name| name == "gzip");
+    let mut body = api.arrivals.limit(request.into_body());
+    let message = read(&mut body, api.message_bytes_max(&context), is_gzip).await?;
     if context.needs_leader && !api.service.has_leader() {
         return Err(Failure::NO_LEADER);
     }
@@ -65,25 +68,19 @@ async fn call(
 
 /// Reads the only message of a request. It gets memory of its own: the state keeps parts of it for
 /// long, and they would keep the connection's whole buffer.
-async fn read(mut body: Received) -> Result<Bytes, Failure> {
+async fn read(body: &mut Received, bytes_max: usize, is_gzip: bool) -> Result<Bytes, Failure> {
     let broken = |text: &str| Failure::told(Code::Internal, text);
     let mut frame = Vec::new();
     while let Some(next) = body.frame().await {
-        let next = next.map_err(|status| Failure::told(status.code(), status.message()))?;
-        let Ok(data) = next.into_data() else { break };
+        let Ok(data) = next?.into_data() else { break };
         frame.extend_from_slice(&data);
         let Some(head) = frame.first_chunk::<FRAME_HEAD_BYTES>() else { continue };
         let length = (&head[1..]).get_u32() as usize;
-        if head[0] != 0 {
-            let text = "compressed messages are not supported; use the encoding identity";
+        if head[0] != 0 && !is_gzip {
+            let text = "grpc: unsupported compression; use gzip or identity";
             return Err(Failure::told(Code::Unimplemented, text));
         }
-        if length > MESSAGE_BYTES_MAX {
-            let text = format!(
-                "grpc: received message larger than max ({length} vs. {MESSAGE_BYTES_MAX})"
-            );
-            return Err(Failure::told(Code::ResourceExhausted, text));
-        }
+        check_length(length, bytes_max)?;
         if frame.len() > FRAME_HEAD_BYTES + length {
             return Err(broken("more than one request message"));
         }
@@ -92,8 +89,27 @@ async fn read(mut body: Received) -> Result<Bytes, Failure> {
     if message.len() < FRAME_HEAD_BYTES {
         return Err(broken("no request message"));
     }
-    let length = message.split_to(FRAME_HEAD_BYTES).slice(1..).get_u32() as usize;
-    if message.len() < length { Err(broken("the request message is cut off")) } else { Ok(message) }
+    let (is_compressed, length) = (message.get_u8() != 0, message.get_u32() as usize);
+    if message.len() < length {
+        return Err(broken("the request message is cut off"));
+    }
+    if !is_compressed {
+        return Ok(message);
+    }
+    let mut whole = Vec::new();
+    let read = GzDecoder::new(&message[..]).take(bytes_max as u64 + 1).read_to_end(&mut whole);
+    read.map_err(|_| broken("grpc: failed to decompress the received message"))?;
+    check_length(whole.len(), bytes_max)?;
+    body.take(whole.len())?;
+    Ok(whole.into())
+}
+
+fn check_length(bytes: usize, bytes_max: usize) -> Result<(), Failure> {
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    let text = format!("grpc: received message larger than max ({bytes} vs. {bytes_max})");
+    Err(Failure::told(Code::ResourceExhausted, text).of_limit("etcd_api.request_bytes_max"))
 }
 
 /// A message, and then how the call ended.

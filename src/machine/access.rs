@@ -9,17 +9,17 @@
 use std::collections::BTreeSet;
 
 use crate::types::access::{
-    KEY_NETWORKS_MAX, KEYS_PER_USER_MAX, KeyLimits, Network, PERMISSIONS_PER_ROLE_MAX, Password,
-    ROLES_MAX, ROLES_PER_USER_MAX, ROOT, Resealed, SEALED_SECRET_BYTES_MAX,
-    TEMPORARY_KEYS_PER_USER_MAX, USERS_MAX, is_key_id, is_name,
+    ETCD_AUTH_ENABLED, KEY_NETWORKS_MAX, KEYS_PER_USER_MAX, KeyLimits, Network,
+    PERMISSIONS_PER_ROLE_MAX, Password, ROLES_MAX, ROLES_PER_USER_MAX, ROOT, Resealed,
+    SEALED_SECRET_BYTES_MAX, TEMPORARY_KEYS_PER_USER_MAX, USERS_MAX, is_key_id,
 };
 use crate::types::{
     AccessEdit, AccessError, AccessKey, AccessOperation, AccessOperationResponse, AccessTables,
     KeyRange, Role, User,
 };
 
-use super::Change;
 use super::key_rules::validate_key_range;
+use super::{Change, Rules};
 
 type Edits = Result<Vec<AccessEdit>, AccessError>;
 
@@ -47,34 +47,39 @@ pub(super) fn change(
 }
 
 /// Checks everything that can be checked without the tables.
-pub(super) fn validate(operation: &AccessOperation) -> Result<(), AccessError> {
+pub(super) fn validate(operation: &AccessOperation, rules: Rules) -> Result<(), AccessError> {
     match operation {
         AccessOperation::Bootstrap(key) | AccessOperation::CreateKey { key, .. } => {
-            validate_key(key)
+            validate_key(key, rules)
         }
         AccessOperation::AddUser { name }
         | AccessOperation::RemoveUser { name }
-        | AccessOperation::SetUserActive { name, .. } => validate_name("user", name),
+        | AccessOperation::SetUserActive { name, .. } => validate_name("user", name, rules),
         AccessOperation::GrantRole { user, role } | AccessOperation::RevokeRole { user, role } => {
-            validate_name("user", user)?;
-            validate_name("role", role)
+            validate_name("user", user, rules)?;
+            validate_name("role", role, rules)
+        }
+        AccessOperation::AddRole { name } | AccessOperation::RemoveRole { name }
+            if name == ETCD_AUTH_ENABLED && !rules.is_first_format() =>
+        {
+            Ok(())
         }
         AccessOperation::AddRole { name } | AccessOperation::RemoveRole { name } => {
-            validate_name("role", name)
+            validate_name("role", name, rules)
         }
         AccessOperation::GrantPermission { role, permission } => {
-            validate_name("role", role)?;
-            validate_granted(&permission.range)
+            validate_name("role", role, rules)?;
+            validate_granted(&permission.range, rules)
         }
         AccessOperation::RevokePermission { role, range } => {
-            validate_name("role", role)?;
-            validate_range(range)
+            validate_name("role", role, rules)?;
+            validate_range(range, rules)
         }
         AccessOperation::SetKeyActive { id, .. } | AccessOperation::RemoveKey { id } => {
             validate_key_id(id)
         }
         AccessOperation::SetPassword { user, password, .. } => {
-            validate_name("user", user)?;
+            validate_name("user", user, rules)?;
             password.as_ref().map_or(Ok(()), |password| validate_password(user, password))
         }
         AccessOperation::Reseal { keys, passwords } => {
@@ -88,14 +93,14 @@ pub(super) fn validate(operation: &AccessOperation) -> Result<(), AccessError> {
     }
 }
 
-fn validate_range(range: &KeyRange) -> Result<(), AccessError> {
-    validate_key_range(range)
+fn validate_range(range: &KeyRange, rules: Rules) -> Result<(), AccessError> {
+    validate_key_range(range, rules)
         .map_err(|error| AccessError::Invalid { what: format!("range: {error}") })
 }
 
 /// A range that grants something contains keys.
-fn validate_granted(range: &KeyRange) -> Result<(), AccessError> {
-    validate_range(range)?;
+fn validate_granted(range: &KeyRange, rules: Rules) -> Result<(), AccessError> {
+    validate_range(range, rules)?;
     if range.is_empty() {
         let what = "range: it ends before it begins, so it contains no key".to_owned();
         return Err(AccessError::Invalid { what });
@@ -115,11 +120,14 @@ fn validate_password(user: &str, password: &Password) -> Result<(), AccessError>
     Ok(())
 }
 
-fn validate_name(what: &str, name: &str) -> Result<(), AccessError> {
-    if is_name(name) {
+fn validate_name(what: &str, name: &str, rules: Rules) -> Result<(), AccessError> {
+    if rules.is_name(name) {
         return Ok(());
     }
-    let what = format!("name of a {what}: give 1 to 128 of the characters a-z A-Z 0-9 . _ -");
+    let what = match rules.is_first_format() {
+        true => format!("name of a {what}: give 1 to 128 of the characters a-z A-Z 0-9 . _ -"),
+        false => format!("{what} name: use 1 to 256 bytes, no control characters and no leading @"),
+    };
     Err(AccessError::Invalid { what })
 }
 
@@ -130,8 +138,8 @@ fn validate_key_id(id: &str) -> Result<(), AccessError> {
     Err(AccessError::Invalid { what: "key id: give 1 to 64 letters and digits".to_owned() })
 }
 
-fn validate_key(key: &AccessKey) -> Result<(), AccessError> {
-    validate_name("user", &key.user)?;
+fn validate_key(key: &AccessKey, rules: Rules) -> Result<(), AccessError> {
+    validate_name("user", &key.user, rules)?;
     validate_key_id(&key.id)?;
     if !is_sealed(&key.sealed_secret) {
         return Err(AccessError::Invalid { what: "sealed secret".to_owned() });
@@ -146,7 +154,7 @@ fn validate_key(key: &AccessKey) -> Result<(), AccessError> {
         return Err(AccessError::Invalid { what: "temporary key: say when it ends".to_owned() });
     }
     if let Some(range) = only_reads {
-        validate_granted(range)?;
+        validate_granted(range, rules)?;
     }
     Ok(())
 }

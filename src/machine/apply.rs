@@ -23,9 +23,8 @@ use super::put::put;
 use super::session::{self, Admission};
 use super::staged_delete;
 use super::txn::txn;
-use super::validate::validate;
 use super::wording;
-use super::{ApplyLimits, Change, StateView, StoredResponse};
+use super::{ApplyLimits, Change, Rules, StateView, StoredResponse};
 
 /// The result of applying one command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,10 +75,11 @@ pub fn apply_in<V: StateView>(
             return Ok(Applied { response: wording::to_replay(response), changes: Vec::new() });
         }
     };
-    let refusal = validate(&command.operation).err();
-    let executed = match refusal.or_else(|| permission::refusal(view, command)) {
+    let rules = Rules::of_format(format);
+    let refusal = rules.validate(&command.operation).err();
+    let executed = match refusal.or_else(|| permission::refusal(view, command, rules)) {
         Some(refusal) => Err(refusal),
-        None => execute(view, command, now_ms, limits)?,
+        None => execute(view, command, now_ms, limits, rules)?,
     };
     let (response, mut changes) = match executed {
         Ok((response, changes)) => (Ok(response), changes),
@@ -100,18 +100,19 @@ fn execute<V: StateView>(
     command: &Command,
     now_ms: u64,
     limits: &ApplyLimits,
+    rules: Rules,
 ) -> Result<Executed, V::Error> {
-    if let Err(refusal) = lease::check_attaches(view, command, limits) {
+    if let Err(refusal) = lease::check_attaches(view, command, limits, rules) {
         return Ok(Err(refusal));
     }
     let mut draft = Draft::new(view);
-    let mut budget = Budget::of_command(limits);
+    let mut budget = Budget::of_command(limits, rules);
     let response = match &command.operation {
         Operation::Put(request) => {
             put(&mut draft, request, &mut budget).map(OperationResponse::Put)
         }
         Operation::DeleteRange(request) => {
-            let staged = staged_delete::stage(view, request, command.request_id, limits);
+            let staged = staged_delete::stage(view, request, command.request_id, limits, rules);
             if let Some(staged) = settle_command(staged)?.transpose() {
                 return Ok(staged);
             }
@@ -128,7 +129,7 @@ fn execute<V: StateView>(
         }
         Operation::RenewLeases { ids } => return Ok(Ok(lease::renew(view, ids, now_ms))),
         Operation::RevokeLease { id } => {
-            return settle_command(lease::revoke(view, command, *id, limits));
+            return settle_command(lease::revoke(view, command, *id, limits, rules));
         }
         Operation::ExpireLease { id, deadline_ms } => {
             return settle_command(lease::expire(view, *id, *deadline_ms, now_ms, limits));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::types::limits::{ANSWER_BYTES_MAX, PAIR_OVERHEAD_BYTES, TXN_ANSWER_BYTES_MAX};
 use crate::types::{KeyValue, OperationError, VersionMeta};
 
-use super::{ApplyLimits, Visits};
+use super::{ApplyLimits, Rules, Visits};
 
 /// What one evaluation may cost: the bytes it returns and the keys it visits.
 pub(super) struct Budget<'a> {
@@ -20,8 +20,8 @@ pub(super) struct Budget<'a> {
 
 impl Budget<'static> {
     /// The budget of one command.
-    pub(super) fn of_command(limits: &ApplyLimits) -> Self {
-        let visits = Visits::up_to(limits.keys_visited_max);
+    pub(super) fn of_command(limits: &ApplyLimits, rules: Rules) -> Self {
+        let visits = Visits::of_command(limits.visits_max(rules), rules);
         Self { response: ResponseBudget::of_command(), visits }
     }
 }
@@ -40,8 +40,8 @@ impl ResponseBudget {
         Self { max: ANSWER_BYTES_MAX, used: 0, may_cut: true }
     }
 
-    /// The budget of one range that has to be sorted, and so cannot be cut.
-    pub(super) fn of_sorted(max: usize) -> Self {
+    /// The budget of a read that cannot be cut: a transaction, or a range that has to be sorted.
+    pub(super) fn of_whole(max: usize) -> Self {
         Self { max, used: 0, may_cut: false }
     }
 

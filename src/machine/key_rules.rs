@@ -1,19 +1,16 @@
 //! How long keys and the bounds of ranges may be.
 
-use crate::types::limits::KEY_BYTES_MAX;
+use super::Rules;
 use crate::types::{KeyRange, OperationError};
 
-/// The bounds of an interval may be one byte longer than a key: the first key after the longest one
-/// is where the next page of a range starts.
-const BOUND_BYTES_MAX: usize = KEY_BYTES_MAX + 1;
-
 /// Refuses a range whose key or bounds cannot be those of a key.
-pub(super) fn validate_key_range(range: &KeyRange) -> Result<(), OperationError> {
+pub(super) fn validate_key_range(range: &KeyRange, rules: Rules) -> Result<(), OperationError> {
     if range.is_single() {
-        return validate_key(&range.key, KEY_BYTES_MAX);
+        return validate_key(&range.key, rules.key_bytes());
     }
-    validate_key(&range.key, BOUND_BYTES_MAX)?;
-    validate_key(&range.range_end, BOUND_BYTES_MAX)
+    // The next page of a range starts one byte after the longest key.
+    validate_key(&range.key, rules.key_bytes() + 1)?;
+    validate_key(&range.range_end, rules.key_bytes() + 1)
 }
 
 /// Refuses a key without bytes, and one with too many.

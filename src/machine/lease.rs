@@ -26,14 +26,17 @@ use crate::types::{
 
 use super::draft::Draft;
 use super::failure::{Failure, Outcome};
-use super::{ApplyLimits, Change, LeaseLimits, StateView};
+use super::{ApplyLimits, Change, LeaseLimits, Rules, StateView};
 
 /// What an operation on leases comes to.
 type Done<E> = Outcome<(OperationResponse, Vec<Change>), E>;
 
 /// Refuses what makes no sense of a lease.
-pub(super) fn validate_grant(request: &GrantLeaseRequest) -> Result<(), OperationError> {
-    if request.id <= 0 {
+pub(super) fn validate_grant(
+    request: &GrantLeaseRequest,
+    rules: Rules,
+) -> Result<(), OperationError> {
+    if !rules.is_lease_id(request.id) {
         return Err(OperationError::InvalidLeaseId { lease: request.id });
     }
     if request.ttl_seconds > LEASE_TTL_SECONDS_MAX {
@@ -104,11 +107,12 @@ pub(super) fn revoke<V: StateView>(
     command: &Command,
     id: LeaseId,
     limits: &ApplyLimits,
+    rules: Rules,
 ) -> Done<V::Error> {
     if view.lease(id).is_none() {
         return Err(OperationError::LeaseNotFound { lease: id }.into());
     }
-    check_may_write_keys(view, command, id, limits.keys_visited_max)?;
+    check_may_write_keys(view, command, id, limits.visits_max(rules), rules)?;
     take_away(view, id, limits)
 }
 
@@ -119,6 +123,7 @@ pub(super) fn check_attaches<V: StateView>(
     view: &V,
     command: &Command,
     limits: &ApplyLimits,
+    rules: Rules,
 ) -> Result<(), OperationError> {
     let mut leases = Vec::new();
     match &command.operation {
@@ -133,7 +138,7 @@ pub(super) fn check_attaches<V: StateView>(
     };
     let mut left = limits.delete_keys_at_once_max;
     for id in leases.into_iter().filter(is_foreign) {
-        left -= check_may_write_keys(view, command, id, left)?;
+        left -= check_may_write_keys(view, command, id, left, rules)?;
     }
     Ok(())
 }
@@ -155,11 +160,18 @@ fn check_may_write_keys<V: StateView>(
     command: &Command,
     id: LeaseId,
     max: u64,
+    rules: Rules,
 ) -> Result<u64, OperationError> {
     if command.principal.is_builtin() {
         return Ok(0);
     }
-    let grants = Grants::of_user(&view.access(), &command.principal.0).unwrap_or_default();
+    let (tables, name) = (view.access(), &command.principal.0);
+    let grants = match rules.is_first_format() {
+        true => Grants::of_user(&tables, name),
+        // A user may have nothing but a certificate.
+        false => tables.users.get(name).map(|user| Grants::of_roles(&tables, &user.roles)),
+    };
+    let grants = grants.unwrap_or_default();
     if grants.is_everything() {
         return Ok(0);
     }

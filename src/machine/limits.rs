@@ -3,11 +3,12 @@
 //! Every member must use the same values: a command that one member refuses and another applies
 //! would part their states. Only tests use others, so that they reach them sooner.
 
+use super::Rules;
 use crate::types::limits::{
-    DELETE_KEYS_AT_ONCE_MAX, DELETE_STEP_KEYS, DELETES_STAGED_MAX, KEYS_VISITED_MAX, LEASES_MAX,
-    LEASES_PER_USER_MAX, SESSION_ANSWER_BYTES_MAX, SESSION_ANSWERS_MAX, SESSIONS_MAX,
-    SESSIONS_PER_USER_MAX, SIGNATURES_KEPT_FREELY, SIGNATURES_MAX, SIGNATURES_PER_USER_MAX,
-    STORE_ANSWER_BYTES_MAX, USER_ANSWER_BYTES_MAX,
+    DELETE_KEYS_AT_ONCE_MAX, DELETE_STEP_KEYS, DELETES_STAGED_MAX, KEYS_VISITED_FACTOR,
+    KEYS_VISITED_MAX, LEASES_MAX, LEASES_PER_USER_MAX, SESSION_ANSWER_BYTES_MAX,
+    SESSION_ANSWERS_MAX, SESSIONS_MAX, SESSIONS_PER_USER_MAX, SIGNATURES_KEPT_FREELY,
+    SIGNATURES_MAX, SIGNATURES_PER_USER_MAX, STORE_ANSWER_BYTES_MAX, USER_ANSWER_BYTES_MAX,
 };
 
 /// The replicated limits of one command. Only tests use other values than the default.
@@ -27,6 +28,14 @@ pub struct ApplyLimits {
     pub signatures: SignatureLimits,
     /// Of leases.
     pub leases: LeaseLimits,
+}
+
+impl ApplyLimits {
+    /// Returns how many keys one command may visit.
+    pub(super) fn visits_max(&self, rules: Rules) -> u64 {
+        let factor = if rules.is_first_format() { 1 } else { KEYS_VISITED_FACTOR };
+        self.keys_visited_max.saturating_mul(factor)
+    }
 }
 
 impl Default for ApplyLimits {

@@ -32,6 +32,7 @@ mod permission;
 mod put;
 mod range;
 mod range_size;
+mod rules;
 mod selection;
 mod session;
 mod signature;
@@ -50,8 +51,9 @@ pub use limits::{ApplyLimits, LeaseLimits, ResponseBytes, SessionLimits, Signatu
 pub use node_registry::node_registry_after_membership;
 pub use range::{range, range_within, sorted_range_within};
 pub use range_size::{PairBytes, RangeSize, range_size_within};
+pub use rules::Rules;
 pub use session::due_ms;
-pub use txn::{read_txn, read_txn_within};
+pub use txn::{evaluate_txn, read_txn};
 pub use validate::{validate, validate_range, validate_txn};
 pub use view::{
     Change, Forgotten, KeptResponse, KeptSignature, LeaseTotals, Recorded, Session, SessionLookup,

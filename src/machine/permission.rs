@@ -5,23 +5,31 @@
 //! revision of those tables. When that is still the current revision, the check is skipped.
 //!
 //! Commands that the cluster proposes itself, and commands from a node without authentication,
-//! always pass. A command does not name the key that signed it, so it passes when its user has any
+//! pass, unless `etcdctl auth enable` has come in between. A command does not name the key that signed it, so it passes when its user has any
 //! active key.
 
 use crate::access::{Action, Grants};
-use crate::types::{Command, OperationError};
+use crate::types::{Command, OperationError, Principal};
 
-use super::StateView;
+use super::{Rules, StateView};
 
 /// Returns why the command is refused, if it is. `command` must be valid. *Replicated:* the text of
 /// the refusal, too, must be the same on every member.
-pub(super) fn refusal<V: StateView>(view: &V, command: &Command) -> Option<OperationError> {
-    if command.principal.is_builtin() {
-        return None;
-    }
+pub(super) fn refusal<V: StateView>(
+    view: &V,
+    command: &Command,
+    rules: Rules,
+) -> Option<OperationError> {
     let tables = view.access();
     if tables.revision == command.auth_revision {
         return None;
+    }
+    if command.principal.is_builtin() {
+        let is_closed = !rules.is_first_format()
+            && tables.is_etcd_auth_enabled()
+            && command.principal == Principal::anyone();
+        let reason = || "authentication was enabled".to_owned();
+        return is_closed.then(|| OperationError::PermissionDenied { reason: reason() });
     }
     let name = &command.principal.0;
     let Some(grants) = Grants::of_user(&tables, name) else {

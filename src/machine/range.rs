@@ -64,7 +64,7 @@ pub fn sorted_range_within<V: StateView>(
     if let Err(refusal) = validate_range(request) {
         return Ok(Some(Err(refusal)));
     }
-    let mut budget = Budget { response: ResponseBudget::of_sorted(bytes_max), visits };
+    let mut budget = Budget { response: ResponseBudget::of_whole(bytes_max), visits };
     settle(evaluate(view, request, &mut budget))
 }
 

@@ -25,8 +25,8 @@ use crate::types::{
     RequestName, Revision, StagedDelete,
 };
 
-use super::ApplyLimits;
 use super::failure::{Failure, Outcome};
+use super::{ApplyLimits, Rules};
 use super::{Change, KeptResponse, KeptSignature, Recorded, StateView, Visits};
 
 /// Returns the response to a valid delete and its changes when it must be staged, that is, when it
@@ -36,11 +36,12 @@ pub(super) fn stage<V: StateView>(
     request: &DeleteRangeRequest,
     request_id: Option<RequestName>,
     limits: &ApplyLimits,
+    rules: Rules,
 ) -> Outcome<Option<(OperationResponse, Vec<Change>)>, V::Error> {
     if request.prev_kv || request.range.is_single() || request.range.is_empty() {
         return Ok(None);
     }
-    if !visits_more_than_at_once(view, request, limits)? {
+    if !visits_more_than_at_once(view, request, limits, rules)? {
         return Ok(None);
     }
     let max = limits.deletes_staged_max;
@@ -66,9 +67,10 @@ fn visits_more_than_at_once<V: StateView>(
     view: &V,
     request: &DeleteRangeRequest,
     limits: &ApplyLimits,
+    rules: Rules,
 ) -> Outcome<bool, V::Error> {
     let (range, at) = (&request.range, view.revision());
-    let visits = Visits::up_to(limits.delete_keys_at_once_max);
+    let visits = Visits::of_command(limits.delete_keys_at_once_max, rules);
     let mut found = false;
     view.scan(range, at, &visits, &mut |_, _| {
         found = true;

@@ -16,6 +16,7 @@ use super::failure::{Outcome, settle};
 use super::put::put;
 use super::validate::validate_txn;
 use super::{StateView, Visits, compare, range};
+use crate::types::limits::TXN_ANSWER_BYTES_MAX;
 
 /// Evaluates a read-only transaction against the view.
 ///
@@ -26,23 +27,28 @@ pub fn read_txn<V: StateView>(
     view: &V,
     request: &TxnRequest,
 ) -> Result<Result<TxnResponse, OperationError>, V::Error> {
-    let response = read_txn_within(view, request, Visits::unlimited())?;
+    if let Err(refusal) = validate_txn(request) {
+        return Ok(Err(refusal));
+    }
+    if !request.is_read_only() {
+        return Ok(Err(OperationError::NotReadOnly));
+    }
+    let response = evaluate_txn(view, request, TXN_ANSWER_BYTES_MAX, Visits::unlimited())?;
     Ok(response.unwrap_or_else(|| unreachable!("nobody can abandon it")))
 }
 
-/// Like [`read_txn`], but `visits` may stop it. Returns none when it was abandoned.
-pub fn read_txn_within<V: StateView>(
+/// Returns the response that a valid transaction gets in this view, and discards its writes. The
+/// response may have `bytes_max`. Returns none when it was abandoned.
+///
+/// # Errors
+/// The outer error is the view's. The inner one refuses the transaction.
+pub fn evaluate_txn<V: StateView>(
     view: &V,
     request: &TxnRequest,
+    bytes_max: usize,
     visits: Visits<'_>,
 ) -> Result<Option<Result<TxnResponse, OperationError>>, V::Error> {
-    if let Err(refusal) = validate_txn(request) {
-        return Ok(Some(Err(refusal)));
-    }
-    if !request.is_read_only() {
-        return Ok(Some(Err(OperationError::NotReadOnly)));
-    }
-    let mut budget = Budget { response: ResponseBudget::of_command(), visits };
+    let mut budget = Budget { response: ResponseBudget::of_whole(bytes_max), visits };
     settle(txn(&mut Draft::new(view), request, &mut budget))
 }
 

@@ -5,60 +5,70 @@
 //! [`apply`](super::apply()) checks again, because the entries in the log were accepted by an
 //! earlier leader, which may have run another release.
 
-use crate::types::limits::{
-    KEY_BYTES_MAX, REQUEST_BYTES_MAX, TXN_DEPTH_MAX, TXN_OPERATIONS_MAX, TXN_TOTAL_MAX,
-};
+use crate::types::limits::{TXN_DEPTH_MAX, TXN_OPERATIONS_MAX, TXN_TOTAL_MAX};
 use crate::types::{
     Compare, CompareTarget, DeleteRangeRequest, KeyRange, Operation, OperationError, PutRequest,
     RangeRequest, TxnOperation, TxnRequest,
 };
 
-use super::access;
 use super::duplicate::refuse_duplicate_keys;
 use super::key_rules::{validate_key, validate_key_range};
 use super::lease::validate_grant;
 use super::member::validate_member;
 use super::node_registry::validate_cluster;
+use super::{Rules, access};
 
-/// Checks the operation of a command.
+/// Checks the operation of a command by the default rules.
 pub fn validate(operation: &Operation) -> Result<(), OperationError> {
-    match operation {
-        Operation::Put(request) => {
-            validate_put(request)?;
-            validate_size(put_bytes(request))
-        }
-        Operation::DeleteRange(request) => validate_key_range(&request.range),
-        Operation::Txn(request) => validate_txn(request),
-        Operation::Compact(_)
-        | Operation::ContinueDelete { .. }
-        | Operation::RevokeLease { .. }
-        | Operation::RenewLeases { .. }
-        | Operation::ExpireLease { .. } => Ok(()),
-        Operation::GrantLease(request) => validate_grant(request),
-        Operation::RegisterMember { address, client_addr, .. } => {
-            validate_member(address, client_addr)
-        }
-        Operation::Access(operation) => Ok(access::validate(operation)?),
-        Operation::Cluster(operation) => validate_cluster(operation),
-    }
+    Rules::DEFAULT.validate(operation)
 }
 
 /// Checks a range request.
 pub fn validate_range(request: &RangeRequest) -> Result<(), OperationError> {
-    validate_key_range(&request.range)
+    validate_key_range(&request.range, Rules::DEFAULT)
 }
 
-/// Checks a transaction, both branches of it.
+/// Checks a transaction by the default rules.
 pub fn validate_txn(request: &TxnRequest) -> Result<(), OperationError> {
-    let mut totals = Totals::default();
-    totals.add_txn(request, 1)?;
-    validate_size(totals.bytes)?;
-    refuse_duplicate_keys(request)
+    Rules::DEFAULT.validate_txn(request)
+}
+
+impl Rules {
+    /// Checks the operation of a command.
+    pub fn validate(self, operation: &Operation) -> Result<(), OperationError> {
+        match operation {
+            Operation::Put(request) => {
+                validate_put(request, self)?;
+                validate_size(put_bytes(request), self)
+            }
+            Operation::DeleteRange(request) => validate_key_range(&request.range, self),
+            Operation::Txn(request) => self.validate_txn(request),
+            Operation::Compact(_)
+            | Operation::ContinueDelete { .. }
+            | Operation::RevokeLease { .. }
+            | Operation::RenewLeases { .. }
+            | Operation::ExpireLease { .. } => Ok(()),
+            Operation::GrantLease(request) => validate_grant(request, self),
+            Operation::RegisterMember { address, client_addr, .. } => {
+                validate_member(address, client_addr)
+            }
+            Operation::Access(operation) => Ok(access::validate(operation, self)?),
+            Operation::Cluster(operation) => validate_cluster(operation),
+        }
+    }
+
+    /// Checks a transaction, both branches of it.
+    pub fn validate_txn(self, request: &TxnRequest) -> Result<(), OperationError> {
+        let mut totals = Totals { rules: self, operations: 0, bytes: 0 };
+        totals.add_txn(request, 1)?;
+        validate_size(totals.bytes, self)?;
+        refuse_duplicate_keys(request)
+    }
 }
 
 /// The total size of a transaction with everything nested in it.
-#[derive(Default)]
 struct Totals {
+    rules: Rules,
     operations: usize,
     bytes: usize,
 }
@@ -69,12 +79,13 @@ impl Totals {
             return Err(OperationError::NestedTooDeep { max: TXN_DEPTH_MAX as u64 });
         }
         for length in [request.compares.len(), request.success.len(), request.failure.len()] {
-            refuse_more_operations(length, TXN_OPERATIONS_MAX)?;
+            refuse_more_operations(length, self.rules.txn_operations)?;
             self.operations += length;
         }
-        refuse_more_operations(self.operations, TXN_TOTAL_MAX)?;
+        let total_max = TXN_TOTAL_MAX / TXN_OPERATIONS_MAX * self.rules.txn_operations;
+        refuse_more_operations(self.operations, total_max)?;
         for compare in &request.compares {
-            validate_key_range(&compare.range)?;
+            validate_key_range(&compare.range, self.rules)?;
             self.bytes += compare_bytes(compare);
         }
         for operation in request.success.iter().chain(&request.failure) {
@@ -91,11 +102,11 @@ impl Totals {
         match operation {
             TxnOperation::Range(RangeRequest { range, .. })
             | TxnOperation::DeleteRange(DeleteRangeRequest { range, .. }) => {
-                validate_key_range(range)?;
+                validate_key_range(range, self.rules)?;
                 self.bytes += range_bytes(range);
             }
             TxnOperation::Put(request) => {
-                validate_put(request)?;
+                validate_put(request, self.rules)?;
                 self.bytes += put_bytes(request);
             }
             TxnOperation::Txn(nested) => self.add_txn(nested, depth + 1)?,
@@ -112,8 +123,8 @@ fn refuse_more_operations(operations: usize, max: usize) -> Result<(), Operation
     Ok(())
 }
 
-fn validate_put(request: &PutRequest) -> Result<(), OperationError> {
-    validate_key(&request.key, KEY_BYTES_MAX)?;
+fn validate_put(request: &PutRequest, rules: Rules) -> Result<(), OperationError> {
+    validate_key(&request.key, rules.key_bytes())?;
     let ignored_value_given = request.ignore_value && !request.value.is_empty();
     let ignored_lease_given = request.ignore_lease && request.lease != 0;
     if ignored_value_given || ignored_lease_given {
@@ -122,9 +133,9 @@ fn validate_put(request: &PutRequest) -> Result<(), OperationError> {
     Ok(())
 }
 
-fn validate_size(bytes: usize) -> Result<(), OperationError> {
-    if bytes > REQUEST_BYTES_MAX {
-        let (bytes, max) = (bytes as u64, REQUEST_BYTES_MAX as u64);
+fn validate_size(bytes: usize, rules: Rules) -> Result<(), OperationError> {
+    if bytes > rules.request_bytes {
+        let (bytes, max) = (bytes as u64, rules.request_bytes as u64);
         return Err(OperationError::RequestTooLarge { bytes, max });
     }
     Ok(())

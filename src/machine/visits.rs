@@ -9,6 +9,7 @@
 //! disk. A key therefore counts only when its record certainly exists on every member: when it
 //! exists at the revision that is read, when it was deleted at the last compaction's revision or after it,
 //! or when it has a later version. A key that compaction will remove is skipped without being counted.
+//! From command format 2 on, only existing keys count in the current revision.
 
 use std::cell::{Cell, RefCell};
 use std::ops::ControlFlow;
@@ -18,6 +19,7 @@ use bytes::Bytes;
 use crate::types::OperationError;
 use crate::types::limits::{VALUE_BYTES_PER_VISIT, VISITS_PER_DELETED_KEY};
 
+use super::Rules;
 use super::failure::{Failure, Outcome};
 
 /// How many keys a read visits between two checks of whether somebody still waits for it.
@@ -36,6 +38,7 @@ enum Ended {
 pub struct Visits<'a> {
     max: u64,
     left: Cell<u64>,
+    counts_deleted: bool,
     is_abandoned: Option<&'a dyn Fn() -> bool>,
     until_look: Cell<u32>,
     ended: Cell<Option<Ended>>,
@@ -53,11 +56,22 @@ impl<'a> Visits<'a> {
         Self {
             max,
             left: Cell::new(max),
+            counts_deleted: true,
             is_abandoned: None,
             until_look: Cell::new(KEYS_BETWEEN_LOOKS),
             ended: Cell::new(None),
             stopped_at: RefCell::new(None),
         }
+    }
+
+    /// Up to `max` keys, counted as the format of a command has it.
+    pub(super) fn of_command(max: u64, rules: Rules) -> Self {
+        Self { counts_deleted: rules.is_first_format(), ..Self::up_to(max) }
+    }
+
+    /// Returns whether a scan must report every deleted key. If not, it may skip them.
+    pub fn counts_deleted(&self, is_current_revision: bool) -> bool {
+        self.max != u64::MAX && (self.counts_deleted || !is_current_revision)
     }
 
     /// No limit, until `is_abandoned` returns true. It is called about every thousand keys.

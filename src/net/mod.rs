@@ -26,6 +26,6 @@ pub(crate) use gather::gather;
 #[cfg(feature = "server")]
 pub use listener::{ListenError, Listener, ListenerHandle};
 pub use socket::{KEEPALIVE_IDLE, configure as configure_socket};
-pub use stream::Stream;
+pub use stream::{Stream, Traffic};
 pub use tls::TlsClient;
 pub use tls_error::TlsError;

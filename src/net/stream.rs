@@ -3,6 +3,7 @@
 //! Every listener and every client uses this one type, so the code above does not know which of the
 //! two it has. A plain socket costs one comparison more than a bare `TcpStream`: no box, no copy.
 
+use std::fmt;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -19,10 +20,42 @@ pub enum Stream {
     Plain(TcpStream),
     /// Encrypted. Boxed, because the state of TLS is large and most connections do not have it.
     Tls(Box<TlsStream>),
+    /// Either of them, with its bytes counted.
+    Counted(Box<Counted>),
+}
+
+/// Is told the bytes that were received and sent; one of the two is 0.
+pub type Traffic = Box<dyn Fn(usize, usize) + Send + Sync>;
+
+/// A stream whose bytes are counted.
+pub struct Counted {
+    stream: Stream,
+    traffic: Traffic,
+}
+
+impl fmt::Debug for Counted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.stream.fmt(f)
+    }
+}
+
+impl Counted {
+    fn sent(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(Ok(bytes)) = written {
+            (self.traffic)(0, bytes);
+        }
+        written
+    }
 }
 
 #[cfg(feature = "server")]
 impl Stream {
+    /// Counts the bytes from here on.
+    #[must_use]
+    pub fn counted(self, traffic: Traffic) -> Self {
+        Self::Counted(Box::new(Counted { stream: self, traffic }))
+    }
+
     /// Returns the certificate that the other end showed, which TLS has verified, in DER. None over a
     /// plain socket, and when it was not asked for one.
     pub fn peer_certificate(&self) -> Option<&[u8]> {
@@ -41,6 +74,14 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_read(cx, buffer),
             Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
+            Self::Counted(counted) => {
+                let before = buffer.filled().len();
+                let read = Pin::new(&mut counted.stream).poll_read(cx, buffer);
+                if buffer.filled().len() > before {
+                    (counted.traffic)(buffer.filled().len() - before, 0);
+                }
+                read
+            }
         }
     }
 }
@@ -54,6 +95,10 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_write(cx, bytes),
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Self::Counted(counted) => {
+                let written = Pin::new(&mut counted.stream).poll_write(cx, bytes);
+                counted.sent(written)
+            }
         }
     }
 
@@ -65,6 +110,10 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_write_vectored(cx, slices),
             Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
+            Self::Counted(counted) => {
+                let written = Pin::new(&mut counted.stream).poll_write_vectored(cx, slices);
+                counted.sent(written)
+            }
         }
     }
 
@@ -72,6 +121,7 @@ impl AsyncWrite for Stream {
         match self {
             Self::Plain(socket) => socket.is_write_vectored(),
             Self::Tls(stream) => stream.is_write_vectored(),
+            Self::Counted(counted) => counted.stream.is_write_vectored(),
         }
     }
 
@@ -79,6 +129,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_flush(cx),
             Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Counted(counted) => Pin::new(&mut counted.stream).poll_flush(cx),
         }
     }
 
@@ -86,6 +137,7 @@ impl AsyncWrite for Stream {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_shutdown(cx),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Counted(counted) => Pin::new(&mut counted.stream).poll_shutdown(cx),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::storage::OpenStorage;
@@ -79,12 +80,12 @@ pub(super) struct Instance {
     pub(super) endpoints: Endpoints,
     pub(super) actors: RunningActors,
     pub(super) clients: ListenerHandle,
-    pub(super) peers: ListenerHandle,
+    pub(super) peers: Vec<ListenerHandle>,
     pub(super) http: HttpServer,
     /// Metrics and probes alone.
-    pub(super) probes: Option<HttpServer>,
+    pub(super) probes: Vec<HttpServer>,
     #[cfg(feature = "etcd")]
-    pub(super) etcd: Option<EtcdServer>,
+    pub(super) etcd: Vec<EtcdServer>,
     pub(super) storage: OpenStorage,
     pub(super) metrics: NodeMetrics,
     pub(super) shutdown_max: Duration,
@@ -103,21 +104,15 @@ impl Instance {
         }
         self.actors.handles.watches.close();
         #[cfg(feature = "etcd")]
-        let etcd = async {
-            if let Some(etcd) = self.etcd {
-                etcd.stop(left()).await;
-            }
-        };
+        let etcd = join_all(self.etcd.into_iter().map(|etcd| etcd.stop(left())));
         #[cfg(not(feature = "etcd"))]
         let etcd = std::future::ready(());
         tokio::join!(self.clients.stop(left()), self.http.stop_gateway(left()), etcd);
         self.actors.stop().await;
-        self.peers.stop(Duration::ZERO).await;
+        join_all(self.peers.into_iter().map(|peers| peers.stop(Duration::ZERO))).await;
         self.metrics.forget_sources();
         self.http.stop().await;
-        if let Some(probes) = self.probes {
-            probes.stop().await;
-        }
+        join_all(self.probes.into_iter().map(HttpServer::stop)).await;
         if timeout(TASKS_END_MAX, self.lifetime.tasks.stop()).await.is_err() {
             tracing::warn!("a task did not stop in time");
         }

@@ -4,8 +4,6 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-#[cfg(feature = "etcd")]
-use crate::config::HttpConfig;
 use crate::config::{LimitsConfig, NodeConfig};
 #[cfg(feature = "etcd")]
 use crate::net::listener::ConnectionLimits;
@@ -69,12 +67,12 @@ pub(super) fn gateway_budget(limits: &LimitsConfig) -> Admission {
 
 /// Returns the limits of the listener for etcd's clients.
 #[cfg(feature = "etcd")]
-pub(super) fn etcd_limits(limits: &LimitsConfig, http: &HttpConfig) -> ConnectionLimits {
+pub(super) fn etcd_limits(config: &NodeConfig) -> ConnectionLimits {
     ConnectionLimits {
-        // Programs keep one each, as they do to the port for RPC.
-        connections_max: to_usize(limits.client_connections_max),
-        setup_timeout: Duration::from_millis(http.request_timeout_ms),
+        connections_max: to_usize(config.etcd_connections_max()),
+        setup_timeout: Duration::from_millis(config.http.request_timeout_ms),
         unacknowledged_max: None,
+        expects_bursts: true,
     }
 }
 

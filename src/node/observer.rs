@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::actors::Trust;
+use crate::net::Traffic;
 use crate::rpc::peer::{Lane, PeerObserver};
 use crate::storage::{StorageError, StorageHooks};
 use crate::telemetry::{DamageKind, NodeMetrics, SnapshotKind};
@@ -54,8 +55,15 @@ impl StorageHooks for Observer {
 }
 
 impl PeerObserver for Observer {
-    fn answered(&self, peer: NodeId, _: Lane, _: &'static str, round_trip: Duration) {
+    fn answered(&self, peer: NodeId, _: Lane, method: &'static str, round_trip: Duration) {
         self.metrics.peer_answered(peer, round_trip);
+        if method == "status" {
+            self.metrics.peer_pinged(peer, round_trip);
+        }
+    }
+
+    fn traffic(&self, peer: NodeId) -> Traffic {
+        self.metrics.peer_traffic(peer)
     }
 
     fn entries_sent(&self, peer: NodeId, entries: usize) {

@@ -55,9 +55,8 @@ fn raise_descriptors(wanted: u64) -> Result<u64, Errno> {
 fn descriptors(config: &NodeConfig) -> u64 {
     let (limits, http) = (&config.limits, &config.http);
     let known = [
-        // Over RPC, and on the port for etcd's clients.
         limits.client_connections_max,
-        limits.client_connections_max,
+        config.etcd_connections_max(),
         limits.peer_connections_max,
         http.connections_max,
     ];

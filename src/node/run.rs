@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
+use std::os::unix::net::UnixDatagram;
 use std::process::ExitCode;
 use std::thread::available_parallelism;
 
@@ -101,6 +102,7 @@ async fn announce_when_ready(node: &Node) -> Infallible {
     // `failed` returns the same failure to the caller.
     if node.ready().await.is_ok() {
         announce(node);
+        notify_systemd();
     }
     std::future::pending().await
 }
@@ -131,6 +133,15 @@ fn announce(node: &Node) {
         node.http_addr(),
     );
     let _ = out.flush();
+}
+
+/// Reports readiness to a service manager that waits for it, as etcd's units do (`Type=notify`).
+fn notify_systemd() {
+    let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
+    if let Err(error) = UnixDatagram::unbound().and_then(|socket| socket.send_to(b"READY=1", path))
+    {
+        tracing::warn!(%error, "cannot report readiness to NOTIFY_SOCKET");
+    }
 }
 
 fn cannot_start(error: &StartError) -> ExitCode {

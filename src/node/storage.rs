@@ -103,7 +103,8 @@ fn check_identity(
         return Err(StartError::OtherName { path: path(), found, given });
     }
     let given = initial_members.cluster_id();
-    if config.initial_cluster.is_some() && cluster_id != given {
+    // etcd ignores the initial cluster once there is data.
+    if config.initial_cluster.is_some() && cluster_id != given && config.etcd_mode.is_none() {
         return Err(StartError::OtherCluster { path: path(), found: cluster_id, given });
     }
     Ok(())

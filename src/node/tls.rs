@@ -2,7 +2,7 @@
 
 use super::error::StartError;
 use crate::actors::TlsListener;
-use crate::config::{TlsConfig, TlsSection};
+use crate::config::{NodeConfig, TlsSection};
 use crate::net::tls::{IdentityFiles, TlsClient, TlsClientFiles, TlsServer, TlsServerFiles};
 
 /// The TLS configuration of one node; none where TLS is not configured.
@@ -18,7 +18,11 @@ pub(super) struct Certificates {
 
 impl Certificates {
     /// Reads every file.
-    pub(super) fn load(config: &TlsConfig) -> Result<Self, StartError> {
+    pub(super) fn load(node: &NodeConfig) -> Result<Self, StartError> {
+        let (config, mode) = (&node.tls, node.etcd_mode.as_ref());
+        let suites = mode.and_then(|mode| mode.tls12_suites.clone());
+        let http =
+            config.http.as_ref().map(|it| TlsServer::load_with_suites(server_files(it), suites));
         let server = |section: &Option<TlsSection>| {
             section.as_ref().map(|section| TlsServer::load(server_files(section))).transpose()
         };
@@ -28,10 +32,12 @@ impl Certificates {
             let peers_ca = config.peer.as_ref().and_then(|peer| peer.ca.as_ref());
             client_files(client, &client.ca.as_ref().or(peers_ca).cloned())
         });
+        // In that mode members are asked on their peer ports.
+        let to_members = if mode.is_some() { to_peers.clone() } else { to_members };
         Ok(Self {
             client: server(&config.client)?,
             peer: server(&config.peer)?,
-            http: server(&config.http)?,
+            http: http.transpose()?,
             to_peers: to_peers.map(TlsClient::load).transpose()?,
             to_members: to_members.map(TlsClient::load).transpose()?,
         })

@@ -12,7 +12,8 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::session::{Session, validate_request_id};
+use super::checks::validate_request_id;
+use super::session::Session;
 use crate::access::Action;
 use crate::actors::Keyring;
 use crate::auth::Credentials;

@@ -3,7 +3,7 @@
 //! The users of a node share its budget fairly: none has more under way than it leaves free. So
 //! there is always room for another one. An operator may also limit what a user asks in a second.
 //!
-//! A request that exceeds a budget is refused at once; none waits in a queue for room. When a
+//! A request that exceeds a budget is refused at once, or waits if its front end says so. When a
 //! request arrives, its bytes are estimated from its own size. When its response is known, the
 //! estimate is replaced by the size of the response. The bytes are returned when the response has
 //! been handed to the socket, or when the request is dropped. A client that does not read its
@@ -75,13 +75,15 @@ pub struct Share {
     paced: Paced,
     /// Limits how many reads over many keys it has under way in requests that stand alone.
     pub(super) long_reads: Arc<Semaphore>,
+    /// Orders its calls that wait for admission.
+    pub(super) waiting: tokio::sync::Mutex<()>,
 }
 
 impl Default for Share {
     fn default() -> Self {
-        let (requests, bytes, paced) = Default::default();
+        let (requests, bytes, paced, waiting) = Default::default();
         let long_reads = Arc::new(Semaphore::new(CONNECTION_LONG_READS_MAX));
-        Self { requests, bytes, paced, long_reads }
+        Self { requests, bytes, paced, long_reads, waiting }
     }
 }
 

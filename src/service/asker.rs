@@ -9,6 +9,7 @@ use super::backend::Backend;
 use super::{AuditCaller, AuditRecord, Decision};
 use crate::access::Action;
 use crate::actors::Credential;
+use crate::auth::TRUSTED_ID;
 use crate::rpc::transport::SessionUser;
 use crate::telemetry::{SlowLog, SlowPart};
 use crate::types::{AccessTables, Principal, RequestError, RequestId, RequestName};
@@ -33,9 +34,10 @@ impl Asker {
             Some(SessionUser { principal, access_key_id }) => (principal, Some(access_key_id)),
             None => (Principal::anyone(), None),
         };
+        let trusted = access_key_id.as_deref().and_then(|id| id.strip_prefix(TRUSTED_ID));
         let caller = Arc::new(AuditCaller {
             access_key_id: access_key_id.clone().unwrap_or_default(),
-            user: principal.0.clone(),
+            user: trusted.unwrap_or(&principal.0).to_owned(),
             peer: remote,
         });
         Self { principal, access_key_id, caller, line_id }

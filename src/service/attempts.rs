@@ -40,6 +40,7 @@ impl Attempts<'_> {
         let mut name = self.names.take(user, now_ms, self.within);
         let (mut pause, mut is_in_doubt) = (PAUSE_MIN, false);
         loop {
+            let auth_revision = self.session.backend.auth.view().revision();
             let outcome = tokio::select! {
                 biased;
                 outcome = attempt(name.id(), deadline) => outcome,
@@ -67,7 +68,10 @@ impl Attempts<'_> {
                 continue;
             }
             is_in_doubt |= error.leaves_doubt();
-            if !error.is_retryable() {
+            if self.may_succeed_anew(&error, auth_revision) {
+                // The refusal is stored under this name, so no attempt under it is ever applied.
+                (name, is_in_doubt) = (self.names.take(user, now_ms, self.within), false);
+            } else if !error.is_retryable() && !lacks_session_room(&error) {
                 // The state machine decides under the same name. Whoever else refuses the attempt
                 // says nothing about an earlier one.
                 let is_known = !is_in_doubt || matches!(error, RequestError::Operation(_));
@@ -78,6 +82,21 @@ impl Attempts<'_> {
             }
             sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    /// Returns whether the state machine has refused a change for a reason that passes. `auth_revision`
+    /// is the one by which it was authorised.
+    fn may_succeed_anew(&self, error: &RequestError, auth_revision: u64) -> bool {
+        match error {
+            RequestError::Operation(
+                OperationError::TooManyDeletes { .. } | OperationError::DeleteUnderWay { .. },
+            ) => true,
+            // The state machine does not know the credential, such as a certificate. This node does.
+            RequestError::Operation(OperationError::PermissionDenied { .. }) => {
+                self.session.backend.raft.access().revision != auth_revision
+            }
+            _ => false,
         }
     }
 
@@ -93,6 +112,12 @@ impl Attempts<'_> {
             }
         }
     }
+}
+
+/// Returns whether a change was not applied because no more responses can be kept for now.
+fn lacks_session_room(error: &RequestError) -> bool {
+    use OperationError::{TooManyResponsesKept, TooManySessions};
+    matches!(error, RequestError::Operation(TooManySessions { .. } | TooManyResponsesKept { .. }))
 }
 
 fn unknown() -> RequestError {

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-use super::admission::{Admission, ConnectionAdmission, Cost};
+use super::admission::{Admission, ConnectionAdmission};
 use super::attempts::Attempts;
 use super::audit::{AuditLines, AuditQuery};
 use super::backend::Backend;
@@ -29,14 +29,16 @@ use super::watch::Watcher;
 use crate::access::Action;
 use crate::actors::NodeReport;
 use crate::actors::watch::Trouble;
+use crate::machine::Rules;
 use crate::rpc::api::{
     LeaseRequest, LeaseResponse, SnapshotOpenRequest, SnapshotOpened, SnapshotPiece,
     SnapshotReadRequest, WatchResponse, WriteRequest,
 };
 use crate::rpc::message::Effect;
 use crate::rpc::message::Method;
-use crate::rpc::sizes::{MESSAGE_BYTES, WireSize};
+use crate::rpc::sizes::WireSize;
 use crate::runtime::Tasks;
+use crate::storage::state::HistoryPin;
 use crate::types::{
     ClusterId, CreateWatch, Defragmented, Member, NodeId, NodeStatus, Operation, OperationResponse,
     RateSample, RequestError, TxnRequest, TxnResponse, Written,
@@ -45,11 +47,12 @@ use crate::types::{
 /// The service for all callers of one front end, which share its budgets. See the head of this
 /// module.
 pub struct FrontEnd {
-    backend: Arc<Backend>,
-    node: Arc<Admission>,
-    admission: Arc<ConnectionAdmission>,
+    pub(super) backend: Arc<Backend>,
+    pub(super) node: Arc<Admission>,
+    pub(super) admission: Arc<ConnectionAdmission>,
     long_reads: Arc<Semaphore>,
-    log: Arc<RequestLog>,
+    rules: Rules,
+    pub(super) log: Arc<RequestLog>,
     pub(super) calls: FrontEndCalls,
     pub(super) names: WriteNames,
 }
@@ -70,7 +73,7 @@ pub struct NodeHeader {
 pub struct FrontEndCalls {
     write: Method,
     range: Method,
-    read_txn: Method,
+    pub(super) read_txn: Method,
     status: Method,
     members: Method,
     pub(super) cluster: Method,
@@ -82,11 +85,13 @@ pub struct FrontEndCalls {
     audit: Method,
     /// Whether a node that has not heard of a leader for long answers its serializable reads.
     reads_stale: bool,
+    /// Whether a call waits for admission. The front end must then bound the calls that wait.
+    pub(super) waits: bool,
 }
 
 /// Names the calls of a front end after it.
 macro_rules! calls {
-    ($front:literal, $reads_stale:literal) => {
+    ($front:literal, $is_etcd:literal) => {
         FrontEndCalls {
             write: method(concat!($front, "_write"), Effect::Changes),
             range: method(concat!($front, "_range"), Effect::Reads),
@@ -100,7 +105,8 @@ macro_rules! calls {
             lease: method(concat!($front, "_lease"), Effect::Reads),
             watch: method(concat!($front, "_watch"), Effect::Reads),
             audit: method(concat!($front, "_audit"), Effect::Reads),
-            reads_stale: $reads_stale,
+            reads_stale: $is_etcd,
+            waits: $is_etcd,
         }
     };
 }
@@ -112,7 +118,8 @@ const fn method(name: &'static str, effect: Effect) -> Method {
 impl FrontEndCalls {
     /// The calls of the HTTP gateway.
     pub const HTTP: Self = calls!("http", false);
-    /// The calls of etcd's API, whose clients expect such reads to be answered always.
+    /// The calls of etcd's API, whose clients expect such reads to be answered always, and do not
+    /// retry a refused call.
     pub const ETCD: Self = calls!("etcd", true);
 }
 
@@ -133,7 +140,22 @@ impl FrontEnd {
     ) -> Self {
         let admission = ConnectionAdmission::new(node.clone(), own);
         let long_reads = Arc::new(Semaphore::new(CONNECTION_LONG_READS_MAX));
-        Self { backend, node, admission, long_reads, log, calls, names: WriteNames::default() }
+        Self {
+            backend,
+            node,
+            admission,
+            long_reads,
+            rules: Rules::DEFAULT,
+            log,
+            calls,
+            names: WriteNames::default(),
+        }
+    }
+
+    /// Sets how large requests may be.
+    #[must_use]
+    pub fn with_rules(self, rules: Rules) -> Self {
+        Self { rules, ..self }
     }
 
     /// Applies a write. A signed write is applied only once, however often it is sent.
@@ -405,6 +427,11 @@ impl FrontEnd {
         self.backend.raft.is_compacting()
     }
 
+    /// Keeps `revision` on this node's disk for a reader, even if it is compacted meanwhile.
+    pub fn pin_history(&self, revision: u64) -> HistoryPin {
+        self.backend.raft.history_pins().pin(revision)
+    }
+
     /// Counts and audits a caller that was refused before its request was read.
     pub fn caller_refused(&self, refused: &CallerRefused<'_>) {
         self.log.caller_refused(refused);
@@ -448,37 +475,7 @@ impl FrontEnd {
             caller,
             long_reads,
             self.calls.reads_stale,
+            self.rules,
         )
-    }
-
-    /// Admits a call, limits its time and counts it, as a connection does for its calls.
-    pub(super) async fn run<T, F>(
-        &self,
-        session: &Session,
-        method: Method,
-        bytes: usize,
-        within: Duration,
-        work: impl FnOnce(Instant) -> F,
-    ) -> Result<T, RequestError>
-    where
-        T: WireSize,
-        F: Future<Output = Result<T, RequestError>>,
-    {
-        let started = Instant::now();
-        let user = session.access_key_id().map(|_| self.node.share_of(&session.principal().0));
-        let permit = self.admission.admit(user.as_ref(), Cost::of_bytes(MESSAGE_BYTES + bytes));
-        let outcome = match &permit {
-            Err(refused) => Err((*refused).into()),
-            Ok(_) => {
-                let ended = timeout(within, work(started + within)).await;
-                ended.unwrap_or_else(|_elapsed| Err(method.overdue()))
-            }
-        };
-        if let (Ok(mut permit), Ok(response)) = (permit, &outcome) {
-            permit.correct(MESSAGE_BYTES + response.wire_bytes());
-        }
-        let result = outcome.as_ref().err().map_or("ok", RequestError::name);
-        self.log.answered(method.name, result, 1, started.elapsed());
-        outcome
     }
 }

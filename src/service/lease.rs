@@ -21,6 +21,9 @@ use crate::types::{
 /// Keys of a lease that are looked at for one response.
 const KEYS_LOOKED_AT_MAX: usize = 65_536;
 
+/// Keys of a lease that are copied at a time.
+const PAGE_KEYS: usize = 1_024;
+
 impl FrontEnd {
     /// Checks that a caller may read, or may write, every key of these leases, as etcd requires.
     ///
@@ -37,11 +40,28 @@ impl FrontEnd {
         if touching(KeyRange::all(), writes, |action| session.may(action)) {
             return Ok(());
         }
-        let view = session.backend.raft.view()?;
-        let mut keys = ids.iter().flat_map(|id| view.leased_keys(*id, &[], usize::MAX));
-        keys.try_for_each(|key| {
-            touching(KeyRange::single(key), writes, |action| session.may_or_refuse(action))
+        ids.iter().try_for_each(|id| {
+            session.visit_leased_keys(*id, |_, key| {
+                touching(KeyRange::single(key), writes, |action| session.may_or_refuse(action))
+            })
         })
+    }
+
+    /// Returns every key of a lease.
+    ///
+    /// # Errors
+    /// The caller may not read one of them.
+    pub fn leased_keys(&self, caller: Caller, id: LeaseId) -> Result<Vec<Bytes>, RequestError> {
+        self.check_leased_keys(caller.clone(), &[id], false)?;
+        let (session, mut keys) = (self.session(caller), Vec::new());
+        session.visit_leased_keys(id, |view, key| {
+            let read = RangeRequest::new(KeyRange::single(key.clone()));
+            if session.may(Action::Range(&read)) && session.exists(view, &key)? {
+                keys.push(key);
+            }
+            Ok(())
+        })?;
+        Ok(keys)
     }
 }
 
@@ -71,6 +91,30 @@ impl Session {
         }
     }
 
+    /// Visits the keys of a lease, a page at a time: commands wait while a page is copied.
+    fn visit_leased_keys(
+        &self,
+        id: LeaseId,
+        mut visit: impl FnMut(&View, Bytes) -> Result<(), RequestError>,
+    ) -> Result<(), RequestError> {
+        let (view, mut from) = (self.backend.raft.view()?, Bytes::new());
+        loop {
+            let mut keys = view.leased_keys(id, &from, PAGE_KEYS + 1);
+            let next = (keys.len() > PAGE_KEYS).then(|| keys.pop()).flatten();
+            keys.into_iter().try_for_each(|key| visit(&view, key))?;
+            let Some(next) = next else { return Ok(()) };
+            from = next;
+        }
+    }
+
+    /// The keys of a large delete stay attached until it is written out, and exist no more.
+    fn exists(&self, view: &View, key: &[u8]) -> Result<bool, RequestError> {
+        if view.staged_deletes().is_empty() {
+            return Ok(true);
+        }
+        Ok(view.current(key).map_err(|error| self.backend.raft.unreadable(&error))?.is_some())
+    }
+
     fn lease_status(&self, id: LeaseId, keys: bool) -> Result<Option<LeaseStatus>, RequestError> {
         let view = self.backend.raft.view()?;
         let Some(lease) = view.lease(id) else { return Ok(None) };
@@ -92,20 +136,12 @@ impl Session {
     /// and whether there may be more.
     fn readable_keys(&self, view: &View, id: LeaseId) -> Result<(Vec<Bytes>, bool), RequestError> {
         let keys = view.leased_keys(id, &[], KEYS_LOOKED_AT_MAX);
-        // The keys of a large delete stay attached until it is written out, and exist no more.
-        let is_deleting = !view.staged_deletes().is_empty();
         let (mut readable, mut bytes) = (Vec::new(), 0);
         let mut more = keys.len() == KEYS_LOOKED_AT_MAX;
         for key in keys {
             let read = RangeRequest::new(KeyRange::single(key.clone()));
-            if !self.may(Action::Range(&read)) {
+            if !self.may(Action::Range(&read)) || !self.exists(view, &key)? {
                 continue;
-            }
-            if is_deleting {
-                let current = view.current(&key);
-                if current.map_err(|error| self.backend.raft.unreadable(&error))?.is_none() {
-                    continue;
-                }
             }
             bytes += key.len();
             if bytes > ANSWER_BYTES_MAX {

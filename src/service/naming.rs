@@ -31,7 +31,21 @@ const LARGE_BYTES: usize = 1_024;
 /// The sessions that no write uses at present, by user. The last one used comes first.
 #[derive(Default)]
 pub(super) struct WriteNames {
-    free: Mutex<HashMap<Principal, VecDeque<Session>>>,
+    free: Mutex<HashMap<Principal, Idle>>,
+}
+
+/// The idle sessions of one user.
+#[derive(Default)]
+struct Idle {
+    sessions: VecDeque<Session>,
+    /// Their `delivered_bytes` together.
+    delivered_bytes: usize,
+}
+
+impl Idle {
+    fn taken(&mut self, take: fn(&mut VecDeque<Session>) -> Option<Session>) -> Option<Session> {
+        take(&mut self.sessions).inspect(|session| self.delivered_bytes -= session.delivered_bytes)
+    }
 }
 
 /// A session of this node, for one user's writes.
@@ -58,7 +72,7 @@ impl WriteNames {
     /// Names a write that may be tried `within` this time. `now_ms` is a replicated time that this
     /// node has applied.
     pub(super) fn take(&self, user: &Principal, now_ms: u64, within: Duration) -> WriteName<'_> {
-        let free = self.lock().get_mut(user).and_then(VecDeque::pop_back);
+        let free = self.lock().get_mut(user).and_then(|idle| idle.taken(VecDeque::pop_back));
         let free = free.filter(|session| session.used.elapsed() < IDLE_MAX);
         let mut session = free.unwrap_or_else(|| Session {
             client: ClientId(entropy::draw()),
@@ -75,7 +89,7 @@ impl WriteNames {
         WriteName { names: self, user: user.clone(), session: Some(session), id }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Principal, VecDeque<Session>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Principal, Idle>> {
         self.free.lock()
     }
 }
@@ -90,8 +104,7 @@ impl WriteName<'_> {
     /// write that lets the state drop this response.
     pub(super) fn delivered(&mut self, bytes: usize) -> Option<RequestId> {
         let session = self.session.as_mut().filter(|_| bytes >= LARGE_BYTES)?;
-        let idle = |free: &VecDeque<Session>| free.iter().map(|it| it.delivered_bytes).sum();
-        let kept_bytes: usize = self.names.lock().get(&self.user).map_or(0, idle);
+        let kept_bytes = self.names.lock().get(&self.user).map_or(0, |idle| idle.delivered_bytes);
         if kept_bytes + bytes <= DELIVERED_BYTES_MAX {
             session.delivered_bytes = bytes;
             return None;
@@ -113,9 +126,10 @@ impl Drop for WriteName<'_> {
         session.used = Instant::now();
         let mut all = self.names.lock();
         let free = all.entry(self.user.clone()).or_default();
-        free.push_back(session);
-        while free.front().is_some_and(|oldest| oldest.used.elapsed() >= IDLE_MAX) {
-            free.pop_front();
+        free.delivered_bytes += session.delivered_bytes;
+        free.sessions.push_back(session);
+        while free.sessions.front().is_some_and(|oldest| oldest.used.elapsed() >= IDLE_MAX) {
+            free.taken(VecDeque::pop_front);
         }
     }
 }

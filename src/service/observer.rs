@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::audit::{AuditCaller, AuditLog, AuditRecord, Decision, id_of_one_request};
+use crate::net::Traffic;
 use crate::telemetry::NodeMetrics;
+use crate::types::NodeId;
 
 /// Receives a call for each request and connection. The calls are in the path of a request, so they
 /// must not block.
@@ -24,6 +26,11 @@ pub trait RequestObserver: Send + Sync + 'static {
     /// The key is the one that it claimed to have.
     fn caller_refused(&self, refused: &CallerRefused<'_>) {
         let _ = refused;
+    }
+
+    /// Returns what counts the bytes of a connection from a peer.
+    fn peer_traffic(&self, _peer: NodeId) -> Traffic {
+        Box::new(|_, _| {})
     }
 }
 
@@ -88,6 +95,10 @@ impl RequestLog {
 }
 
 impl RequestObserver for RequestLog {
+    fn peer_traffic(&self, peer: NodeId) -> Traffic {
+        self.metrics.peer_traffic(peer)
+    }
+
     fn answered(&self, method: &'static str, result: &'static str, count: usize, took: Duration) {
         self.metrics.requests_answered(method, result, count, took);
     }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::reads::NextPage;
 use super::{Caller, FrontEnd};
+use crate::storage::state::HistoryPin;
 use crate::types::{RangeRequest, RangeResponse, RequestError};
 
 /// The pages of a range, all of one revision.
@@ -17,6 +19,8 @@ pub struct Pages {
     within: Duration,
     /// What was not read yet; none after the last page.
     rest: Option<RangeRequest>,
+    /// Present once the range has begun: compaction does not end it then.
+    pin: Option<HistoryPin>,
 }
 
 impl Pages {
@@ -27,7 +31,13 @@ impl Pages {
         within: Duration,
         range: RangeRequest,
     ) -> Self {
-        Self { service: Arc::clone(service), caller, within, rest: Some(range) }
+        Self { service: Arc::clone(service), caller, within, rest: Some(range), pin: None }
+    }
+
+    /// Begins again at the first page of `range`, in the revision that the first page has decided.
+    #[must_use]
+    pub fn again(self, range: RangeRequest) -> Self {
+        Self { rest: Some(range), ..self }
     }
 
     /// Returns whether everything was read.
@@ -52,7 +62,9 @@ impl Pages {
                 limit: request.limit.saturating_sub(pairs),
                 ..request
             };
-            self.rest = Some(at(rest, page.revision));
+            let rest = at(rest, page.revision);
+            self.pin.get_or_insert_with(|| self.service.pin_history(rest.revision)).renew();
+            self.rest = Some(rest);
         }
         Ok(Some(page))
     }
@@ -60,12 +72,15 @@ impl Pages {
     /// Reads a page. The first one is refused when the node has too much to do, as any other request.
     /// A range that has begun waits.
     async fn read(&self, request: &RangeRequest) -> Result<RangeResponse, RequestError> {
+        if self.pin.is_none() {
+            return self.service.range(self.caller.clone(), request.clone(), self.within).await;
+        }
         let begun = Instant::now();
         loop {
-            let read = self.service.range(self.caller.clone(), request.clone(), self.within);
-            match read.await {
+            let page = NextPage(request.clone());
+            match Box::pin(self.service.range(self.caller.clone(), page, self.within)).await {
                 Err(RequestError::Overloaded { retry_after_ms })
-                    if request.skip_count && begun.elapsed() < self.within =>
+                    if begun.elapsed() < self.within =>
                 {
                     sleep(Duration::from_millis(retry_after_ms)).await;
                 }

@@ -4,8 +4,9 @@
 //! many keys may take milliseconds and access pages that are not in memory, so it runs on its own
 //! thread. A node computes [`LONG_READS_MAX`](super::limits::LONG_READS_MAX) of them at a time, and
 //! a connection may have [`CONNECTION_LONG_READS_MAX`](super::limits::CONNECTION_LONG_READS_MAX).
-//! Before such a read begins, the size of the largest possible response is reserved from a budget.
-//! This bounds the memory for responses, however many clients read the whole store.
+//! Before such a read begins, the size of a page is reserved from a budget.
+//! This bounds the memory for responses, however many clients read the whole store. Front ends bound
+//! the few responses that are larger.
 //!
 //! A read whose caller has gone (its deadline passed or its connection closed) stops within a
 //! thousand keys.
@@ -51,9 +52,9 @@ pub trait Read: Send + Sync + 'static {
     /// Returns whether the read touches only a few keys.
     fn is_short(&self) -> bool;
 
-    /// Returns how many bytes the response has at most.
-    fn response_bytes_max(&self) -> usize {
-        ANSWER_BYTES_MAX.max(TXN_ANSWER_BYTES_MAX)
+    /// Adjusts the view that is about to be read.
+    fn prepare(&self, _view: &mut View) -> Result<(), StorageError> {
+        Ok(())
     }
 
     /// Computes the response; none if `visits` ends the read because its caller has gone.
@@ -67,7 +68,7 @@ pub trait ReadRange: Read {
 }
 
 /// A response or a refusal of the state machine.
-type Evaluated<T> = Result<Option<Result<T, OperationError>>, StorageError>;
+pub(super) type Evaluated<T> = Result<Option<Result<T, OperationError>>, StorageError>;
 
 impl Read for RangeRequest {
     type Response = RangeResponse;
@@ -91,6 +92,35 @@ impl ReadRange for RangeRequest {
     }
 }
 
+/// A later page of a range. Its revision may have been compacted since the first.
+pub(super) struct NextPage(pub(super) RangeRequest);
+
+impl Read for NextPage {
+    type Response = RangeResponse;
+
+    fn action(&self) -> Action<'_> {
+        self.0.action()
+    }
+
+    fn is_short(&self) -> bool {
+        self.0.is_short()
+    }
+
+    fn prepare(&self, view: &mut View) -> Result<(), StorageError> {
+        view.reach_back(self.0.revision)
+    }
+
+    fn evaluate(&self, view: &View, visits: Visits<'_>) -> Evaluated<RangeResponse> {
+        self.0.evaluate(view, visits)
+    }
+}
+
+impl ReadRange for NextPage {
+    fn range(&self) -> &RangeRequest {
+        &self.0
+    }
+}
+
 impl Read for TxnRequest {
     type Response = TxnResponse;
 
@@ -103,7 +133,7 @@ impl Read for TxnRequest {
     }
 
     fn evaluate(&self, view: &View, visits: Visits<'_>) -> Evaluated<TxnResponse> {
-        machine::read_txn_within(view, self, visits)
+        machine::evaluate_txn(view, self, TXN_ANSWER_BYTES_MAX, visits)
     }
 }
 
@@ -127,6 +157,10 @@ impl Read for RangeSizeRequest {
 
     fn is_short(&self) -> bool {
         is_short_range(&self.range)
+    }
+
+    fn prepare(&self, view: &mut View) -> Result<(), StorageError> {
+        view.reach_back(self.range.revision)
     }
 
     fn evaluate(&self, view: &View, visits: Visits<'_>) -> Evaluated<RangeSize> {
@@ -161,10 +195,6 @@ impl Read for SortedRangeRequest {
 
     fn is_short(&self) -> bool {
         false
-    }
-
-    fn response_bytes_max(&self) -> usize {
-        self.bytes_max
     }
 
     fn evaluate(&self, view: &View, visits: Visits<'_>) -> Evaluated<RangeResponse> {
@@ -237,7 +267,7 @@ async fn compute_on_a_thread<R: Read>(
     read: R,
 ) -> Result<(R::Response, Reservation), RequestError> {
     let thread = backend.long_reads.clone().acquire_owned().await.map_err(|_| unavailable())?;
-    let reserved = backend.long_read_bytes.reserve(read.response_bytes_max());
+    let reserved = backend.long_read_bytes.reserve(ANSWER_BYTES_MAX);
     let reserved = reserved.ok_or(RequestError::Overloaded { retry_after_ms: RETRY_AFTER_MS })?;
     // Dropped when this task ends, whether it finished or was cancelled.
     let waiting = Waiting::default();
@@ -275,7 +305,9 @@ fn compute<R: Read>(
     if is_abandoned() {
         return Err(RequestError::DeadlinePassed);
     }
-    compute_in(&backend.raft.view()?, backend, reader, read, is_abandoned)
+    let mut view = backend.raft.view()?;
+    read.prepare(&mut view).map_err(|error| backend.raft.unreadable(&error))?;
+    compute_in(&view, backend, reader, read, is_abandoned)
 }
 
 /// Computes a read in a view that is there.

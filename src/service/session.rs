@@ -20,12 +20,13 @@ use super::asker::{Asker, Reader};
 use super::audit::change::{Audited, action_name};
 use super::backend::Backend;
 use super::caller::Caller;
+use super::checks::{refuse_not_for_clients, validate_request_id};
 use super::limits::CONNECTION_LONG_READS_MAX;
 use super::reads::{self, ReadRange};
 use crate::access::Action;
 use crate::actors::AuthView;
 use crate::clock;
-use crate::machine;
+use crate::machine::{self, Rules};
 use crate::rpc::api::{
     SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest, WriteRequest,
 };
@@ -51,6 +52,8 @@ pub struct Session {
     pub(super) long_reads: Arc<Semaphore>,
     /// Whether it may read what a member has that has not heard of a leader for long.
     reads_stale: bool,
+    /// What its requests may contain.
+    pub(super) rules: Rules,
     /// The first client id that it used, and what the log has for it. Most callers have one.
     client: OnceLock<(ClientId, ClientId)>,
 }
@@ -83,7 +86,14 @@ impl Session {
     ) -> Self {
         let asker = Arc::new(Asker::new(user, remote, None));
         let long_reads = Arc::new(Semaphore::new(CONNECTION_LONG_READS_MAX));
-        Self { backend, asker, long_reads, reads_stale: false, client: OnceLock::new() }
+        Self {
+            backend,
+            asker,
+            long_reads,
+            reads_stale: false,
+            rules: Rules::DEFAULT,
+            client: OnceLock::new(),
+        }
     }
 
     /// Creates the session of a single request. Requests that belong together share `long_reads`,
@@ -93,11 +103,12 @@ impl Session {
         caller: Caller,
         long_reads: Arc<Semaphore>,
         reads_stale: bool,
+        rules: Rules,
     ) -> Self {
         let Caller { user, remote, request_id, signed: _ } = caller;
         let line_id = id_of_one_request(request_id);
         let asker = Arc::new(Asker::new(user, Some(remote), Some(line_id)));
-        Self { backend, asker, long_reads, reads_stale, client: OnceLock::new() }
+        Self { backend, asker, long_reads, reads_stale, rules, client: OnceLock::new() }
     }
 
     /// Returns when the caller's key or user is no longer active.
@@ -180,7 +191,7 @@ impl Session {
     /// Refuses a change of users, keys or members to a caller that lost the right to it, also where this
     /// node has not applied that yet.
     async fn know_rights(&self, action: Action<'_>, deadline: Instant) -> Result<(), RequestError> {
-        if !action.is_administrative() || self.principal().is_builtin() {
+        if !action.is_administrative() || self.access_key_id().is_none() {
             return Ok(());
         }
         let decided_by = self.asker.decide(&self.backend, None, action)?;
@@ -265,7 +276,7 @@ impl Session {
         action: Option<Action<'_>>,
         deadline: Instant,
     ) -> Result<OperationResponse, RequestError> {
-        machine::validate(&operation)?;
+        self.validate(&operation).await?;
         let action = action.unwrap_or(Action::Operation(&operation));
         self.backend.raft.trust().check_serves()?;
         self.know_rights(action, deadline).await?;
@@ -312,7 +323,7 @@ impl Session {
         serializable: bool,
         deadline: Instant,
     ) -> Result<TxnResponse, RequestError> {
-        machine::validate_txn(&request)?;
+        self.rules.validate_txn(&request)?;
         if !request.is_read_only() {
             return Err(RequestError::Invalid {
                 reason: "the transaction writes; send it as a write".to_owned(),
@@ -412,45 +423,6 @@ fn client_of(principal: &Principal, client: ClientId) -> ClientId {
         .chain_update(client.0.to_be_bytes())
         .finalize();
     ClientId(digest.iter().take(16).fold(0, |id, byte| id << 8 | u128::from(*byte)))
-}
-
-/// Refuses request ids that no correct client sends.
-pub(super) fn validate_request_id(id: &RequestId) -> Result<(), RequestError> {
-    let counted_from_one = id.lowest_unanswered >= 1;
-    let includes_itself = id.lowest_unanswered <= id.sequence;
-    if counted_from_one && includes_itself {
-        return Ok(());
-    }
-    Err(RequestError::Invalid {
-        reason: "the request id's sequence lies below its lowest unanswered one".to_owned(),
-    })
-}
-
-/// Refuses operations that only nodes may propose, and changes of users, roles and keys, which have
-/// a call of their own.
-fn refuse_not_for_clients(operation: &Operation) -> Result<(), RequestError> {
-    match operation {
-        Operation::Access(_) => Err(RequestError::Invalid {
-            reason: "users, roles and keys are changed by calls of their own".to_owned(),
-        }),
-        Operation::ContinueDelete { .. } => Err(RequestError::Invalid {
-            reason: "the cluster goes on with a delete by itself".to_owned(),
-        }),
-        Operation::RegisterMember { .. } | Operation::Cluster(_) => Err(RequestError::Invalid {
-            reason: "only nodes publish what they are; use 'chainfire member'".to_owned(),
-        }),
-        Operation::Put(_)
-        | Operation::DeleteRange(_)
-        | Operation::Txn(_)
-        | Operation::Compact(_)
-        | Operation::GrantLease(_)
-        | Operation::RevokeLease { .. } => Ok(()),
-        Operation::RenewLeases { .. } | Operation::ExpireLease { .. } => {
-            Err(RequestError::Invalid {
-                reason: "leases are renewed by a call of their own".to_owned(),
-            })
-        }
-    }
 }
 
 #[cfg(test)]

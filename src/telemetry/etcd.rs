@@ -24,6 +24,11 @@ const NAMES: &[(&str, &Metric, &str)] = &[
     ("etcd_disk_wal_fsync_duration_seconds", &storage::LOG_COMMIT_SECONDS, ""),
     ("etcd_disk_backend_commit_duration_seconds", &storage::STATE_COMMIT_SECONDS, ""),
     ("etcd_network_peer_sent_failures_total", &peers::PEER_CALLS_FAILED, ""),
+    ("etcd_network_peer_sent_bytes_total", &peers::PEER_SENT_BYTES, ""),
+    ("etcd_network_peer_received_bytes_total", &peers::PEER_RECEIVED_BYTES, ""),
+    ("etcd_network_peer_round_trip_time_seconds", &peers::PEER_PING_SECONDS, ""),
+    ("etcd_network_client_grpc_sent_bytes_total", &requests::ETCD_SENT_BYTES, ""),
+    ("etcd_network_client_grpc_received_bytes_total", &requests::ETCD_RECEIVED_BYTES, ""),
     ("grpc_server_started_total", &requests::GRPC_STARTED, ""),
     ("grpc_server_handled_total", &requests::GRPC_HANDLED, ""),
 ];
@@ -40,9 +45,10 @@ pub(super) fn renamed(scrape: &str) -> String {
         };
         let _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} {kind}", metric.description);
         for rest in scrape.lines().filter_map(|line| line.strip_prefix(metric.name)) {
-            let is_part = ["{", " ", "_bucket{", "_sum ", "_count "].map(|it| rest.starts_with(it));
+            let is_part = ["{", " ", "_bucket{", "_sum", "_count"].map(|it| rest.starts_with(it));
+            let peer = if name.contains("_received_") { "{From=" } else { "{To=" };
             if let Some(rest) = rest.strip_prefix(selector).filter(|_| is_part.contains(&true)) {
-                let _ = writeln!(text, "{name}{}", rest.replace("{peer=", "{To="));
+                let _ = writeln!(text, "{name}{}", rest.replace("{peer=", peer));
             }
         }
     }
@@ -61,7 +67,27 @@ pub struct GrpcCall {
     pub code: &'static str,
 }
 
+/// Returns a function that adds bytes to both counters.
+pub(super) fn traffic(received: Counter, sent: Counter) -> Box<dyn Fn(usize, usize) + Send + Sync> {
+    Box::new(move |received_bytes, sent_bytes| match received_bytes {
+        0 => sent.increment(sent_bytes as u64),
+        _ => received.increment(received_bytes as u64),
+    })
+}
+
 impl NodeMetrics {
+    /// Returns a function that counts the bytes received from or sent to etcd's clients.
+    pub fn etcd_traffic(&self) -> Box<dyn Fn(usize, usize) + Send + Sync> {
+        let counter = |metric| self.registry().counter(metric, Vec::new());
+        traffic(counter(&requests::ETCD_RECEIVED_BYTES), counter(&requests::ETCD_SENT_BYTES))
+    }
+
+    /// Counts a request of an etcd client that exceeded a limit.
+    pub fn etcd_limit_exceeded(&self, limit: &'static str) {
+        let labels = static_labels([("limit", limit)]);
+        self.registry().counter(&requests::ETCD_LIMIT_REFUSALS, labels).increment(1);
+    }
+
     /// Counts a gRPC call of `PACKAGE.SERVICE/METHOD` as started.
     pub fn grpc_call(&self, method: &'static str, is_unary: bool) -> GrpcCall {
         let call = GrpcCall { metrics: self.clone(), method, is_unary, code: "Canceled" };

@@ -61,6 +61,19 @@ impl NodeMetrics {
         self.inner.peers.round_trip.get(&peer, make).record(round_trip);
     }
 
+    /// A peer answered a call that waits for no disk.
+    pub fn peer_pinged(&self, peer: NodeId, round_trip: Duration) {
+        self.registry()
+            .histogram(&c::PEER_PING_SECONDS, node_label("peer", peer))
+            .record(round_trip);
+    }
+
+    /// Returns a function that counts the bytes received from and sent to a peer.
+    pub fn peer_traffic(&self, peer: NodeId) -> Box<dyn Fn(usize, usize) + Send + Sync> {
+        let counter = |metric| self.registry().counter(metric, node_label("peer", peer));
+        super::etcd::traffic(counter(&c::PEER_RECEIVED_BYTES), counter(&c::PEER_SENT_BYTES))
+    }
+
     /// Sets how far a peer is; zero = not known now.
     pub fn peer_distance(&self, peer: NodeId, round_trip: Duration) {
         let make = || self.registry().gauge(&c::PEER_DISTANCE_SECONDS, node_label("peer", peer));

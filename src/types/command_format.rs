@@ -10,7 +10,7 @@
 //! | format | rules |
 //! |---|---|
 //! | 1 | A refusal is stored for retries, and hashed, with its wording. That wording must not change. |
-//! | 2 | A refusal is stored and hashed without its wording. The hash covers the format. |
+//! | 2 | A refusal is stored and hashed without its wording. The hash covers the format. Keys, requests, transactions, names and lease IDs have wider limits. |
 
 /// The newest version of the command encoding that this release reads. The first byte of a command
 /// in the log is the version that it is written in.

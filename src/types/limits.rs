@@ -4,12 +4,16 @@
 //! marked *replicated* is checked when a command is applied. Every member must use the same value
 //! there, so changing one is a change of the command format.
 
-/// Longest key, in bytes. LMDB's largest key with `longer-keys` is about 1,980 bytes; ours leaves
-/// room for prefixes.
-pub const KEY_BYTES_MAX: usize = 1_024;
+/// Longest key, in bytes: LMDB's 1,982 less the lease ID before a leased key. *Replicated*; 1,024
+/// in command format 1.
+pub const KEY_BYTES_MAX: usize = 1_974;
 
 /// Largest request (all keys, values and compares of one command), in bytes: etcd's 1.5 MiB.
 pub const REQUEST_BYTES_MAX: usize = 1_536 * 1_024;
+
+/// The highest value to which a node can raise [`REQUEST_BYTES_MAX`] for etcd's clients.
+/// *Replicated.*
+pub const REQUEST_BYTES_CEILING: usize = 10 * 1_024 * 1_024;
 
 /// Room for the envelope of a request (ids, principal, times) beyond [`REQUEST_BYTES_MAX`].
 pub const ENVELOPE_BYTES_MAX: usize = 64 * 1_024;
@@ -32,6 +36,10 @@ pub const TXN_ANSWER_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 
 /// Most operations in each of the lists `compares`, `success` and `failure` of one transaction.
 pub const TXN_OPERATIONS_MAX: usize = 128;
+
+/// The highest value to which a node can raise [`TXN_OPERATIONS_MAX`] for etcd's clients.
+/// *Replicated.*
+pub const TXN_OPERATIONS_CEILING: usize = 16_384;
 
 /// Deepest nesting of transactions; the outermost is depth 1.
 pub const TXN_DEPTH_MAX: usize = 8;
@@ -119,8 +127,13 @@ pub const JOINS_OPEN_MAX: usize = 16;
 pub const JOINS_ENDED_KEPT_MAX: usize = 32;
 
 /// Most keys that one command may visit in all its compares, ranges, counts and deletes together,
-/// including nested transactions. A deleted key counts as well until it is compacted. *Replicated.*
+/// including nested transactions. A deleted key counts as well until it is compacted.
+/// *Replicated*, for command format 1.
 pub const KEYS_VISITED_MAX: u64 = 65_536;
+
+/// How many times [`KEYS_VISITED_MAX`] a command of format 2 may visit. Deleted keys do not count in
+/// the current revision. *Replicated.*
+pub const KEYS_VISITED_FACTOR: u64 = 32;
 
 /// A value that must be read counts as one visit against [`KEYS_VISITED_MAX`] for each this many
 /// bytes. *Replicated.*

@@ -121,7 +121,7 @@ impl TxnRequest {
 /// Store one pair. A put without a lease detaches the key from its old lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutRequest {
-    /// The key, 1 to 1,024 bytes.
+    /// The key, 1 to 1,974 bytes.
     pub key: Bytes,
     /// The value.
     pub value: Bytes,

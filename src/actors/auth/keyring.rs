@@ -66,6 +66,16 @@ impl Keyring {
         self.views.borrow().revision() > 0
     }
 
+    /// Returns the users, roles and keys at this moment.
+    pub fn view(&self) -> Arc<AuthView> {
+        Arc::clone(&self.views.borrow())
+    }
+
+    /// Returns when the cluster has its first user, or the node stops.
+    pub async fn first_user(&self) {
+        let _ = self.views.clone().wait_for(|view| view.revision() > 0).await;
+    }
+
     /// The keys in force at this moment, for one request.
     pub fn in_force(self: &Arc<Self>) -> KeysInForce {
         KeysInForce { view: Arc::clone(&self.views.borrow()), ring: Arc::clone(self) }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::access::Grants;
 use crate::auth::password;
-use crate::auth::{CERTIFICATE_ID, NODE_KEY_ID};
+use crate::auth::{CERTIFICATE_ID, NODE_KEY_ID, TRUSTED_ID};
 use crate::types::access::{KeyLimits, Password};
 use crate::types::{AccessKey, AccessTables, Principal, User};
 
@@ -76,6 +76,9 @@ impl AuthView {
         }
         if let Some(version) = password::version_in(id) {
             return self.password(&principal.0).is_some_and(|known| known.version == version);
+        }
+        if id.starts_with(TRUSTED_ID) {
+            return !self.tables.is_etcd_auth_enabled();
         }
         if id == CERTIFICATE_ID {
             return self.is_active_user(&principal.0);

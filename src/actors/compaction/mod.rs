@@ -8,6 +8,7 @@
 //! A panic loses the notes: history then stays for up to twice as long.
 
 mod plan;
+mod readers;
 
 use std::time::Duration;
 
@@ -18,11 +19,11 @@ use super::myself::Myself;
 use super::raft::RaftHandle;
 use super::watch::WatchHub;
 use crate::config::HistoryConfig;
-use crate::machine::StateView as _;
 use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::Tasks;
 use crate::types::{CompactRequest, Operation, OperationError, RequestError};
-use plan::{Pressure, Situation, Timeline, target};
+use plan::{Halving, Pressure, Situation, Timeline, target};
+use readers::Readers;
 
 /// How often the actor looks at the space.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -60,6 +61,8 @@ pub struct CompactionArgs {
 pub struct CompactionState {
     args: CompactionArgs,
     timeline: Timeline,
+    readers: Readers,
+    halving: Halving,
     myself: Myself<CompactionMessage>,
     is_compacting: bool,
     due: Instant,
@@ -83,6 +86,8 @@ impl Actor for CompactionActor {
         let myself = Myself::new(myself, args.tasks.clone());
         myself.every("timer", LOOK_EVERY, || CompactionMessage::Look);
         Ok(CompactionState {
+            readers: Readers::new(&args.raft),
+            halving: Halving::default(),
             args,
             timeline: Timeline::default(),
             myself,
@@ -110,6 +115,7 @@ impl Actor for CompactionActor {
 
 fn on_look(state: &mut CompactionState) {
     let CompactionArgs { raft, hub, config, .. } = &state.args;
+    state.readers.look(raft, hub);
     if !config.compact {
         return;
     }
@@ -123,10 +129,17 @@ fn on_look(state: &mut CompactionState) {
     state.short_since = (leads && space.used_bytes >= space.budget.history_max)
         .then(|| state.short_since.unwrap_or_else(Instant::now));
     let stays = state.short_since.is_some_and(|since| since.elapsed() >= HAND_OVER_WITHIN);
+    let limit_bytes = space.budget.state_max;
     let own = Pressure::of(space.used_bytes, &space.budget, stays);
     let pressure = match if raft.followers_need_space() { Pressure::Critical } else { own } {
         // The space of the last compaction is still to come.
         Pressure::Critical if raft.is_compacting() => Pressure::Tight,
+        Pressure::Critical
+            if !raft.followers_need_space()
+                && !state.halving.is_useful(space.used_bytes, limit_bytes) =>
+        {
+            Pressure::Tight
+        }
         pressure => pressure,
     };
     if pressure == Pressure::None && Instant::now() < state.due {
@@ -138,8 +151,7 @@ fn on_look(state: &mut CompactionState) {
     if state.is_compacting || !leads && pressure == Pressure::None {
         return;
     }
-    // A state that cannot be read is told of where it is read for a caller.
-    let Ok(compact_revision) = raft.view().map(|view| view.compact_revision()) else { return };
+    let compact_revision = raft.compact_revision();
     let unwatched = Situation { now_ms, revision, compact_revision, pressure, watched_from: None };
     // Most looks find nothing to forget, and the hub asks every watch whether it is behind.
     if target(config, &state.timeline, unwatched).is_none() {
@@ -147,6 +159,9 @@ fn on_look(state: &mut CompactionState) {
     }
     let situation = Situation { watched_from: hub.behind(), ..unwatched };
     let Some(revision) = target(config, &state.timeline, situation) else { return };
+    if pressure == Pressure::Critical {
+        state.halving.begin(space.used_bytes);
+    }
     let raft = raft.clone();
     state.is_compacting = true;
     state.myself.run("compaction", async move {

@@ -12,6 +12,9 @@ const SAMPLES_PER_KEEP: u64 = 64;
 /// A watch that is behind holds compaction up for this many times as long as history is kept.
 const WATCH_PATIENCE: u64 = 2;
 
+/// The share of its limit by which the state must change before the history is halved again.
+const NOTICEABLE_PARTS: u64 = 64;
+
 /// Which revision the store was at, and when, coarsely. Ascending.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
@@ -61,6 +64,27 @@ impl Pressure {
     }
 }
 
+/// Whether halving the history still frees space. When current values fill the state, it would only
+/// fail paged lists and resumed watches.
+#[derive(Debug, Default)]
+pub(super) struct Halving {
+    /// The size of the state when the history was last halved; 0 = never.
+    used_bytes: u64,
+}
+
+impl Halving {
+    /// Returns whether the state has shrunk or grown noticeably since the last halving, or is full.
+    pub(super) fn is_useful(&self, used_bytes: u64, limit_bytes: u64) -> bool {
+        used_bytes.abs_diff(self.used_bytes) >= limit_bytes / NOTICEABLE_PARTS
+            || used_bytes >= limit_bytes
+    }
+
+    /// Notes that the history is halved at this size.
+    pub(super) fn begin(&mut self, used_bytes: u64) {
+        self.used_bytes = used_bytes;
+    }
+}
+
 /// What the decision rests on.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Situation {
@@ -102,6 +126,17 @@ pub(super) fn target(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn history_is_not_halved_again_while_that_frees_little() {
+        let mut halving = Halving::default();
+        assert!(halving.is_useful(5_700, 6_400));
+        halving.begin(5_700);
+        let useful = [5_600, 5_690, 5_799, 5_800].map(|used| halving.is_useful(used, 6_400));
+        assert_eq!(useful, [true, false, false, true]);
+        halving.begin(6_400);
+        assert!(halving.is_useful(6_400, 6_400), "writes are refused");
+    }
 
     const HOUR_MS: u64 = 3_600_000;
 

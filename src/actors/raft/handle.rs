@@ -15,9 +15,11 @@ use crate::actors::trust::Trust;
 use crate::machine::StateView as _;
 use crate::rpc::peer::ForwardedWrite;
 use crate::storage::StorageError;
-use crate::storage::state::{Applied, Space, StagedDeletes, View};
+use crate::storage::state::{Applied, HistoryPins, Space, StagedDeletes, View};
 use crate::telemetry::SlowLog;
-use crate::types::{AccessTables, LeaseId, NodeId, OperationResponse, RequestError, SpaceUse};
+use crate::types::{
+    AccessTables, LeaseId, NodeId, NodeRegistry, OperationResponse, RequestError, SpaceUse,
+};
 
 /// Consensus, for whoever has a request.
 ///
@@ -171,6 +173,31 @@ impl RaftHandle {
     /// Whether compacted history is still to be removed from this node's disk.
     pub fn is_compacting(&self) -> bool {
         self.parts.engine.state().is_compacting()
+    }
+
+    /// Returns the last compacted revision.
+    pub fn compact_revision(&self) -> u64 {
+        self.parts.engine.state().compact_revision()
+    }
+
+    /// Returns what delays the removal of compacted history on this node.
+    pub fn history_pins(&self) -> &HistoryPins {
+        self.parts.engine.state().pins()
+    }
+
+    /// Removes compacted history that is no longer pinned.
+    pub(in crate::actors) fn remove_unpinned(&self) {
+        self.parts.engine.state().remove_unpinned();
+    }
+
+    /// Follows what the cluster remembers about its nodes.
+    pub fn node_registry(&self) -> watch::Receiver<Arc<NodeRegistry>> {
+        self.parts.engine.state().node_registry()
+    }
+
+    /// Returns the command format that the cluster writes.
+    pub fn written_format(&self) -> u8 {
+        self.parts.engine.node_registry().written_format()
     }
 
     /// How much room this node has.

@@ -6,7 +6,6 @@ use openraft::ServerState;
 
 use super::handle::RaftHandle;
 use crate::clock::wall;
-use crate::machine::StateView as _;
 use crate::types::{DeleteProgress, NodeId, NodeRole, NodeStatus, StagedDelete};
 
 /// A reading of [`RaftHandle::progress`]. Indexes are 0 when there is nothing yet.
@@ -85,11 +84,6 @@ impl RaftHandle {
             deleted: staged.deleted,
         };
         open.iter().map(progress).collect()
-    }
-
-    /// The oldest readable revision; 0 when the state cannot be read.
-    fn compact_revision(&self) -> u64 {
-        self.parts.engine.state().view().map_or(0, |view| view.compact_revision())
     }
 }
 

@@ -104,6 +104,17 @@ impl WatchHub {
         first
     }
 
+    /// The oldest main revision that a watch may still read: the one before its next change.
+    pub fn oldest_needed(&self) -> u64 {
+        let state = self.state();
+        let mut oldest = if state.index.len() == 0 { u64::MAX } else { state.seen };
+        state.index.visit_all(&mut |watch| {
+            oldest =
+                watch.next_revision().map_or(oldest, |next| oldest.min(next.saturating_sub(1)));
+        });
+        oldest
+    }
+
     /// The last main revision whose events were given to the watches.
     pub fn seen(&self) -> u64 {
         self.state().seen
@@ -191,13 +202,14 @@ impl WatchHub {
                 if at.main > revision.main {
                     self.see(std::mem::replace(&mut revision, OneRevision::new(at.main)));
                 }
+                revision.bytes += bytes_of(std::slice::from_ref(&event));
                 revision.events.push(event);
-                if bytes_of(&revision.events) > REVISION_BYTES_MAX {
+                if revision.bytes > REVISION_BYTES_MAX {
                     // Each watch reads it for itself.
                     let mut state = self.state();
                     state.is_in_long = true;
                     mark(&state.index, revision.main, &revision.events);
-                    revision.is_long = true;
+                    (revision.is_long, revision.bytes) = (true, 0);
                     revision.events.clear();
                 }
             }
@@ -215,7 +227,7 @@ impl WatchHub {
     }
 
     /// Marks the watches of a revision, and keeps its events for them.
-    fn see(&self, OneRevision { main, events, is_long }: OneRevision) {
+    fn see(&self, OneRevision { main, events, is_long, .. }: OneRevision) {
         if events.is_empty() && !is_long {
             return;
         }
@@ -263,13 +275,14 @@ impl HubState {
 struct OneRevision {
     main: u64,
     events: Vec<Event>,
+    bytes: usize,
     /// Whether some were let go, for there are too many.
     is_long: bool,
 }
 
 impl OneRevision {
     fn new(main: u64) -> Self {
-        Self { main, events: Vec::new(), is_long: false }
+        Self { main, events: Vec::new(), bytes: 0, is_long: false }
     }
 }
 

@@ -1,8 +1,8 @@
 //! Which watches want to hear of a key: a lookup, however many there are.
 //!
 //! Watches of single keys and of prefixes are found by hashing the key, and its beginnings of those
-//! lengths that some watched prefix has. Only ranges of another shape are gone through one by one;
-//! of these there are few (`quota`).
+//! lengths that some watched prefix has. A range of another shape is filed under the common prefix of
+//! its bounds, which all of its keys have.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,7 +20,6 @@ pub(super) struct WatchIndex {
     keys: HashMap<Bytes, Vec<Arc<Watch>>>,
     /// By the length of the prefix.
     prefixes: BTreeMap<usize, HashMap<Bytes, Vec<Arc<Watch>>>>,
-    others: Vec<Arc<Watch>>,
     quota: WatchQuota,
 }
 
@@ -28,7 +27,8 @@ pub(super) struct WatchIndex {
 enum Shape<'a> {
     Key(&'a Bytes),
     Prefix(Bytes),
-    Other,
+    /// With the common prefix of its bounds.
+    Other(Bytes),
 }
 
 fn shape(range: &KeyRange) -> Shape<'_> {
@@ -39,7 +39,9 @@ fn shape(range: &KeyRange) -> Shape<'_> {
     } else if let Some(prefix) = range.as_prefix() {
         Shape::Prefix(prefix.clone())
     } else {
-        Shape::Other
+        let common = range.key.iter().zip(&range.range_end).take_while(|(one, other)| one == other);
+        let has_end = range.range_end != [0][..];
+        Shape::Other(range.key.slice(..if has_end { common.count() } else { 0 }))
     }
 }
 
@@ -51,25 +53,24 @@ impl WatchIndex {
 
     /// Refuses a watch of this range when there is no room for it.
     pub(super) fn check_room(&self, range: &KeyRange, user: &Principal) -> Result<(), WatchEnd> {
-        self.quota.check(user, matches!(shape(range), Shape::Other))
+        self.quota.check(user, matches!(shape(range), Shape::Other(_)))
     }
 
     pub(super) fn add(&mut self, watch: Arc<Watch>) {
-        self.quota.add(watch.user(), matches!(shape(&watch.range), Shape::Other));
+        self.quota.add(watch.user(), matches!(shape(&watch.range), Shape::Other(_)));
         match shape(&watch.range) {
             Shape::Key(key) => put(self.keys.entry(key.clone()).or_default(), watch),
-            Shape::Prefix(prefix) => {
+            Shape::Prefix(prefix) | Shape::Other(prefix) => {
                 let of_length = self.prefixes.entry(prefix.len()).or_default();
                 put(of_length.entry(prefix).or_default(), watch);
             }
-            Shape::Other => put(&mut self.others, watch),
         }
     }
 
     pub(super) fn remove(&mut self, watch: &Arc<Watch>) {
         let taken = match shape(&watch.range) {
             Shape::Key(key) => take(&mut self.keys, key, watch),
-            Shape::Prefix(prefix) => {
+            Shape::Prefix(prefix) | Shape::Other(prefix) => {
                 let Some(of_length) = self.prefixes.get_mut(&prefix.len()) else { return };
                 let taken = take(of_length, &prefix, watch);
                 if of_length.is_empty() {
@@ -77,10 +78,9 @@ impl WatchIndex {
                 }
                 taken
             }
-            Shape::Other => take_from(&mut self.others, watch),
         };
         if taken {
-            self.quota.remove(watch.user(), matches!(shape(&watch.range), Shape::Other));
+            self.quota.remove(watch.user(), matches!(shape(&watch.range), Shape::Other(_)));
         }
     }
 
@@ -88,16 +88,15 @@ impl WatchIndex {
     pub(super) fn visit(&self, key: &[u8], visit: &mut dyn FnMut(&Arc<Watch>)) {
         self.keys.get(key).into_iter().flatten().for_each(&mut *visit);
         for (length, prefixes) in self.prefixes.range(..=key.len()) {
-            prefixes.get(&key[..*length]).into_iter().flatten().for_each(&mut *visit);
+            let watches = prefixes.get(&key[..*length]).into_iter().flatten();
+            watches.filter(|watch| watch.range.contains(key)).for_each(&mut *visit);
         }
-        self.others.iter().filter(|watch| watch.range.contains(key)).for_each(visit);
     }
 
     /// Calls `visit` with every watch.
     pub(super) fn visit_all(&self, visit: &mut dyn FnMut(&Arc<Watch>)) {
         let prefixes = self.prefixes.values().flat_map(HashMap::values);
-        self.keys.values().chain(prefixes).flatten().for_each(&mut *visit);
-        self.others.iter().for_each(visit);
+        self.keys.values().chain(prefixes).flatten().for_each(visit);
     }
 }
 

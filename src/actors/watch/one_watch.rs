@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -27,6 +27,9 @@ pub(crate) struct Watch {
     pub(crate) skip_deletes: bool,
     /// Its place in the list of the index that it stands in; changed by the index alone.
     pub(super) place: AtomicUsize,
+    /// The compact revision when it was created. Later compactions do not end it while the history is
+    /// still stored.
+    pub(crate) compacted_at_start: AtomicU64,
     progress: Mutex<Progress>,
     /// Where it says that it has something to tell.
     ready: Arc<ReadyWatches>,
@@ -98,7 +101,17 @@ impl Watch {
         let position = Position::Touched(VecDeque::new());
         let progress = Mutex::new(Progress { position, start: start_revision, is_queued: false });
         let place = AtomicUsize::new(0);
-        Arc::new(Self { id, range, prev_kv, skip_puts, skip_deletes, place, progress, ready })
+        Arc::new(Self {
+            id,
+            range,
+            prev_kv,
+            skip_puts,
+            skip_deletes,
+            place,
+            compacted_at_start: AtomicU64::new(u64::MAX),
+            progress,
+            ready,
+        })
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
@@ -160,6 +173,14 @@ impl Watch {
         match &self.progress().position {
             Position::Behind(from) => Some(*from),
             Position::Touched(_) => None,
+        }
+    }
+
+    /// The next main revision that it has to tell; none when it is up to date.
+    pub(super) fn next_revision(&self) -> Option<u64> {
+        match &self.progress().position {
+            Position::Behind(from) => Some(from.main),
+            Position::Touched(touched) => touched.front().copied(),
         }
     }
 

@@ -8,9 +8,9 @@ use crate::types::{Principal, WatchEnd};
 const WATCHES_MAX: usize = 1 << 20;
 /// Most of them of one user.
 const WATCHES_PER_USER_MAX: usize = WATCHES_MAX / 2;
-/// Most watches of ranges that are neither one key nor a prefix, on one node: each change of a key
-/// goes through them one by one.
-const OTHER_RANGES_MAX: usize = 1_024;
+/// Most watches of ranges that are neither one key nor a prefix, on one node: a change of a key
+/// is compared with each of them whose bounds begin like the key.
+const OTHER_RANGES_MAX: usize = 65_536;
 /// Most of them of one user.
 const OTHER_RANGES_PER_USER_MAX: usize = OTHER_RANGES_MAX / 2;
 

@@ -27,6 +27,7 @@ impl NodeConfig {
         self.limits.validate()?;
         self.http.validate()?;
         self.etcd.validate()?;
+        self.etcd_api.validate()?;
         self.validate_tls()
     }
 

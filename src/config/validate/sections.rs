@@ -2,10 +2,12 @@
 
 use super::bounds::{all_positive, number};
 use crate::config::{
-    BackupConfig, ConfigError, EtcdConfig, HttpConfig, LimitsConfig, RaftConfig, SnapshotConfig,
-    StorageConfig,
+    BackupConfig, ConfigError, EtcdApiConfig, EtcdConfig, HttpConfig, LimitsConfig, RaftConfig,
+    SnapshotConfig, StorageConfig,
 };
-use crate::types::limits::{ANSWER_BYTES_MAX, REQUEST_BYTES_MAX};
+use crate::types::limits::{
+    ANSWER_BYTES_MAX, REQUEST_BYTES_CEILING, REQUEST_BYTES_MAX, TXN_OPERATIONS_CEILING,
+};
 
 /// A smaller environment cannot hold its own tables and one large request.
 const MAP_BYTES_MIN: u64 = 4 * 1024 * 1024;
@@ -169,6 +171,28 @@ impl EtcdConfig {
         let range = number("etcd.range_bytes_max", self.range_bytes_max);
         range.at_least(ANSWER_BYTES_MAX as u64, ", the size of a page")?;
         range.at_most(ETCD_MESSAGE_BYTES_MAX, ", the longest message that clients accept")
+    }
+}
+
+impl EtcdApiConfig {
+    pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        let (request, operations) = ("etcd_api.request_bytes_max", "etcd_api.txn_operations_max");
+        all_positive(&[
+            (request, self.request_bytes_max),
+            (operations, self.txn_operations_max),
+            ("etcd_api.connections_max", self.connections_max.unwrap_or(1)),
+            ("etcd_api.streams_max", self.streams_max.into()),
+            ("etcd_api.token_ttl_s", self.token_ttl_s),
+        ])?;
+        number(request, self.request_bytes_max)
+            .at_most(REQUEST_BYTES_CEILING as u64, " (10 MiB)")?;
+        number(operations, self.txn_operations_max).at_most(TXN_OPERATIONS_CEILING as u64, "")?;
+        number("etcd_api.token_ttl_s", self.token_ttl_s).at_most(u32::MAX.into(), "")?;
+        number("etcd_api.progress_interval_ms", self.progress_interval_ms).at_least(100, "")?;
+        let pending = number("etcd_api.pending_bytes_max", self.pending_bytes_max);
+        pending
+            .at_least(2 * self.request_bytes_max + (4 << 20), ", enough for the largest request")?;
+        pending.at_most(BUDGET_BYTES_MAX, "")
     }
 }
 

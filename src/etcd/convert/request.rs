@@ -13,7 +13,6 @@ use crate::etcd::wire::etcdserverpb::{
     Compare as CompareMessage, PutRequest as PutMessage, RangeRequest as RangeMessage, RequestOp,
     TxnRequest as TxnMessage,
 };
-use crate::types::limits::TXN_OPERATIONS_MAX;
 use crate::types::{
     Compare, CompareOperator, CompareTarget, DeleteRangeRequest, KeyRange, PutRequest,
     RangeRequest, Sort, SortOrder, SortTarget, TxnOperation, TxnRequest,
@@ -78,12 +77,11 @@ fn sort(message: &RangeMessage) -> Option<Sort> {
 }
 
 /// Converts a transaction. The nested ones share the operations that it may have.
-pub(in crate::etcd) fn request_of_txn(message: TxnMessage) -> Result<TxnRequest, Failure> {
-    txn(message, TXN_OPERATIONS_MAX)
-}
-
 /// `operations_max`: how many there may be in each list.
-fn txn(message: TxnMessage, operations_max: usize) -> Result<TxnRequest, Failure> {
+pub(in crate::etcd) fn request_of_txn(
+    message: TxnMessage,
+    operations_max: usize,
+) -> Result<TxnRequest, Failure> {
     let TxnMessage { compare, success, failure } = message;
     let longest = compare.len().max(success.len()).max(failure.len());
     let left = operations_max.checked_sub(longest).ok_or(Failure::TOO_MANY_OPERATIONS)?;
@@ -102,7 +100,7 @@ fn operation(message: RequestOp, left: usize) -> Result<TxnOperation, Failure> {
             let range = key_range(delete.key, delete.range_end)?;
             Ok(TxnOperation::DeleteRange(DeleteRangeRequest { range, prev_kv: delete.prev_kv }))
         }
-        Some(Request::RequestTxn(nested)) => Ok(TxnOperation::Txn(txn(nested, left)?)),
+        Some(Request::RequestTxn(nested)) => Ok(TxnOperation::Txn(request_of_txn(nested, left)?)),
         None => Err(Failure::KEY_NOT_FOUND),
     }
 }

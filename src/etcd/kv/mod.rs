@@ -1,5 +1,6 @@
 //! Reads and writes of keys.
 
+mod oversized;
 mod whole;
 
 pub(super) use whole::{range, range_stream};
@@ -8,15 +9,17 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::api::to_i64;
+use super::api::{to_i64, to_usize};
 use super::context::Context;
 use super::convert::{key_range, pair, request_of_put, request_of_txn, response_of_txn, to_u64};
+use super::message::Framed;
 use super::wire::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-    PutResponse, TxnRequest, TxnResponse,
+    PutResponse, TxnRequest,
 };
 use super::{Api, failure::Failure};
 use crate::types::{self, CompactRequest, Operation, OperationResponse};
+use oversized::execute;
 
 /// How often a physical compaction looks whether it is done.
 const PHYSICAL_POLL: Duration = Duration::from_millis(20);
@@ -25,48 +28,46 @@ pub(super) async fn put(
     api: &Api,
     context: &Context,
     request: PutRequest,
-) -> Result<PutResponse, Failure> {
-    match api.write(context, Operation::Put(request_of_put(request)?)).await? {
-        OperationResponse::Put(response) => Ok(PutResponse {
-            header: api.header(response.revision),
-            prev_kv: response.prev_kv.map(pair),
-        }),
-        _ => Err(Failure::OUTCOME_UNKNOWN),
-    }
+) -> Result<Framed, Failure> {
+    let operation = Operation::Put(request_of_put(request)?);
+    let (OperationResponse::Put(put), room) = execute(api, context, operation).await? else {
+        return Err(Failure::OUTCOME_UNKNOWN);
+    };
+    let response = PutResponse { header: api.header(put.revision), prev_kv: put.prev_kv.map(pair) };
+    Ok(Framed::held(&response, room))
 }
 
 pub(super) async fn delete_range(
     api: &Api,
     context: &Context,
     request: DeleteRangeRequest,
-) -> Result<DeleteRangeResponse, Failure> {
+) -> Result<Framed, Failure> {
     let DeleteRangeRequest { key, range_end, prev_kv } = request;
     let request = types::DeleteRangeRequest { range: key_range(key, range_end)?, prev_kv };
-    match api.write(context, Operation::DeleteRange(request)).await? {
-        OperationResponse::DeleteRange(response) => Ok(DeleteRangeResponse {
-            header: api.header(response.revision),
-            deleted: to_i64(response.deleted),
-            prev_kvs: response.prev_kvs.into_iter().map(pair).collect(),
-        }),
-        _ => Err(Failure::OUTCOME_UNKNOWN),
-    }
+    let executed = execute(api, context, Operation::DeleteRange(request)).await?;
+    let (OperationResponse::DeleteRange(delete), room) = executed else {
+        return Err(Failure::OUTCOME_UNKNOWN);
+    };
+    let response = DeleteRangeResponse {
+        header: api.header(delete.revision),
+        deleted: to_i64(delete.deleted),
+        prev_kvs: delete.prev_kvs.into_iter().map(pair).collect(),
+    };
+    Ok(Framed::held(&response, room))
 }
 
 pub(super) async fn txn(
     api: &Api,
     context: &Context,
     request: TxnRequest,
-) -> Result<TxnResponse, Failure> {
-    let request = request_of_txn(request)?;
-    let response = if request.is_read_only() {
-        api.service.read_txn(context.caller()?, request, context.within).await?
-    } else {
-        match api.write(context, Operation::Txn(request)).await? {
-            OperationResponse::Txn(response) => response,
-            _ => return Err(Failure::OUTCOME_UNKNOWN),
-        }
+) -> Result<Framed, Failure> {
+    let request = request_of_txn(request, to_usize(api.config.txn_operations_max))?;
+    let (OperationResponse::Txn(txn), room) =
+        execute(api, context, Operation::Txn(request)).await?
+    else {
+        return Err(Failure::OUTCOME_UNKNOWN);
     };
-    Ok(response_of_txn(api.header(response.revision), response))
+    Ok(Framed::held(&response_of_txn(api.header(txn.revision), txn), room))
 }
 
 /// Answers when the compaction is ordered. With `physical`, it waits until the history has left this

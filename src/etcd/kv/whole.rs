@@ -24,10 +24,10 @@ use prost::{Message, length_delimiter_len};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{self, Receiver};
 use tokio::time::timeout;
-use tonic::Code;
 
+use super::oversized::{beyond_held_limit, wait_for_room};
 use crate::etcd::Api;
-use crate::etcd::api::{LARGE_RESPONSE_BYTES, to_i64};
+use crate::etcd::api::to_i64;
 use crate::etcd::context::Context;
 use crate::etcd::convert::{pair, request_of_range, response_of_range};
 use crate::etcd::failure::Failure;
@@ -40,23 +40,20 @@ use crate::runtime::Tasks;
 use crate::service::{Caller, Pages, RangeSizeRequest, SortedRangeRequest, at};
 use crate::types::{OperationError, RangeRequest, RangeResponse, RequestError, VersionMeta};
 
-/// How many times the room of a large response one takes that has to be sorted.
-const SORTED_ROOM: u32 = 4;
-
 /// Pairs of a sorted response that are encoded at a time.
 const SORTED_PART_PAIRS: usize = 1_024;
 
 /// Reads a range up to its limit.
 pub(in crate::etcd) async fn range(
-    api: Arc<Api>,
-    context: Context,
+    api: &Api,
+    context: &Context,
     request: RangeMessage,
 ) -> Result<Framed, Failure> {
     let (request, caller, within) = (request_of_range(request)?, context.caller()?, context.within);
     let mut pages = Pages::new(&api.service, caller.clone(), within, request.clone());
     let first = match pages.next().await {
         Err(RequestError::Operation(OperationError::ResponseTooLarge { .. })) => {
-            return sorted(&api, caller, request, within).await;
+            return sorted(api, caller, request, within).await;
         }
         first => first?.unwrap_or_default(),
     };
@@ -67,26 +64,26 @@ pub(in crate::etcd) async fn range(
     let (revision, count) = (first.revision, to_i64(first.count));
     drop(first);
     let begin = ResponseMessage { header, count, ..ResponseMessage::default() };
-    large(&api, caller, begin, at(request, revision), within).await
+    large(api, caller, pages, begin, at(request, revision), within).await
 }
 
 /// Sends a range that takes more than a page.
 async fn large(
     api: &Api,
     caller: Caller,
+    pages: Pages,
     mut begin: ResponseMessage,
     request: RangeRequest,
     within: Duration,
 ) -> Result<Framed, Failure> {
-    let room = wait_for_room(api, 1).await?;
+    let room = wait_for_room(&api.large_responses).await?;
     let bytes_max = api.range_bytes_max;
     let measure = RangeSizeRequest { range: request.clone(), pair_bytes, bytes_max };
     let size = api.service.range(caller.clone(), measure, within).await?;
     let bytes = usize::try_from(size.bytes).ok().filter(|_| size.bytes <= bytes_max);
-    let bytes = bytes.ok_or_else(|| too_large(bytes_max))?;
+    let bytes = bytes.ok_or_else(|| Failure::too_large(bytes_max))?;
     begin.more = size.more;
-    let pages = Pages::new(&api.service, caller, within, request);
-    let parts = unfold(pages, async |mut pages| {
+    let parts = unfold(pages.again(request), async |mut pages| {
         let page = pages.next().await.transpose()?;
         Some((page.map(|page| encode(&pairs(page))).map_err(Failure::from), pages))
     });
@@ -104,10 +101,10 @@ async fn sorted(
     range: RangeRequest,
     within: Duration,
 ) -> Result<Framed, Failure> {
-    let room = wait_for_room(api, SORTED_ROOM).await?;
-    let bytes_max = LARGE_RESPONSE_BYTES * SORTED_ROOM as usize;
+    let room = wait_for_room(&api.held_responses).await?;
+    let bytes_max = api.held_bytes_max();
     let request = SortedRangeRequest { range, bytes_max };
-    let response = api.service.range(caller, request, within).await?;
+    let response = api.service.range(caller, request, within).await.map_err(beyond_held_limit)?;
     let (header, count, more) = (api.header(response.revision), response.count, response.more);
     let begin = ResponseMessage { header, more, count: to_i64(count), ..Default::default() };
     let all = pairs(response);
@@ -122,20 +119,6 @@ async fn sorted(
         bytes,
         exactly(bytes, handed_over(api.service.tasks(), parts, room, within)),
     ))
-}
-
-/// Waits until there is room for a response that takes more than a page.
-async fn wait_for_room(api: &Api, times: u32) -> Result<OwnedSemaphorePermit, Failure> {
-    let room = Arc::clone(&api.large_responses).acquire_many_owned(times).await;
-    room.map_err(|_closed| Failure::NO_LEADER)
-}
-
-fn too_large(bytes_max: u64) -> Failure {
-    let text = format!(
-        "etcdserver: the range takes more than {bytes_max} bytes; read it in parts with a limit, or \
-         raise range_bytes_max in the section [etcd] of the node's configuration"
-    );
-    Failure::told(Code::ResourceExhausted, text)
 }
 
 /// Makes the parts of a response as fast as the client takes them. One that takes nothing for as long

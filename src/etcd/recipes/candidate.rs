@@ -69,7 +69,8 @@ impl Candidate {
         lease: i64,
         value: Bytes,
     ) -> Result<Self, Failure> {
-        let key = Bytes::from([&name[..], format!("/{lease:x}").as_bytes()].concat());
+        let suffix = format!("/{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs());
+        let key = Bytes::from([&name[..], suffix.as_bytes()].concat());
         let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
         let range = KeyRange::single(key.clone());
         let request = TxnRequest {

@@ -20,22 +20,14 @@ use crate::etcd::wire::etcdserverpb::watch_create_request::FilterType;
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use crate::rpc::api;
-use crate::service::{EndsOn, Watcher};
+use crate::service::{Caller, EndsOn, Watcher};
 use crate::types::{CreateWatch, KeyRange, RequestError, WatchEnd, WatchEvent, WatchUpdate};
 
 /// About how much is read for one response, in bytes.
 const UPDATE_BYTES: usize = 4 * 1_024 * 1_024;
 
-/// The share of `range_bytes_max` for one revision. Unlike a range, it is in memory as a whole.
-const REVISION_PARTS: u64 = 8;
-/// Bytes of events in one revision that a watch is sent, however low `range_bytes_max` is.
-const REVISION_BYTES_MIN: usize = 4 * UPDATE_BYTES;
-
 /// How long nothing happens until it is looked whether anybody is to be told so.
 const QUIET: Duration = Duration::from_secs(30);
-
-/// After which time without events a watch is told how far it is, if it asked for that.
-const PROGRESS_EVERY: Duration = Duration::from_secs(600);
 
 /// The id that means none, or all.
 const NO_WATCH: i64 = -1;
@@ -45,7 +37,10 @@ pub(super) struct Conversation {
     api: Arc<Api>,
     /// None: who asks is not known, for this reason.
     watcher: Result<Arc<Watcher>, Failure>,
+    caller: Option<Caller>,
     timeout: Duration,
+    /// After which time without events a watch is told how far it is, if it asked for that.
+    progress_every: Duration,
     send: mpsc::Sender<Result<WatchResponse, Failure>>,
     watches: HashMap<i64, Watching>,
     /// The id for the next watch whose client names none.
@@ -88,17 +83,17 @@ impl Conversation {
         context: Context,
         send: mpsc::Sender<Result<WatchResponse, Failure>>,
     ) -> Self {
-        let bytes_max = usize::try_from(api.range_bytes_max / REVISION_PARTS)
-            .unwrap_or(usize::MAX)
-            .max(REVISION_BYTES_MIN);
         // On etcd a watch outlasts the loss of the quorum, and programs rely on that. One that asks
         // for a leader is ended by `interruption`, in the words that it expects.
         let moves_unnoticed = context.resumes_watches && !context.needs_leader;
         let ends_on = if moves_unnoticed { EndsOn::AnyTrouble } else { EndsOn::Lag };
         let watcher = context.caller().map(|caller| api.service.watcher(caller).ending_on(ends_on));
-        let watcher = watcher.map(|watcher| Arc::new(watcher.with_whole_revisions(bytes_max)));
+        let watcher = watcher.map(|watcher| watcher.with_whole_revisions(api.held_bytes_max()));
+        let watcher = watcher.map(|it| Arc::new(it.skipping_compactions(api.kept_revisions)));
         Self {
             timeout: api.timeout,
+            caller: context.caller.ok(),
+            progress_every: Duration::from_millis(api.config.progress_interval_ms),
             api,
             watcher,
             send,
@@ -158,8 +153,8 @@ impl Conversation {
     fn updates(&self) -> BoxFuture<'static, Result<api::WatchResponse, RequestError>> {
         match &self.watcher {
             Ok(watcher) => {
-                let watcher = Arc::clone(watcher);
-                Box::pin(async move { watcher.next(QUIET, UPDATE_BYTES).await })
+                let (watcher, wait) = (Arc::clone(watcher), QUIET.min(self.progress_every / 4));
+                Box::pin(async move { watcher.next(wait, UPDATE_BYTES).await })
             }
             Err(_) => Box::pin(std::future::pending()),
         }
@@ -253,6 +248,7 @@ impl Conversation {
         let created = created.map(|mut created| created.pop());
         match created {
             Ok(Some(WatchUpdate::Ended { reason, .. })) => {
+                self.on_refused(&reason).await?;
                 // The number of a watch that does not exist is free again.
                 if watching.is_id_drawn {
                     self.next_id = id;
@@ -268,6 +264,20 @@ impl Conversation {
             }
             Ok(Some(WatchUpdate::Events { .. }) | None) => Ok(()),
             Err(error) => self.end(Failure::of_watcher(error)).await,
+        }
+    }
+
+    /// Counts a limit. Ends the stream if the client would get the watch after logging in again, which it
+    /// does when it opens the next one.
+    async fn on_refused(&self, reason: &WatchEnd) -> Result<(), Gone> {
+        self.api.note_limit(&reason.clone().into());
+        match (reason, &self.caller) {
+            (WatchEnd::PermissionDenied { .. }, Some(caller))
+                if self.api.must_log_in_again(caller) =>
+            {
+                self.end(Failure::resumable(&"invalid auth token")).await
+            }
+            _ => Ok(()),
         }
     }
 
@@ -349,6 +359,7 @@ impl Conversation {
         if self.watches.remove(&id).is_none() {
             return Ok(());
         }
+        self.on_refused(&reason).await?;
         let mut response = WatchResponse { watch_id: id, canceled: true, ..Default::default() };
         match reason {
             // Clients look at the revision, and etcd says nothing else.
@@ -372,9 +383,11 @@ impl Conversation {
             let watch_id = NO_WATCH;
             self.say(WatchResponse { header, watch_id, ..Default::default() }).await?;
         }
-        let now = Instant::now();
+        let (now, every) = (Instant::now(), self.progress_every);
         let is_due = |watching: &Watching| {
-            watching.wants_progress && now.duration_since(watching.told) >= PROGRESS_EVERY
+            watching.wants_progress
+                && watching.from <= revision + 1
+                && now.duration_since(watching.told) >= every
         };
         let due = self.watches.iter_mut().filter(|(_, watching)| is_due(watching));
         let due: Vec<i64> = due.map(|(id, watching)| (watching.told = now, *id).1).collect();

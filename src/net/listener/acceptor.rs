@@ -38,7 +38,13 @@ impl<P: Protocol> Acceptor<P> {
         tls: Option<TlsServer>,
         stop: StopSignal,
     ) -> Self {
-        Self { protocol, limits, tls, stop, places: Places::new(limits.connections_max) }
+        Self {
+            protocol,
+            limits,
+            tls,
+            stop,
+            places: Places::new(limits.connections_max).expecting_bursts(limits.expects_bursts),
+        }
     }
 
     /// Accepts connections until the stop signal, and then waits for them to end. Returns whether
@@ -47,20 +53,26 @@ impl<P: Protocol> Acceptor<P> {
         let acceptor = Arc::new(self);
         let mut stop = acceptor.stop.clone();
         let mut connections = JoinSet::new();
+        let accept = || async {
+            acceptor.places.next_turn().await;
+            socket.accept().await
+        };
+        let mut next = Box::pin(accept());
         loop {
             tokio::select! {
                 () = stop.requested() => break,
                 Some(_) = connections.join_next() => {}
-                accepted = socket.accept() => match accepted {
+                accepted = &mut next => { next.set(accept()); match accepted {
                     Ok((socket, remote)) => acceptor.begin(&mut connections, socket, remote),
                     Err(error) => {
                         let listener = acceptor.protocol.name();
                         tracing::warn!(listener, %error, "the system accepts no connection");
                         sleep(ACCEPT_PAUSE).await;
                     }
-                },
+                }},
             }
         }
+        drop(next);
         drop(socket);
         let all_closed = async { while connections.join_next().await.is_some() {} };
         // Connections observe the end of the grace period themselves; this ends those that do not.

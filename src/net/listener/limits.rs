@@ -12,4 +12,7 @@ pub struct ConnectionLimits {
     pub setup_timeout: Duration,
     /// How long sent bytes may stay unacknowledged; none = the limit of the system.
     pub unacknowledged_max: Option<Duration>,
+    /// Whether one program may open thousands of connections at once, as Kubernetes does. It then gets
+    /// most of the places, and new connections wait while earlier ones are being admitted.
+    pub expects_bursts: bool,
 }

@@ -31,6 +31,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
@@ -43,6 +44,9 @@ use super::tls::TlsServer;
 use crate::runtime::Tasks;
 use acceptor::Acceptor;
 use stop::StopSender;
+
+/// Connections that may wait to be accepted. The system has a limit of its own (`somaxconn`).
+const BACKLOG: i32 = 16_384;
 
 /// Why there is no listener.
 #[derive(Debug, thiserror::Error)]
@@ -80,7 +84,10 @@ impl Listener {
     /// [`ListenError`]: the port is in use, or this machine does not have the address.
     pub async fn bind(address: &str) -> Result<Self, ListenError> {
         let bound = TcpListener::bind(address).await;
-        let bound = bound.and_then(|socket| Ok((socket.local_addr()?, socket)));
+        let bound = bound.and_then(|socket| {
+            SockRef::from(&socket).listen(BACKLOG)?;
+            Ok((socket.local_addr()?, socket))
+        });
         match bound {
             Ok((local_addr, socket)) => {
                 Ok(Self { socket, local_addr, tls: None, owner: (Tasks::default(), "listener") })

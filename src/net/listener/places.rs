@@ -13,18 +13,27 @@
 //! # What must stay true
 //! - A new connection always gets a place. Strangers can only close strangers' connections, and
 //!   those of the address that has most of them first.
-//! - No holder has more places than it leaves free. So there is always room for another one.
+//! - No holder has more places than it leaves free, or eight times as many with bursts. So there is always room for another one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
 
 /// How many connections of unknown callers a listener has at a time. A handshake takes a few round
 /// trips, so these suffice for a thousand of new connections a second.
 pub const UNKNOWN_MAX: usize = 256;
+
+/// With bursts, how many times the free places one holder may have.
+const BURST_SHARE: usize = 8;
+/// For how long new connections wait while none of the unknown is admitted.
+const BURST_PATIENCE: Duration = Duration::from_secs(1);
+/// How often they look for a place.
+const BURST_POLL: Duration = Duration::from_millis(2);
 
 /// Where a connection comes from. A network of IPv6 is one source, because one machine has all of
 /// its addresses.
@@ -50,6 +59,11 @@ pub(super) struct Places(Arc<Mutex<Table>>);
 #[derive(Debug)]
 struct Table {
     known_max: usize,
+    expects_bursts: bool,
+    /// Counts the admissions.
+    admitted: u64,
+    /// Whether strangers fill the places of the unknown, so that waiting is of no use.
+    is_flooded: bool,
     next: u64,
     /// By number, so the oldest is first.
     unknown: BTreeMap<u64, Unknown>,
@@ -85,11 +99,40 @@ impl Places {
     pub(super) fn new(known_max: usize) -> Self {
         Self(Arc::new(Mutex::new(Table {
             known_max,
+            expects_bursts: false,
+            admitted: 0,
+            is_flooded: false,
             next: 0,
             unknown: BTreeMap::new(),
             known: HashMap::new(),
             holders: HashMap::new(),
         })))
+    }
+
+    /// See [`ConnectionLimits::expects_bursts`](super::ConnectionLimits::expects_bursts).
+    pub(super) fn expecting_bursts(self, expects_bursts: bool) -> Self {
+        lock(&self.0).expects_bursts = expects_bursts;
+        self
+    }
+
+    /// Returns when the next connection should be accepted. During a burst the others wait in the
+    /// system's queue, because closing half-made connections would only make their clients start again.
+    pub(super) async fn next_turn(&self) {
+        let mut progress = (lock(&self.0).admitted, Instant::now());
+        loop {
+            {
+                let mut table = lock(&self.0);
+                if table.admitted != progress.0 {
+                    progress = (table.admitted, Instant::now());
+                }
+                table.is_flooded &= table.unknown.len() >= UNKNOWN_MAX / 2;
+                table.is_flooded |= progress.1.elapsed() >= BURST_PATIENCE;
+                if !table.expects_bursts || table.is_flooded || table.unknown.len() < UNKNOWN_MAX {
+                    return;
+                }
+            }
+            sleep(BURST_POLL).await;
+        }
     }
 
     /// Gives a new connection a place among the unknown.
@@ -128,11 +171,12 @@ impl Table {
     fn admit(&mut self, number: u64, holder: &str) -> Result<(), ShareTaken> {
         let held = self.holders.get(holder).copied().unwrap_or_default();
         let free = self.known_max.saturating_sub(self.known.len());
-        if held >= free {
+        if held >= free.saturating_mul(if self.expects_bursts { BURST_SHARE } else { 1 }) {
             return Err(ShareTaken { held });
         }
         // One that was closed a moment ago is still to end.
         if self.unknown.remove(&number).is_some() {
+            self.admitted += 1;
             let holder: Arc<str> = holder.into();
             self.known.insert(number, holder.clone());
             *self.holders.entry(holder).or_default() += 1;

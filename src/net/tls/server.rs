@@ -9,6 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use rustls::client::verify_server_name;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{ServerConfig, SupportedProtocolVersion};
@@ -40,6 +41,7 @@ pub struct TlsServer {
 
 struct Shared {
     files: TlsServerFiles,
+    tls12_suites: Option<Vec<String>>,
     current: RwLock<Loaded>,
 }
 
@@ -77,8 +79,20 @@ impl TlsServer {
     /// # Errors
     /// [`TlsFileError`]: one of them is missing, or is not what it should be.
     pub fn load(files: TlsServerFiles) -> Result<Self, TlsFileError> {
-        let current = RwLock::new(read(&files)?);
-        Ok(Self { shared: Arc::new(Shared { files, current }), protocols: &[] })
+        Self::load_with_suites(files, None)
+    }
+
+    /// Reads the files, and offers only those TLS 1.2 cipher suites whose IANA names are given. With
+    /// none of them, clients need TLS 1.3.
+    ///
+    /// # Errors
+    /// As [`load`](Self::load).
+    pub fn load_with_suites(
+        files: TlsServerFiles,
+        tls12_suites: Option<Vec<String>>,
+    ) -> Result<Self, TlsFileError> {
+        let current = RwLock::new(read(&files, tls12_suites.as_deref())?);
+        Ok(Self { shared: Arc::new(Shared { files, tls12_suites, current }), protocols: &[] })
     }
 
     /// Agrees with each client on one of `protocols` (ALPN, RFC 7301), and refuses one that offers
@@ -93,7 +107,7 @@ impl TlsServer {
     /// # Errors
     /// As [`load`](Self::load); what was loaded before stays in use.
     pub fn reload(&self) -> Result<(), TlsFileError> {
-        let loaded = read(&self.shared.files)?;
+        let loaded = read(&self.shared.files, self.shared.tls12_suites.as_deref())?;
         *self.shared.current.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         Ok(())
     }
@@ -164,20 +178,35 @@ async fn say_goodbye(mut socket: TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-fn read(files: &TlsServerFiles) -> Result<Loaded, TlsFileError> {
+fn read(files: &TlsServerFiles, tls12_suites: Option<&[String]>) -> Result<Loaded, TlsFileError> {
     let (chain, key) = files.identity.read()?;
     let not_after = chain.first().and_then(|certificate| validity::not_after(certificate));
-    let configs = for_versions(|versions| config(files, versions, chain.clone(), key.clone_key()))?;
+    let configs = for_versions(|versions| {
+        config(files, offering(tls12_suites), versions, chain.clone(), key.clone_key())
+    })?;
     Ok(Loaded { configs, not_after })
+}
+
+/// Returns the provider without the TLS 1.2 suites that are not named. Go leaves the hash out of some names.
+fn offering(tls12_suites: Option<&[String]>) -> CryptoProvider {
+    let mut offered = CryptoProvider::clone(&provider());
+    offered.cipher_suites.retain(|suite| {
+        let name = suite.suite().as_str().unwrap_or_default();
+        let is_it =
+            |given: &String| given == name || Some(&given[..]) == name.strip_suffix("_SHA256");
+        suite.tls13().is_some() || tls12_suites.is_none_or(|names| names.iter().any(is_it))
+    });
+    offered
 }
 
 fn config(
     files: &TlsServerFiles,
+    offered: CryptoProvider,
     versions: &[&'static SupportedProtocolVersion],
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ServerConfig, TlsFileError> {
-    let builder = ServerConfig::builder_with_provider(provider())
+    let builder = ServerConfig::builder_with_provider(Arc::new(offered))
         .with_protocol_versions(versions)
         .expect("the provider has what these versions need");
     let builder = match &files.client_ca {

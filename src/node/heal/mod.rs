@@ -76,7 +76,7 @@ pub(super) async fn heal(
     for name in Distrust::NAMES {
         metrics.untrusted(name, name == reason.name());
     }
-    let certificates = Certificates::load(&config.tls)?;
+    let certificates = Certificates::load(config)?;
     let probes = answer_probes(config, metrics, &trust, &certificates).await;
     let healed = repair(config, metrics, &certificates, directory, reason.clone()).await;
     for server in probes {

@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use crate::config::{ListenEtcd, NodeConfig, OptionalListener};
+use crate::config::{EtcdMode, ListenEtcd, ListenUrl, NodeConfig, OptionalListener};
+use crate::net::tls::TlsServer;
 use crate::net::{ListenError, Listener};
 use crate::node::tls::Certificates;
 use crate::runtime::Tasks;
@@ -17,11 +18,12 @@ const ETCD: &[&str] = &["h2", "http/1.1"];
 pub(super) struct Listeners {
     pub(super) client: Listener,
     pub(super) peer: Listener,
+    /// Further listeners for peers.
+    pub(super) more_peers: Vec<Listener>,
     pub(super) http: Listener,
-    /// None: etcd's clients are not served.
-    pub(super) etcd: Option<Listener>,
+    pub(super) etcd: Vec<Listener>,
     /// For metrics and probes alone.
-    pub(super) metrics: Option<Listener>,
+    pub(super) metrics: Vec<Listener>,
 }
 
 /// The bound addresses for clients and peers.
@@ -47,22 +49,32 @@ impl Listeners {
         let etcd = bind_optional(listen_etcd, "--listen-etcd").await?;
         let metrics = bind_optional(config.listen_metrics, "--listen-metrics").await?;
         let tls_for = |protocols| tls.http.clone().map(|tls| tls.with_protocols(protocols));
+        let EtcdMode { clients, more_peers, metrics: probes, .. } =
+            config.etcd_mode.clone().unwrap_or_default();
+        let more_peers = more_peers.into_iter().map(|address| ListenUrl { address, has_tls: true });
+        let etcd = etcd.map(|etcd| etcd.with_tls(tls_for(ETCD))).into_iter();
+        let etcd = etcd.chain(bind_all(clients, tls_for(ETCD)).await?);
+        let metrics = metrics.into_iter().chain(bind_all(probes, tls_for(HTTP)).await?);
+        let more_peers = bind_all(more_peers.collect(), tls.peer.clone()).await?.into_iter();
         Ok(Self {
             client: client.owned_by(tasks, "client-listener").with_tls(tls.client.clone()),
             peer: peer.owned_by(tasks, "peer-listener").with_tls(tls.peer.clone()),
+            more_peers: more_peers.map(|peer| peer.owned_by(tasks, "peer-listener")).collect(),
             http: http.owned_by(tasks, "http-listener").with_tls(tls_for(HTTP)),
-            etcd: etcd.map(|etcd| etcd.owned_by(tasks, "etcd-listener").with_tls(tls_for(ETCD))),
-            metrics: metrics.map(|metrics| metrics.owned_by(tasks, "metrics-listener")),
+            etcd: etcd.map(|etcd| etcd.owned_by(tasks, "etcd-listener")).collect(),
+            metrics: metrics.map(|metrics| metrics.owned_by(tasks, "metrics-listener")).collect(),
         })
     }
 
     /// Says which ports carry keys and values in clear text to other machines.
     pub(super) fn warn_of_clear_text(&self, metrics: &NodeMetrics) {
+        let peers = self.more_peers.iter().find(|peer| peer.is_clear_text());
+        let etcd = self.etcd.iter().find(|etcd| etcd.is_clear_text()).or(self.etcd.first());
         let listeners = [
             ("client", Some(&self.client)),
-            ("peer", Some(&self.peer)),
+            ("peer", peers.or(Some(&self.peer))),
             ("http", Some(&self.http)),
-            ("etcd", self.etcd.as_ref()),
+            ("etcd", etcd),
         ];
         for (name, listener) in listeners {
             let Some(listener) = listener else { continue };
@@ -82,9 +94,22 @@ impl Listeners {
         BoundAddresses {
             client: self.client.local_addr(),
             peer: self.peer.local_addr(),
-            etcd: self.etcd.as_ref().map(Listener::local_addr),
+            etcd: self.etcd.first().map(Listener::local_addr),
         }
     }
+}
+
+/// Binds each address, with `tls` where its scheme asks for it.
+async fn bind_all(
+    urls: Vec<ListenUrl>,
+    tls: Option<TlsServer>,
+) -> Result<Vec<Listener>, ListenError> {
+    let mut listeners = Vec::new();
+    for ListenUrl { address, has_tls } in urls {
+        let listener = Listener::bind(&address.to_string()).await?;
+        listeners.push(listener.with_tls(tls.clone().filter(|_| has_tls)));
+    }
+    Ok(listeners)
 }
 
 /// Binds a port that the node can do without. When nobody asked for it, somebody else may have it.

@@ -42,7 +42,7 @@ impl Prepared {
         config.validate()?;
         let cluster_key = keys::load(&config)?;
         metrics.insecure_no_auth(cluster_key.is_none());
-        let certificates = Certificates::load(&config.tls)?;
+        let certificates = Certificates::load(&config)?;
         let lifetime = Lifetime { tasks: TaskTree::new(), exit: Exit::default() };
         let listeners = Listeners::bind(&config, &certificates, &lifetime.tasks.root()).await?;
         listeners.warn_of_clear_text(&metrics);

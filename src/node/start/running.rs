@@ -12,21 +12,19 @@ use crate::actors::{
 use crate::auth::{CLIENT_SERVICE, ClusterKey, PEER_SERVICE};
 use crate::entropy;
 #[cfg(feature = "etcd")]
-use crate::etcd::{Api, ApiParts, EtcdServer};
+use crate::etcd::{Api, ApiParts, EtcdServer, Trusted};
 use crate::http::gateway::{Gateway, GatewayParts};
 use crate::http::{HttpServer, Readiness};
-use crate::net::{Listener, ListenerHandle};
+use crate::net::Listener;
 use crate::node::error::StartError;
 use crate::node::instance::{Endpoints, Instance};
 use crate::node::origin::Origin;
 use crate::node::storage::OpenStorage;
 use crate::node::{founding, joining, keys, limits};
 use crate::rpc::peer::{Incarnations, PeerConnections};
-use crate::rpc::server::{self, PeerAcceptor, PeerService, StoreAcceptor};
+use crate::rpc::server::{self, PeerAcceptor, PeerService, RpcProtocol, StoreAcceptor};
 use crate::rpc::transport::{self, Guard};
-use crate::service::{
-    Admission, AuditLog, Backend, FrontEnd, FrontEndCalls, PeerCalls, RequestLog,
-};
+use crate::service::{AuditLog, Backend, FrontEnd, FrontEndCalls, PeerCalls, RequestLog};
 
 /// A node that takes part in its cluster.
 pub(super) struct Running {
@@ -47,20 +45,30 @@ impl Running {
     pub(super) async fn serve(self, listeners: Listeners) -> Result<Instance, StartError> {
         let Prepared { config, metrics, .. } = &self.prepared;
         let requests = Arc::new(RequestLog { metrics: metrics.clone(), audit: self.audit.clone() });
-        let peers = self.serve_peers(listeners.peer, requests.clone());
-        self.enter_cluster().await?;
         let backend = self.backend();
         let budget = Arc::new(limits::client_budget(&config.limits));
+        let (store, limits) =
+            (|| self.store_acceptor(&backend), limits::client_limits(&config.limits));
+        let on_peer_port = config
+            .etcd_mode
+            .as_ref()
+            .map(|_| Arc::new(RpcProtocol::new(store(), limits, budget.clone(), requests.clone())));
+        let protocol = Arc::new(self.peer_protocol(requests.clone()));
+        let peers = [listeners.peer].into_iter().chain(listeners.more_peers);
+        let peers = peers.map(|it| server::serve_peers(it, protocol.clone(), on_peer_port.clone()));
+        let peers = peers.collect();
+        self.enter_cluster().await?;
         let front_end = |calls| {
             let own = limits::gateway_budget(&config.limits);
             FrontEnd::new(calls, backend.clone(), budget.clone(), own, requests.clone())
         };
         #[cfg(feature = "etcd")]
-        let etcd = listeners.etcd.map(|etcd| self.serve_etcd(etcd, front_end(FrontEndCalls::ETCD)));
+        let etcd = self.serve_etcd(listeners.etcd, front_end(FrontEndCalls::ETCD));
         let readiness = self.readiness();
-        let probes = listeners.metrics.map(|listener| self.serve_probes(listener, &readiness));
+        let probes = listeners.metrics.into_iter().map(|it| self.serve_probes(it, &readiness));
+        let probes: Vec<_> = probes.collect();
         let http = self.serve_http(listeners.http, front_end(FrontEndCalls::HTTP), readiness);
-        let clients = self.serve_clients(listeners.client, backend, budget, requests);
+        let clients = server::serve(listeners.client, store(), limits, budget, requests);
         self.prepared.lifetime.tasks.root().run_loop("metrics", metrics.clone().keep_up());
         let Prepared { addresses, certificates, cluster_key, .. } = &self.prepared;
         let endpoints = Endpoints {
@@ -68,7 +76,7 @@ impl Running {
             peer: addresses.peer,
             etcd: addresses.etcd,
             http: http.local_addr(),
-            metrics: probes.as_ref().map(HttpServer::local_addr),
+            metrics: probes.first().map(HttpServer::local_addr),
             console_url: http.console_url(),
             has_certificates: !certificates.listeners().is_empty(),
             advertised_client: config.advertised_client(addresses.client),
@@ -93,7 +101,7 @@ impl Running {
         })
     }
 
-    fn serve_peers(&self, listener: Listener, requests: Arc<RequestLog>) -> ListenerHandle {
+    fn peer_protocol(&self, requests: Arc<RequestLog>) -> RpcProtocol<PeerAcceptor> {
         let NodeHandles { snapshot, membership, .. } = &self.actors.handles;
         let (raft, audit) = (self.raft_peers.clone(), self.audit.clone());
         let calls = PeerCalls::new(
@@ -111,7 +119,7 @@ impl Running {
             bind_certificates: self.prepared.config.tls.bind_peers,
         };
         let limits = limits::peer_limits(&self.prepared.config.limits);
-        server::serve(listener, acceptor, limits, Arc::new(limits::peer_budget()), requests)
+        RpcProtocol::new(acceptor, limits, Arc::new(limits::peer_budget()), requests)
     }
 
     /// Founds the cluster if this node is an initial member. If the cluster assigned its identity,
@@ -165,32 +173,36 @@ impl Running {
         )
     }
 
-    fn serve_clients(
-        &self,
-        listener: Listener,
-        backend: Arc<Backend>,
-        budget: Arc<Admission>,
-        requests: Arc<RequestLog>,
-    ) -> ListenerHandle {
+    fn store_acceptor(&self, backend: &Arc<Backend>) -> StoreAcceptor {
         let guard = self.actors.handles.auth.keyring().map(client_guard);
-        let acceptor = StoreAcceptor { identity: self.identity, guard, backend };
-        let limits = limits::client_limits(&self.prepared.config.limits);
-        server::serve(listener, acceptor, limits, budget, requests)
+        StoreAcceptor { identity: self.identity, guard, backend: Arc::clone(backend) }
     }
 
     #[cfg(feature = "etcd")]
-    fn serve_etcd(&self, listener: Listener, service: FrontEnd) -> EtcdServer {
+    fn serve_etcd(&self, listeners: Vec<Listener>, service: FrontEnd) -> Vec<EtcdServer> {
         let Prepared { config, metrics, .. } = &self.prepared;
+        let authorities = listeners.iter().flat_map(|it| config.etcd_authorities(it.local_addr()));
+        let trusted = config.etcd_mode.as_ref().map(|mode| match mode.trusts_certificates {
+            true => Trusted::Certificates,
+            false => Trusted::Loopback,
+        });
         let api = Api::new(ApiParts {
             service,
             keyring: self.actors.handles.auth.keyring().cloned(),
-            authorities: config.etcd_authorities(listener.local_addr()),
+            authorities: authorities.collect(),
             timeout: Duration::from_millis(config.http.request_timeout_ms),
             range_bytes_max: config.etcd.range_bytes_max,
+            config: config.etcd_api.clone(),
+            trusted,
+            // Under `chainfire etcd` a compaction ends a watch as it does on etcd.
+            kept_revisions: (config.history.compact && trusted.is_none())
+                .then_some(config.history.keep_revisions),
+            peer_scheme: if config.tls.peer.is_some() { "https" } else { "http" },
             metrics: metrics.clone(),
         });
-        let limits = limits::etcd_limits(&config.limits, &config.http);
-        EtcdServer::start(listener, api, limits, metrics.clone())
+        let limits = limits::etcd_limits(config);
+        let start = |listener| EtcdServer::start(listener, api.clone(), limits, metrics.clone());
+        listeners.into_iter().map(start).collect()
     }
 
     fn serve_http(

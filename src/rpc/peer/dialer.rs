@@ -11,7 +11,7 @@ use super::messages::{PeerClient, PeerRequest, PeerResponse};
 use super::{Lane, frame_limits};
 use crate::auth::Signer;
 use crate::entropy;
-use crate::net::TlsClient;
+use crate::net::{TlsClient, Traffic};
 use crate::rpc::transport::limits::CONNECT_TIMEOUT;
 use crate::rpc::transport::{
     AuthenticatedFrames, ClientTransport, ConnectError, HandshakeError, Hello, Identity, PeerHello,
@@ -46,6 +46,11 @@ pub trait PeerObserver: Send + Sync + 'static {
     /// A call got no response, because the peer was unreachable or the connection was lost.
     fn failed(&self, peer: NodeId, lane: Lane, method: &'static str) {
         let _ = (peer, lane, method);
+    }
+
+    /// Returns what counts the bytes of a connection to a peer.
+    fn traffic(&self, _peer: NodeId) -> Traffic {
+        Box::new(|_, _| {})
     }
 }
 
@@ -121,6 +126,7 @@ impl PeerDialer {
             reason_of(&error)
         })?;
         let there = self.verify(target, &there.identity)?;
+        let stream = stream.counted(self.observer.traffic(target));
         let frames = AuthenticatedFrames::new(stream, authenticator, frame_limits(lane));
         let transport: ClientTransport<_, PeerRequest, PeerResponse> = ClientTransport::new(frames);
         let in_flight_max = in_flight_max(lane);

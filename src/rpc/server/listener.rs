@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tarpc::ChannelError;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::connection::{self, ConnectionParts};
 use super::limits::ListenerLimits;
@@ -18,8 +18,8 @@ use crate::net::listener::{
 use crate::net::{Listener, ListenerHandle, Stream, TlsError};
 use crate::rpc::transport::{
     AcceptError, AuthenticatedFrames, FrameAuthenticator, FrameError, FrameLimits, FrameRoom,
-    HandshakeError, HandshakePolicy, Hello, Presence, Refusal, ServerTransport, SessionUser,
-    accept, refuse,
+    Greeting, HandshakeError, HandshakePolicy, Hello, Presence, Refusal, ServerTransport,
+    SessionUser, accept_greeted, refuse,
 };
 use crate::service::{Admission, CallerRefused, ConnectionAdmission, RequestObserver, Share};
 
@@ -31,17 +31,55 @@ pub fn serve<A: Acceptor>(
     node: Arc<Admission>,
     observer: Arc<dyn RequestObserver>,
 ) -> ListenerHandle {
-    let connection_limits = ConnectionLimits {
-        connections_max: limits.connections_max,
-        setup_timeout: limits.handshake_timeout,
-        unacknowledged_max: limits.unacknowledged_max,
-    };
-    let room = limits.arriving_bytes_max.map(FrameRoom::new);
-    listener.serve(RpcProtocol { acceptor, limits, room, node, observer }, connection_limits)
+    let protocol = RpcProtocol::new(acceptor, limits, node, observer);
+    let connection_limits = protocol.connection_limits();
+    listener.serve(protocol, connection_limits)
+}
+
+/// Serves peers on `listener`, and also clients if there is a protocol for them.
+pub fn serve_peers<P: Acceptor, C: Acceptor>(
+    listener: Listener,
+    peers: Arc<RpcProtocol<P>>,
+    clients: Option<Arc<RpcProtocol<C>>>,
+) -> ListenerHandle {
+    let limits = peers.connection_limits();
+    listener.serve(PeerPort { peers, clients }, limits)
+}
+
+/// Passes each connection to the protocol that its first message asks for.
+struct PeerPort<P, C> {
+    peers: Arc<RpcProtocol<P>>,
+    clients: Option<Arc<RpcProtocol<C>>>,
+}
+
+impl<P: Acceptor, C: Acceptor> Protocol for PeerPort<P, C> {
+    fn name(&self) -> &'static str {
+        self.peers.name()
+    }
+
+    async fn serve(&self, mut connection: Connection) {
+        let Some(clients) = &self.clients else { return self.peers.serve(connection).await };
+        let read = timeout_at(connection.set_up_by, Greeting::read(&mut connection.stream)).await;
+        match read.unwrap_or(Err(HandshakeError::Timeout)) {
+            Ok(greeting) if greeting.is_of_client() => {
+                Box::pin(clients.serve_greeted(connection, Some(greeting))).await;
+            }
+            Ok(greeting) => Box::pin(self.peers.serve_greeted(connection, Some(greeting))).await,
+            Err(error) => self.peers.record_rejection(connection.remote, &error.into()),
+        }
+    }
+
+    async fn refuse_plain(&self, refused: PlainConnection) {
+        self.peers.refuse_plain(refused).await;
+    }
+
+    fn record_failure(&self, remote: SocketAddr, error: SetupError) {
+        self.peers.record_failure(remote, error);
+    }
 }
 
 /// What the connections of one listener share.
-struct RpcProtocol<A> {
+pub struct RpcProtocol<A> {
     acceptor: A,
     limits: ListenerLimits,
     /// None: callers are trusted with this node's memory.
@@ -56,38 +94,7 @@ impl<A: Acceptor> Protocol for RpcProtocol<A> {
     }
 
     async fn serve(&self, connection: Connection) {
-        let Connection { stream, remote, place, set_up_by, mut stop } = connection;
-        let shaken = tokio::select! {
-            shaken = self.shake_hands(stream, remote, &place, set_up_by) => shaken,
-            () = stop.requested() => return,
-        };
-        let Welcomed { stream, service, limits, authenticator, key, share } = match shaken {
-            Ok(welcomed) => welcomed,
-            Err(error) => return self.record_rejection(remote, &error),
-        };
-        let frames = AuthenticatedFrames::new(stream, authenticator, limits);
-        let frames = match &self.room {
-            Some(room) => frames.within(room),
-            None => frames,
-        };
-        let parts = self.connection_parts(service, ServerTransport::new(frames), share);
-        let listener = self.acceptor.name();
-        let revoked = parts.service.revoked();
-        let ended = tokio::select! {
-            biased;
-            ended = connection::run(parts, stop) => ended,
-            // Close at once: a key that is no longer active gets no further response.
-            () = revoked => {
-                tracing::info!(
-                    listener, %remote, "connection closed: its key is no longer accepted"
-                );
-                return;
-            }
-        };
-        match ended {
-            Ok(()) => tracing::debug!(listener, %remote, "connection closed"),
-            Err(error) => self.record_end(remote, key.as_deref(), &error),
-        }
+        self.serve_greeted(connection, None).await;
     }
 
     async fn refuse_plain(&self, refused: PlainConnection) {
@@ -149,9 +156,65 @@ impl<A: Acceptor> HandshakePolicy for PolicyOf<'_, A> {
 }
 
 impl<A: Acceptor> RpcProtocol<A> {
+    /// Creates the protocol. `node` is the budget that all its connections share.
+    pub fn new(
+        acceptor: A,
+        limits: ListenerLimits,
+        node: Arc<Admission>,
+        observer: Arc<dyn RequestObserver>,
+    ) -> Self {
+        let room = limits.arriving_bytes_max.map(FrameRoom::new);
+        Self { acceptor, limits, room, node, observer }
+    }
+
+    fn connection_limits(&self) -> ConnectionLimits {
+        ConnectionLimits {
+            connections_max: self.limits.connections_max,
+            setup_timeout: self.limits.handshake_timeout,
+            unacknowledged_max: self.limits.unacknowledged_max,
+            expects_bursts: false,
+        }
+    }
+
+    async fn serve_greeted(&self, connection: Connection, greeting: Option<Greeting>) {
+        let Connection { stream, remote, place, set_up_by, mut stop } = connection;
+        let shaken = tokio::select! {
+            shaken = self.shake_hands(stream, greeting, remote, &place, set_up_by) => shaken,
+            () = stop.requested() => return,
+        };
+        let Welcomed { stream, service, limits, authenticator, key, share } = match shaken {
+            Ok(welcomed) => welcomed,
+            Err(error) => return self.record_rejection(remote, &error),
+        };
+        let frames = AuthenticatedFrames::new(stream, authenticator, limits);
+        let frames = match &self.room {
+            Some(room) => frames.within(room),
+            None => frames,
+        };
+        let parts = self.connection_parts(service, ServerTransport::new(frames), share);
+        let listener = self.acceptor.name();
+        let revoked = parts.service.revoked();
+        let ended = tokio::select! {
+            biased;
+            ended = connection::run(parts, stop) => ended,
+            // Close at once: a key that is no longer active gets no further response.
+            () = revoked => {
+                tracing::info!(
+                    listener, %remote, "connection closed: its key is no longer accepted"
+                );
+                return;
+            }
+        };
+        match ended {
+            Ok(()) => tracing::debug!(listener, %remote, "connection closed"),
+            Err(error) => self.record_end(remote, key.as_deref(), &error),
+        }
+    }
+
     async fn shake_hands(
         &self,
         mut stream: Stream,
+        greeting: Option<Greeting>,
         remote: SocketAddr,
         place: &Place,
         give_up: Instant,
@@ -161,10 +224,14 @@ impl<A: Acceptor> RpcProtocol<A> {
         let left = give_up.saturating_duration_since(Instant::now());
         let certificate = stream.peer_certificate().map(<[u8]>::to_vec);
         let policy = PolicyOf { acceptor, remote, certificate: certificate.as_deref(), place };
-        let accepted = accept(&mut stream, presence, acceptor.guard(), left, policy).await?;
+        let accepted =
+            accept_greeted(&mut stream, greeting, presence, acceptor.guard(), left, policy).await?;
         let key = accepted.user.as_ref().map(|user| user.access_key_id.clone());
         let share = accepted.user.as_ref().map(|user| self.node.share_of(&user.principal.0));
         let (service, limits) = acceptor.open(&accepted.hello, accepted.user, remote);
+        if let Some(peer) = accepted.hello.peer() {
+            stream = stream.counted(self.observer.peer_traffic(peer.node_id));
+        }
         let authenticator = accepted.authenticator;
         Ok(Welcomed { stream, service, limits, authenticator, key, share })
     }

@@ -23,7 +23,7 @@ mod tests;
 
 pub use acceptors::{PeerAcceptor, StoreAcceptor};
 pub use limits::ListenerLimits;
-pub use listener::{REFUSAL_REASONS, serve};
+pub use listener::{REFUSAL_REASONS, RpcProtocol, serve, serve_peers};
 pub use peer_service::PeerService;
 pub use service::{Acceptor, ResponseOf, Service};
 pub use store_service::StoreService;

@@ -102,9 +102,45 @@ pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     wait: Duration,
     check_hello: impl HandshakePolicy,
 ) -> Result<Accepted, AcceptError> {
+    accept_greeted(socket, None, presence, guard, wait, check_hello).await
+}
+
+/// The first message of a connection, read ahead to decide who serves it.
+pub struct Greeting(Received);
+
+impl Greeting {
+    /// Reads it. May wait for ever.
+    ///
+    /// # Errors
+    /// The socket fails, or the other end speaks another protocol.
+    pub async fn read<S: AsyncRead + Unpin>(socket: &mut S) -> Result<Self, HandshakeError> {
+        receive(socket).await.map(Self)
+    }
+
+    /// Returns whether it is that of a client, not of a peer.
+    pub fn is_of_client(&self) -> bool {
+        decode_hello(&self.0.body).is_ok_and(|hello| hello.peer().is_none())
+    }
+}
+
+/// Like [`accept`], when the first message may have been read already.
+///
+/// # Errors
+/// As for [`accept`].
+pub async fn accept_greeted<S: AsyncRead + AsyncWrite + Unpin>(
+    socket: &mut S,
+    greeting: Option<Greeting>,
+    presence: impl Into<Presence>,
+    guard: Option<&Guard>,
+    wait: Duration,
+    check_hello: impl HandshakePolicy,
+) -> Result<Accepted, AcceptError> {
     let presence = presence.into();
     let exchange = async {
-        let received = receive(socket).await?;
+        let received = match greeting {
+            Some(Greeting(received)) => received,
+            None => receive(socket).await?,
+        };
         let judged = check_hello_of(&received, guard, &check_hello);
         let (hello, claim) = match judged {
             Ok(judged) => judged,

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use crate::types::limits::{
-    ANSWER_BYTES_MAX, ENVELOPE_BYTES_MAX, REQUEST_BYTES_MAX, TXN_ANSWER_BYTES_MAX,
+    ANSWER_BYTES_MAX, ENVELOPE_BYTES_MAX, REQUEST_BYTES_CEILING, REQUEST_BYTES_MAX,
+    TXN_ANSWER_BYTES_MAX,
 };
 
 /// Most bytes that either side reads before the handshake has succeeded.
@@ -20,11 +21,11 @@ pub const REQUEST_FRAME_BYTES_MAX: usize = REQUEST_BYTES_MAX + ENVELOPE_BYTES_MA
 
 /// Longest frame to a client, in bytes. The longest response is one change of a watched key with
 /// what was there before: two pairs, each as large as a request may be.
-pub const ANSWER_FRAME_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX + ENVELOPE_BYTES_MAX;
+pub const ANSWER_FRAME_BYTES_MAX: usize = 2 * REQUEST_BYTES_CEILING + ENVELOPE_BYTES_MAX;
 
 /// Longest frame between nodes except for snapshots, in bytes: a batch of log entries, or a
 /// forwarded request and its response.
-pub const PEER_FRAME_BYTES_MAX: usize = 8 * 1_024 * 1_024;
+pub const PEER_FRAME_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
 /// Most bytes of log entries in one append. One entry is always sent, whatever its size.
 pub const APPEND_BYTES_MAX: usize = 4 * 1_024 * 1_024;
@@ -82,8 +83,8 @@ const _: () = {
     // The budget of a response counts its pairs as they are encoded; the operations of a transaction
     // need a few bytes more each.
     assert!(ANSWER_BYTES_MAX + ENVELOPE_BYTES_MAX <= ANSWER_FRAME_BYTES_MAX);
-    assert!(APPEND_BYTES_MAX + REQUEST_FRAME_BYTES_MAX < PEER_FRAME_BYTES_MAX);
-    assert!(ANSWER_FRAME_BYTES_MAX + ENVELOPE_BYTES_MAX < PEER_FRAME_BYTES_MAX);
+    assert!(APPEND_BYTES_MAX + REQUEST_BYTES_CEILING + ENVELOPE_BYTES_MAX < PEER_FRAME_BYTES_MAX);
+    assert!(2 * TXN_ANSWER_BYTES_MAX + ENVELOPE_BYTES_MAX < PEER_FRAME_BYTES_MAX);
     assert!(PEER_FRAME_BYTES_MAX < u32::MAX as usize, "a frame's length is 32 bits");
     assert!(WRITE_BACKPRESSURE_BYTES < BUFFER_KEPT_BYTES);
     assert!(PEER_UNACKNOWLEDGED_MAX.as_millis() < WRITE_STALL_TIMEOUT.as_millis());

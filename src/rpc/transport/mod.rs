@@ -31,7 +31,10 @@ pub mod limits;
 mod messages;
 mod refusal;
 
-pub use accept::{AcceptError, Accepted, Guard, HandshakePolicy, SessionUser, accept, refuse};
+pub use accept::{
+    AcceptError, Accepted, Greeting, Guard, HandshakePolicy, SessionUser, accept, accept_greeted,
+    refuse,
+};
 pub use codec::CodecError;
 pub use connect::{ConnectError, ConnectOptions, StoreConnection, connect_store};
 #[cfg(feature = "server")]

@@ -15,6 +15,7 @@
 //! - An update that was made and did not reach the caller is lost with all its watches: a caller that
 //!   gave up on a call makes them anew, from where each was.
 
+mod reading;
 mod telling;
 mod whole_revisions;
 
@@ -35,14 +36,13 @@ use super::session::Session;
 use super::trouble::EndsOn;
 use crate::access::Action;
 use crate::actors::AuthView;
-use crate::actors::watch::{ReadyWatches, Trouble, Watch};
-use crate::machine::{self, StateView as _};
+use crate::actors::watch::{ReadyWatches, Watch};
+use crate::machine;
 use crate::rpc::api::{WatchRequest, WatchResponse};
-use crate::runtime::blocking;
 use crate::types::{
-    CreateWatch, KeyRange, RangeRequest, RequestError, Revision, WatchEnd, WatchId, WatchUpdate,
+    CreateWatch, KeyRange, RangeRequest, RequestError, WatchEnd, WatchId, WatchUpdate,
 };
-use telling::{Room, Step, tell, tell_page};
+use telling::{Room, Step};
 use whole_revisions::WholeRevisions;
 
 /// How long updates are gathered at a time. Meanwhile no watch is added or ended, and one that reads a long
@@ -60,6 +60,8 @@ pub struct Watcher {
     /// Whether that call is to answer at once.
     report_asked: AtomicBool,
     ends_on: EndsOn,
+    /// How many revisions automatic compaction keeps; none = a watch never skips a compaction.
+    kept_revisions: Option<u64>,
     opened: Instant,
 }
 
@@ -96,6 +98,7 @@ impl Session {
             waiting: Mutex::new(rights),
             report_asked: AtomicBool::new(false),
             ends_on: EndsOn::AnyTrouble,
+            kept_revisions: None,
             opened: Instant::now(),
         }
     }
@@ -112,6 +115,14 @@ impl Watcher {
     pub fn with_whole_revisions(mut self, bytes_max: usize) -> Self {
         let metrics = self.backend().metrics.clone();
         self.watches.get_mut().whole = Some(WholeRevisions::new(bytes_max, metrics));
+        self
+    }
+
+    /// Lets a watch of one unchanged key start before an automatic compaction, which keeps this many
+    /// revisions.
+    #[must_use]
+    pub fn skipping_compactions(mut self, kept_revisions: Option<u64>) -> Self {
+        self.kept_revisions = kept_revisions;
         self
     }
 
@@ -177,12 +188,16 @@ impl Watcher {
         if create.start_revision == 0 {
             create.start_revision = revision + 1;
         }
-        let added = self
-            .check(watches, &create)
-            .and_then(|()| self.backend().watches.add(create, Arc::clone(&self.ready)));
+        let compacted = self.backend().raft.compact_revision().min(revision);
+        let added = self.check(watches, &create).and_then(|()| {
+            let start = self.start_after_compaction(&create);
+            create.start_revision = start.unwrap_or(create.start_revision);
+            self.backend().watches.add(create, Arc::clone(&self.ready))
+        });
         match added {
             Err(reason) => WatchUpdate::Ended { id, reason },
             Ok(watch) => {
+                watch.compacted_at_start.store(compacted, Ordering::Relaxed);
                 watches.by_id.insert(id, watch);
                 WatchUpdate::Created { id, revision }
             }
@@ -377,59 +392,6 @@ impl Watcher {
         let (tables, action) = (backend.raft.access(), Action::Range(&request));
         let still = self.session.asker.decide_again(backend, decided_by, &tables, action);
         Ok(still.map_or_else(|error| Step::End(denied(&error)), |()| step))
-    }
-
-    async fn advance(&self, watch: &Arc<Watch>, room: Room, to: u64) -> Result<Step, RequestError> {
-        if let Some(from) = watch.behind() {
-            return self.read_history(watch, from, to, room).await;
-        }
-        let (hub, raft) = (&self.backend().watches, &self.backend().raft);
-        let Some(revision) = watch.next_touched() else { return Ok(Step::Nothing) };
-        watch.stay_ready();
-        let Some(events) = hub.recent(revision) else {
-            watch.fall_behind(Revision::new(revision, 0));
-            return Ok(Step::Nothing);
-        };
-        let view = if watch.prev_kv { Some(raft.view()?) } else { None };
-        let told = tell(watch, view.as_ref(), events.iter(), room);
-        let told = told.map_err(|error| raft.unreadable(&error))?;
-        if let Some(next) = told.next {
-            watch.fall_behind(next);
-        }
-        Ok(told.into())
-    }
-
-    /// Reads some of the history, on a thread of its own and not too many at a time.
-    async fn read_history(
-        &self,
-        watch: &Arc<Watch>,
-        from: Revision,
-        to: u64,
-        room: Room,
-    ) -> Result<Step, RequestError> {
-        let (hub, raft) = (self.backend().watches.clone(), self.backend().raft.clone());
-        let seen = hub.seen().min(to);
-        if from.main > seen {
-            hub.catch_up(watch, from.main - 1);
-            return Ok(Step::Nothing);
-        }
-        let place = self.backend().long_reads.clone().acquire_owned().await;
-        let place = place.map_err(|_| Trouble::Stopping)?;
-        let watch = Arc::clone(watch);
-        let read = blocking(move || {
-            let _place = place;
-            let view = raft.view()?;
-            let compact_revision = view.compact_revision();
-            if from.main < compact_revision {
-                return Ok(Step::End(WatchEnd::Compacted { compact_revision }));
-            }
-            let told = tell_page(&view, &watch, from, seen.min(view.settled_revision()), room);
-            let told = told.map_err(|error| raft.unreadable(&error))?;
-            watch.read_to(told.next.unwrap_or(Revision::new(seen + 1, 0)));
-            watch.stay_ready();
-            Ok(told.into())
-        });
-        read.await
     }
 }
 

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! leases       key: [lease: i64]                   value: envelope of a `StoredLease`
-//!              key: [1 bit: 1][group: 63 bits]      value: the group's deadlines, each a u64 LE
+//!              key: [0x8000_0000][group: u32]       value: the group's deadlines, each a u64 LE
 //! leased_keys  key: [lease: i64][the user's key]    value: nothing
 //! ```
 //!
 //! Leases are renewed all the time, and that changes nothing but their deadlines. So these are together,
 //! in groups: a lease names a place, and the places `GROUP_PLACES * group` and on are in one record.
-//! What is at a place that no lease names means nothing. The names of leases are positive, so their
-//! keys come first.
+//! What is at a place that no lease names means nothing. No lease has an ID in the range of the
+//! groups' keys. Before command format 2, all IDs are positive.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ impl StoredLeases {
             return Err(LayoutError::Length { length: key.len() });
         };
         let key = u64::from_be_bytes(*key);
-        if key & IS_GROUP == 0 {
+        if key >> 32 != IS_GROUP >> 32 {
             self.leases.insert(key.cast_signed(), envelope::unseal(VERSION, value)?);
             return Ok(());
         }

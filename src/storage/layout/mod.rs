@@ -45,7 +45,7 @@ pub(crate) mod version;
 pub(crate) use place::Place;
 
 use crate::types::limits::{
-    ENVELOPE_BYTES_MAX, KEY_BYTES_MAX, REQUEST_BYTES_MAX, TXN_ANSWER_BYTES_MAX,
+    ENVELOPE_BYTES_MAX, KEY_BYTES_MAX, REQUEST_BYTES_CEILING, TXN_ANSWER_BYTES_MAX,
 };
 
 /// Longest value of any table: a session's record, whose answers are many but short, or one long
@@ -53,7 +53,7 @@ use crate::types::limits::{
 pub(crate) const VALUE_BYTES_MAX: usize = 16 << 20;
 
 const _: () = {
-    assert!(REQUEST_BYTES_MAX + ENVELOPE_BYTES_MAX + KEY_BYTES_MAX < VALUE_BYTES_MAX);
+    assert!(REQUEST_BYTES_CEILING + ENVELOPE_BYTES_MAX + KEY_BYTES_MAX < VALUE_BYTES_MAX);
     assert!(TXN_ANSWER_BYTES_MAX * 2 < VALUE_BYTES_MAX);
 };
 

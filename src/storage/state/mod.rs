@@ -51,6 +51,7 @@ pub(super) use records::epoch::EpochDirectory;
 pub(super) use records::tables::Tables;
 pub(super) use records::write::TableWriter;
 pub use shared::head::Applied;
+pub use shared::pins::{HistoryPin, HistoryPins};
 pub use shared::space::Space;
 pub use shared::stats::StateStats;
 pub use snapshots::restore::{Founding, StateSummary};

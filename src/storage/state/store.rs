@@ -100,6 +100,7 @@ impl StateStore {
             slow_batches: Default::default(),
             delete_step_us: Default::default(),
             removed_revision: Default::default(),
+            pins: Default::default(),
             snapshot_refused: Default::default(),
             open_views: Default::default(),
             scrub: Default::default(),
@@ -253,6 +254,24 @@ impl StateStore {
         let compacted = self.core.head().position.removable_revision();
         self.core.control.is_compacting()
             || self.core.removed_revision.load(std::sync::atomic::Ordering::Relaxed) < compacted
+    }
+
+    /// Returns the last compacted revision.
+    pub fn compact_revision(&self) -> u64 {
+        self.core.head().position.compact_revision
+    }
+
+    /// Returns what delays the removal of compacted history.
+    pub fn pins(&self) -> &super::HistoryPins {
+        &self.core.pins
+    }
+
+    /// Removes compacted history that is no longer pinned.
+    pub fn remove_unpinned(&self) {
+        let removable = self.core.pins.limit(self.core.head().position.removable_revision());
+        if self.core.removed_revision.load(std::sync::atomic::Ordering::Relaxed) < removable {
+            self.core.control.set_compacting(true);
+        }
     }
 
     /// Whether as many changes wait to be written as are written at once.

@@ -13,6 +13,22 @@ pub const PEER_ROUND_TRIP_SECONDS: Metric = histogram(
 );
 
 /// Label: `peer`, the other node's id.
+pub const PEER_PING_SECONDS: Metric = histogram(
+    "chainfire_peer_ping_seconds",
+    Unit::Seconds,
+    NETWORK_SECONDS,
+    "Round trips to another node that wait for no disk. The leader measures one each second.",
+);
+
+/// Label: `peer`, the other node's id.
+pub const PEER_RECEIVED_BYTES: Metric =
+    counter("chainfire_peer_received_bytes_total", "Bytes received from another node.");
+
+/// Label: `peer`, the other node's id.
+pub const PEER_SENT_BYTES: Metric =
+    counter("chainfire_peer_sent_bytes_total", "Bytes sent to another node.");
+
+/// Label: `peer`, the other node's id.
 pub const PEER_DISTANCE_SECONDS: Metric = gauge(
     "chainfire_peer_distance_seconds",
     Unit::Seconds,
@@ -112,6 +128,9 @@ pub const JOIN_TAIL_ENTRIES: Metric = gauge(
 /// All of them.
 pub(super) const ALL: &[Metric] = &[
     PEER_ROUND_TRIP_SECONDS,
+    PEER_PING_SECONDS,
+    PEER_RECEIVED_BYTES,
+    PEER_SENT_BYTES,
     PEER_DISTANCE_SECONDS,
     ROUND_TRIP_MAX_SECONDS,
     PEER_CALLS_FAILED,

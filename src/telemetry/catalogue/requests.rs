@@ -110,6 +110,20 @@ pub const GRPC_STARTED: Metric =
 pub const GRPC_HANDLED: Metric =
     counter("chainfire_grpc_handled_total", "gRPC calls that have ended.");
 
+/// Label: `limit`.
+pub const ETCD_LIMIT_REFUSALS: Metric = counter(
+    "chainfire_etcd_limit_refusals_total",
+    "Requests of etcd's clients that exceeded a limit.",
+);
+
+/// No label.
+pub const ETCD_RECEIVED_BYTES: Metric =
+    counter("chainfire_etcd_received_bytes_total", "Bytes received from etcd's clients.");
+
+/// No label.
+pub const ETCD_SENT_BYTES: Metric =
+    counter("chainfire_etcd_sent_bytes_total", "Bytes sent to etcd's clients.");
+
 /// All of them.
 pub(super) const ALL: &[Metric] = &[
     REQUESTS,
@@ -129,4 +143,7 @@ pub(super) const ALL: &[Metric] = &[
     SIGNATURES,
     GRPC_STARTED,
     GRPC_HANDLED,
+    ETCD_LIMIT_REFUSALS,
+    ETCD_RECEIVED_BYTES,
+    ETCD_SENT_BYTES,
 ];

@@ -32,8 +32,12 @@ pub use super::deprecated::{AccessAnswer, AccessReply, Asked, Grants, KeySpan, N
 /// The first user of a cluster, and the role that grants everything.
 pub const ROOT: &str = "root";
 
+/// A role without permissions that records `etcdctl auth enable`. While it exists, `chainfire etcd`
+/// gives no caller full rights without a user.
+pub const ETCD_AUTH_ENABLED: &str = "@etcd-auth-enabled";
+
 /// Longest name of a user or role, in bytes.
-pub const NAME_BYTES_MAX: usize = 128;
+pub const NAME_BYTES_MAX: usize = 256;
 /// Longest id of an access key, in bytes.
 pub const KEY_ID_BYTES_MAX: usize = 64;
 /// Longest sealed secret, in bytes.
@@ -178,11 +182,13 @@ impl Principal {
     }
 }
 
-/// Returns whether `name` is a valid name of a user or role: letters, digits, `.`, `_` and `-`.
+/// Returns whether `name` is a valid name of a user or role: any text without control characters.
+/// Names that begin with `@` are reserved.
 pub fn is_name(name: &str) -> bool {
     !name.is_empty()
         && name.len() <= NAME_BYTES_MAX
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+        && !name.starts_with('@')
+        && !name.chars().any(char::is_control)
 }
 
 /// Returns whether `id` is a valid id of an access key: letters and digits.

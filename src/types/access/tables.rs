@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{AccessKey, Password, ROOT, Role, User};
+use super::{AccessKey, ETCD_AUTH_ENABLED, Password, ROOT, Role, User};
 
 /// Users, roles and keys at one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,6 +70,11 @@ impl AccessTables {
             }
         }
         next
+    }
+
+    /// Returns whether `etcdctl auth enable` is in effect.
+    pub fn is_etcd_auth_enabled(&self) -> bool {
+        self.roles.contains_key(ETCD_AUTH_ENABLED)
     }
 
     /// A user's keys.

@@ -9,7 +9,7 @@ use super::keys::{KEY_BYTES_DEFAULT, KeySpace};
 
 /// Chainfire's limits, which hold for every store so that all get the same load. The native
 /// driver asserts that they are those of `types::limits`.
-pub(crate) const KEY_BYTES_MAX: u64 = 1_024;
+pub(crate) const KEY_BYTES_MAX: u64 = 1_974;
 pub(crate) const VALUE_BYTES_MAX: u64 = 1_536 * 1_024;
 pub(crate) const LEASES_PER_CLIENT_MAX: u64 = 16_384;
 pub(crate) const LEASE_TTL_SECONDS_MIN: i64 = 2;

@@ -423,7 +423,8 @@ fn take_changes(core: &StateCore, head: &mut Head, changes: Vec<Change>) -> usiz
                 head.node_registry = std::sync::Arc::clone(node_registry);
                 core.node_registry.send_replace(std::sync::Arc::clone(node_registry));
             }
-            Change::Put { .. } | Change::Delete { .. } => {}
+            Change::Put { key, meta, .. } => head.tables.deleted.put(key, meta.mod_revision.main),
+            Change::Delete { .. } => {}
         }
         bytes += contents.push(change);
     }

@@ -71,7 +71,8 @@ fn flush(core: &StateCore) -> Result<(), StorageError> {
     // After an entry that ended halfway nothing is written: the next start applies it again.
     let Some(frozen) = frozen.flatten() else { return Ok(()) };
     let started = clock::monotonic();
-    let (compaction, overflowed) = write(&frozen, &flushing)?;
+    let removable = core.pins.limit(frozen.position.removable_revision());
+    let (compaction, overflowed) = write(&frozen, &flushing, removable)?;
     flushing.compaction = compaction;
     if flushing.backfill.is_some() {
         flushing.diverted_bytes += frozen.bytes;
@@ -84,15 +85,16 @@ fn flush(core: &StateCore) -> Result<(), StorageError> {
     release(core, &frozen, &overflowed);
     let changes = frozen.generation.read().changes();
     core.hooks.state_committed(changes, started.elapsed().as_secs_f64());
-    let pending = flushing.compaction_pending(frozen.position.removable_revision());
+    let pending = flushing.compaction_pending(removable);
     core.control.set_compacting(pending.is_some());
-    core.removed_revision.store(frozen.position.removable_revision(), Ordering::Relaxed);
+    core.removed_revision.store(removable, Ordering::Relaxed);
     Ok(())
 }
 
 fn write(
     frozen: &Frozen,
     before: &FlushState,
+    removable: u64,
 ) -> Result<(CompactionProgress, Vec<Overflowed>), StorageError> {
     let mut writer = TableWriter::begin(&frozen.tables)?;
     if before.backfill.is_some() {
@@ -100,7 +102,7 @@ fn write(
     }
     let generation = frozen.generation.read();
     let overflowed = writer.write_generation(&generation)?;
-    let compaction = match before.compaction_pending(frozen.position.removable_revision()) {
+    let compaction = match before.compaction_pending(removable) {
         Some(pending) => {
             compact_step(&mut writer, pending, step_beside_a_flush(generation.changes()))?
         }
@@ -170,7 +172,9 @@ fn compact_alone(core: &StateCore) -> Result<(), StorageError> {
     let tables = Arc::clone(&core.head().tables);
     let mut writer = TableWriter::begin(&tables)?;
     let mut meta = tables.meta(writer.txn())?;
-    let Some(pending) = flushing.compaction_pending(meta.removable_revision()) else {
+    let removable = core.pins.limit(meta.removable_revision());
+    core.removed_revision.store(removable, Ordering::Relaxed);
+    let Some(pending) = flushing.compaction_pending(removable) else {
         core.control.set_compacting(false);
         return Ok(());
     };

@@ -10,6 +10,7 @@
 
 use std::collections::VecDeque;
 use std::ops::{Bound, ControlFlow};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -19,6 +20,7 @@ use crate::storage::layout::Table;
 use crate::storage::layout::keys::KeyRecord;
 use crate::storage::state::memory::memtable::{Generation, SeenKey, VisibleVersion};
 use crate::storage::state::records::checked::Records;
+use crate::storage::state::records::deleted_spans::Run;
 use crate::storage::state::records::tables::TableReader;
 use crate::types::KeyRange;
 
@@ -34,37 +36,69 @@ pub(crate) struct Moment {
     pub(crate) at: u64,
     /// The one last compacted.
     pub(crate) compact_revision: u64,
+    /// Whether `at` is the revision of the view.
+    pub(crate) is_current: bool,
 }
 
 /// Visits the keys of `range` that exist at a moment, ascending, and tells `visits` of each key on
 /// the way. `generations` are the newest first.
-pub(crate) fn scan<'a>(
-    generations: impl Iterator<Item = &'a Generation>,
+pub(crate) fn scan(
+    generations: &[Option<Arc<Generation>>],
     reader: &TableReader,
     range: &KeyRange,
     moment: Moment,
     visits: &Visits<'_>,
     visit: &mut VersionVisitor<'_>,
 ) -> Result<(), StorageError> {
-    let mut memory: Vec<MemoryCursor<'_>> = Vec::with_capacity(2);
-    memory.extend(generations.map(|generation| MemoryCursor::new(generation, range, moment.at)));
-    let mut disk = DiskCursor::new(reader, range)?;
-    let mut each = |key: &[u8], seen: SeenKey| {
-        visits.key(key, counts(seen, moment.compact_revision))?;
-        match seen.visible.and_then(VisibleVersion::existing) {
-            Some(meta) => visit(key, &meta),
-            None => ControlFlow::Continue(()),
+    let (spans, at) = (&reader.tables().deleted, moment.at);
+    let skips = !visits.counts_deleted(moment.is_current);
+    let (mut rest, mut run) = (range.clone(), Run::new(spans, at));
+    while !rest.is_empty() {
+        let span = if skips { spans.first_in(&rest, at) } else { None };
+        let each = |key: &[u8], seen: SeenKey| {
+            let meta = seen.visible.and_then(VisibleVersion::existing);
+            visits.key(key, meta.is_some() || !skips && counts(seen, moment.compact_revision))?;
+            let Some(meta) = meta else {
+                run.pass(key);
+                return ControlFlow::Continue(());
+            };
+            run.end_before(key);
+            visit(key, &meta)
+        };
+        let end = span.as_ref().map_or(&rest.range_end, |(start, _)| start);
+        let part = KeyRange::between(rest.key.clone(), end.clone());
+        let starts_in_span = span.as_ref().is_some_and(|(start, _)| *start == rest.key);
+        if !starts_in_span && walk(generations, reader, &part, at, each)?.is_break() {
+            return Ok(());
         }
-    };
+        let Some((start, end)) = span else { break };
+        run.skip(&start);
+        rest.key = end;
+    }
+    run.end_with(range);
+    Ok(())
+}
+
+/// Calls `each` with every key of `range` that has a record, ascending.
+fn walk(
+    generations: &[Option<Arc<Generation>>],
+    reader: &TableReader,
+    range: &KeyRange,
+    at: u64,
+    mut each: impl FnMut(&[u8], SeenKey) -> ControlFlow<()>,
+) -> Result<ControlFlow<()>, StorageError> {
+    let mut memory: Vec<MemoryCursor<'_>> = Vec::with_capacity(2);
+    memory.extend(generations.iter().flatten().map(|it| MemoryCursor::new(it, range, at)));
+    let mut disk = DiskCursor::new(reader, range)?;
     loop {
         let first = memory.iter_mut().filter_map(MemoryCursor::peek).min().cloned();
         let flow = match (first, disk.next) {
-            (None, None) => return Ok(()),
+            (None, None) => return Ok(ControlFlow::Continue(())),
             (Some(key), on_disk) if on_disk.is_none_or(|(other, _)| key[..] <= *other) => {
                 let mut seen = take_newest(&mut memory, &key);
                 if let Some((_, record)) = on_disk.filter(|(other, _)| key[..] == **other) {
                     if seen.visible.is_none() {
-                        let on_disk = resolve(reader, &record, moment.at)?;
+                        let on_disk = resolve(reader, &record, at)?;
                         seen.visible = on_disk.visible;
                     }
                     disk.advance()?;
@@ -72,14 +106,14 @@ pub(crate) fn scan<'a>(
                 each(&key, seen)
             }
             (_, Some((key, record))) => {
-                let seen = resolve(reader, &record, moment.at)?;
+                let seen = resolve(reader, &record, at)?;
                 disk.advance()?;
                 each(key, seen)
             }
             (Some(_), None) => unreachable!("without a key on the disk the first arm is taken"),
         };
         if flow.is_break() {
-            return Ok(());
+            return Ok(flow);
         }
     }
 }

@@ -75,6 +75,25 @@ impl Drop for OpenView {
 }
 
 impl View {
+    /// Makes compacted revisions readable again, back to `revision`, as far as they are still stored.
+    pub fn reach_back(&mut self, revision: u64) -> Result<(), StorageError> {
+        if revision < self.compact_revision {
+            let removed = self.reader.tables().meta(self.reader.txn())?.compaction.target;
+            self.compact_revision = self.compact_revision.min(revision.max(removed));
+        }
+        Ok(())
+    }
+
+    /// Shows the keys as they were at `revision`, if that is still stored. Returns whether it is.
+    pub fn rewind(&mut self, revision: u64) -> Result<bool, StorageError> {
+        self.reach_back(revision)?;
+        let is_stored = (self.compact_revision..=self.revision).contains(&revision);
+        if is_stored {
+            self.revision = revision;
+        }
+        Ok(is_stored)
+    }
+
     fn generations(&self) -> impl Iterator<Item = &Generation> {
         self.generations.iter().flatten().map(|generation| &**generation)
     }
@@ -171,8 +190,9 @@ impl StateView for View {
             }
             return Ok(());
         }
-        let moment = Moment { at, compact_revision: self.compact_revision };
-        scan(self.generations(), &self.reader, range, moment, visits, &mut visit)
+        let moment =
+            Moment { at, compact_revision: self.compact_revision, is_current: at == self.revision };
+        scan(&self.generations, &self.reader, range, moment, visits, &mut visit)
     }
 
     fn value(&self, revision: Revision) -> Result<Bytes, StorageError> {

@@ -11,6 +11,7 @@ use super::backfill::Backfill;
 use super::chain::{Step, step};
 use super::checked::{self, CheckedTable};
 use super::damage_report::DamageReport;
+use super::deleted_spans::DeletedSpans;
 use crate::storage::StorageError;
 use crate::storage::environment::{Durability, Environment, EnvironmentOptions};
 use crate::storage::layout::history::{HistoryRecord, decode_history_record};
@@ -36,6 +37,8 @@ pub(crate) struct Tables {
     tables: [CheckedTable; Place::ALL.len()],
     /// History that is not in them yet.
     backfill: RwLock<Option<Arc<Backfill>>>,
+    /// Ranges of `keys` that scans may skip.
+    pub(crate) deleted: DeletedSpans,
 }
 
 impl Tables {
@@ -54,7 +57,12 @@ impl Tables {
         };
         let environment = Environment::open(directory, &options)?;
         let tables = checked::open_all(&environment)?;
-        Ok(Self { environment, tables, backfill: RwLock::default() })
+        Ok(Self {
+            environment,
+            tables,
+            backfill: RwLock::default(),
+            deleted: DeletedSpans::default(),
+        })
     }
 
     /// The environment, for its figures and errors.

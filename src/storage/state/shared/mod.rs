@@ -2,6 +2,7 @@
 
 pub(crate) mod control;
 pub(crate) mod head;
+pub(crate) mod pins;
 pub(crate) mod scrub_control;
 pub(crate) mod space;
 pub(crate) mod state_core;

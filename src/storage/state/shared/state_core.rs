@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::control::FlushControl;
 use super::head::{Applied, Frozen, Head, PeerAddrs, Position};
+use super::pins::HistoryPins;
 use super::scrub_control::ScrubControl;
 use super::space::{Measured, Space};
 use super::whole_entries::WholeEntries;
@@ -57,6 +58,7 @@ pub(crate) struct StateCore {
     pub(crate) delete_step_us: AtomicU64,
     /// The compact revision that the flusher has last seen.
     pub(crate) removed_revision: AtomicU64,
+    pub(crate) pins: HistoryPins,
     /// When a snapshot that a follower needs last did not fit on the disk.
     pub(crate) snapshot_refused: Mutex<Option<std::time::Instant>>,
     pub(crate) open_views: Arc<AtomicUsize>,
@@ -206,7 +208,7 @@ impl StateCore {
     /// Tells the flusher what is unfinished in the tables.
     pub(crate) fn resume(&self) {
         let flushing = self.flushing();
-        let compact_revision = self.head().position.removable_revision();
+        let compact_revision = self.pins.limit(self.head().position.removable_revision());
         self.control.set_backfilling(flushing.backfill.map(|_| Duration::ZERO));
         self.control.set_compacting(flushing.compaction_pending(compact_revision).is_some());
         self.removed_revision.store(compact_revision, Ordering::Relaxed);

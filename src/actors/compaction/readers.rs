@@ -1,0 +1,39 @@
+//! Keeps compacted history on this node's disk until the watches have passed it.
+
+use crate::actors::raft::RaftHandle;
+use crate::actors::watch::WatchHub;
+use crate::storage::budget::is_critical;
+use crate::storage::state::HistoryPin;
+
+/// The pin of all watches. It also gives a read that has just begun time to pin its own revision.
+pub(super) struct Readers {
+    pinned: u64,
+    _pin: HistoryPin,
+    /// The compact revision at the last look.
+    compacted: u64,
+}
+
+impl Readers {
+    pub(super) fn new(raft: &RaftHandle) -> Self {
+        Self::at(raft, raft.compact_revision(), raft.compact_revision())
+    }
+
+    fn at(raft: &RaftHandle, pinned: u64, compacted: u64) -> Self {
+        Self { pinned, _pin: raft.history_pins().pin(pinned), compacted }
+    }
+
+    /// Moves the pin on. One that cannot move is not renewed, and expires.
+    pub(super) fn look(&mut self, raft: &RaftHandle, hub: &WatchHub) {
+        let (compacted, space) = (raft.compact_revision(), raft.disk_space());
+        let before = std::mem::replace(&mut self.compacted, compacted);
+        let is_held = self.pinned < before;
+        let needed = if is_held { hub.oldest_needed().min(before) } else { before };
+        if needed > self.pinned || !is_held {
+            *self = Self::at(raft, needed, compacted);
+        }
+        if is_critical(space.used_bytes, space.budget.state_max) || raft.followers_need_space() {
+            raft.history_pins().release_all();
+        }
+        raft.remove_unpinned();
+    }
+}

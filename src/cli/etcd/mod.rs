@@ -1,0 +1,102 @@
+//! `chainfire etcd`: runs a node with etcd's flags, environment variables and configuration file.
+//!
+//! ```text
+//!   sources (arguments, ETCD_*, YAML) -> flags (honour, ignore or refuse) -> config -> node::run
+//! ```
+//!
+//! # What must stay true
+//! - A flag about security or durability is honoured or refused, never ignored.
+//! - A directory with etcd's data is not written to.
+
+mod config;
+mod flags;
+mod sources;
+#[cfg(test)]
+mod tests;
+mod urls;
+
+use std::ffi::OsString;
+use std::io::Write as _;
+use std::path::Path;
+use std::process::ExitCode;
+
+use super::failure::CommandError;
+use super::logging::{self, FILTER_VARIABLE, LogFormat};
+use crate::etcd::ETCD_VERSION;
+use crate::node;
+use config::Plan;
+
+/// Why a command line cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum FlagError {
+    #[error("unknown flag --{0}; see 'chainfire etcd --help'")]
+    Unknown(String),
+    #[error("unexpected argument {0:?}; see 'chainfire etcd --help'")]
+    Positional(String),
+    #[error("--{flag}: {reason}")]
+    Invalid { flag: String, reason: String },
+    #[error("--{flag} is not supported: {instead}")]
+    Refused { flag: String, instead: &'static str },
+    #[error(
+        "{directory} holds etcd's data, which was left untouched. Stop etcd, convert the data with \
+         `{command}`, and give the new directory as --data-dir"
+    )]
+    EtcdData { directory: String, command: String },
+    #[error(
+        "a cluster needs its cluster key: run 'chainfire keygen --out DIR' once, or take \
+         cluster-key.toml from the first member's data directory. Copy it to every member as {0}, or \
+         give --cluster-key FILE"
+    )]
+    NoClusterKey(String),
+    #[error(transparent)]
+    Config(#[from] crate::config::ConfigError),
+}
+
+impl FlagError {
+    fn invalid(flag: &str, reason: impl ToString) -> Self {
+        Self::Invalid { flag: flag.to_owned(), reason: reason.to_string() }
+    }
+}
+
+/// Returns etcd's flags if the program is called `etcd`, or its first argument is.
+pub(super) fn flags_of(mut arguments: Vec<OsString>) -> Option<Vec<OsString>> {
+    let is_named = Path::new(arguments.first()?).file_name().is_some_and(|name| name == "etcd");
+    let skipped = if is_named { 1 } else { (arguments.get(1)? == "etcd").then_some(2)? };
+    Some(arguments.split_off(skipped))
+}
+
+/// Runs the node; its exit code says why it ended.
+pub(super) fn run(arguments: &[OsString]) -> ExitCode {
+    try_run(arguments)
+        .unwrap_or_else(|error| super::report(&CommandError::Usage(error.to_string())))
+}
+
+fn try_run(arguments: &[OsString]) -> Result<ExitCode, FlagError> {
+    let given = sources::read(arguments, std::env::vars_os())?;
+    let text = match (given.is_set("help")? || given.is_set("h")?, given.is_set("version")?) {
+        (true, _) => Some(flags::help()),
+        (_, true) => {
+            let own = env!("CARGO_PKG_VERSION");
+            Some(format!("etcd Version: {ETCD_VERSION}\nChainfire Version: {own}"))
+        }
+        _ => None,
+    };
+    if let Some(text) = text {
+        // Without standard output there is nobody to tell.
+        let _ = writeln!(std::io::stdout().lock(), "{text}");
+        return Ok(ExitCode::SUCCESS);
+    }
+    let Plan { config, notes } = config::plan(&given)?;
+    let is_json = given.text("log-format") == Some("json");
+    let format = if is_json { LogFormat::Json } else { LogFormat::Text };
+    let filter = std::env::var(FILTER_VARIABLE).ok().or_else(|| config.log.clone());
+    logging::init(filter.as_deref(), format)
+        .map_err(|error| FlagError::invalid("log-level", error))?;
+    for name in &given.ignored {
+        tracing::info!(flag = ?name, "this etcd flag has no effect here");
+    }
+    for note in given.unknown.iter().chain(&notes) {
+        tracing::warn!("{note}");
+    }
+    Ok(node::run(config, || {}))
+}

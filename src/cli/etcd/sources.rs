@@ -1,0 +1,203 @@
+//! Reads etcd's flags from the arguments, the environment and a YAML file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::Read as _;
+use std::str::FromStr;
+
+use yaml_rust2::{Yaml, YamlLoader};
+
+use super::FlagError;
+use super::flags::{Treatment, treatment};
+
+/// The largest configuration file, in bytes.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+/// Flags that also count beside a configuration file, which etcd's own do not.
+const BESIDE_FILE: [&str; 5] = ["cluster-key", "chainfire-config", "version", "help", "h"];
+
+/// The flags that were given.
+#[derive(Debug, Default)]
+pub(super) struct Given {
+    values: BTreeMap<String, String>,
+    /// Flags without effect.
+    pub(super) ignored: BTreeSet<String>,
+    /// Warnings about variables and keys that etcd does not have either.
+    pub(super) unknown: Vec<String>,
+}
+
+/// Reads all sources. An argument overrides a variable, and a configuration file replaces both.
+pub(super) fn read(
+    arguments: &[OsString],
+    environment: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<Given, FlagError> {
+    let mut given = Given::default();
+    for (variable, value) in environment {
+        let Some(name) = variable.to_str().and_then(|name| name.strip_prefix("ETCD_")) else {
+            continue;
+        };
+        let name = name.to_lowercase().replace('_', "-");
+        // Images set ETCD_VERSION to a number.
+        if !value.is_empty() && !matches!(&name[..], "version" | "help" | "h") {
+            given.set_if_known(
+                &name,
+                text(&value)?,
+                &format!("environment variable {}", variable.display()),
+            );
+        }
+    }
+    given.read_arguments(arguments)?;
+    if let Some(path) = given.text("config-file").map(str::to_owned) {
+        let (beside, replaced) =
+            given.values.into_iter().partition(|(name, _)| BESIDE_FILE.contains(&&name[..]));
+        let mut replaced: BTreeMap<_, _> = replaced;
+        replaced.remove("config-file");
+        given = Given { values: beside, ignored: replaced.into_keys().collect(), ..given };
+        given
+            .read_file(&path)
+            .map_err(|reason| FlagError::invalid("config-file", format!("{path}: {reason}")))?;
+    }
+    given.check()?;
+    Ok(given)
+}
+
+fn text(value: &OsString) -> Result<String, FlagError> {
+    value.clone().into_string().map_err(|value| FlagError::Positional(value.display().to_string()))
+}
+
+fn plain(name: &str) -> &str {
+    name.strip_prefix("experimental-").unwrap_or(name)
+}
+
+impl Given {
+    fn set_if_known(&mut self, name: &str, value: String, source: &str) {
+        match treatment(plain(name)) {
+            Some(_) => drop(self.values.insert(plain(name).to_owned(), value)),
+            None => {
+                self.unknown.push(format!("unknown {}; it has no effect", source.escape_debug()))
+            }
+        }
+    }
+
+    /// Reads flags as Go does: with one dash or two, and the value after `=` or as the next argument.
+    fn read_arguments(&mut self, arguments: &[OsString]) -> Result<(), FlagError> {
+        let arguments: Vec<_> = arguments.iter().map(text).collect::<Result<_, _>>()?;
+        let mut arguments = arguments.into_iter().peekable();
+        while let Some(argument) = arguments.next() {
+            let flag = argument.strip_prefix("--").or(argument.strip_prefix('-'));
+            let flag = flag.ok_or_else(|| FlagError::Positional(argument.clone()))?;
+            let (name, value) =
+                flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value)));
+            let treatment =
+                treatment(plain(name)).ok_or_else(|| FlagError::Unknown(name.to_owned()))?;
+            let value = match (value, treatment) {
+                (Some(value), _) => Some(value.to_owned()),
+                (None, Treatment::Value) => arguments.next(),
+                (None, Treatment::Switch) => Some("true".to_owned()),
+                (None, _) => {
+                    arguments.next_if(|next| !next.starts_with('-')).or(Some("true".to_owned()))
+                }
+            };
+            let value = value.ok_or_else(|| FlagError::invalid(name, "a value is missing"))?;
+            self.values.insert(plain(name).to_owned(), value);
+        }
+        Ok(())
+    }
+
+    fn read_file(&mut self, path: &str) -> Result<(), String> {
+        let mut text = String::new();
+        let read =
+            File::open(path).and_then(|it| it.take(FILE_BYTES_MAX + 1).read_to_string(&mut text));
+        if read.map_err(|error| error.to_string())? as u64 > FILE_BYTES_MAX {
+            return Err("the file is larger than 1 MiB".to_owned());
+        }
+        let documents = YamlLoader::load_from_str(text.trim_start_matches('\u{feff}'));
+        let documents = documents.map_err(|error| error.to_string())?;
+        match &documents[..] {
+            [] => Ok(()),
+            [document] => self.read_mapping("", document),
+            _ => Err("the file has several YAML documents".to_owned()),
+        }
+    }
+
+    fn read_mapping(&mut self, prefix: &str, mapping: &Yaml) -> Result<(), String> {
+        if mapping.is_null() {
+            return Ok(());
+        }
+        for (key, value) in mapping.as_hash().ok_or("expected a mapping of flags to values")? {
+            match key.as_str().ok_or("a key is not a string")? {
+                "client-transport-security" => self.read_mapping("", value)?,
+                "peer-transport-security" => self.read_mapping("peer-", value)?,
+                key => {
+                    let value =
+                        scalar(value).ok_or_else(|| format!("the value of {key} is a mapping"))?;
+                    self.set_if_known(&format!("{prefix}{key}"), value, &format!("key {key}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&mut self) -> Result<(), FlagError> {
+        self.values.retain(|_, value| !value.is_empty());
+        for (name, value) in &self.values {
+            match treatment(name) {
+                Some(Treatment::Ignored) => drop(self.ignored.insert(name.clone())),
+                Some(Treatment::Refused(harmless, instead)) => {
+                    let value =
+                        boolean(value).map_or(&value[..], |it| if it { "true" } else { "false" });
+                    if !harmless.contains(&value) {
+                        return Err(FlagError::Refused { flag: name.clone(), instead });
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the value of a flag; none when it is missing or empty.
+    pub(super) fn text(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    /// Returns the items of a list that is separated by commas.
+    pub(super) fn list(&self, name: &str) -> Vec<&str> {
+        let items = self.text(name).unwrap_or_default().split(',').map(str::trim);
+        items.filter(|item| !item.is_empty()).collect()
+    }
+
+    /// Returns whether a switch is on.
+    pub(super) fn is_set(&self, name: &str) -> Result<bool, FlagError> {
+        let value = self.text(name).map_or(Some(false), boolean);
+        value.ok_or_else(|| FlagError::invalid(name, "expected true or false"))
+    }
+
+    /// Returns a number; none when it is missing or 0, which selects the default.
+    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, FlagError> {
+        let number = self.text(name).map(u64::from_str).transpose();
+        let number = number.map_err(|_| FlagError::invalid(name, "expected a whole number"))?;
+        Ok(number.filter(|number| *number > 0))
+    }
+}
+
+/// Reads a boolean as Go does.
+fn boolean(text: &str) -> Option<bool> {
+    match &text.to_lowercase()[..] {
+        "1" | "t" | "true" | "yes" | "on" => Some(true),
+        "0" | "f" | "false" | "no" => Some(false),
+        _ => None,
+    }
+}
+
+/// Returns a YAML value as the value of a flag.
+fn scalar(value: &Yaml) -> Option<String> {
+    match value {
+        Yaml::String(text) | Yaml::Real(text) => Some(text.clone()),
+        Yaml::Integer(number) => Some(number.to_string()),
+        Yaml::Boolean(is_true) => Some(is_true.to_string()),
+        Yaml::Null => Some(String::new()),
+        Yaml::Array(items) => Some(items.iter().map(scalar).collect::<Option<Vec<_>>>()?.join(",")),
+        _ => None,
+    }
+}

@@ -1,0 +1,115 @@
+//! From etcd's flags to a configuration.
+
+use std::ffi::OsString;
+use std::fs;
+
+use super::config::{Plan, plan};
+use super::sources::read;
+use super::{FlagError, flags_of};
+
+fn words(line: &str) -> Vec<OsString> {
+    line.split_whitespace().map(OsString::from).collect()
+}
+
+fn planned(line: &str, environment: &[(&str, &str)]) -> Result<Plan, FlagError> {
+    let environment = environment.iter().map(|(name, value)| (name.into(), value.into()));
+    plan(&read(&words(line), environment)?)
+}
+
+#[test]
+fn the_mode_is_chosen_by_the_first_argument_or_the_name_of_the_program() {
+    assert_eq!(flags_of(words("/usr/bin/etcd --name a")), Some(words("--name a")));
+    assert_eq!(flags_of(words("chainfire etcd -name=a")), Some(words("-name=a")));
+    assert_eq!(flags_of(words("chainfire get etcd")), None);
+}
+
+#[test]
+fn without_flags_it_is_etcds_single_node() {
+    let config = planned("", &[]).expect("valid").config;
+    let mode = config.etcd_mode.as_ref().expect("the mode");
+    assert_eq!(mode.clients[0].address.to_string(), "127.0.0.1:2379");
+    assert_eq!(config.listen_peer.to_string(), "127.0.0.1:2380");
+    assert_eq!(config.data_dir.to_str(), Some("default.etcd"));
+    assert!(config.is_alone() && !config.history.compact && !mode.trusts_certificates);
+}
+
+#[test]
+fn an_argument_overrides_a_variable_and_numbers_are_capped() {
+    let environment = [
+        ("ETCD_NAME", "b"),
+        ("ETCD_MAX_TXN_OPS", "500"),
+        ("ETCD_PORT", "tcp://x"),
+        ("ETCD_VERSION", "3.5"),
+    ];
+    let line = "-name a --pre-vote --snapshot-count 5 --experimental-watch-progress-notify-interval=1m2.5s \
+                --max-request-bytes=33554432 --auto-compaction-retention 2";
+    let Plan { config, notes } = planned(line, &environment).expect("valid");
+    let api = &config.etcd_api;
+    assert_eq!(
+        (&config.name[..], api.txn_operations_max, api.progress_interval_ms),
+        ("a", 500, 62_500)
+    );
+    assert_eq!((api.request_bytes_max, notes.len()), (10 << 20, 1));
+    assert_eq!((config.history.compact, config.history.keep_s), (true, 7_200));
+}
+
+#[test]
+fn a_configuration_file_replaces_the_other_flags() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("etcd.yml");
+    let text = "\u{feff}name: m1\r\nwal-dir:\r\nproxy: 'off'\r\nlisten-client-urls: https://127.0.0.1:1,http://localhost:2\r\n\
+        watch-progress-notify-interval: 5000000000\r\ncipher-suites: [TLS_A, TLS_B]\r\n\
+        client-transport-security:\r\n  cert-file: c\r\n  key-file: k\r\n  trusted-ca-file: ca\r\n  client-cert-auth: true\r\n\
+        peer-transport-security:\r\n  auto-tls: false\r\n";
+    fs::write(&file, text).expect("written");
+    let line = format!("--name other --unsafe-no-fsync --config-file {}", file.display());
+    let config = planned(&line, &[]).expect("valid").config;
+    let mode = config.etcd_mode.expect("the mode");
+    assert_eq!((&config.name[..], config.etcd_api.progress_interval_ms), ("m1", 5_000));
+    assert_eq!(mode.clients.iter().map(|url| url.has_tls).collect::<Vec<_>>(), [true, false]);
+    assert!(mode.trusts_certificates && mode.tls12_suites.is_some_and(|it| it.len() == 2));
+    fs::write(&file, "name: a\npeer-transport-security:\n  auto-tls: true\n").expect("written");
+    assert!(
+        matches!(planned(&line, &[]), Err(FlagError::Refused { flag, .. }) if flag == "peer-auto-tls")
+    );
+    fs::write(&file, "name: a\n  x: [\n").expect("written");
+    let error = planned(&line, &[]).expect_err("malformed").to_string();
+    assert!(error.contains("etcd.yml") && error.contains("line 2"), "{error}");
+}
+
+#[test]
+fn an_existing_cluster_is_joined_through_the_peer_urls_of_the_others() {
+    let line = "--name c --cluster-key k --initial-advertise-peer-urls http://h3:3 \
+                --initial-cluster a=http://h1:1,c=http://h3:3,a=http://other:1,b=http://[::1]:2";
+    let config =
+        planned(&format!("{line} --initial-cluster-state existing"), &[]).expect("valid").config;
+    assert_eq!(config.join, ["h1:1", "[::1]:2"]);
+    let founders = planned(line, &[]).expect("valid").config.initial_cluster.expect("listed");
+    assert_eq!(founders.to_string(), "a=h1:1,b=[::1]:2,c=h3:3");
+}
+
+#[test]
+fn what_cannot_be_honoured_is_an_error_that_names_the_flag() {
+    for (line, named) in [
+        ("--nmae a", "--nmae"),
+        ("--name", "--name"),
+        ("start", "start"),
+        ("--auto-tls", "--auto-tls"),
+        ("--unsafe-no-fsync=1", "--unsafe-no-fsync"),
+        ("--client-crl-file x", "--client-crl-file"),
+        ("--auth-token jwt,pub-key=x", "--auth-token"),
+        ("--client-cert-auth", "--trusted-ca-file"),
+        ("--listen-client-urls https://127.0.0.1:1", "--cert-file"),
+        ("--listen-client-urls unix://x:1", "--listen-client-urls"),
+        ("--listen-peer-urls http://example.org:1", "IP address"),
+        ("--max-txn-ops -1", "--max-txn-ops"),
+        ("--initial-cluster a=http://h:1", "--initial-cluster"),
+        ("--initial-cluster default=https://h:1", "scheme"),
+        ("--initial-cluster default=http://h:1,b=http://h:2", "cluster key"),
+        ("--initial-cluster-state existing", "--initial-cluster"),
+    ] {
+        let error = planned(line, &[]).expect_err(line).to_string();
+        assert!(error.contains(named), "{line}: {error}");
+    }
+    assert!(planned("--auto-tls=false --auth-token simple --cors * --wal-dir=", &[]).is_ok());
+}

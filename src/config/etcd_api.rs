@@ -1,0 +1,84 @@
+//! Settings of etcd's API that the section `[etcd]` does not have, and the mode of `chainfire etcd`.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+use super::{LimitsConfig, NodeConfig};
+use crate::types::limits::{REQUEST_BYTES_MAX, TXN_OPERATIONS_MAX};
+
+/// Connections of etcd's clients at one time, by default.
+const CONNECTIONS_MAX: u64 = 12_288;
+
+/// Limits and timings for etcd's clients: the section `[etcd_api]`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct EtcdApiConfig {
+    /// Most bytes of keys and values in one request, up to 10 MiB. etcd's `--max-request-bytes`.
+    pub request_bytes_max: u64,
+    /// Most operations in one list of a transaction, up to 16,384. etcd's `--max-txn-ops`.
+    pub txn_operations_max: u64,
+    /// Most bytes of requests that are being received, wait or are being served.
+    pub pending_bytes_max: u64,
+    /// Most connections at one time; none = 12,288, or `limits.client_connections_max` if that was
+    /// changed.
+    pub connections_max: Option<u64>,
+    /// Most calls and streams at one time on one connection. etcd's `--max-concurrent-streams`.
+    pub streams_max: u32,
+    /// After how many seconds without use a token expires. etcd's `--auth-token-ttl`.
+    pub token_ttl_s: u64,
+    /// How often an idle watch that asks for progress notifications gets one. etcd's
+    /// `--watch-progress-notify-interval`.
+    pub progress_interval_ms: u64,
+}
+
+impl Default for EtcdApiConfig {
+    fn default() -> Self {
+        Self {
+            request_bytes_max: REQUEST_BYTES_MAX as u64,
+            txn_operations_max: TXN_OPERATIONS_MAX as u64,
+            pending_bytes_max: 512 << 20,
+            connections_max: None,
+            streams_max: 16_384,
+            token_ttl_s: 24 * 3_600,
+            progress_interval_ms: 600_000,
+        }
+    }
+}
+
+/// What `chainfire etcd` sets besides the ordinary settings. In this mode the peer port also serves
+/// the native protocol, because etcd's flags name no other port of a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EtcdMode {
+    /// Listeners for etcd's clients, in place of `listen_etcd`.
+    pub clients: Vec<ListenUrl>,
+    /// Listeners for peers besides `listen_peer`.
+    pub more_peers: Vec<SocketAddr>,
+    /// Listeners for metrics and probes, in place of `listen_metrics`.
+    pub metrics: Vec<ListenUrl>,
+    /// The URL that etcd's clients are told; none = that of the first listener.
+    pub advertised_url: Option<String>,
+    /// Whether a verified client certificate has full rights until `auth enable`.
+    pub trusts_certificates: bool,
+    /// The TLS 1.2 cipher suites that clients may use, by IANA name; none = all that are supported.
+    pub tls12_suites: Option<Vec<String>>,
+}
+
+/// An address to listen on, with its scheme.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListenUrl {
+    /// The address.
+    pub address: SocketAddr,
+    /// Whether the scheme is `https`.
+    pub has_tls: bool,
+}
+
+impl NodeConfig {
+    /// Returns how many connections a listener for etcd's clients admits.
+    pub fn etcd_connections_max(&self) -> u64 {
+        let shared = self.limits.client_connections_max;
+        let is_changed = shared != LimitsConfig::default().client_connections_max;
+        self.etcd_api.connections_max.unwrap_or(if is_changed { shared } else { CONNECTIONS_MAX })
+    }
+}

@@ -1,0 +1,67 @@
+//! The limits on a request that can be checked without the state.
+
+use crate::types::LeaseId;
+use crate::types::access::is_name;
+use crate::types::command_format::{COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION};
+use crate::types::limits::{
+    KEY_BYTES_MAX, REQUEST_BYTES_CEILING, REQUEST_BYTES_MAX, TXN_OPERATIONS_CEILING,
+    TXN_OPERATIONS_MAX,
+};
+
+/// Longest key in command format 1, in bytes.
+const FIRST_KEY_BYTES_MAX: usize = 1_024;
+/// Longest name of a user or role in command format 1, in bytes.
+const FIRST_NAME_BYTES_MAX: usize = 128;
+/// The lowest lease ID. The storage uses the IDs below it for other records.
+const LEASE_ID_MIN: LeaseId = LeaseId::MIN + (1 << 32);
+
+/// What a request may contain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rules {
+    /// The command format.
+    pub format: u8,
+    /// Most bytes of keys and values.
+    pub request_bytes: usize,
+    /// Most operations in one list of a transaction.
+    pub txn_operations: usize,
+}
+
+impl Rules {
+    /// What a node accepts by default.
+    pub const DEFAULT: Self = Self {
+        format: COMMAND_FORMAT_VERSION,
+        request_bytes: REQUEST_BYTES_MAX,
+        txn_operations: TXN_OPERATIONS_MAX,
+    };
+
+    /// What every member accepts in a command of `format`. *Replicated.*
+    pub const fn of_format(format: u8) -> Self {
+        match format {
+            COMMAND_FORMAT_FIRST => Self { format, ..Self::DEFAULT },
+            _ => Self {
+                format,
+                request_bytes: REQUEST_BYTES_CEILING,
+                txn_operations: TXN_OPERATIONS_CEILING,
+            },
+        }
+    }
+
+    pub(super) fn is_first_format(self) -> bool {
+        self.format == COMMAND_FORMAT_FIRST
+    }
+
+    pub(super) fn key_bytes(self) -> usize {
+        if self.is_first_format() { FIRST_KEY_BYTES_MAX } else { KEY_BYTES_MAX }
+    }
+
+    pub(super) fn is_name(self, name: &str) -> bool {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        is_name(name)
+            && (!self.is_first_format()
+                || name.len() <= FIRST_NAME_BYTES_MAX && name.bytes().all(is_plain))
+    }
+
+    pub(super) fn is_lease_id(self, id: LeaseId) -> bool {
+        id > 0 || !self.is_first_format() && (LEASE_ID_MIN..0).contains(&id)
+    }
+}

@@ -1,0 +1,75 @@
+//! What a request is refused for before it is authorised.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::session::Session;
+use crate::machine::Rules;
+use crate::types::{Operation, RequestError, RequestId};
+
+/// How long a new cluster may take to switch to the newest command format.
+const FORMAT_WAIT: Duration = Duration::from_secs(2);
+
+impl Session {
+    /// Checks an operation by the rules of this front end, and by those of the format that the cluster
+    /// writes.
+    pub(super) async fn validate(&self, operation: &Operation) -> Result<(), RequestError> {
+        self.rules.validate(operation)?;
+        let (written, needed) = (self.backend.raft.written_format(), self.rules.format);
+        if written >= needed {
+            return Ok(());
+        }
+        let Err(refusal) = Rules::of_format(written).validate(operation) else { return Ok(()) };
+        let mut registry = self.backend.raft.node_registry();
+        let switched =
+            async { registry.wait_for(|it| it.written_format() >= needed).await.is_ok() };
+        if Box::pin(timeout(FORMAT_WAIT, switched)).await == Ok(true) {
+            return Ok(());
+        }
+        let reason = format!(
+            "{refusal}; the limit is wider once every member is upgraded and 'chainfire upgrade \
+             finish' has run"
+        );
+        Err(RequestError::Refused { reason })
+    }
+}
+
+/// Refuses request ids that no correct client sends.
+pub(super) fn validate_request_id(id: &RequestId) -> Result<(), RequestError> {
+    let counted_from_one = id.lowest_unanswered >= 1;
+    let includes_itself = id.lowest_unanswered <= id.sequence;
+    if counted_from_one && includes_itself {
+        return Ok(());
+    }
+    Err(RequestError::Invalid {
+        reason: "the request id's sequence lies below its lowest unanswered one".to_owned(),
+    })
+}
+
+/// Refuses operations that only nodes may propose, and changes of users, roles and keys, which have
+/// a call of their own.
+pub(super) fn refuse_not_for_clients(operation: &Operation) -> Result<(), RequestError> {
+    match operation {
+        Operation::Access(_) => Err(RequestError::Invalid {
+            reason: "users, roles and keys are changed by calls of their own".to_owned(),
+        }),
+        Operation::ContinueDelete { .. } => Err(RequestError::Invalid {
+            reason: "the cluster goes on with a delete by itself".to_owned(),
+        }),
+        Operation::RegisterMember { .. } | Operation::Cluster(_) => Err(RequestError::Invalid {
+            reason: "only nodes publish what they are; use 'chainfire member'".to_owned(),
+        }),
+        Operation::Put(_)
+        | Operation::DeleteRange(_)
+        | Operation::Txn(_)
+        | Operation::Compact(_)
+        | Operation::GrantLease(_)
+        | Operation::RevokeLease { .. } => Ok(()),
+        Operation::RenewLeases { .. } | Operation::ExpireLease { .. } => {
+            Err(RequestError::Invalid {
+                reason: "leases are renewed by a call of their own".to_owned(),
+            })
+        }
+    }
+}

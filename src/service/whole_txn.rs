@@ -1,0 +1,72 @@
+//! The response of a transaction that is too large for the log.
+//!
+//! The state machine is pure, so one node can compute the response again from the revision before the
+//! transaction. Only that node holds it.
+
+use std::time::Duration;
+
+use super::reads::{self, Evaluated, Read};
+use super::{Caller, FrontEnd};
+use crate::access::Action;
+use crate::machine::{self, StateView as _, Visits};
+use crate::rpc::sizes::WireSize as _;
+use crate::storage::StorageError;
+use crate::storage::state::View;
+use crate::types::{OperationError, RequestError, TxnRequest, TxnResponse};
+
+/// Asks which response a transaction gets. Nothing is written.
+#[derive(Clone, Debug)]
+pub struct WholeTxn {
+    /// The transaction.
+    pub request: TxnRequest,
+    /// The revision before it; none = the current one.
+    pub after: Option<u64>,
+    /// The largest response. A larger one is refused.
+    pub bytes_max: usize,
+}
+
+impl Read for WholeTxn {
+    type Response = TxnResponse;
+
+    fn action(&self) -> Action<'_> {
+        Action::ReadTxn(&self.request)
+    }
+
+    fn is_short(&self) -> bool {
+        false
+    }
+
+    fn prepare(&self, view: &mut View) -> Result<(), StorageError> {
+        self.after.map_or(Ok(()), |revision| view.rewind(revision).map(drop))
+    }
+
+    fn evaluate(&self, view: &View, visits: Visits<'_>) -> Evaluated<TxnResponse> {
+        if let Some(requested) = self.after.filter(|after| *after != view.revision()) {
+            let compact_revision = view.compact_revision();
+            return Ok(Some(Err(OperationError::Compacted { requested, compact_revision })));
+        }
+        machine::evaluate_txn(view, &self.request, self.bytes_max, visits)
+    }
+}
+
+impl FrontEnd {
+    /// Computes the response of a transaction. The caller bounds how many of them are in memory.
+    ///
+    /// # Errors
+    /// As for [`read_txn`](Self::read_txn).
+    pub async fn whole_txn(
+        &self,
+        caller: Caller,
+        read: WholeTxn,
+        within: Duration,
+    ) -> Result<TxnResponse, RequestError> {
+        let (bytes, session) = (read.request.wire_bytes(), self.session(caller));
+        let work = async |deadline| {
+            session.rules.validate_txn(&read.request)?;
+            let reader = session.reader(session.permit(None, read.action())?.auth_revision);
+            session.catch_up(false, deadline).await?;
+            reads::run(&session.backend, &session.long_reads, reader, read).await
+        };
+        self.run(&session, self.calls.read_txn, bytes, within, work).await
+    }
+}

@@ -1,0 +1,172 @@
+//! Key ranges that are known to hold only deleted keys, so that a scan can skip them.
+//!
+//! A deleted key keeps its record until compaction. Locks and queues leave thousands of them under one
+//! prefix, and every use scans that prefix. A scan notes long runs of them here.
+//!
+//! # What must stay true
+//! - No key exists in a span at any revision from the span's `since` on. A put splits its span before
+//!   its revision becomes visible, and a scan adds no span if a put came after the revision it read.
+//! - This is a cache. No result depends on what it holds.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::types::KeyRange;
+use crate::types::limits::KEY_BYTES_MAX;
+
+/// Most spans. Beyond it all are dropped, and scans find the useful ones again.
+const SPANS_MAX: usize = 1_024;
+/// A shorter run of deleted keys costs less to read than to skip.
+const RUN_KEYS_MIN: usize = 64;
+/// Sorts after every key.
+const AFTER_ALL: &[u8] = &[u8::MAX; KEY_BYTES_MAX + 1];
+
+/// The spans of one state.
+#[derive(Debug, Default)]
+pub(crate) struct DeletedSpans(Mutex<Spans>);
+
+#[derive(Debug, Default)]
+struct Spans {
+    /// By first key. They do not overlap.
+    by_start: BTreeMap<Bytes, Span>,
+    /// The main revision of the last put.
+    last_put: u64,
+}
+
+#[derive(Debug)]
+struct Span {
+    /// Exclusive.
+    end: Bytes,
+    since: u64,
+}
+
+impl Spans {
+    fn containing(&self, key: &[u8]) -> Option<(&Bytes, &Span)> {
+        let mut before = self.by_start.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
+        before.next_back().filter(|(_, span)| key < &span.end[..])
+    }
+
+    fn insert(&mut self, start: Bytes, span: Span) {
+        if self.by_start.len() >= SPANS_MAX {
+            self.by_start.clear();
+        }
+        if start < span.end {
+            self.by_start.insert(start, span);
+        }
+    }
+}
+
+impl DeletedSpans {
+    /// Notes that `key` exists from main revision `revision` on.
+    pub(crate) fn put(&self, key: &[u8], revision: u64) {
+        let mut spans = self.0.lock();
+        spans.last_put = revision;
+        let Some(start) = spans.containing(key).map(|(start, _)| start.clone()) else { return };
+        let Some(Span { end, since }) = spans.by_start.remove(&start) else { return };
+        spans.insert(start, Span { end: Bytes::copy_from_slice(key), since });
+        spans.insert([key, &[0]].concat().into(), Span { end, since });
+    }
+
+    /// Returns the start and the end of the first span in `range` that holds at revision `at`.
+    pub(crate) fn first_in(&self, range: &KeyRange, at: u64) -> Option<(Bytes, Bytes)> {
+        let spans = self.0.lock();
+        let inside = spans.by_start.range::<[u8], _>(range.bounds());
+        let mut all = spans.containing(&range.key).into_iter().chain(inside);
+        let (start, span) = all.find(|(_, span)| span.since <= at)?;
+        Some((start.max(&range.key).clone(), span.end.clone()))
+    }
+
+    fn add(&self, mut start: Bytes, end: &[u8], at: u64) {
+        let mut spans = self.0.lock();
+        if spans.last_put > at {
+            return;
+        }
+        let mut new = Span { end: Bytes::copy_from_slice(end), since: at };
+        start = spans.containing(&start).map_or(start.clone(), |(first, _)| first.clone());
+        let covered = spans.by_start.range(start.clone()..new.end.clone());
+        for first in covered.map(|(first, _)| first.clone()).collect::<Vec<_>>() {
+            if let Some(Span { end, since }) = spans.by_start.remove(&first) {
+                new = Span { end: end.max(new.end), since: since.max(new.since) };
+            }
+        }
+        spans.insert(start, new);
+    }
+}
+
+/// The deleted keys that a scan has passed since the last existing one.
+pub(crate) struct Run<'a> {
+    spans: &'a DeletedSpans,
+    at: u64,
+    start: Option<Bytes>,
+    /// A skipped span counts as almost enough, so that it grows by whatever is next to it.
+    keys: usize,
+}
+
+impl<'a> Run<'a> {
+    /// For a scan at main revision `at`.
+    pub(crate) fn new(spans: &'a DeletedSpans, at: u64) -> Self {
+        Self { spans, at, start: None, keys: 0 }
+    }
+
+    /// The scan has passed a deleted key.
+    pub(crate) fn pass(&mut self, key: &[u8]) {
+        self.start.get_or_insert_with(|| Bytes::copy_from_slice(key));
+        self.keys += 1;
+    }
+
+    /// The scan has skipped a span that begins with `start`.
+    pub(crate) fn skip(&mut self, start: &[u8]) {
+        self.pass(start);
+        self.keys += RUN_KEYS_MIN - 2;
+    }
+
+    /// The scan has come to an existing key.
+    pub(crate) fn end_before(&mut self, key: &[u8]) {
+        let is_long = std::mem::take(&mut self.keys) >= RUN_KEYS_MIN;
+        if let Some(start) = self.start.take().filter(|_| is_long) {
+            self.spans.add(start, key, self.at);
+        }
+    }
+
+    /// The scan has come to the end of `range`.
+    pub(crate) fn end_with(&mut self, range: &KeyRange) {
+        match range.bounds().1 {
+            Bound::Unbounded => self.end_before(AFTER_ALL),
+            Bound::Included(end) | Bound::Excluded(end) => self.end_before(end),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn scan_of_deleted(spans: &DeletedSpans, start: &str, end: &str, at: u64) {
+        let mut run = Run::new(spans, at);
+        (0..RUN_KEYS_MIN).for_each(|_| run.pass(start.as_bytes()));
+        run.end_before(end.as_bytes());
+    }
+
+    fn first(spans: &DeletedSpans, from: &'static str, at: u64) -> Option<(Bytes, Bytes)> {
+        spans.first_in(&KeyRange::from(from), at)
+    }
+
+    #[test]
+    fn a_span_holds_from_its_revision_until_a_put_splits_it() {
+        let spans = DeletedSpans::default();
+        scan_of_deleted(&spans, "b", "y", 5);
+        assert_eq!(first(&spans, "a", 4), None);
+        assert_eq!(first(&spans, "c", 5), Some(("c".into(), "y".into())));
+        spans.put(b"m", 6);
+        assert_eq!(first(&spans, "a", 6), Some(("b".into(), "m".into())));
+        assert_eq!(first(&spans, "m", 6), Some(("m\0".into(), "y".into())));
+        scan_of_deleted(&spans, "c", "x", 5);
+        assert_eq!(first(&spans, "a", 6), Some(("b".into(), "m".into())), "it missed the put");
+        scan_of_deleted(&spans, "c", "x", 7);
+        assert_eq!(first(&spans, "a", 7), Some(("b".into(), "y".into())));
+        assert_eq!(first(&spans, "a", 6), None);
+    }
+}

@@ -1,0 +1,71 @@
+//! Delays the removal of compacted history for readers that began before the compaction.
+//!
+//! A pin is only a request. What a reader may read is decided by its own view
+//! ([`View::reach_back`](crate::storage::state::View::reach_back)).
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::clock::monotonic;
+
+/// How long a pin holds without being renewed.
+const HOLD_MAX: Duration = Duration::from_secs(30);
+
+/// The pins of one state. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct HistoryPins(Arc<Mutex<Pins>>);
+
+#[derive(Debug, Default)]
+struct Pins {
+    next: u64,
+    /// The revision of each, and when it was last renewed.
+    held: HashMap<u64, (u64, Instant)>,
+}
+
+/// Keeps a revision stored until it is dropped.
+#[derive(Debug)]
+pub struct HistoryPin {
+    pins: HistoryPins,
+    id: u64,
+}
+
+impl HistoryPins {
+    /// Pins `revision` and all later ones.
+    pub fn pin(&self, revision: u64) -> HistoryPin {
+        let mut pins = self.0.lock();
+        let id = pins.next;
+        pins.next += 1;
+        pins.held.insert(id, (revision, monotonic()));
+        HistoryPin { pins: self.clone(), id }
+    }
+
+    /// Ends all pins, because the space is needed.
+    pub fn release_all(&self) {
+        self.0.lock().held.clear();
+    }
+
+    /// Returns up to which revision a history that is compacted at `compacted` may be removed.
+    pub(crate) fn limit(&self, compacted: u64) -> u64 {
+        let pins = self.0.lock();
+        let held = pins.held.values().filter(|(_, renewed)| renewed.elapsed() < HOLD_MAX);
+        held.fold(compacted, |limit, (revision, _)| limit.min(*revision))
+    }
+}
+
+impl HistoryPin {
+    /// Reports that the reader has made progress.
+    pub fn renew(&self) {
+        if let Some((_, renewed)) = self.pins.0.lock().held.get_mut(&self.id) {
+            *renewed = monotonic();
+        }
+    }
+}
+
+impl Drop for HistoryPin {
+    fn drop(&mut self) {
+        self.pins.0.lock().held.remove(&self.id);
+    }
+}
