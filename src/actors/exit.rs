@@ -16,7 +16,7 @@ pub enum ExitReason {
     #[error("storage failed: {0}; free space or replace the disk, then start the node again")]
     StorageFailed(String),
     /// Consensus stopped by itself.
-    #[error("consensus failed: {0}; start the node again, and report this if it recurs")]
+    #[error("consensus failed: {0}; restart the node, and report this if it recurs")]
     ConsensusFailed(String),
     /// An actor failed more often than its budget allows. The budget of the supervisor's own tasks is 0.
     #[error("actor {actor} failed too often: {reason}; start the node again")]
@@ -36,15 +36,15 @@ pub enum ExitReason {
     #[error("{0}")]
     NotRecognised(String),
     /// The node did not become a member.
-    #[error("the join failed: {0}; what was received is discarded, start the node again to retry")]
+    #[error("the join failed: {0}; the received data is discarded, restart the node to retry")]
     JoinFailed(String),
     /// The node's state is not to be trusted. Started again it repairs itself from its peers.
     #[error("this node does not trust its state: {0}; it repairs itself from its peers")]
     Distrusted(String),
     /// The node was given another cluster's key file.
     #[error(
-        "the secrets in the state were sealed under another cluster key; start the node with the \
-         --cluster-key file of the cluster that its data is of"
+        "the stored secrets were encrypted with another cluster key; start the node with the \
+         --cluster-key file of the cluster that its data belongs to"
     )]
     OtherClusterKey,
 }

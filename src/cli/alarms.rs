@@ -12,7 +12,7 @@ use crate::types::NodeStatus;
 /// What to do about alarms.
 #[derive(Debug, Subcommand)]
 pub(super) enum AlarmCommand {
-    /// What is wrong at each endpoint, until it is mended
+    /// List the active alarms of each endpoint
     List,
 }
 
@@ -41,7 +41,7 @@ fn alarms(status: &NodeStatus) -> Vec<AlarmJson<'_>> {
     let space = status.space;
     let no_space = space.is_full.then(|| {
         let (used, limit) = (space.used_bytes, space.limit_bytes);
-        alarm("NoSpace", format!("{used} of {limit} bytes are used, and no member takes more"))
+        alarm("NoSpace", format!("{used} of {limit} bytes used; writes that add data are refused"))
     });
     let untrusted =
         status.untrusted.iter().map(|reason| alarm("Untrusted", reason.name().to_owned()));

@@ -35,7 +35,7 @@ use super::watch::WatchArguments;
 
 /// A strongly consistent, replicated key-value store.
 ///
-/// Exit codes: 0 done, 1 failed, 2 wrong usage, 3 outcome unknown.
+/// Exit codes: 0 success, 1 failure, 2 usage error, 3 outcome unknown.
 #[derive(Debug, Parser)]
 #[command(name = "chainfire", version, max_term_width = 100)]
 pub(super) struct Arguments {
@@ -51,29 +51,29 @@ pub(super) enum Command {
     /// Run a node
     #[cfg(feature = "server")]
     Serve(Box<ServeArguments>),
-    /// Make the keys of a new cluster: one file for its nodes, one for its root user
+    /// Generate the cluster key and the root credentials of a new cluster
     #[cfg(feature = "server")]
     Keygen(KeygenArguments),
-    /// Look at what the nodes have written down of changes
+    /// Verify the audit log
     #[cfg(feature = "server")]
     Audit {
         /// What to do with it
         #[command(subcommand)]
         command: AuditCommand,
     },
-    /// Make a link that reads one key until it expires
+    /// Create a presigned URL that reads one key
     Presign(PresignArguments),
-    /// Write a completion script for a shell
+    /// Print a shell completion script
     Completion {
-        /// Which shell
+        /// The shell
         shell: Shell,
     },
-    /// Write the manual pages of all commands
+    /// Generate man pages for all commands
     Manual {
-        /// The directory that they are written to
+        /// The output directory
         directory: PathBuf,
     },
-    /// Write the version of this program
+    /// Print the version
     Version,
     /// What needs the nodes of a cluster
     #[command(flatten)]
@@ -83,108 +83,108 @@ pub(super) enum Command {
 /// What to do with a cluster.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Store a value under a key
+    /// Set the value of a key
     Put(PutArguments),
-    /// Read a key or a range of keys
+    /// Get a key or a range of keys
     Get(GetArguments),
     /// Delete a key or a range of keys
     Del(DeleteArguments),
-    /// Compare, then do one thing or the other, atomically
+    /// Run a transaction read from standard input
     Txn(TxnArguments),
-    /// Tell of every change of a key or a range of keys
+    /// Watch a key or a range of keys for changes
     Watch(WatchArguments),
-    /// Grant leases, keep them alive, and end them
+    /// Grant, renew and revoke leases
     Lease {
         /// What to do with leases
         #[command(subcommand)]
         command: LeaseCommand,
     },
-    /// Hold a lock, alone or while a command runs
+    /// Acquire a lock, and optionally run a command under it
     Lock(LockArguments),
-    /// Lead an election, or watch who leads
+    /// Campaign in an election, or observe its leader
     Elect(ElectArguments),
-    /// Forget the history before a revision
+    /// Discard the history before a revision
     #[command(alias = "compaction")]
     Compact(CompactArguments),
-    /// Write every pair as lines of JSON, all at one revision
+    /// Export keys and values as JSON lines, at one revision
     Export(ExportArguments),
-    /// Store the pairs of an export, or move in from etcd
+    /// Import an export file, or migrate from etcd
     Import(Box<ImportArguments>),
-    /// Ask each endpoint how its node is
+    /// Show the status of each endpoint
     Status(StatusArguments),
-    /// Show how the cluster is, on the whole terminal, until q
+    /// Monitor the cluster in a full-screen view
     Top,
-    /// Look for trouble in the cluster and on this machine, and say what to do
+    /// Diagnose problems in the cluster and on this machine
     Doctor(DoctorArguments),
-    /// The same as 'status', as etcdctl has it
+    /// Check endpoints, as 'etcdctl endpoint' does
     #[command(hide = true)]
     Endpoint {
         /// What to ask
         #[command(subcommand)]
         command: EndpointCommand,
     },
-    /// Give free room of the database back to the disk of each endpoint
+    /// Reclaim unused disk space
     #[command(alias = "defrag")]
     Defragment,
-    /// Look at what an operator must act on
+    /// List active alarms
     Alarm {
         /// What to do with alarms
         #[command(subcommand)]
         command: AlarmCommand,
     },
-    /// Look at the cluster's members, and change who is one
+    /// List, add and remove members
     Member {
         /// What to do with them
         #[command(subcommand)]
         command: MemberCommand,
     },
-    /// Look at users, and change who may do what
+    /// Manage users and their roles
     User {
         /// What to do with users
         #[command(subcommand)]
         command: UserCommand,
     },
-    /// Look at roles, and change what they grant
+    /// Manage roles and their permissions
     Role {
         /// What to do with roles
         #[command(subcommand)]
         command: RoleCommand,
     },
-    /// Look at access keys, make and retire them
+    /// Manage access keys
     Key {
         /// What to do with keys
         #[command(subcommand)]
         command: KeyCommand,
     },
-    /// Open the console in the browser, signed in for a while
+    /// Open the web console with a temporary session
     Ui(UiArguments),
-    /// Say which user signs, with which key and roles
+    /// Show the current user, access key and roles
     Whoami,
-    /// Back the whole store up, and make data directories from backups
+    /// Save, verify and restore snapshots
     #[cfg(feature = "server")]
     Snapshot {
         /// What to do with snapshots
         #[command(subcommand)]
         command: SnapshotCommand,
     },
-    /// Look at the nodes that join
+    /// Show the progress of joining nodes
     Join {
         /// What to do
         #[command(subcommand)]
         command: JoinCommand,
     },
-    /// Give leadership to another voter
+    /// Transfer leadership to another voter
     MoveLeader {
-        /// The voter's id or name; left out, the one with the longest log
+        /// The voter's ID or name [default: the voter with the longest log]
         to: Option<String>,
     },
-    /// End an upgrade of the cluster
+    /// Finish a rolling upgrade
     Upgrade {
         /// What to do
         #[command(subcommand)]
         command: UpgradeCommand,
     },
-    /// Measure operations a second and their latency
+    /// Measure throughput and latency
     Bench(BenchArguments),
 }
 

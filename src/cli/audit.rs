@@ -13,9 +13,9 @@ use crate::service::audit::chain::Follower;
 /// `audit`.
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {
-    /// Check that no line of changes was changed or removed
+    /// Verify the hash chain: detect modified or removed records
     Verify {
-        /// The files, the oldest first: audit.log.1 audit.log
+        /// The audit log files, oldest first: audit.log.1 audit.log
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
     },
@@ -36,6 +36,6 @@ pub(super) fn run(command: &AuditCommand, terminal: &mut Terminal) -> Result<(),
         terminal.line(format!("{unchained} lines precede the hash chain and are not verified"))?;
     }
     let (lines, last) = follower.end();
-    terminal.line(format!("{lines} lines, unbroken; the last one is {last}"))?;
+    terminal.line(format!("{lines} lines verified; the last hash is {last}"))?;
     Ok(terminal.flush()?)
 }

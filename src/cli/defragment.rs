@@ -27,7 +27,7 @@ pub(super) async fn run(global: &Global, terminal: &mut Terminal) -> Result<(), 
             terminal.json(&DefragmentedJson { endpoint, name, before_bytes, after_bytes })?;
         } else {
             let (before, after) = (done.before_bytes, done.after_bytes);
-            terminal.line(format!("{endpoint} ({name}): {before} bytes before, {after} now"))?;
+            terminal.line(format!("{endpoint} ({name}): {before} bytes before, {after} after"))?;
         }
         terminal.flush()?;
     }

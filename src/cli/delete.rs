@@ -15,7 +15,7 @@ use super::terminal::{Progress, Terminal};
 pub(super) struct DeleteArguments {
     #[command(flatten)]
     pub(super) keys: KeyArguments,
-    /// Write the deleted pairs as well
+    /// Also print the deleted keys and values
     #[arg(long)]
     pub(super) prev_kv: bool,
 }

@@ -17,11 +17,11 @@ use crate::types::KeyValue;
 /// What to ask the endpoints.
 #[derive(Debug, Subcommand)]
 pub(super) enum EndpointCommand {
-    /// Whether each endpoint serves a linearizable read
+    /// Check that each endpoint serves a linearizable read
     Health,
-    /// The same as 'status'
+    /// Show the status of each endpoint, like 'chainfire status'
     Status(StatusArguments),
-    /// A hash of all pairs of each endpoint, at the same revision; fails when they differ
+    /// Hash each endpoint's keys and values at one revision; fail if the hashes differ
     Hashkv,
 }
 

@@ -29,7 +29,7 @@ pub(super) enum CommandError {
     #[error(transparent)]
     KeyFile(#[from] KeyFileError),
     /// Standard input or output, or the runtime, failed.
-    #[error("input or output failed: {0}; check what the command reads from and writes to")]
+    #[error("I/O error: {0}; check the command's input and output")]
     Stream(#[from] io::Error),
     /// A file failed.
     #[error("{}: {source}; check the path and its permissions", path.display())]
@@ -40,7 +40,10 @@ pub(super) enum CommandError {
         source: io::Error,
     },
     /// There is a file already, and nobody said that it may be replaced.
-    #[error("{} exists; give another name, or --force to replace it", path.display())]
+    #[error(
+        "{} already exists; choose another name, or use --force to overwrite it",
+        path.display()
+    )]
     Exists {
         /// Which.
         path: PathBuf,
@@ -63,7 +66,8 @@ pub(super) enum CommandError {
     },
     /// An import stopped on the way.
     #[error(
-        "{source}; {written} pairs were imported; correct the cause and import again, which overwrites them with the same values"
+        "{source}; {written} keys were imported; fix the cause and import again, which overwrites \
+         them with the same values"
     )]
     Import {
         /// Pairs acknowledged.
@@ -77,7 +81,8 @@ pub(super) enum CommandError {
     Etcd(String),
     /// Some endpoints said nothing.
     #[error(
-        "{missing} of {all} endpoints did not answer: {reason}; check that the nodes run and --endpoints names them"
+        "{missing} of {all} endpoints did not answer: {reason}; check that the nodes run and \
+         --endpoints names them"
     )]
     Unreachable {
         /// How many.
@@ -97,7 +102,8 @@ pub(super) enum CommandError {
     },
     /// Nodes hold different pairs.
     #[error(
-        "the endpoints differ at revision {revision}; see 'Members whose states differ' in the guide"
+        "the endpoints differ at revision {revision}; see 'Members whose states differ' in \
+         docs/operations/repair.md"
     )]
     Differ {
         /// Where they were compared.
@@ -127,17 +133,17 @@ pub(super) enum CommandError {
     Restore(#[from] crate::node::RestoreError),
     /// A sorted range that does not fit one answer.
     #[error(
-        "the range does not fit one answer in this order; give --limit, or leave --sort-by and --order out"
+        "the sorted range does not fit in one response; use --limit, or omit --sort-by and --order"
     )]
     TooLongToSort,
     /// A command that ran under a lock or for a change failed itself.
-    #[error("the command ended with status {code}")]
+    #[error("the command exited with status {code}")]
     Child {
         /// Its exit code.
         code: u8,
     },
     /// A command could not be run.
-    #[error("cannot run {command}: {source}; check its name and what is passed to it")]
+    #[error("cannot run {command}: {source}; check its name and arguments")]
     Spawn {
         /// Its name.
         command: String,
@@ -208,7 +214,7 @@ impl CommandError {
 fn no_quorum(answering: usize, all: usize) -> String {
     if answering > all / 2 {
         return format!(
-            "no leader: {answering} of {all} voters answer, and an election is under way; try again"
+            "no leader: {answering} of {all} voters reachable, election in progress; try again"
         );
     }
     format!(
@@ -240,7 +246,7 @@ fn next_step(error: &Error) -> &'static str {
         }
         Failure::PermissionDenied { .. } => "; ask for the permission or use another user",
         Failure::Operation(error) => match error {
-            OperationError::FutureRevision { .. } => "; leave --rev out to read the current one",
+            OperationError::FutureRevision { .. } => "; omit --rev to read the current revision",
             OperationError::Compacted { .. } => "; read at that revision or a later one",
             OperationError::KeyNotFound => "; put it with a value first",
             OperationError::LeaseNotFound { .. } => "; grant the lease first",
@@ -248,11 +254,11 @@ fn next_step(error: &Error) -> &'static str {
             OperationError::RequestTooLarge { .. } | OperationError::TooManyOperations { .. } => {
                 "; split it"
             }
-            OperationError::NestedTooDeep { .. } => "; nest less",
+            OperationError::NestedTooDeep { .. } => "; reduce the nesting",
             _ => "",
         },
         Failure::Invalid { .. } => "; change the request",
-        Failure::LeaseLost => "; begin again if it is still needed",
+        Failure::LeaseLost => "; acquire a new lease or lock if it is still needed",
         Failure::Refused { .. } | Failure::NoSpace(_) | Failure::WatchEnded(_) => "",
         Failure::Overloaded | Failure::NoEndpoint | Failure::InvalidEndpoint { .. } => "",
     }

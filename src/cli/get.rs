@@ -18,46 +18,46 @@ use crate::types::{KeyValue, OperationError, RangeResponse, SortOrder, SortTarge
 pub(super) struct GetArguments {
     #[command(flatten)]
     pub(super) keys: KeyArguments,
-    /// Most pairs to answer; 0 = no limit
+    /// Maximum number of keys; 0 = no limit
     #[arg(long, default_value_t = 0, value_name = "PAIRS")]
     pub(super) limit: u64,
     /// Read at this revision; 0 = the current one
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub(super) rev: u64,
-    /// Order by this
+    /// Sort by this field
     #[arg(long, value_enum, ignore_case = true, value_name = "FIELD")]
     pub(super) sort_by: Option<SortBy>,
-    /// The direction of the order
+    /// Sort order
     #[arg(long, value_enum, ignore_case = true, value_name = "DIRECTION")]
     pub(super) order: Option<Order>,
-    /// Leave the values out
+    /// Print only the keys
     #[arg(long)]
     pub(super) keys_only: bool,
-    /// Answer the number of keys alone
+    /// Print only the number of keys
     #[arg(long, conflicts_with = "keys_only")]
     pub(super) count_only: bool,
-    /// Write the values alone
+    /// Print only the values
     #[arg(long, alias = "print-value-only", conflicts_with_all = ["keys_only", "count_only"])]
     pub(super) value_only: bool,
-    /// Answer what the asked node knows, without asking the leader; may be stale
+    /// Read from the node's local state, without contacting the leader; may be stale
     #[arg(long)]
     pub(super) serializable: bool,
-    /// The same in etcdctl's words: l asks the leader, s does not
+    /// Read consistency, as in etcdctl
     #[arg(long, value_enum, hide = true, conflicts_with = "serializable")]
     pub(super) consistency: Option<Consistency>,
-    /// Write keys and values as hexadecimal digits
+    /// Print keys and values in hexadecimal
     #[arg(long)]
     pub(super) hex: bool,
-    /// Only pairs last changed at this revision or later
+    /// Only keys last modified at or after this revision
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub(super) min_mod_rev: u64,
-    /// Only pairs last changed at this revision or earlier
+    /// Only keys last modified at or before this revision
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub(super) max_mod_rev: u64,
-    /// Only pairs created at this revision or later
+    /// Only keys created at or after this revision
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub(super) min_create_rev: u64,
-    /// Only pairs created at this revision or earlier
+    /// Only keys created at or before this revision
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub(super) max_create_rev: u64,
 }
@@ -78,9 +78,9 @@ pub(super) enum SortBy {
     Key,
     /// The number of puts since creation
     Version,
-    /// The revision of creation
+    /// The create revision
     Create,
-    /// The revision of the last change
+    /// The modification revision
     #[value(alias = "mod")]
     Modify,
     /// The value
@@ -90,10 +90,10 @@ pub(super) enum SortBy {
 /// The directions of an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Order {
-    /// Smallest first
+    /// Ascending
     #[value(alias = "ascending")]
     Ascend,
-    /// Largest first
+    /// Descending
     #[value(alias = "descending")]
     Descend,
 }

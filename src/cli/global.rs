@@ -15,9 +15,9 @@ const NO_CREDENTIALS: &str = "none";
 
 /// What every command takes.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Options of every command")]
+#[command(next_help_heading = "Global options")]
 pub(super) struct Global {
-    /// Client addresses of the cluster's nodes, each HOST:PORT; any of them does
+    /// Client addresses of one or more nodes, each HOST:PORT
     #[arg(
         long,
         global = true,
@@ -27,13 +27,13 @@ pub(super) struct Global {
         default_value = DEFAULT_ENDPOINT
     )]
     pub(super) endpoints: Vec<String>,
-    /// The file with the access key to sign with; 'none' does not sign, for nodes that run
-    /// without authentication
+    /// Credentials file with the access key that signs requests; 'none' for nodes that run without
+    /// authentication
     #[arg(long, global = true, env = "CHAINFIRE_CREDENTIALS", value_name = "FILE")]
     pub(super) credentials: Option<PathBuf>,
     #[command(flatten)]
     pub(super) tls: TlsArguments,
-    /// How long one request may take, retries included: 500ms, 10s, 2m
+    /// Timeout of one request, including retries: 500ms, 10s, 2m
     #[arg(
         long,
         global = true,
@@ -43,7 +43,7 @@ pub(super) struct Global {
         value_parser = duration
     )]
     pub(super) timeout: Duration,
-    /// How to write the answer
+    /// Output format
     #[arg(
         short,
         long,
@@ -60,13 +60,13 @@ pub(super) struct Global {
 /// How to write an answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum OutputFormat {
-    /// For people: keys and values as the bytes they are
+    /// Human-readable; keys and values as raw bytes
     #[default]
     #[value(alias = "simple", alias = "table")]
     Text,
-    /// For programs: one JSON object, keys and values in base64
+    /// JSON; keys and values in base64
     Json,
-    /// What is in the JSON object, one line for each field
+    /// The JSON fields, one per line
     Fields,
 }
 
@@ -130,6 +130,6 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let milliseconds = number.parse().ok().and_then(|number: u64| number.checked_mul(unit_ms));
     match milliseconds {
         Some(milliseconds) if milliseconds > 0 => Ok(Duration::from_millis(milliseconds)),
-        _ => Err("write a number above 0 and a unit: 500ms, 10s, 2m".to_owned()),
+        _ => Err("expected a positive number and a unit: 500ms, 10s, 2m".to_owned()),
     }
 }

@@ -5,7 +5,7 @@ use clap::Args;
 /// The HTTP address of a node.
 #[derive(Clone, Debug, Args)]
 pub(super) struct HttpPlace {
-    /// The node's HTTP address, as whoever follows the link will write it
+    /// The node's HTTP address, as it appears in the URL
     #[arg(
         long,
         env = "CHAINFIRE_HTTP_ENDPOINT",
@@ -13,7 +13,7 @@ pub(super) struct HttpPlace {
         default_value = "127.0.0.1:4603"
     )]
     pub(super) http_endpoint: String,
-    /// Write https:// before it
+    /// Use https:// in the URL
     #[arg(long)]
     https: bool,
 }

@@ -17,19 +17,19 @@ use crate::entropy;
 pub(super) struct KeygenArguments {
     #[command(subcommand)]
     command: Option<KeygenCommand>,
-    /// Write the two files into this directory, which is made when it is missing
+    /// Directory for the cluster key and the root credentials; created if missing
     #[arg(long, value_name = "DIR", required = true)]
     out: Option<PathBuf>,
-    /// The cluster's name: what clients sign for as the region
+    /// Cluster name, which clients use as the signing region
     #[arg(long, value_name = "NAME", default_value = DEFAULT_CLUSTER_NAME)]
     cluster_name: String,
 }
 
 #[derive(Clone, Debug, Subcommand)]
 enum KeygenCommand {
-    /// Take the next of three steps to replace the keys of a running cluster
+    /// Perform the next of the three steps of a cluster key rotation
     Rotate {
-        /// The cluster's key file
+        /// The cluster key file
         file: PathBuf,
     },
 }
@@ -42,7 +42,7 @@ pub(super) fn run(
     match (&arguments.command, &arguments.out) {
         (Some(KeygenCommand::Rotate { file }), _) => rotate(file, terminal),
         (None, Some(out)) => make(out, &arguments.cluster_name, terminal),
-        (None, None) => Err(CommandError::Usage("give --out DIR".to_owned())),
+        (None, None) => Err(CommandError::Usage("--out DIR is required".to_owned())),
     }
 }
 
@@ -50,7 +50,7 @@ pub(super) fn run(
 fn make(out: &Path, cluster_name: &str, terminal: &mut Terminal) -> Result<(), CommandError> {
     if !is_cluster_name(cluster_name) {
         return Err(CommandError::Usage(
-            "a cluster's name is lower-case letters, digits and dashes, at most 64".to_owned(),
+            "invalid cluster name; use at most 64 lower-case letters, digits and dashes".to_owned(),
         ));
     }
     let file = |source| CommandError::File { path: out.to_owned(), source };
@@ -76,10 +76,8 @@ fn rotate(file: &Path, terminal: &mut Terminal) -> Result<(), CommandError> {
         RotationStep::Finished => "step 3 of 3: the old keys are no longer accepted",
     };
     terminal.line(done)?;
-    terminal.line(format!(
-        "copy {} to every node and restart them, one after the other",
-        file.display()
-    ))?;
+    terminal
+        .line(format!("copy {} to every node and restart them, one at a time", file.display()))?;
     let next = match step {
         RotationStep::Announced => "then run this command again",
         RotationStep::Switched => {

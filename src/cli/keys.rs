@@ -15,10 +15,10 @@ pub(super) struct KeyArguments {
     /// The end of a range that starts at KEY, exclusive
     #[arg(conflicts_with_all = ["prefix", "from_key"])]
     range_end: Option<OsString>,
-    /// Every key that starts with KEY
+    /// Select all keys that start with KEY
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t, default_missing_value = "true")]
     prefix: bool,
-    /// Every key that is KEY or comes after it
+    /// Select all keys greater than or equal to KEY
     #[arg(long, conflicts_with = "prefix")]
     from_key: bool,
 }

@@ -21,34 +21,34 @@ const RENEWALS: u32 = 3;
 pub(super) enum LeaseCommand {
     /// Grant a lease
     Grant {
-        /// For how long it lives after each renewal: 60, 30s, 5m
+        /// Time to live (TTL): 60, 30s, 5m
         #[arg(value_parser = duration)]
         ttl: Duration,
     },
-    /// End a lease, and delete the keys attached to it
+    /// Revoke a lease and delete its keys
     Revoke {
-        /// The lease
+        /// The lease ID, in hexadecimal
         #[arg(value_parser = lease_id)]
         lease: LeaseId,
     },
-    /// Say how long a lease still lives
+    /// Show the remaining TTL of a lease
     #[command(name = "timetolive")]
     TimeToLive {
-        /// The lease
+        /// The lease ID, in hexadecimal
         #[arg(value_parser = lease_id)]
         lease: LeaseId,
-        /// Name the keys attached to it as well
+        /// Also list the attached keys
         #[arg(long)]
         keys: bool,
     },
-    /// List every lease
+    /// List all leases
     List,
     /// Keep a lease alive until interrupted
     KeepAlive {
-        /// The lease
+        /// The lease ID, in hexadecimal
         #[arg(value_parser = lease_id)]
         lease: LeaseId,
-        /// Renew it once
+        /// Renew the lease once and exit
         #[arg(long)]
         once: bool,
     },
@@ -58,7 +58,7 @@ pub(super) enum LeaseCommand {
 pub(super) fn lease_id(text: &str) -> Result<LeaseId, String> {
     match LeaseId::from_str_radix(text, 16) {
         Ok(lease) if lease > 0 => Ok(lease),
-        _ => Err("write the lease as 'lease grant' names it, in hexadecimal".to_owned()),
+        _ => Err("expected a hexadecimal lease ID, as printed by 'lease grant'".to_owned()),
     }
 }
 

@@ -27,10 +27,10 @@ const FILTER_BYTES_MAX: usize = 4_096;
 /// How a log line is written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text
     #[default]
     Text,
-    /// For machines: one JSON object a line.
+    /// One JSON object per line
     Json,
 }
 
@@ -39,7 +39,7 @@ pub enum LogFormat {
 pub enum LoggingError {
     /// The filter is not one.
     #[error(
-        "{FILTER_VARIABLE}, or log in the configuration, is no log filter: {reason}; write for example \
+        "invalid log filter in {FILTER_VARIABLE} or the log setting: {reason}; use for example \
          info,openraft=warn"
     )]
     InvalidFilter {
@@ -47,7 +47,7 @@ pub enum LoggingError {
         reason: String,
     },
     /// Somebody set up logging before.
-    #[error("logging was set up twice in one process")]
+    #[error("logging was initialized twice in one process")]
     Twice(#[from] TryInitError),
 }
 
@@ -90,7 +90,7 @@ pub fn init(filter: Option<&str>, format: LogFormat) -> Result<LogFilter, Loggin
 fn parse_filter(filter: Option<&str>) -> Result<EnvFilter, LoggingError> {
     let text = filter.filter(|text| !text.trim().is_empty()).unwrap_or(DEFAULT_FILTER);
     if text.len() > FILTER_BYTES_MAX {
-        let reason = format!("it has more than {FILTER_BYTES_MAX} bytes");
+        let reason = format!("it exceeds {FILTER_BYTES_MAX} bytes");
         return Err(LoggingError::InvalidFilter { reason });
     }
     let quiet = format!("{text},{TARPC}=off");

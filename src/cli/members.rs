@@ -14,54 +14,54 @@ use crate::types::{JoinStatus, JoinTarget, Member, NodeId};
 /// What to do with members.
 #[derive(Debug, Subcommand)]
 pub(super) enum MemberCommand {
-    /// List the members, and the nodes that join
+    /// List the members and the joining nodes
     List,
-    /// Add a node that took a snapshot (serve --bootstrap-from) and waits
+    /// Add a node that was started with 'serve --bootstrap-from'
     Add {
-        /// The node's id, name or peer address
+        /// The node's ID, name or peer address
         node: String,
         /// Add it as a learner, which does not vote
         #[arg(long)]
         learner: bool,
     },
-    /// Announce a node that is going to join, and give it an id
+    /// Register a node before it joins, and assign its ID
     Expect {
-        /// Where the other nodes are going to reach it
+        /// The node's peer address
         #[arg(value_name = "HOST:PORT")]
         peer_addr: String,
-        /// It becomes a learner, whatever it asks for
+        /// Add it as a learner, even if it asks to be a voter
         #[arg(long)]
         learner: bool,
     },
-    /// Call off the join of a node
+    /// Cancel a node's join
     Cancel {
-        /// The node's id or name
+        /// The node's ID or name
         node: String,
     },
-    /// Make a learner a voter
+    /// Promote a learner to voter
     Promote(MemberChange),
-    /// Make a voter a learner
+    /// Demote a voter to learner
     Demote(MemberChange),
-    /// Make a member leave; a leader hands over first
+    /// Remove a member; a leader transfers leadership first
     Remove(MemberChange),
-    /// Make a learner a voter in the place of a member that leaves, in one change
+    /// Replace a member with a learner, in one membership change
     Replace {
-        /// The id or name of the member that leaves
+        /// The ID or name of the member to remove
         old: String,
-        /// The learner's id or name
+        /// The ID or name of the learner to promote
         new: String,
-        /// Also when too few of the voters afterwards are alive
+        /// Proceed even if the cluster would lose quorum
         #[arg(long)]
         force: bool,
     },
-    /// Change where a member is reached
+    /// Update a member's addresses
     Update {
-        /// The member's id or name
+        /// The member's ID or name
         node: String,
-        /// Where the other nodes reach it
+        /// The new peer address
         #[arg(long, value_name = "HOST:PORT", required_unless_present = "client_addr")]
         peer_addr: Option<String>,
-        /// Where clients reach it
+        /// The new client address
         #[arg(long, value_name = "HOST:PORT")]
         client_addr: Option<String>,
     },
@@ -70,9 +70,9 @@ pub(super) enum MemberCommand {
 /// A change of one member's part.
 #[derive(Clone, Debug, Args)]
 pub(super) struct MemberChange {
-    /// The member's id or name
+    /// The member's ID or name
     pub(super) node: String,
-    /// Also when too few of the voters afterwards are alive
+    /// Proceed even if the cluster would lose quorum
     #[arg(long)]
     pub(super) force: bool,
 }
@@ -80,7 +80,7 @@ pub(super) struct MemberChange {
 /// What to do about joins.
 #[derive(Debug, Subcommand)]
 pub(super) enum JoinCommand {
-    /// How far each join is
+    /// Show the progress of each join
     Status,
 }
 
@@ -148,7 +148,8 @@ pub(super) async fn finish_upgrade(
             format!("member {} runs an older release; upgrade every member first", old.name);
         return Err(Error::Failed(Failure::Refused { reason }).into());
     }
-    change(global, cluster.finish_upgrade(), "leads, and the upgrade is finished", terminal).await
+    change(global, cluster.finish_upgrade(), "is the leader; the upgrade is finished", terminal)
+        .await
 }
 
 /// Gives leadership to another voter.
@@ -158,7 +159,7 @@ pub(super) async fn move_leader(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let cluster = global.client_for_one()?.connect().await?.cluster();
-    change(global, cluster.move_leader(to), "leads", terminal).await
+    change(global, cluster.move_leader(to), "is the leader", terminal).await
 }
 
 async fn change(
@@ -211,8 +212,8 @@ pub(super) async fn join_status(
             "peer address",
             "phase",
             "source",
-            "bytes",
-            "of",
+            "bytes sent",
+            "total",
             "bytes/s",
             "lag",
             "seconds",

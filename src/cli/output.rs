@@ -41,7 +41,7 @@ impl Output {
     pub(super) fn new(path: &Path, force: bool) -> Result<Self, CommandError> {
         let failed = |source| CommandError::File { path: path.to_owned(), source };
         if path.file_name().is_none() {
-            return Err(CommandError::Usage("the file needs a name".to_owned()));
+            return Err(CommandError::Usage("the output path has no file name".to_owned()));
         }
         match fs::symlink_metadata(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -147,7 +147,7 @@ pub(super) fn open_collected(path: &Path) -> io::Result<File> {
         opened => return opened,
     }
     if !fs::symlink_metadata(path)?.is_file() {
-        return Err(io::Error::new(io::ErrorKind::AlreadyExists, "it is no plain file; remove it"));
+        return Err(io::Error::new(io::ErrorKind::AlreadyExists, "not a regular file; remove it"));
     }
     OpenOptions::new().append(true).open(path)
 }

@@ -21,7 +21,7 @@ const EXPIRES_MAX: Duration = Duration::from_secs(604_800);
 pub(super) struct PresignArguments {
     /// The key
     key: OsString,
-    /// How long the link is good for: 30s, 15m, 1h, at most 168h
+    /// Time until the URL expires: 30s, 15m, 1h, at most 168h
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
     expires: Duration,
     #[command(flatten)]
@@ -42,11 +42,11 @@ pub(super) fn run(
 ) -> Result<(), CommandError> {
     let seconds = arguments.expires.as_secs();
     if seconds == 0 || arguments.expires > EXPIRES_MAX {
-        return Err(CommandError::Usage("a link is good for 1s to 168h".to_owned()));
+        return Err(CommandError::Usage("--expires must be between 1s and 168h".to_owned()));
     }
     let key = from_argument(arguments.key);
     if key.is_empty() {
-        return Err(CommandError::Usage("the key is empty; name one".to_owned()));
+        return Err(CommandError::Usage("the key is empty; specify a key".to_owned()));
     }
     let credentials =
         Credentials::find(global.credentials.as_deref(), |name| std::env::var_os(name))?;

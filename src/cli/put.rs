@@ -20,19 +20,19 @@ use crate::types::{LeaseId, OperationError};
 pub(super) struct PutArguments {
     /// The key
     pub(super) key: OsString,
-    /// The value; read from standard input when left out, which must not be empty then. Write
-    /// `put -- KEY VALUE` when one begins with a dash
+    /// The value; if omitted, it is read from standard input, which must not be empty. Use `put --
+    /// KEY VALUE` if either begins with a dash
     pub(super) value: Option<OsString>,
-    /// Attach the key to this lease, as 'lease grant' names it
+    /// Attach the key to this lease (hexadecimal ID)
     #[arg(long, value_name = "LEASE", value_parser = lease_id, conflicts_with = "ignore_lease")]
     pub(super) lease: Option<LeaseId>,
-    /// Write the previous pair as well
+    /// Also print the previous key and value
     #[arg(long)]
     pub(super) prev_kv: bool,
-    /// Keep the key's value, for instance to detach its lease; the key must exist
+    /// Keep the current value, for example to detach the lease; the key must exist
     #[arg(long, conflicts_with = "value")]
     pub(super) ignore_value: bool,
-    /// Keep the key's lease; the key must exist
+    /// Keep the current lease; the key must exist
     #[arg(long)]
     pub(super) ignore_lease: bool,
 }

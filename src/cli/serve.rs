@@ -20,45 +20,45 @@ pub(super) struct ServeArguments {
     /// Read the configuration from this TOML file
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Keep the data in this directory [default: ./chainfire-data]
+    /// Data directory [default: ./chainfire-data]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The node's name, unique in its cluster [default: default]
+    /// Node name, unique in the cluster [default: default]
     #[arg(long)]
     name: Option<String>,
-    /// Where clients connect [default: 127.0.0.1:4601]
+    /// Listen address for clients [default: 127.0.0.1:4601]
     #[arg(long, value_name = "ADDR")]
     listen_client: Option<SocketAddr>,
-    /// Where the other nodes connect [default: 127.0.0.1:4602]
+    /// Listen address for peers [default: 127.0.0.1:4602]
     #[arg(long, value_name = "ADDR")]
     listen_peer: Option<SocketAddr>,
-    /// Where the HTTP gateway, metrics and probes are served [default: 127.0.0.1:4603]
+    /// Listen address for the HTTP gateway, metrics and probes [default: 127.0.0.1:4603]
     #[arg(long, value_name = "ADDR")]
     listen_http: Option<SocketAddr>,
-    /// Where etcd's clients connect: an address, or off [default: 127.0.0.1:2379, if it is free]
+    /// Listen address for etcd clients, or 'off' [default: 127.0.0.1:2379, if it is free]
     #[arg(long, value_name = "ADDR")]
     listen_etcd: Option<ListenEtcd>,
-    /// Where metrics and probes have a port of their own: an address, or off
-    /// [default: 127.0.0.1:4604, if it is free]
+    /// Separate listen address for metrics and probes, or 'off' [default: 127.0.0.1:4604, if it is
+    /// free]
     #[arg(long, value_name = "ADDR")]
     listen_metrics: Option<ListenMetrics>,
-    /// What clients are told to connect to [default: the client listener's address]
+    /// Address to advertise to clients [default: the client listen address]
     #[arg(long, value_name = "ADDR")]
     advertise_client: Option<String>,
-    /// What the other nodes are told to connect to [default: the peer listener's address]
+    /// Address to advertise to peers [default: the peer listen address]
     #[arg(long, value_name = "ADDR")]
     advertise_peer: Option<String>,
-    /// What clients of the HTTP gateway connect to, and so sign as the host header, beside the
-    /// listener's address
+    /// Address that HTTP clients connect to and sign as the Host header, in addition to the listen
+    /// address
     #[arg(long, value_name = "ADDR")]
     advertise_http: Option<String>,
-    /// What etcd's clients are told to connect to [default: the address of their listener]
+    /// Address to advertise to etcd clients [default: the etcd listen address]
     #[arg(long, value_name = "ADDR")]
     advertise_etcd: Option<String>,
-    /// The members a new cluster starts with, this node among them [default: this node alone]
+    /// Bootstrap a new cluster with these members, including this node [default: this node only]
     #[arg(long, value_name = "NAME=PEERADDR,...")]
     initial_cluster: Option<InitialCluster>,
-    /// Join the cluster of these members: take a snapshot, then the log, then vote
+    /// Join the cluster of these members: receive a snapshot, catch up, then become a voter
     #[arg(
         long,
         value_name = "CLIENTADDR,...",
@@ -66,24 +66,23 @@ pub(super) struct ServeArguments {
         conflicts_with = "initial_cluster"
     )]
     join: Option<Vec<String>>,
-    /// Take a snapshot from these members and wait for 'chainfire member add'
+    /// Fetch a snapshot from these members and wait for 'chainfire member add'
     #[arg(long, value_name = "CLIENTADDR,...", value_delimiter = ',', conflicts_with_all = ["initial_cluster", "join"])]
     bootstrap_from: Option<Vec<String>>,
     /// Join as a learner, which receives the log and does not vote
     #[arg(long)]
     learner: bool,
-    /// The file with the cluster's keys, the same on every node: see 'chainfire keygen'
-    /// [default: cluster-key.toml in the data directory; a single node makes it]
+    /// Cluster key file, the same on every node; see 'chainfire keygen' [default: cluster-key.toml
+    /// in the data directory, which a single node generates]
     #[arg(long, value_name = "FILE")]
     cluster_key: Option<PathBuf>,
-    /// Serve whoever connects, without authentication; only on loopback addresses
+    /// Disable authentication; allowed only on loopback addresses
     #[arg(long, conflicts_with = "cluster_key")]
     insecure_no_auth: bool,
-    /// Answer serializable reads however long the node has been without a leader [default: for a
-    /// minute]
+    /// Serve serializable reads however long the node has had no leader [default: for one minute]
     #[arg(long)]
     stale_reads: bool,
-    /// How to write log lines to standard error
+    /// Format of the log on standard error
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     log_format: LogFormat,
 }

@@ -21,7 +21,7 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 /// `status`.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct StatusArguments {
-    /// Ask again every two seconds, until Ctrl-C
+    /// Refresh every two seconds until interrupted
     #[arg(long)]
     watch: bool,
 }

@@ -9,13 +9,13 @@ use crate::client::{IdentityFiles, TlsClient, TlsClientFiles, TlsFileError};
 /// TLS, for every command that talks to nodes.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct TlsArguments {
-    /// Speak TLS with nodes whose certificate a CA in this file signed
+    /// Connect with TLS, and verify server certificates against this CA bundle
     #[arg(long, global = true, alias = "cacert", env = "CHAINFIRE_TLS_CA", value_name = "FILE")]
     tls_ca: Option<PathBuf>,
-    /// The certificate for nodes that want one
+    /// Client certificate, for nodes that require one
     #[arg(long, global = true, alias = "cert", env = "CHAINFIRE_TLS_CERT", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
-    /// The key of that certificate
+    /// Private key of the client certificate
     #[arg(long, global = true, alias = "key", env = "CHAINFIRE_TLS_KEY", value_name = "FILE")]
     tls_key: Option<PathBuf>,
 }
@@ -24,7 +24,7 @@ pub(super) struct TlsArguments {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TlsArgumentsError {
     /// One without the others.
-    #[error("--tls-cert and --tls-key go together, and with --tls-ca; give all of them")]
+    #[error("a client certificate requires all of --tls-cert, --tls-key and --tls-ca")]
     Incomplete,
     /// A file that cannot be used.
     #[error(transparent)]

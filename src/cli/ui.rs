@@ -34,10 +34,10 @@ const PRIVATE_DIRECTORY: &str =
 /// `ui`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct UiArguments {
-    /// How long the page stays signed in: 5m, 1h, at most 24h
+    /// Session lifetime: 5m, 1h, at most 24h
     #[arg(long = "for", value_name = "TIME", default_value = "30m", value_parser = duration)]
     lasts: Duration,
-    /// Write the link in place of opening it
+    /// Print the URL instead of opening it
     #[arg(long)]
     print: bool,
     #[command(flatten)]
@@ -66,7 +66,7 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let UiArguments { lasts, print, place } = arguments;
     if lasts > LASTS_MAX {
-        return Err(CommandError::Usage("a page stays signed in for at most 24h".to_owned()));
+        return Err(CommandError::Usage("--for must be at most 24h".to_owned()));
     }
     // A node without authentication wants no key.
     let target = match global.find_credentials()? {
@@ -121,7 +121,8 @@ fn write_page(path: &Path, link: &str) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     writeln!(
         file,
-        "<!doctype html><title>Chainfire</title><meta http-equiv=\"refresh\" content=\"0;url={link}\">"
+        "<!doctype html><title>Chainfire</title><meta http-equiv=\"refresh\" \
+         content=\"0;url={link}\">"
     )
 }
 

@@ -20,17 +20,17 @@ use crate::types::WatchEvent;
 pub(super) struct WatchArguments {
     #[command(flatten)]
     keys: KeyArguments,
-    /// Begin with the changes of this revision; 0 = with what comes after now
+    /// Start at this revision; 0 = only new changes
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     rev: u64,
-    /// Write what was there before each change as well
+    /// Also print the previous key and value of each event
     #[arg(long)]
     prev_kv: bool,
-    /// Write now and then how far the store is, also when nothing changed
+    /// Print periodic progress notifications
     #[arg(long, alias = "progress-notify")]
     progress: bool,
-    /// Run this for each change, with CHAINFIRE_WATCH_REVISION, _EVENT_TYPE (PUT or DELETE), _KEY and
-    /// _VALUE in its environment
+    /// Run this command for each event, with CHAINFIRE_WATCH_REVISION, _EVENT_TYPE (PUT or DELETE),
+    /// _KEY and _VALUE in its environment
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -85,8 +85,9 @@ fn print(terminal: &mut Terminal, event: &WatchEvent) -> std::io::Result<()> {
 
 fn environment(event: &WatchEvent) -> Result<[(&'static str, OsString); 4], CommandError> {
     let text = |bytes: &[u8]| {
-        to_argument(bytes.to_vec())
-            .map_err(|reason| CommandError::Usage(format!("a key or value is no text: {reason}")))
+        to_argument(bytes.to_vec()).map_err(|reason| {
+            CommandError::Usage(format!("a key or value is not valid text: {reason}"))
+        })
     };
     Ok([
         ("CHAINFIRE_WATCH_REVISION", event.kv.mod_revision.to_string().into()),

@@ -22,8 +22,7 @@ pub enum Error {
     /// A write was applied once. Its answer was lost on the way, and was too large to be kept for
     /// the retry. Only writes that answer pairs end this way.
     #[error(
-        "applied at revision {revision}, and the answer was lost; read what you need of it at that \
-         revision"
+        "applied at revision {revision}, but the response was lost; read the keys at that revision"
     )]
     Applied {
         /// The revision that was answered.
@@ -44,7 +43,7 @@ pub enum Failure {
         reason: String,
     },
     /// The nodes had as much work as they admit until the timeout.
-    #[error("the cluster is overloaded; send less at a time, or give a longer timeout")]
+    #[error("the cluster is overloaded; reduce concurrency, or increase the timeout")]
     Overloaded,
     /// The request makes no sense.
     #[error("invalid request: {reason}")]
@@ -71,13 +70,13 @@ pub enum Failure {
     #[error("the watch has ended: {0}")]
     WatchEnded(WatchEnd),
     /// A lease was not renewed in time, or was revoked: what was attached to it is gone.
-    #[error("the lease is lost, and the keys attached to it with it")]
+    #[error("the lease expired or was revoked, and its keys are deleted")]
     LeaseLost,
     /// The client was given no endpoint.
-    #[error("no endpoint given; give at least one HOST:PORT")]
+    #[error("no endpoint given; specify at least one HOST:PORT")]
     NoEndpoint,
     /// An endpoint that is not `HOST:PORT`.
-    #[error("'{endpoint}' is no endpoint; write HOST:PORT, as in 127.0.0.1:4601")]
+    #[error("invalid endpoint '{endpoint}'; use HOST:PORT, as in 127.0.0.1:4601")]
     InvalidEndpoint {
         /// What was given.
         endpoint: String,

@@ -8,7 +8,8 @@ use std::path::PathBuf;
 pub enum ConfigError {
     /// An address that no other machine can connect to.
     #[error(
-        "{field} is {value}, which nobody can connect to; set it to the address that others reach this node at"
+        "{field} is {value}, which is not routable; set it to an address at which other machines \
+         reach this node"
     )]
     UnspecifiedAddress {
         /// The field.
@@ -17,15 +18,13 @@ pub enum ConfigError {
         value: String,
     },
     /// Backups that go nowhere.
-    #[error(
-        "backup.every_seconds is set and backup.directory is not; say where backups are written"
-    )]
+    #[error("backup.every_seconds requires backup.directory; set it to the directory for backups")]
     NoBackupDirectory,
     /// Backups that cannot be sealed.
-    #[error("backup.seal is set and the node has no keys; leave --insecure-no-auth out")]
+    #[error("backup.seal requires a cluster key; remove --insecure-no-auth")]
     NoKeysToSeal,
     /// A learner that founds a cluster.
-    #[error("a learner founds no cluster; give join (--join MEMBER) with learner")]
+    #[error("--learner requires --join; a learner cannot bootstrap a cluster")]
     LearnerOfNothing,
     /// The file could not be read.
     #[error("cannot read the configuration file {}: {source}; check the path given to --config", path.display())]
@@ -36,7 +35,10 @@ pub enum ConfigError {
         source: std::io::Error,
     },
     /// The file is far too large to be a configuration.
-    #[error("the configuration file {} has more than {max} bytes; check the path given to --config", path.display())]
+    #[error(
+        "the configuration file {} exceeds {max} bytes; check the path given to --config",
+        path.display()
+    )]
     FileTooLarge {
         /// The file.
         path: PathBuf,
@@ -55,9 +57,8 @@ pub enum ConfigError {
     },
     /// A listener that strangers can reach while everybody is allowed everything.
     #[error(
-        "{field} is {address}, which other machines can reach, and requests would not be \
-         authenticated; leave --insecure-no-auth out, or listen on a loopback address such as \
-         127.0.0.1:{}",
+        "{field} is {address}, which other machines can reach, and authentication is disabled; \
+         remove --insecure-no-auth, or listen on a loopback address such as 127.0.0.1:{}",
         address.port()
     )]
     OpenToTheNetwork {
@@ -68,29 +69,26 @@ pub enum ConfigError {
     },
     /// A cluster of several nodes without keys.
     #[error(
-        "a node of a cluster needs the cluster's keys: make them once with 'chainfire keygen --out \
-         DIR' and give every node --cluster-key DIR/cluster-key.toml"
+        "a multi-node cluster requires a cluster key; generate it once with 'chainfire keygen \
+         --out DIR' and start every node with --cluster-key DIR/cluster-key.toml"
     )]
     NoClusterKey,
     /// Keys that would not be used.
-    #[error("--insecure-no-auth and --cluster-key exclude each other; give one of them")]
+    #[error("--insecure-no-auth and --cluster-key are mutually exclusive; remove one of them")]
     KeyWithoutUse,
     /// Peers that could not verify each other.
     #[error(
-        "tls.peer has no ca, so this node could not verify the others; give the CA that signed \
+        "tls.peer has no ca, so this node cannot verify its peers; set it to the CA that signed \
          the certificates of all nodes"
     )]
     NoPeerCa,
     /// Nothing that could be bound.
-    #[error(
-        "tls.bind_peers binds the certificates of the other nodes, and there is no section tls.peer; add it, or \
-         leave bind_peers out"
-    )]
+    #[error("tls.bind_peers requires the section tls.peer; add it, or remove bind_peers")]
     BindWithoutTls,
     /// Members that could not be verified.
     #[error(
-        "a node that joins verifies the members it asks, and tls.client has no ca; give it, or \
-         the section tls.peer whose ca is used instead"
+        "tls.client has no ca, so a joining node cannot verify the members; set it, or add the \
+         section tls.peer, whose ca is used instead"
     )]
     NoMemberCa,
     /// Two listeners on one address.
@@ -112,7 +110,7 @@ pub enum ConfigError {
         reason: &'static str,
     },
     /// An address to be told to others is not one.
-    #[error("{field} is {value:?}, which is not HOST:PORT; give for example 127.0.0.1:4602")]
+    #[error("{field} is {value:?}, which is not HOST:PORT; use for example 127.0.0.1:4602")]
     InvalidAddress {
         /// The configuration key.
         field: &'static str,
@@ -129,8 +127,8 @@ pub enum ConfigError {
     },
     /// The others would look for the node elsewhere.
     #[error(
-        "initial_cluster says that {name:?} is at {said}, but this node's peer address is \
-         {address}; make advertise_peer (or listen_peer) and initial_cluster the same"
+        "initial_cluster lists {name:?} at {said}, but this node's peer address is {address}; \
+         make advertise_peer (or listen_peer) match initial_cluster"
     )]
     InitialMemberElsewhere {
         /// The node's name.
@@ -151,6 +149,6 @@ pub enum ConfigError {
         bounds: String,
     },
     /// A node founds a cluster, or joins one, or takes a snapshot of one and waits.
-    #[error("give only one of initial_cluster, join and bootstrap_from")]
+    #[error("initial_cluster, join and bootstrap_from are mutually exclusive; set only one")]
     SeveralWaysIn,
 }

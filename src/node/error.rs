@@ -52,7 +52,7 @@ pub enum StartError {
         given: String,
     },
     /// The data directory was made from a snapshot or a copy, and belongs to no member yet.
-    #[error("{path} holds a state of cluster {cluster_id} and no member's identity; add --join")]
+    #[error("{path} contains data of cluster {cluster_id} but no member identity; add --join")]
     Detached {
         /// The directory.
         path: String,
@@ -61,8 +61,8 @@ pub enum StartError {
     },
     /// The data directory is empty, and nothing says where the node belongs.
     #[error(
-        "{path} is empty, and nothing says what cluster this node is of; give --join MEMBER to enter \
-         the one with this key, or --initial-cluster {name}=PEERADDR[,...] to found one (a node that \
+        "{path} is empty and no cluster is specified; use --join MEMBER to join an existing \
+         cluster, or --initial-cluster {name}=PEERADDR[,...] to bootstrap a new one (a node that \
          lost its data must join)"
     )]
     NothingToFound {
@@ -73,8 +73,8 @@ pub enum StartError {
     },
     /// The data directory is another cluster's.
     #[error(
-        "{path} belongs to cluster {found}, and the initial cluster given is another \
-         ({given}); pass another --data-dir, or leave --initial-cluster out to go on with this one"
+        "{path} belongs to cluster {found}, but the initial cluster describes cluster {given}; \
+         pass another --data-dir, or omit --initial-cluster to keep the existing cluster"
     )]
     OtherCluster {
         /// The directory.
@@ -87,7 +87,8 @@ pub enum StartError {
     /// The node was interrupted before its first start was complete, and is now told of another
     /// cluster.
     #[error(
-        "{path} was made for another initial cluster and never started; remove it and start again"
+        "{path} was initialized for another initial cluster and never started; remove it and \
+         start again"
     )]
     OtherInitialMembers {
         /// The directory.
@@ -101,8 +102,9 @@ pub enum StartError {
     Tls(#[from] TlsFileError),
     /// The data directory is there, and the keys of its cluster are not.
     #[error(
-        "{} is missing, and {} holds data; give the --cluster-key file of its cluster, or make one \
-         with 'chainfire keygen' if it was never authenticated", key.display(), data_dir.display()
+        "{} is missing, but {} contains data; pass its cluster's key file with --cluster-key, or \
+         generate one with 'chainfire keygen' if the cluster never used authentication",
+        key.display(), data_dir.display()
     )]
     NoClusterKey {
         /// Where the keys would be.
@@ -115,8 +117,8 @@ pub enum StartError {
     Join(#[from] JoinError),
     /// The data directory is a copy, and the original runs.
     #[error(
-        "{path} is a copy of the data of node {node_id}, which runs at {addr}; move the copy aside \
-         and start with --join to make a new member, or stop the original first"
+        "{path} is a copy of the data of node {node_id}, which is running at {addr}; move the \
+         copy aside and start with --join to add a new member, or stop the original first"
     )]
     OriginalRuns {
         /// The directory.
@@ -129,7 +131,8 @@ pub enum StartError {
     /// The only voter of its cluster lost what it had acknowledged: nobody can give it back.
     #[error(
         "the log of {path} lost acknowledged entries and no other member has them; see 'a cluster \
-         that lost entries' in docs/faults.md: restore a backup, or make a new cluster of what is left"
+         that lost entries' in docs/faults.md: restore a backup, or create a new cluster from the \
+         remaining data"
     )]
     LostEntries {
         /// The directory.
@@ -168,19 +171,19 @@ impl StartError {
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// The cluster refused.
-    #[error("the cluster does not let this node join: {0}")]
+    #[error("the cluster refused the join: {0}")]
     Refused(RequestError),
     /// Nobody answered.
-    #[error("no member let this node join: {0}; check that --join names members that run")]
+    #[error("cannot join the cluster: {0}; check that the members in --join are running")]
     NoResponse(String),
     /// Whoever is there is no member that could let it in.
     #[error(
-        "no member let this node join: {0}; give --join the client addresses of members, and the \
-             --cluster-key file of their cluster"
+        "cannot join the cluster: {0}; check that --join lists client addresses of members, and \
+         that --cluster-key is their cluster's key file"
     )]
     NotThere(String),
     /// The members said something else.
-    #[error("{0} answered something else; check that --join names members")]
+    #[error("unexpected response from {0}; check that --join lists members of the cluster")]
     Nonsense(String),
     /// The record of the join could not be read or written.
     #[error(transparent)]

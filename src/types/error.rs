@@ -12,7 +12,7 @@ use super::AccessError;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum OperationError {
     /// A read or compaction above the current revision.
-    #[error("revision {requested} is in the future; the store is at {current}")]
+    #[error("revision {requested} is in the future; the current revision is {current}")]
     FutureRevision {
         /// What was asked for.
         requested: u64,
@@ -40,7 +40,8 @@ pub enum OperationError {
     },
     /// A transaction changes one key twice.
     #[error(
-        "the transaction changes one key twice; put each key at most once and do not delete it as well"
+        "the transaction changes one key twice; put each key at most once and do not delete it as \
+         well"
     )]
     DuplicateKey,
     /// An empty key.
@@ -77,9 +78,7 @@ pub enum OperationError {
         max: u64,
     },
     /// The response would be too large.
-    #[error(
-        "the answer would exceed {max} bytes; ask for fewer keys, or read in pages by key order"
-    )]
+    #[error("the response would exceed {max} bytes; request fewer keys, or paginate in key order")]
     ResponseTooLarge {
         /// The limit.
         max: u64,
@@ -88,13 +87,15 @@ pub enum OperationError {
     #[error("a put that ignores the value (or lease) must not carry one")]
     IgnoredFieldGiven,
     /// The client's session was forgotten, so it is unknown whether an earlier attempt was applied.
-    #[error("the session has expired; whether an earlier try of this write was applied is unknown")]
+    #[error(
+        "the session has expired; whether an earlier attempt of this write was applied is unknown"
+    )]
     SessionExpired {
         /// The replicated time of the refusal. The client may begin a new session with it.
         now_ms: u64,
     },
     /// The client has more writes without a response than the state keeps responses for.
-    #[error("the client has more than {max} unanswered writes; wait for answers")]
+    #[error("the client has more than {max} writes in flight; wait for responses")]
     TooManyInFlight {
         /// The limit.
         max: u64,
@@ -125,8 +126,9 @@ pub enum OperationError {
     },
     /// The node's id belongs to another data directory.
     #[error(
-        "node {node_id} is known with another data directory; if a healthy majority has the data, \
-         remove it with 'chainfire member remove {node_id}', move the directory aside and start it with --join"
+        "node {node_id} is known with another data directory; if a healthy majority has the \
+         data, remove it with 'chainfire member remove {node_id}', move the directory aside and \
+         start it with --join"
     )]
     OtherIncarnation {
         /// The node.
@@ -134,8 +136,8 @@ pub enum OperationError {
     },
     /// The command visits more keys than one command may.
     #[error(
-        "the command visits more than {max} keys; read or delete in pages by key order, outside of \
-         a transaction, or compare keys one by one"
+        "the request scans more than {max} keys; read or delete in pages in key order, outside a \
+         transaction, or compare keys one by one"
     )]
     TooManyKeysVisited {
         /// The limit.
@@ -143,8 +145,8 @@ pub enum OperationError {
     },
     /// As many large deletes are being written out as there may be at one time.
     #[error(
-        "{max} deletes of many keys are under way; ask again, under a new request id, when \
-         'chainfire status' shows fewer"
+        "{max} large deletes are in progress; retry with a new request ID when 'chainfire status' \
+         shows fewer"
     )]
     TooManyDeletes {
         /// The limit.
@@ -152,21 +154,18 @@ pub enum OperationError {
     },
     /// The compaction would remove revisions that a delete still being written out needs.
     #[error(
-        "the delete at revision {revision} is still being written out; compact below it, or ask \
-         again, under a new request id, when it is done"
+        "the delete at revision {revision} is still in progress; compact below it, or retry with \
+         a new request ID when it has finished"
     )]
     DeleteUnderWay {
         /// The delete's main revision.
         revision: u64,
     },
     /// The request id was used for another operation before. This one was not applied.
-    #[error("the request id is that of another request; give this one an id of its own")]
+    #[error("the request ID was already used for another request; use a new ID")]
     RequestIdReused,
     /// As many clients have sessions as there may be, and all of them may still be retrying.
-    #[error(
-        "{max} clients have written within the time of their retries, as many as are remembered; \
-         try again in {retry_after_ms} ms"
-    )]
+    #[error("too many client sessions (at most {max}); try again in {retry_after_ms} ms")]
     TooManySessions {
         /// The limit, of the user or of the store.
         max: u64,
@@ -175,8 +174,8 @@ pub enum OperationError {
     },
     /// The responses kept for retries take as many bytes as they may.
     #[error(
-        "the answers kept for retries take {max_bytes} bytes, as much as they may; have clients take \
-         their answers"
+        "the responses kept for retries have reached the limit of {max_bytes} bytes; wait until \
+         clients have received their responses"
     )]
     TooManyResponsesKept {
         /// The limit of one user.
@@ -184,8 +183,8 @@ pub enum OperationError {
     },
     /// An earlier attempt was applied, but its response was too large to be kept.
     #[error(
-        "an earlier try of this request was applied at revision {revision}; its answer was too large \
-         to be kept, read what you need of it at that revision"
+        "an earlier attempt of this request was applied at revision {revision}, but its response \
+         was too large to keep; read the keys at that revision"
     )]
     ResponseNotKept {
         /// The revision at which the earlier attempt was applied.
@@ -202,8 +201,8 @@ pub enum OperationError {
     },
     /// The signed request has so early a date that its response may have been forgotten.
     #[error(
-        "the request is dated {dated_seconds} and those dated until {through_seconds} (seconds since \
-         1970) are no longer told apart from repeated ones; set the clock and sign it again"
+        "the request is dated {dated_seconds}, and requests dated up to {through_seconds} (Unix \
+         time) are outside the replay protection window; correct the clock and sign it again"
     )]
     RequestExpired {
         /// Its date, in seconds since 1970.
@@ -212,9 +211,7 @@ pub enum OperationError {
         through_seconds: u64,
     },
     /// As many signed requests are remembered as there may be.
-    #[error(
-        "{max} signed requests are remembered, as many as may be; try again in {retry_after_ms} ms"
-    )]
+    #[error("too many recent signed requests (at most {max}); try again in {retry_after_ms} ms")]
     TooManySignatures {
         /// The limit, of the user or of the store.
         max: u64,
@@ -222,27 +219,25 @@ pub enum OperationError {
         retry_after_ms: u64,
     },
     /// A lease of this name exists already.
-    #[error("lease {lease} exists already")]
+    #[error("lease {lease} already exists")]
     LeaseExists {
         /// The lease.
         lease: i64,
     },
     /// A lease has a positive number.
-    #[error("{lease} is no name of a lease; give a positive number, or 0 to have one chosen")]
+    #[error("invalid lease ID {lease}; use a positive number, or 0 to have one assigned")]
     InvalidLeaseId {
         /// What was given.
         lease: i64,
     },
     /// A lease for longer than there are any.
-    #[error("a lease lives for at most {max_seconds} seconds after each renewal")]
+    #[error("the lease TTL is too large; the maximum is {max_seconds} seconds")]
     LeaseTtlTooLong {
         /// The limit.
         max_seconds: u64,
     },
     /// The cluster, or the user, has as many leases as there may be.
-    #[error(
-        "there are too many leases (at most {max} of one user); revoke some, or attach more keys to each"
-    )]
+    #[error("too many leases (at most {max} per user); revoke some, or attach more keys to each")]
     TooManyLeases {
         /// The limit of one user.
         max: u64,
@@ -292,7 +287,7 @@ pub enum RequestError {
         retry_after_ms: u64,
     },
     /// Not applied: the deadline passed before the work began.
-    #[error("the deadline passed before the request was started")]
+    #[error("the deadline expired before the request was started")]
     DeadlinePassed,
     /// Not applied: the request is invalid.
     #[error("invalid request: {reason}")]
@@ -316,7 +311,8 @@ pub enum RequestError {
     /// A delete of many keys is applied and visible to everybody, but is still being written out. A
     /// retry under the same request id gets the delete's own response once that is finished.
     #[error(
-        "the delete at revision {revision} is applied and being written out ({deleted} keys so far)"
+        "the delete at revision {revision} is applied and still being written to disk ({deleted} \
+         keys so far)"
     )]
     DeleteUnderWay {
         /// Its main revision.

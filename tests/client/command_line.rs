@@ -168,11 +168,11 @@ async fn the_export_of_an_import_is_the_import() {
     let node = Node::start(1, &cluster).await;
     let lines = pairs(3_000);
     let imported = run(&node, &["import"], &lines).await;
-    assert_eq!(out(&imported), "imported 3000 pairs\n");
+    assert_eq!(out(&imported), "imported 3000 keys\n");
     let exported = run(&node, &["export"], "").await;
     assert_eq!(out(&exported), lines);
     let told = String::from_utf8(exported.stderr).unwrap();
-    assert_eq!(told, "3000 of 3000 pairs exported\n");
+    assert_eq!(told, "3000 of 3000 keys exported\n");
 
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("pairs.jsonl");
@@ -180,7 +180,7 @@ async fn the_export_of_an_import_is_the_import() {
     out(&run(&node, &["export", path, "--prefix", "i/0000"], "").await);
     assert_eq!(std::fs::read_to_string(&file).unwrap(), pairs(10));
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1, "no partial file");
-    assert_eq!(out(&run(&node, &["import", path], "").await), "imported 10 pairs\n");
+    assert_eq!(out(&run(&node, &["import", path], "").await), "imported 10 keys\n");
 }
 
 #[tokio::test]
@@ -191,8 +191,8 @@ async fn an_import_stops_at_a_malformed_line_and_names_it() {
     assert_eq!(code(&imported), 1);
     let told = String::from_utf8(imported.stderr).unwrap();
     let last = told.lines().last().unwrap();
-    assert!(last.starts_with("chainfire: line 8: not a pair"), "{told}");
-    assert!(last.contains("7 pairs were imported"), "{told}");
+    assert!(last.starts_with("chainfire: line 8: invalid record"), "{told}");
+    assert!(last.contains("7 keys were imported"), "{told}");
     assert_eq!(cluster.applied().len(), 7);
 }
 

@@ -96,7 +96,7 @@ async fn a_node_with_a_given_key_and_an_empty_directory_founds_nothing_unasked()
 async fn a_learner_alone_and_an_address_of_nobody_are_refused_by_name() {
     let cluster = Cluster::new(1);
     let cases = [
-        ("learner = true", "a learner founds no cluster"),
+        ("learner = true", "--learner requires --join"),
         ("advertise_client = \"0.0.0.0:4601\"", "advertise_client is 0.0.0.0:4601"),
         ("advertise_peer = \"[::]:4602\"", "advertise_peer is [::]:4602"),
     ];

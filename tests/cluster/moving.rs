@@ -54,7 +54,7 @@ async fn a_cluster_is_copied_while_it_changes() {
     let mut told = BufReader::new(import.stdout.take().expect("it is piped")).lines();
     let copied = told.next_line().await.expect("it reads").unwrap_or_default();
     let mut errors = String::new();
-    if !copied.starts_with("copied 301 pairs") || !copied.ends_with("1 leases, 1 users and 1 roles")
+    if !copied.starts_with("copied 301 keys") || !copied.ends_with("1 leases, 1 users and 1 roles")
     {
         let mut pipe = import.stderr.take().expect("it is piped");
         pipe.read_to_string(&mut errors).await.expect("it reads");
@@ -92,9 +92,9 @@ fn what_cannot_be_imported_says_so() {
     for (arguments, code, text) in [
         (["--from-etcd", "http://here"], 2, "HOST:PORT"),
         (["--from-etcd", "https://here:1"], 2, "--etcd-ca"),
-        (["--from-etcd", &nowhere], 1, "check that etcd runs"),
+        (["--from-etcd", &nowhere], 1, "check that etcd is running"),
         (["--from-etcd-snapshot", "nowhere"], 1, "nowhere"),
-        (["--from-etcd-snapshot", snapshot], 1, "not a database of etcd"),
+        (["--from-etcd-snapshot", snapshot], 1, "not an etcd database"),
     ] {
         let all = [&["--timeout", "1s", "--endpoints", &endpoints, "import"], &arguments[..]];
         let output = command(&all.concat()).output().expect("the binary starts");
@@ -112,7 +112,7 @@ async fn a_snapshot_of_etcd_is_imported() {
     let arguments = ["--endpoints", &endpoints, "import", "--from-etcd-snapshot", snapshot];
     let output = command(&arguments).output().expect("the binary starts");
     let told = String::from_utf8_lossy(&output.stdout);
-    assert!(told.contains("imported 303 pairs up to revision 307, and 1 leases"), "{output:?}");
+    assert!(told.contains("imported 303 keys up to revision 307, and 1 leases"), "{output:?}");
     let client = to.client();
     let leased = client.get("leased").await.expect("the cluster serves").expect("imported");
     assert_eq!((&leased.value[..], leased.lease), (&b"value"[..], 4_660));

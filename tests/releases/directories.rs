@@ -24,7 +24,7 @@ fn a_stopped_node_of_8844516_opens_and_continues_its_audit_log() {
     let log = || String::from_utf8(site.read("a/audit.log")).expect("text");
     wait_for("the audit record", || log().contains("audited").then_some(()));
     let report = site.run('a', "audit verify a/audit.log").to_string();
-    assert!(report.contains("are not verified") && report.contains("unbroken"), "{report}");
+    assert!(report.contains("are not verified") && report.contains("lines verified"), "{report}");
 }
 
 #[test]

@@ -42,7 +42,7 @@ async fn the_options_reach_a_node_over_tls() {
 
     let half = chainfire(&alone, &[&all[..4], &["get", "key"]].concat()).await;
     assert_eq!(half.0, Some(2), "{}", half.1);
-    assert!(half.1.contains("--tls-cert and --tls-key go together"), "{}", half.1);
+    assert!(half.1.contains("requires all of --tls-cert, --tls-key"), "{}", half.1);
     let missing = chainfire(&alone, &["--tls-ca", "/no/such/ca.pem", "get", "key"]).await;
     assert_eq!(missing.0, Some(2), "{}", missing.1);
     assert!(missing.1.contains("/no/such/ca.pem"), "{}", missing.1);

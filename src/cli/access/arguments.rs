@@ -14,43 +14,43 @@ const SECONDS_A_DAY: u64 = 86_400;
 /// What to do with users.
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum UserCommand {
-    /// Add a user without roles and keys
+    /// Add a user with no roles or access keys
     Add {
-        /// Its name
+        /// The user name
         name: String,
     },
     /// List the users
     List,
-    /// Show a user with its roles and keys
+    /// Show a user's roles and access keys
     #[command(alias = "get")]
     Show {
-        /// Its name
+        /// The user name
         name: String,
     },
-    /// Remove a user with its keys; its connections are closed
+    /// Remove a user and its access keys, and close its connections
     #[command(alias = "delete")]
     Remove {
-        /// Its name
+        /// The user name
         name: String,
     },
-    /// Accept a user's keys again
+    /// Enable a disabled user
     Enable {
-        /// Its name
+        /// The user name
         name: String,
     },
-    /// Accept a user's keys no longer; its connections are closed
+    /// Disable a user and close its connections
     Disable {
-        /// Its name
+        /// The user name
         name: String,
     },
-    /// Give a user a role
+    /// Grant a role to a user
     GrantRole {
         /// The user
         user: String,
-        /// The role; 'root' grants everything
+        /// The role; 'root' has all permissions
         role: String,
     },
-    /// Take a role from a user
+    /// Revoke a role from a user
     RevokeRole {
         /// The user
         user: String,
@@ -64,29 +64,29 @@ pub(in crate::cli) enum UserCommand {
 pub(in crate::cli) enum RoleCommand {
     /// Add a role without permissions
     Add {
-        /// Its name
+        /// The role name
         name: String,
     },
-    /// List the roles; the role root, which grants everything, is not among them
+    /// List the roles, except the built-in role 'root'
     List,
-    /// Show a role with its permissions
+    /// Show a role's permissions
     #[command(alias = "get")]
     Show {
-        /// Its name
+        /// The role name
         name: String,
     },
-    /// Remove a role; its users lose it
+    /// Remove a role and revoke it from all users
     #[command(alias = "delete")]
     Remove {
-        /// Its name
+        /// The role name
         name: String,
     },
-    /// Grant a permission on a key or a range of keys; replaces the one for the same range
+    /// Grant a permission on a key or a range of keys, replacing any on the same range
     #[command(alias = "grant-permission")]
     Grant {
         /// The role
         role: String,
-        /// What may be done
+        /// The permission type
         #[arg(value_enum)]
         permission: PermissionArgument,
         #[command(flatten)]
@@ -105,11 +105,11 @@ pub(in crate::cli) enum RoleCommand {
 /// What a permission is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(in crate::cli) enum PermissionArgument {
-    /// Reading
+    /// Read keys
     Read,
-    /// Writing and deleting
+    /// Write and delete keys
     Write,
-    /// Both
+    /// Read, write and delete keys
     #[value(name = "readwrite")]
     ReadWrite,
 }
@@ -127,29 +127,29 @@ impl From<PermissionArgument> for PermissionKind {
 /// What to do with access keys.
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum KeyCommand {
-    /// Make a key for a user; its secret is shown this once
+    /// Create an access key for a user; its secret is shown only once
     Create(KeyCreateArguments),
-    /// List the keys, without their secrets
+    /// List the access keys, without their secrets
     List {
-        /// Only those of this user
+        /// List only this user's access keys
         user: Option<String>,
     },
-    /// Accept a key no longer; its connections are closed
+    /// Deactivate an access key and close its connections
     Deactivate {
-        /// The key's id
+        /// The access key ID
         id: String,
     },
-    /// Accept a key again
+    /// Reactivate an access key
     Activate {
-        /// The key's id
+        /// The access key ID
         id: String,
     },
-    /// Remove a key; its connections are closed
+    /// Remove an access key and close its connections
     Remove {
-        /// The key's id
+        /// The access key ID
         id: String,
     },
-    /// Make a second key for a user who has one, and say how to retire the first
+    /// Create a second access key for a user, and show how to retire the first
     Rotate(KeyCreateArguments),
 }
 
@@ -158,13 +158,13 @@ pub(in crate::cli) enum KeyCommand {
 pub(in crate::cli) struct KeyCreateArguments {
     /// The user
     pub(super) user: String,
-    /// Write a credentials file that only its owner can read, in place of showing the secret
+    /// Write a credentials file (mode 0600) instead of printing the secret
     #[arg(long, value_name = "FILE")]
     pub(super) out: Option<PathBuf>,
-    /// End the key after so many days
+    /// Expire the access key after this many days
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..))]
     days: Option<u32>,
-    /// Accept the key from these networks only
+    /// Accept the access key only from these networks
     #[arg(long, value_name = "NETWORK,...", value_delimiter = ',')]
     from: Vec<Network>,
 }

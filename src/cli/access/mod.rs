@@ -43,27 +43,27 @@ pub(super) async fn user(
             return Ok(terminal.flush()?);
         }
         UserCommand::Add { name } => {
-            let done = format!("user {name} was added; give it a role and a key");
+            let done = format!("user {name} was added; grant it a role and create an access key");
             (access.add_user(name), done)
         }
         UserCommand::Remove { name } => {
-            let done = format!("user {name} was removed with its keys");
+            let done = format!("user {name} was removed with its access keys");
             (access.remove_user(name), done)
         }
         UserCommand::Enable { name } => {
-            let done = format!("user {name} is active");
+            let done = format!("user {name} was enabled");
             (access.set_user_active(name, true), done)
         }
         UserCommand::Disable { name } => {
-            let done = format!("user {name} is no longer active");
+            let done = format!("user {name} was disabled");
             (access.set_user_active(name, false), done)
         }
         UserCommand::GrantRole { user, role } => {
-            let done = format!("user {user} has the role {role}");
+            let done = format!("role {role} was granted to user {user}");
             (access.grant_role(user, role), done)
         }
         UserCommand::RevokeRole { user, role } => {
-            let done = format!("user {user} no longer has the role {role}");
+            let done = format!("role {role} was revoked from user {user}");
             (access.revoke_role(user, role), done)
         }
     };
@@ -128,15 +128,15 @@ pub(super) async fn key(
             return Ok(terminal.flush()?);
         }
         KeyCommand::Deactivate { id } => {
-            let done = format!("key {id} is no longer accepted");
+            let done = format!("access key {id} was deactivated");
             (connect(global).await?.set_key_active(id, false), done)
         }
         KeyCommand::Activate { id } => {
-            let done = format!("key {id} is accepted");
+            let done = format!("access key {id} was activated");
             (connect(global).await?.set_key_active(id, true), done)
         }
         KeyCommand::Remove { id } => {
-            let done = format!("key {id} was removed");
+            let done = format!("access key {id} was removed");
             (connect(global).await?.remove_key(id), done)
         }
     };
@@ -187,7 +187,7 @@ async fn create(
     // A secret that could not be written would be lost.
     if let Some(path) = out.as_deref().filter(|path| path.exists()) {
         return Err(CommandError::Usage(format!(
-            "{} exists; give --out a file that does not",
+            "{} already exists; choose another file for --out",
             path.display()
         )));
     }
@@ -195,7 +195,7 @@ async fn create(
     let older = if rotate { Some(access.keys_of(&user).await?) } else { None };
     if older.as_ref().is_some_and(Vec::is_empty) {
         return Err(CommandError::Usage(format!(
-            "user {user} has no key to rotate; use 'chainfire key create {user}'"
+            "user {user} has no access key to rotate; use 'chainfire key create {user}'"
         )));
     }
     let key = access.create_key(&user).limits(limits).await?;

@@ -70,7 +70,7 @@ pub(super) fn user(
     terminal.line(format!("user {} is {}", user.name, state(user.active)))?;
     terminal.line(format!("roles: {}", roles(user)))?;
     for key in keys {
-        terminal.line(format!("key {} is {}", key.id, state(key.active)))?;
+        terminal.line(format!("access key {} is {}", key.id, state(key.active)))?;
     }
     Ok(())
 }
@@ -118,12 +118,12 @@ pub(super) fn keys(
     if json {
         return Ok(terminal.json(&keys.iter().map(KeyJson::from).collect::<Vec<_>>())?);
     }
-    let mut table = table(&["id", "user", "state", "last used", "ends", "from"]);
+    let mut table = table(&["id", "user", "state", "last used", "expires", "networks"]);
     for KeyRecord { id, user, active, limits, used_day } in keys {
         let used = date(*used_day);
         let ends = if limits.ends_seconds == 0 { "never".into() } else { day(limits.ends_seconds) };
         let from: Vec<String> = limits.networks.iter().map(Network::to_string).collect();
-        let from = if from.is_empty() { "everywhere".into() } else { from.join(" ") };
+        let from = if from.is_empty() { "any".into() } else { from.join(" ") };
         let state = match limits.is_temporary {
             true => format!("{}, temporary", state(*active)),
             false => state(*active).to_owned(),
@@ -147,10 +147,10 @@ pub(super) fn who(
     let roles: Vec<&str> = roles.iter().map(String::as_str).collect();
     terminal.line(format!("user {user}, key {access_key_id}, roles: {}", roles.join(" ")))?;
     if let Some(range) = only_reads {
-        return Ok(terminal.line(format!("may read {} and nothing else", KeySpan::from(range)))?);
+        return Ok(terminal.line(format!("read-only access to {}", KeySpan::from(range)))?);
     }
     if roles.contains(&ROOT) {
-        terminal.line("may do everything")?;
+        terminal.line("all permissions")?;
     }
     granted.iter().try_for_each(|role| permissions(&role.permissions, terminal))
 }
@@ -195,7 +195,7 @@ pub(super) fn created(
     }
     for old in older.unwrap_or_default() {
         terminal.line(format!(
-            "# once everybody uses the new key: chainfire key deactivate {id}, later chainfire key \
+            "# once all clients use the new key: chainfire key deactivate {id}, later chainfire key \
              remove {id}",
             id = old.id
         ))?;

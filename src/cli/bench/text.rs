@@ -13,12 +13,12 @@ pub(super) fn print(terminal: &mut Terminal, plan: &Plan, tally: &Tally) -> io::
         to_json(tally);
     let workload = format!("{:?}", plan.workload).to_lowercase();
     let load = match plan.rate {
-        Some(rate) => format!("{rate} due a second, at most {} in flight", plan.clients),
+        Some(rate) => format!("{rate} scheduled per second, at most {} in flight", plan.clients),
         None => format!("{} in flight", plan.clients),
     };
     let seconds = tally.elapsed.as_secs_f64();
     terminal.line(format!("{workload}: {load}, connections: {}", plan.connections))?;
-    terminal.line(format!("operations  {ops} in {seconds:.2} s, {ops_per_second} a second"))?;
+    terminal.line(format!("operations  {ops} in {seconds:.2} s, {ops_per_second} per second"))?;
     terminal.line(format!("errors      {errors}"))?;
     for (kind, count) in tally.errors() {
         terminal.line(format!("            {count} {kind}"))?;
@@ -32,7 +32,7 @@ pub(super) fn print(terminal: &mut Terminal, plan: &Plan, tally: &Tally) -> io::
 
 fn print_events(terminal: &mut Terminal, json: &EventsJson) -> io::Result<()> {
     let EventsJson { events, events_per_second, event_p50_us, event_p99_us, event_max_us } = json;
-    terminal.line(format!("events      {events}, {events_per_second} a second"))?;
+    terminal.line(format!("events      {events}, {events_per_second} per second"))?;
     terminal.line("after the acknowledgement of the put:")?;
     for (name, latency_us) in [("p50", event_p50_us), ("p99", event_p99_us), ("max", event_max_us)]
     {

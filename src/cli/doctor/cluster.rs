@@ -61,28 +61,29 @@ fn quorum(members: &[Member], statuses: &[&NodeStatus]) -> Finding {
         members.iter().filter(|member| member.role == MemberRole::Voter).map(|it| it.id).collect();
     let answering = statuses.iter().filter(|status| voters.contains(&status.node_id)).count();
     let (all, needed) = (voters.len(), voters.len() / 2 + 1);
-    let found = format!("{answering} of {all} voters answer, {needed} are needed");
+    let found = format!("{answering} of {all} voters reachable, {needed} required");
     let leads = statuses.iter().any(|status| status.leader_id.is_some());
     if answering < needed {
-        let advice = "start the others; if they are lost for good, see docs/operations/backup.md";
+        let advice =
+            "start the other voters; if they are permanently lost, see docs/operations/backup.md";
         return Finding::failed("quorum", found, advice);
     }
     if !leads {
-        return Finding::failed("quorum", format!("{found}, and none leads"), "look at their logs");
+        return Finding::failed("quorum", format!("{found}; no leader"), "check their logs");
     }
     match answering - needed {
         0 if all > 1 => {
-            let advice = "start the others, or add members: the next failure stops the cluster";
+            let advice = "start the other voters, or add members: one more failure loses quorum";
             Finding::warning("quorum", found, advice)
         }
-        spare => Finding::ok("quorum", format!("{found}; {spare} more may fail")),
+        spare => Finding::ok("quorum", format!("{found}; fault tolerance {spare}")),
     }
 }
 
 fn silent((address, status): &(String, Result<NodeStatus, Error>)) -> Option<Finding> {
     let error = status.as_ref().err()?;
     let advice = "start the node, or remove it with 'chainfire member remove'";
-    Some(Finding::failed("member", format!("{address} does not answer: {error}"), advice))
+    Some(Finding::failed("member", format!("{address} is unreachable: {error}"), advice))
 }
 
 /// Finds addresses that no other machine can connect to.
@@ -92,15 +93,16 @@ fn address(member: &Member) -> Option<Finding> {
         address.as_ref().is_ok_and(IpAddr::is_unspecified)
     };
     let wrong = [&member.peer_addr, &member.client_addr].into_iter().find(|it| is_nowhere(it))?;
-    let found = format!("{} is said to be at {wrong}, where nobody finds it", member.name);
+    let found = format!("{} advertises {wrong}, which is not routable", member.name);
     let advice = "start it with --advertise-peer and --advertise-client";
     Some(Finding::failed("address", found, advice))
 }
 
 fn distrust(status: &NodeStatus) -> Option<Finding> {
     let reasons: Vec<_> = status.untrusted.iter().map(Distrust::name).collect();
-    let found = format!("{} does not trust its data: {}", status.name, reasons.join(", "));
-    let advice = "it repairs itself from the others; see docs/operations/repair.md if it lasts";
+    let found = format!("{} is untrusted: {}", status.name, reasons.join(", "));
+    let advice =
+        "it repairs itself from its peers; if this persists, see docs/operations/repair.md";
     (!reasons.is_empty()).then(|| Finding::failed("data", found, advice))
 }
 
@@ -151,13 +153,12 @@ fn versions(statuses: &[&NodeStatus]) -> Finding {
     let written = statuses.iter().map(|status| status.written_format).max().unwrap_or(0);
     match versions.len() {
         0 | 1 if all_read > written => {
-            let found =
-                format!("{found}, and the cluster still writes what the release before it reads");
-            let advice = "run 'chainfire upgrade finish' when nobody wants to go back";
+            let found = format!("{found}; the cluster still uses the previous data format");
+            let advice = "run 'chainfire upgrade finish' once you no longer need to roll back";
             Finding::warning("version", found, advice)
         }
         0 | 1 => Finding::ok("version", found),
-        _ => Finding::warning("version", found, "upgrade the others, one after the other"),
+        _ => Finding::warning("version", found, "upgrade the other members, one at a time"),
     }
 }
 
@@ -165,11 +166,11 @@ fn lag(statuses: &[&NodeStatus]) -> Finding {
     let newest = statuses.iter().map(|status| status.last_log_index).max().unwrap_or(0);
     let behind = |status: &&&NodeStatus| newest.saturating_sub(status.applied_index) > LAG_MAX;
     match statuses.iter().find(behind) {
-        None => Finding::ok("lag", format!("nobody is more than {LAG_MAX} entries behind")),
+        None => Finding::ok("lag", format!("no member is more than {LAG_MAX} entries behind")),
         Some(slow) => {
             let entries = newest - slow.applied_index;
             let found = format!("{} is {entries} entries behind", slow.name);
-            Finding::warning("lag", found, "look at its disk, its processors and its network")
+            Finding::warning("lag", found, "check its disk, CPU and network")
         }
     }
 }
@@ -187,7 +188,7 @@ fn space(statuses: &[&NodeStatus]) -> Finding {
         return Finding::ok("space", "unknown");
     };
     let found = format!("{} uses {}% of its space", fullest.name, used(fullest));
-    let advice = "free its disk, or delete and compact, or raise storage.quota_bytes (docs/operations/run.md)";
+    let advice = "free disk space, delete keys and compact, or raise storage.quota_bytes (docs/operations/run.md)";
     if statuses.iter().any(|status| status.space.is_full) {
         return Finding::failed("space", format!("{found}, and writes are refused"), advice);
     }
@@ -211,14 +212,14 @@ fn clocks(statuses: &[&NodeStatus], now: Duration, took: Duration) -> Finding {
     let Some(worst) = statuses.iter().max_by_key(|status| difference(status)) else {
         return Finding::ok("clock", "unknown");
     };
-    let found = format!("{} differs by {:.1?} from here", worst.name, difference(worst));
-    let advice = "set the clocks, with NTP for example";
+    let found = format!("{} differs from this machine by {:.1?}", worst.name, difference(worst));
+    let advice = "synchronize the clocks, for example with NTP";
     match difference(worst) {
         difference if difference > CLOCK_DIFFERENCE_REFUSED => {
             Finding::failed("clock", found, advice)
         }
         difference if difference > CLOCK_DIFFERENCE_MAX => Finding::warning("clock", found, advice),
-        _ => Finding::ok("clock", "the clocks agree"),
+        _ => Finding::ok("clock", "the clocks are synchronized"),
     }
 }
 
@@ -229,11 +230,13 @@ fn keys(keys: &[KeyRecord], now: Duration) -> Vec<Finding> {
     };
     let ending = keys.iter().filter(ends_soon).map(|KeyRecord { id, user, limits, .. }| {
         let days = limits.ends_seconds.saturating_sub(now.as_secs()) / 86_400;
-        let advice = "make the next one with 'chainfire key rotate'";
+        let advice = "create a replacement with 'chainfire key rotate'";
         match limits.is_over(now.as_secs()) {
-            true => Finding::failed("key", format!("key {id} of {user} has ended"), advice),
+            true => {
+                Finding::failed("key", format!("access key {id} of {user} has expired"), advice)
+            }
             false => {
-                let found = format!("key {id} of {user} ends in {days} days");
+                let found = format!("access key {id} of {user} expires in {days} days");
                 Finding::warning("key", found, advice)
             }
         }

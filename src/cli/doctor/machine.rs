@@ -32,7 +32,7 @@ pub(super) fn examine(data_dir: &Path) -> Vec<Finding> {
     findings.push(match sync_time(data_dir) {
         Ok(time) => disk(time),
         Err(error) => {
-            let found = format!("nothing can be written to {}: {error}", data_dir.display());
+            let found = format!("cannot write to {}: {error}", data_dir.display());
             Finding::failed("disk", found, "check its path, its owner and its disk")
         }
     });
@@ -43,10 +43,12 @@ pub(super) fn examine(data_dir: &Path) -> Vec<Finding> {
     let key = data_dir.join(CLUSTER_KEY_FILE);
     if key.exists() {
         findings.push(match ClusterKey::load(&key) {
-            Ok(_) => Finding::ok("key file", "it can be read, by its owner alone"),
-            Err(error) => {
-                Finding::failed("key file", error.to_string(), "put the right file there")
-            }
+            Ok(_) => Finding::ok("key file", "valid, and readable only by its owner"),
+            Err(error) => Finding::failed(
+                "key file",
+                error.to_string(),
+                "install the correct cluster key file",
+            ),
         });
     }
     findings
@@ -55,17 +57,17 @@ pub(super) fn examine(data_dir: &Path) -> Vec<Finding> {
 fn open_files(limit: Option<u64>) -> Finding {
     match limit {
         Some(limit) if limit < OPEN_FILES_MIN => {
-            let found = format!("a process may open {limit} files");
-            let advice = "allow more: LimitNOFILE= in its unit, or 'ulimit -Hn'";
+            let found = format!("the open file limit is {limit}");
+            let advice = "raise it with LimitNOFILE= in the systemd unit, or 'ulimit -Hn'";
             Finding::warning("limits", found, advice)
         }
-        _ => Finding::ok("limits", "a process may open enough files"),
+        _ => Finding::ok("limits", "the open file limit is sufficient"),
     }
 }
 
 fn disk(time: Duration) -> Finding {
-    let found = format!("a sync usually takes {time:.1?}");
-    let advice = "every write waits for the disk: use a local SSD that has no other work";
+    let found = format!("median fsync latency is {time:.1?}");
+    let advice = "every write waits for the disk: use a dedicated local SSD";
     match time {
         time if time >= SYNC_TOO_SLOW => Finding::failed("disk", found, advice),
         time if time >= SYNC_SLOW => Finding::warning("disk", found, advice),
@@ -74,9 +76,9 @@ fn disk(time: Duration) -> Finding {
 }
 
 fn free(bytes: u64) -> Finding {
-    let found = format!("{} MiB are free on the disk", bytes >> 20);
+    let found = format!("{} MiB available", bytes >> 20);
     match bytes < FREE_BYTES_MIN {
-        true => Finding::failed("free space", found, "make room, or writes are refused soon"),
+        true => Finding::failed("free space", found, "free disk space, or writes will be refused"),
         false => Finding::ok("free space", found),
     }
 }
@@ -105,10 +107,10 @@ fn modes(data_dir: &Path) -> Finding {
         |path: &Path| fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o077 != 0);
     match entries.map(|entry| entry.path()).find(|path| is_open(path)) {
         Some(open) => {
-            let found = format!("{} can be used by others", open.display());
-            Finding::failed("modes", found, "chmod -R go= the directory")
+            let found = format!("{} has group or world access", open.display());
+            Finding::failed("modes", found, "run 'chmod -R go=' on the data directory")
         }
-        None => Finding::ok("modes", "the files are their owner's alone"),
+        None => Finding::ok("modes", "only the owner can access the files"),
     }
 }
 

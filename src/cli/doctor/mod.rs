@@ -23,7 +23,7 @@ use crate::types::command_format::COMMAND_FORMAT_FIRST;
 /// `doctor`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct DoctorArguments {
-    /// Look at the node of this machine too, which has its data here
+    /// Also check this machine and the node's data directory
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 }
@@ -37,7 +37,7 @@ pub(super) async fn run(
     let mut findings = match ask(global).await {
         Ok(asked) => examine(&asked),
         Err(error) => {
-            let advice = "start the nodes, and name them in --endpoints";
+            let advice = "check that the nodes are running and --endpoints is correct";
             vec![Finding::failed("cluster", error.line(), advice)]
         }
     };
@@ -47,7 +47,7 @@ pub(super) async fn run(
     }
     #[cfg(not(feature = "server"))]
     if arguments.data_dir.is_some() {
-        let advice = "this program was built without the server; leave --data-dir out";
+        let advice = "this program was built without the server; omit --data-dir";
         return Err(CommandError::Usage(advice.to_owned()));
     }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));

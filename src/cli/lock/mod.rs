@@ -28,15 +28,15 @@ use crate::json::Base64;
 /// `lock`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct LockArguments {
-    /// The lock
+    /// The lock name
     name: OsString,
     #[command(flatten)]
     hold: HoldArguments,
     /// How long the command may take to exit after SIGINT, SIGTERM or SIGHUP, before it is killed
     #[arg(long, default_value = "10s", value_name = "TIME", value_parser = duration)]
     grace: Duration,
-    /// Run this while the lock is held, with CHAINFIRE_LOCK_KEY and CHAINFIRE_LOCK_TOKEN in its
-    /// environment; it is killed when the lock is lost
+    /// Run this command while the lock is held, with CHAINFIRE_LOCK_KEY and CHAINFIRE_LOCK_TOKEN in
+    /// its environment; it is killed if the lock is lost
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -44,12 +44,12 @@ pub(super) struct LockArguments {
 /// `elect`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ElectArguments {
-    /// The election
+    /// The election name
     name: OsString,
-    /// What everybody can read of the leader
+    /// The value to publish as the leader
     #[arg(required_unless_present = "listen", conflicts_with = "listen")]
     proposal: Option<OsString>,
-    /// Write who leads, now and after each change, in place of standing for election
+    /// Observe the election instead of campaigning: print each leader
     #[arg(short, long)]
     listen: bool,
     #[command(flatten)]
@@ -59,10 +59,10 @@ pub(super) struct ElectArguments {
 /// How a lock is held.
 #[derive(Clone, Copy, Debug, Args)]
 struct HoldArguments {
-    /// For how long the lock outlives its holder when that dies
+    /// Lease TTL: how long the lock outlives a holder that crashes
     #[arg(long, default_value = "10s", value_name = "TIME", value_parser = duration)]
     ttl: Duration,
-    /// Give up when somebody else holds it for so long [default: never]
+    /// Fail if the lock is not acquired within this time [default: wait indefinitely]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     wait: Option<Duration>,
 }
@@ -172,8 +172,7 @@ async fn run_under(
     signals: &mut Signals,
 ) -> Result<(), CommandError> {
     let key = to_argument(lock.key().to_vec());
-    let key =
-        key.map_err(|reason| CommandError::Usage(format!("the name is no text: {reason}")))?;
+    let key = key.map_err(|reason| CommandError::Usage(format!("invalid lock name: {reason}")))?;
     let token = lock.token().to_string().into();
     let environment = [("CHAINFIRE_LOCK_KEY", key), ("CHAINFIRE_LOCK_TOKEN", token)];
     #[cfg(target_os = "linux")]

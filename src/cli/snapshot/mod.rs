@@ -23,45 +23,44 @@ use restore::{DetachArguments, RestoreArguments};
 /// What to do with snapshots.
 #[derive(Debug, Subcommand)]
 pub(super) enum SnapshotCommand {
-    /// Save a verified snapshot of the whole store to a file, online; or of what a stopped node holds
+    /// Save a verified snapshot of a running cluster or a stopped node
     Save {
-        /// The file; it appears when it is complete. A save that was cut goes on where it was
+        /// The output file, created once it is complete. An interrupted save resumes
         file: PathBuf,
-        /// Save what the stopped node in this directory holds, all of its log with it, and ask no
-        /// cluster: for when a majority is lost for good. Needs as much disk as the node, and leaves
-        /// its directory as it is
+        /// Read the state and the whole log from this stopped node's data directory, to recover
+        /// from permanent quorum loss. Needs as much disk space as the node uses; the directory is
+        /// not modified
         #[arg(long, value_name = "DIR")]
         from_data_dir: Option<PathBuf>,
-        /// Replace the file if it exists
+        /// Overwrite the file if it exists
         #[arg(long)]
         force: bool,
     },
-    /// Read a whole snapshot file and say what is in it
+    /// Verify a snapshot file and show its metadata
     Status {
-        /// The file
+        /// The snapshot file
         file: PathBuf,
     },
-    /// Make a snapshot file of a backup that a node has sealed
+    /// Decrypt a sealed backup into a snapshot file
     Unseal {
-        /// The sealed file
+        /// The sealed backup
         sealed: PathBuf,
-        /// The new file
+        /// The output file
         file: PathBuf,
-        /// The key file of the cluster, of the time of the backup
+        /// The cluster key file that was in use at the time of the backup
         #[arg(long, value_name = "FILE")]
         cluster_key: PathBuf,
     },
-    /// Restore a snapshot beside it, compare the two, and remove what was restored: so that a backup
-    /// is known to be one
+    /// Test a backup: restore it to a temporary directory beside it, compare, and clean up
     Rehearse {
-        /// The file, or a directory, of which the newest *.snap is taken
+        /// The snapshot file, or a directory whose newest *.snap is used
         path: PathBuf,
     },
-    /// Make a data directory from a snapshot file: of a new member of its cluster (start it with
-    /// serve --join), or with --new-cluster of a new cluster
+    /// Restore a snapshot into a data directory, for a new member (start it with 'serve --join')
+    /// or, with --new-cluster, for a new cluster
     Restore(RestoreArguments),
-    /// Take the copy of a stopped member's data directory away from that member, so that serve
-    /// --join makes it a new one
+    /// Remove the member identity from a copy of a stopped member's data directory, so that 'serve
+    /// --join' adds it as a new member
     Detach(DetachArguments),
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn run(
     let restored = restore(&path, &directory).await;
     fs::remove_dir_all(&directory).map_err(failed)?;
     if restored? != converted_digest(&file)? {
-        let reason = "what is restored from it is not what it contains; take another backup";
+        let reason = "the restored data differs from the snapshot; take another backup";
         return Err(CommandError::Snapshot(reason.to_owned()));
     }
     tell(global, &file, &path, terminal)?;

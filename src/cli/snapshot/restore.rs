@@ -14,7 +14,7 @@ use crate::node::{REVISION_STEP, Restored, detach_copy, restore_new_cluster, res
 /// `snapshot detach`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct DetachArguments {
-    /// The copy
+    /// The copied data directory
     #[arg(value_name = "DIR", required = true)]
     directory: Option<PathBuf>,
     /// Deprecated: give DIR as an argument
@@ -23,7 +23,7 @@ pub(in crate::cli) struct DetachArguments {
     /// The new member's name
     #[arg(long, default_value = DEFAULT_NAME)]
     name: String,
-    /// The cluster's key file, for the command that is printed
+    /// The cluster key file to use in the printed command
     #[arg(long, value_name = "FILE")]
     cluster_key: Option<PathBuf>,
 }
@@ -33,29 +33,29 @@ pub(in crate::cli) struct DetachArguments {
 pub(in crate::cli) struct RestoreArguments {
     /// The snapshot file
     file: PathBuf,
-    /// The data directory to make; must not exist, or be empty
+    /// The data directory to create; must be absent or empty
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
     /// The node's name
     #[arg(long, default_value = DEFAULT_NAME)]
     name: String,
-    /// Make a new cluster: new identity and members; its revision is moved up, and what is below
-    /// counts as compacted, so that no revision the old one gave out names another value here
+    /// Restore as a new cluster, with a new ID and members. The revision is bumped and earlier
+    /// revisions are marked compacted, so that no revision of the old cluster is reused
     #[arg(long)]
     new_cluster: bool,
-    /// How far to move the revision up; the same on each founder. To restore one backup twice, give
-    /// the second time another number
+    /// Amount to bump the revision by; must be the same on every initial member. Use a different
+    /// amount to restore the same backup again
     #[arg(long, value_name = "N", default_value_t = REVISION_STEP, requires = "new_cluster")]
     bump_revision: u64,
-    /// Keep the revision and the history: only for a cluster of which nothing was read or written
-    /// after the snapshot was taken
+    /// Keep the revision and the history; safe only if nothing was read or written after the
+    /// snapshot was taken
     #[arg(long, requires = "new_cluster", conflicts_with = "bump_revision")]
     keep_revisions: bool,
-    /// The new cluster's members, this node among them; restore the same file with the same list
-    /// on each [default: this node alone]
+    /// The new cluster's members, including this node; restore the same file with the same list on
+    /// each [default: this node only]
     #[arg(long, value_name = "NAME=PEERADDR,...", requires = "new_cluster")]
     initial_cluster: Option<InitialCluster>,
-    /// The cluster's key file, for the command that is printed
+    /// The cluster key file to use in the printed command
     #[arg(long, value_name = "FILE")]
     cluster_key: Option<PathBuf>,
 }

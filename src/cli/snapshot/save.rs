@@ -44,7 +44,7 @@ pub(super) async fn run(
     if file.digest() != info.digest {
         remove(&part)?;
         return Err(CommandError::Snapshot(
-            "it is not the one the node announced; save again".into(),
+            "it does not match what the node announced; save again".into(),
         ));
     }
     place(global, output, &file, &part, terminal)
@@ -73,21 +73,21 @@ pub(super) async fn from_data_dir(
     let complete = output.collected(SUFFIX);
     let saved = save_from_data_dir(data_dir, &complete).await?;
     terminal.warn(&format!(
-        "this is what one node held, {} entries of its log beyond its state with it: what only the \
-         others had is not in it. Make a new cluster of it (snapshot restore --new-cluster), and \
-         start no member of the old one again",
+        "this snapshot has one node's data, including {} unapplied log entries; writes that \
+         reached only other members are missing. Restore it as a new cluster (snapshot restore \
+         --new-cluster), and never restart a member of the old one",
         saved.replayed
     ));
     if saved.lost_entries {
         terminal.warn(
             "the log of this node is damaged, and entries that it had acknowledged are not in the \
-             file; take another survivor if there is one",
+             file; use another surviving member if there is one",
         );
     }
     if let Some(reason) = &saved.distrusted {
         terminal.warn(&format!(
-            "this node did not trust its state ({reason}): values in the file may be wrong; take \
-             another survivor if there is one"
+            "this node's state is untrusted ({reason}): values in the file may be wrong; use \
+             another surviving member if there is one"
         ));
     }
     place(global, output, &saved.file, &complete, terminal)
@@ -134,8 +134,7 @@ async fn receive(client: &Client, info: &SnapshotInfo, part: &Path) -> Result<()
         if piece.bytes.is_empty() || !fits || crc32fast::hash(&piece.bytes) != piece.checksum {
             damaged += 1;
             if damaged == DAMAGED_MAX {
-                let reason =
-                    format!("the piece at byte {offset_bytes} arrives damaged; save again");
+                let reason = format!("the chunk at byte {offset_bytes} is corrupt; save again");
                 return Err(CommandError::Snapshot(reason));
             }
             continue;

@@ -17,8 +17,8 @@ const COLUMNS: [(&str, u16); 11] = [
     ("role", 9),
     ("term", 5),
     ("revision", 12),
-    ("behind", 8),
-    ("database", 11),
+    ("lag", 8),
+    ("db size", 11),
     ("used", 5),
     ("writes/s", 9),
     ("reads/s", 9),
@@ -44,16 +44,16 @@ pub(super) fn draw(frame: &mut Frame<'_>, picture: &Picture) {
     frame.render_widget(ratatui::text::Text::from(troubles).style(TROUBLE), alarms);
     draw_nodes(frame, picture, nodes);
     draw_requests(frame, picture, requests);
-    frame.render_widget(Line::from("q ends").style(Modifier::DIM), foot);
+    frame.render_widget(Line::from("q: quit").style(Modifier::DIM), foot);
 }
 
 fn quorum(picture: &Picture) -> Line<'static> {
     let quorum = picture.quorum();
-    let said = format!("{} of {} voters answer", quorum.alive, quorum.voters);
+    let said = format!("{} of {} voters reachable", quorum.alive, quorum.voters);
     match quorum.may_fail() {
-        None => Line::from(format!("{said}: NO QUORUM, nothing can be written")).style(TROUBLE),
-        Some(0) => Line::from(format!("{said}: none may fail")).style(Color::Yellow),
-        Some(count) => Line::from(format!("{said}: {count} may fail")).style(Color::Green),
+        None => Line::from(format!("{said}: NO QUORUM, writes fail")).style(TROUBLE),
+        Some(0) => Line::from(format!("{said}: fault tolerance 0")).style(Color::Yellow),
+        Some(count) => Line::from(format!("{said}: fault tolerance {count}")).style(Color::Green),
     }
 }
 
@@ -61,10 +61,11 @@ fn quorum(picture: &Picture) -> Line<'static> {
 fn troubles(picture: &Picture) -> Vec<Line<'static>> {
     let of_node = |node: &NodePicture| {
         let name = node.member.name.clone();
-        let Some(status) = &node.status else { return vec![format!("{name} does not answer")] };
-        let full = status.space.is_full.then(|| format!("{name} is full: no writes are taken"));
+        let Some(status) = &node.status else { return vec![format!("{name} is unreachable")] };
+        let full =
+            status.space.is_full.then(|| format!("{name} is out of space: writes are refused"));
         let untrusted = status.untrusted.iter().map(Distrust::name);
-        let untrusted = untrusted.map(|why| format!("{name} does not trust its data: {why}"));
+        let untrusted = untrusted.map(|why| format!("{name} is untrusted: {why}"));
         full.into_iter().chain(untrusted).collect()
     };
     let nodes = picture.nodes.iter().flat_map(of_node);
@@ -115,8 +116,7 @@ fn milliseconds(micros: u32) -> String {
 
 fn draw_requests(frame: &mut Frame<'_>, picture: &Picture, area: Rect) {
     let requests = picture.requests();
-    let title =
-        format!(" requests a second, the last hour; now {} ", requests.first().unwrap_or(&0));
+    let title = format!(" requests per second, last hour; now {} ", requests.first().unwrap_or(&0));
     let chart = Sparkline::default()
         .data(&requests)
         .direction(ratatui::widgets::RenderDirection::RightToLeft)
@@ -188,9 +188,9 @@ mod tests {
         ];
         let text = drawn(&Picture { nodes: nodes.clone(), trouble: None });
         for expected in [
-            "2 of 3 voters answer: none may fail",
-            "c does not answer",
-            "b is full: no writes are taken",
+            "2 of 3 voters reachable: fault tolerance 0",
+            "c is unreachable",
+            "b is out of space: writes are refused",
             "a leader 3 8 0 1.00 MiB 25% 2 0 1.5 -",
             "now 6",
         ] {

@@ -29,7 +29,7 @@ enum Input {
 /// Shows the cluster until it is told to end.
 pub(super) async fn run(global: &Global) -> Result<(), CommandError> {
     if !io::stdout().is_terminal() {
-        let reason = "top fills a terminal; for anything else there is 'chainfire status'";
+        let reason = "top requires a terminal; use 'chainfire status' instead";
         return Err(CommandError::Usage(reason.to_owned()));
     }
     let mut watcher = Watcher::connect(global).await?;

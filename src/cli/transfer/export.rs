@@ -18,18 +18,18 @@ use crate::client::Pages;
 /// `export`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct ExportArguments {
-    /// Where to write; standard output when left out. The file appears when it is complete
+    /// The output file, created once it is complete [default: standard output]
     pub(in crate::cli) file: Option<PathBuf>,
-    /// Replace the file if it exists
+    /// Overwrite the file if it exists
     #[arg(long, requires = "file")]
     pub(in crate::cli) force: bool,
-    /// Only keys that start with this
+    /// Export only keys with this prefix
     #[arg(long, default_value = "")]
     pub(in crate::cli) prefix: OsString,
     /// Export this revision; 0 = the current one
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub(in crate::cli) rev: u64,
-    /// Export what the asked node knows, without asking the leader
+    /// Read from the node's local state, without contacting the leader; may be stale
     #[arg(long)]
     pub(in crate::cli) serializable: bool,
 }
@@ -76,7 +76,7 @@ async fn export_to(pages: Pages, output: &Output) -> Result<(), CommandError> {
 }
 
 async fn export(mut pages: Pages, mut out: impl Write) -> Result<(), CommandError> {
-    let mut progress = Progress::start("pairs exported", None);
+    let mut progress = Progress::start("keys exported", None);
     let mut first = true;
     while let Some(page) = pages.next().await? {
         if first {

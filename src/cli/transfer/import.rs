@@ -30,10 +30,10 @@ type Numbered = (u64, ImportedPair);
 /// `import`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct ImportArguments {
-    /// Where to read; standard input when left out. Lines of JSON with `key` and `value` in base64
+    /// The input file: JSON lines with `key` and `value` in base64 [default: standard input]
     #[cfg_attr(feature = "etcd", arg(conflicts_with = "etcd"))]
     pub(in crate::cli) file: Option<PathBuf>,
-    /// Writes in flight at one time
+    /// Number of concurrent writes
     #[arg(long, default_value_t = 256, value_name = "WRITES",
         value_parser = clap::value_parser!(u16).range(1..=1_024))]
     pub(in crate::cli) in_flight: u16,
@@ -65,7 +65,7 @@ pub(in crate::cli) async fn run(
         keys_in_flight: HashSet::new(),
         written: 0,
         leased: 0,
-        progress: Progress::start("pairs imported", None),
+        progress: Progress::start("keys imported", None),
     };
     let outcome = import.run(&mut lines).await;
     let Import { written, leased, progress, .. } = import;
@@ -74,9 +74,9 @@ pub(in crate::cli) async fn run(
     if global.json() {
         terminal.json(&serde_json::json!({ "imported": written }))?;
     } else {
-        terminal.line(format!("imported {written} pairs"))?;
+        terminal.line(format!("imported {written} keys"))?;
         if leased > 0 {
-            terminal.line(format!("{leased} of them had a lease, which was left out"))?;
+            terminal.line(format!("{leased} of them had a lease, which was not imported"))?;
         }
     }
     Ok(terminal.flush()?)
@@ -121,9 +121,9 @@ fn read_lines(
         (&mut input).take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut bytes)?;
         let parsed = match bytes.len() {
             0 => return Ok(()),
-            length if length > LINE_BYTES_MAX => {
-                Err(format!("longer than {LINE_BYTES_MAX} bytes, which no pair is; split it"))
-            }
+            length if length > LINE_BYTES_MAX => Err(format!(
+                "longer than {LINE_BYTES_MAX} bytes; write one key-value pair per line"
+            )),
             _ => parse(&bytes),
         };
         let (message, go_on) = match parsed {
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(read[..2], [Ok(1), Ok(3)]);
         assert_eq!(read.len(), 3);
         let error = read[2].as_ref().expect_err("nonsense");
-        assert!(error.starts_with("line 4: not a pair"), "{error}");
+        assert!(error.starts_with("line 4: invalid record"), "{error}");
     }
 
     #[test]

@@ -51,14 +51,14 @@ pub(in crate::cli) fn parse(line: &[u8]) -> Result<Option<ImportedPair>, String>
         None => return Ok(None),
         Some(b'{') => {}
         // serde would take the fields of an array in order.
-        Some(_) => return Err(format!("not a pair: no JSON object; {EXAMPLE}")),
+        Some(_) => return Err(format!("invalid record: expected a JSON object; {EXAMPLE}")),
     }
     let pair: ImportedPair = serde_json::from_slice(line).map_err(|error| {
         // It quotes the input; an error is one line, whatever the input holds.
         let text = error.to_string().replace(char::is_control, " ");
         // The line is counted by us; serde_json always says "line 1".
         let what = text.split(" at line ").next().unwrap_or(&text);
-        format!("not a pair: {what}; {EXAMPLE}")
+        format!("invalid record: {what}; {EXAMPLE}")
     })?;
     match pair.key.0.len() {
         0 => Err("the key is empty; give at least one byte".to_owned()),
@@ -101,7 +101,7 @@ mod tests {
         let long = format!(r#"{{"key":"{}","value":""}}"#, "AAAA".repeat(400));
         let table = [
             ("{", "EOF"),
-            ("[]", "no JSON object"),
+            ("[]", "expected a JSON object"),
             (r#"{"key":"aw=="}"#, "missing field `value`"),
             (r#"{"key":"k!","value":""}"#, "not base64"),
             (r#"{"key":"","value":""}"#, "the key is empty"),
@@ -109,7 +109,7 @@ mod tests {
             (r#"{"k\n":"aw==","value":""}"#, "unknown field `k `"),
             (r#"{"key":"aw==","value":""} x"#, "trailing"),
             (long.as_str(), "the key has 1200 bytes"),
-            ("\u{0}", "not a pair"),
+            ("\u{0}", "invalid record"),
         ];
         for (line, what) in table {
             let error = parse(line.as_bytes()).expect_err(line);

@@ -22,8 +22,8 @@ const SUCCESS: &str = "success requests (get, put, del):";
 const FAILURE: &str = "failure requests (get, put, del):";
 
 /// What `txn --help` says beside the options.
-const TXN_HELP: &str = r#"Three lists, each ended by an empty line: compares, what to do when all of them hold, what to
-do otherwise.
+const TXN_HELP: &str = r#"The input has three lists, each ended by an empty line: comparisons, requests to run if all
+are true, and requests to run otherwise.
 
     mod("key") > "0"
 
@@ -35,7 +35,7 @@ do otherwise.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = TXN_HELP)]
 pub(super) struct TxnArguments {
-    /// Ask for each list
+    /// Prompt for each list
     #[arg(short, long)]
     pub(super) interactive: bool,
 }
@@ -97,10 +97,10 @@ impl<R: BufRead> Lines<R> {
         self.line += 1;
         self.input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
         if line.len() as u64 == LINE_BYTES_MAX {
-            return Err(self.malformed("the line is longer than any request may be; shorten it"));
+            return Err(self.malformed("the line exceeds the maximum request size; shorten it"));
         }
         let line = String::from_utf8(line)
-            .map_err(|_| self.malformed("not text in UTF-8; write other bytes as \\xHH"))?;
+            .map_err(|_| self.malformed("invalid UTF-8; write other bytes as \\xHH"))?;
         let line = line.trim_end_matches(['\n', '\r']);
         Ok((!line.trim().is_empty()).then(|| line.to_owned()))
     }

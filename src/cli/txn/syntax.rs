@@ -41,7 +41,7 @@ pub(in crate::cli) fn compare(line: &str) -> Result<Compare, String> {
         operator(rest.trim_start()).ok_or_else(|| malformed("no =, !=, < or >"))?;
     let (given, rest) = quoted(rest.trim_start()).map_err(|what| malformed(&what))?;
     if !rest.trim().is_empty() {
-        return Err(malformed("something after the value"));
+        return Err(malformed("unexpected text after the value"));
     }
     let target = target(field.trim(), given).map_err(|what| malformed(&what))?;
     Ok(Compare { range: KeyRange::single(key), target, operator })
@@ -111,7 +111,7 @@ fn target(field: &str, given: Bytes) -> Result<CompareTarget, String> {
     fn number<T: std::str::FromStr>(given: &[u8]) -> Result<T, String> {
         let text = std::str::from_utf8(given).ok();
         text.and_then(|text| text.parse().ok())
-            .ok_or_else(|| format!("{:?} is no number", String::from_utf8_lossy(given)))
+            .ok_or_else(|| format!("{:?} is not a number", String::from_utf8_lossy(given)))
     }
     match field {
         "ver" | "version" => Ok(CompareTarget::Version(number(&given)?)),
@@ -119,7 +119,7 @@ fn target(field: &str, given: Bytes) -> Result<CompareTarget, String> {
         "m" | "mod" => Ok(CompareTarget::ModRevision(number(&given)?)),
         "val" | "value" => Ok(CompareTarget::Value(given)),
         "lease" => Ok(CompareTarget::Lease(number(&given)?)),
-        _ => Err(format!("{field:?} is no field; use version, create, mod, value or lease")),
+        _ => Err(format!("unknown field {field:?}; use version, create, mod, value or lease")),
     }
 }
 
@@ -154,8 +154,7 @@ fn quoted(text: &str) -> Result<(Bytes, &str), String> {
         let (inside, rest) = raw.split_once('`').ok_or("a ` is not closed; close it")?;
         return Ok((Bytes::copy_from_slice(inside.as_bytes()), rest));
     }
-    let inside =
-        text.strip_prefix('"').ok_or("no quoted string where one is due; put it in \"\"")?;
+    let inside = text.strip_prefix('"').ok_or("expected a quoted string; put it in \"\"")?;
     let mut bytes = Vec::new();
     let mut rest = inside;
     loop {
@@ -202,7 +201,7 @@ fn escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, String> {
         // Escaped itself: an error is one line, whatever follows the backslash.
         _ => {
             let kind = kind.escape_debug();
-            return Err(format!("\\{kind} is no escape; write \\\\ for a backslash"));
+            return Err(format!("invalid escape \\{kind}; write \\\\ for a backslash"));
         }
     };
     bytes.push(plain);
@@ -257,16 +256,16 @@ mod tests {
     fn malformed_compares_say_what_is_wrong() {
         let table = [
             ("mod", "no '('"),
-            ("mod(key) > \"0\"", "no quoted string"),
+            ("mod(key) > \"0\"", "expected a quoted string"),
             ("mod(\"key) > 0", "not closed"),
             ("mod(\"key\" > \"0\"", "no ')'"),
             ("mod(\"key\") ~ \"0\"", "no =, !=, < or >"),
-            ("mod(\"key\") > 0", "no quoted string"),
-            ("mod(\"key\") > \"x\"", "is no number"),
-            ("mod(\"key\") > \"0\" x", "something after"),
-            ("size(\"key\") > \"0\"", "is no field"),
-            ("mod(\"\\q\") > \"0\"", "is no escape"),
-            ("mod(\"\\\n\") > \"0\"", "\\\\n is no escape"),
+            ("mod(\"key\") > 0", "expected a quoted string"),
+            ("mod(\"key\") > \"x\"", "is not a number"),
+            ("mod(\"key\") > \"0\" x", "unexpected text after"),
+            ("size(\"key\") > \"0\"", "unknown field"),
+            ("mod(\"\\q\") > \"0\"", "invalid escape"),
+            ("mod(\"\\\n\") > \"0\"", "invalid escape \\\\n"),
             ("mod(\"\\xg0\") > \"0\"", "needs 2 digits"),
             ("mod(\"\\777\") > \"0\"", "needs 3 digits"),
             ("mod(\"\\ud800\") > \"0\"", "needs 4 digits"),

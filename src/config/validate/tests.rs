@@ -52,7 +52,7 @@ fn what_is_advertised_is_an_address_that_others_can_connect_to() {
         (|config| config.advertise_http = Some("0.0.0.0:80".into()), "advertise_http"),
     ] {
         let error = error_after(edit).to_string();
-        assert!(error.starts_with(field) && error.contains("nobody can connect"), "{error}");
+        assert!(error.starts_with(field) && error.contains("is not routable"), "{error}");
     }
 }
 

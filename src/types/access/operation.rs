@@ -142,7 +142,7 @@ pub enum AccessError {
         name: String,
     },
     /// A user with this name exists.
-    #[error("user {name} exists")]
+    #[error("user {name} already exists")]
     UserExists {
         /// The name.
         name: String,
@@ -154,13 +154,13 @@ pub enum AccessError {
         name: String,
     },
     /// A role with this name exists.
-    #[error("role {name} exists")]
+    #[error("role {name} already exists")]
     RoleExists {
         /// The name.
         name: String,
     },
     /// The built-in role root cannot be changed.
-    #[error("the role root grants everything and cannot be changed or removed")]
+    #[error("the role root has all permissions and cannot be changed or removed")]
     RootRole,
     /// The user does not have the role.
     #[error("user {user} does not have the role {role}")]
@@ -177,19 +177,19 @@ pub enum AccessError {
         role: String,
     },
     /// No such key.
-    #[error("key {id} does not exist; see `key list`")]
+    #[error("access key {id} does not exist; see `key list`")]
     KeyNotFound {
         /// The id.
         id: String,
     },
     /// An access key with this id exists.
-    #[error("key {id} exists; make another")]
+    #[error("access key {id} already exists; create another")]
     KeyExists {
         /// The id.
         id: String,
     },
     /// The user has as many keys as it may have.
-    #[error("user {user} has {max} keys, as many as it may; remove one first")]
+    #[error("user {user} has the maximum of {max} access keys; remove one first")]
     TooManyKeys {
         /// The user.
         user: String,
@@ -198,11 +198,12 @@ pub enum AccessError {
     },
     /// The change would leave nobody who can manage users.
     #[error(
-        "nobody would be left who can manage users; give another active user with an active key the role root first"
+        "no user would be left who can manage users; first grant the role root to another active \
+         user with an active access key"
     )]
     LastAdministrator,
     /// A limit on users, roles or permissions.
-    #[error("there are {max} {what}, as many as there may be; remove some first")]
+    #[error("too many {what} (at most {max}); remove some first")]
     TooMany {
         /// What there are too many of.
         what: String,

@@ -30,61 +30,61 @@ const LEASE_TTL_SECONDS_DEFAULT: i64 = 60;
 /// `bench`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BenchArguments {
-    /// What to measure
+    /// The workload
     #[arg(value_enum)]
     workload: Workload,
-    /// Operations in flight at one time
+    /// Number of concurrent operations
     #[arg(long, default_value_t = 64, value_name = "N",
         value_parser = clap::value_parser!(u64).range(1..=CLIENTS_MAX))]
     clients: u64,
-    /// Connections they share
+    /// Number of connections, shared by the clients
     #[arg(long, default_value_t = 1, value_name = "N",
         value_parser = clap::value_parser!(u64).range(1..=CONNECTIONS_MAX))]
     conns: u64,
-    /// Measure for so long [default: 10]
+    /// Duration in seconds [default: 10]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: Option<u64>,
-    /// Measure so many operations; for load, the number of keys
+    /// Number of operations; for load, the number of keys
     #[arg(long, value_name = "N", conflicts_with = "seconds",
         value_parser = clap::value_parser!(u64).range(1..))]
     total: Option<u64>,
-    /// Different keys in use
+    /// Number of distinct keys
     #[arg(long, default_value_t = 10_000, value_name = "N",
         value_parser = clap::value_parser!(u64).range(1..))]
     key_space: u64,
-    /// Bytes of a key
+    /// Key size in bytes
     #[arg(long, default_value_t = KEY_BYTES_DEFAULT as u64, value_name = "B",
         value_parser = clap::value_parser!(u64).range(1..=KEY_BYTES_MAX))]
     key_size: u64,
-    /// Bytes of a value
+    /// Value size in bytes
     #[arg(long, default_value_t = 256, value_name = "B",
         value_parser = clap::value_parser!(u64).range(0..=VALUE_BYTES_MAX))]
     value_size: u64,
-    /// Operations due each second, whether or not earlier ones were answered
+    /// Start this many operations per second, without waiting for earlier responses
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     rate: Option<u64>,
-    /// Read what the asked node knows, without asking the leader
+    /// Use serializable reads, which do not contact the leader
     #[arg(long)]
     serializable: bool,
-    /// For watch: watches in all, dealt out over the keys [default: one for each client]
+    /// For watch: total number of watches, spread over the keys [default: one per client]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=WATCHES_MAX))]
     watches: Option<u64>,
-    /// For watch: connections that the watches share
+    /// For watch: number of connections, shared by the watches
     #[arg(long, default_value_t = 1, value_name = "N",
         value_parser = clap::value_parser!(u64).range(1..=CONNECTIONS_MAX))]
     watch_conns: u64,
-    /// For lease: leases that each client has, and keeps alive by one call
+    /// For lease: leases per client, renewed in one request
     #[arg(long, default_value_t = 1, value_name = "N",
         value_parser = clap::value_parser!(u64).range(1..=LEASES_PER_CLIENT_MAX))]
     leases: u64,
-    /// For lease: seconds that a lease lives, renewed or not
+    /// For lease: TTL in seconds
     #[arg(long, default_value_t = LEASE_TTL_SECONDS_DEFAULT, value_name = "S",
         value_parser = clap::value_parser!(i64).range(LEASE_TTL_SECONDS_MIN..))]
     ttl: i64,
-    /// For lease: attach a key to each
+    /// For lease: attach a key to each lease
     #[arg(long)]
     attach: bool,
-    /// For replay: so many revisions back the watch starts
+    /// For replay: start the watch this many revisions back
     #[arg(long, default_value_t = 1_000_000, value_name = "N",
         value_parser = clap::value_parser!(u64).range(1..))]
     back: u64,
@@ -97,19 +97,19 @@ pub(crate) enum Workload {
     Put,
     /// Read a random key
     Get,
-    /// Read 100 keys from a random one on
+    /// Read 100 keys, starting at a random key
     Range,
-    /// Put under a random key if a compare holds, which it does, and read it back
+    /// Compare, put and get a random key in one transaction
     Txn,
     /// Four gets to one put
     Mixed,
     /// Put --total different keys, once each
     Load,
-    /// Put a value under a key, and wait until every watch of that key has told of it
+    /// Put a key and wait until all its watches have received the event
     Watch,
     /// Keep leases alive
     Lease,
-    /// Read changes by one watch that starts in the past, until it has caught up
+    /// Watch from a past revision until the watch has caught up
     Replay,
 }
 

@@ -34,7 +34,7 @@ async fn fill<D: Driver>(performer: &Performer<D>) -> Result<(), D::Error> {
     if first && last {
         return Ok(());
     }
-    let mut progress = D::Progress::start("keys stored to be read", Some(count));
+    let mut progress = D::Progress::start("keys preloaded", Some(count));
     let mut filling = stream::iter(0..count)
         .map(|number| performer.create(number))
         .buffer_unordered(FILL_IN_FLIGHT);

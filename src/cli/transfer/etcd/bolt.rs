@@ -40,7 +40,7 @@ const PAGE_BYTES_MAX: u64 = 256 * 1_024 * 1_024;
 pub(super) enum BoltError {
     #[error(transparent)]
     File(#[from] io::Error),
-    #[error("it is not a database of etcd, or it is damaged: {0}")]
+    #[error("not an etcd database, or damaged: {0}")]
     Damaged(&'static str),
 }
 
@@ -75,7 +75,8 @@ impl<F: Read + Seek> Bolt<F> {
                 newest = Some((page_bytes, root, transaction));
             }
         }
-        let (page_bytes, root, _) = newest.ok_or(BoltError::Damaged("it has no valid head"))?;
+        let (page_bytes, root, _) =
+            newest.ok_or(BoltError::Damaged("it has no valid meta page"))?;
         Ok(Self { file, bytes, page_bytes, root })
     }
 
@@ -96,7 +97,7 @@ impl<F: Read + Seek> Bolt<F> {
         let Some(found) = found else {
             return Err(BoltError::Damaged("a bucket is missing").into());
         };
-        let damaged = || BoltError::Damaged("a bucket is cut off");
+        let damaged = || BoltError::Damaged("a bucket is truncated");
         let root = found.first_chunk::<8>().ok_or_else(damaged)?;
         let visit = &mut |_, key: &[u8], value: &[u8]| visit(key, value);
         match u64::from_le_bytes(*root) {
@@ -122,7 +123,7 @@ impl<F: Read + Seek> Bolt<F> {
         // Every page of a tree is visited once.
         let mut left = self.bytes / self.page_bytes;
         while let Some((id, depth)) = next.pop() {
-            left = left.checked_sub(1).ok_or(BoltError::Damaged("its pages lead in circles"))?;
+            left = left.checked_sub(1).ok_or(BoltError::Damaged("its pages form a cycle"))?;
             let page = self.read(id)?;
             match u16_at(&page, 8)? {
                 LEAF => {
@@ -137,7 +138,9 @@ impl<F: Read + Seek> Bolt<F> {
                         next.push((u64_at(&page, at + 8)?, depth + 1));
                     }
                     if next.len() as u64 > self.bytes / self.page_bytes {
-                        return Err(BoltError::Damaged("it names more pages than it has").into());
+                        return Err(
+                            BoltError::Damaged("it refers to more pages than it has").into()
+                        );
                     }
                 }
                 _ => return Err(BoltError::Damaged("a page is neither branch nor leaf").into()),
@@ -193,7 +196,7 @@ fn leaves(page: &[u8]) -> Result<Elements<'_>, BoltError> {
         let field = |offset| u32_at(page, at + offset).map(|number| number as usize);
         let (from, key_bytes, value_bytes) = (at + field(4)?, field(8)?, field(12)?);
         let bytes = page.get(from..from + key_bytes + value_bytes);
-        let bytes = bytes.ok_or(BoltError::Damaged("a page is cut off"))?;
+        let bytes = bytes.ok_or(BoltError::Damaged("a page is truncated"))?;
         let (key, value) = bytes.split_at(key_bytes);
         elements.push((u32_at(page, at)?, key, value));
     }
@@ -202,7 +205,7 @@ fn leaves(page: &[u8]) -> Result<Elements<'_>, BoltError> {
 
 fn bytes_at<const N: usize>(page: &[u8], at: usize) -> Result<[u8; N], BoltError> {
     let bytes = page.get(at..).and_then(|rest| rest.first_chunk());
-    bytes.copied().ok_or(BoltError::Damaged("a page is cut off"))
+    bytes.copied().ok_or(BoltError::Damaged("a page is truncated"))
 }
 
 fn u16_at(page: &[u8], at: usize) -> Result<u16, BoltError> {

@@ -33,7 +33,7 @@ pub(super) async fn compare(
     range: &KeyRange,
     revision: u64,
 ) -> Result<Compared, CommandError> {
-    let mut progress = Progress::start("pairs compared", None);
+    let mut progress = Progress::start("keys compared", None);
     let mut pages = live::Pages::new(range, revision);
     let mut ours =
         Ours { pages: target.client.range(range.clone()).pages(), read: VecDeque::new() };

@@ -95,7 +95,7 @@ fn revision(response: &WatchResponse) -> Result<u64, CommandError> {
         return Err(CommandError::Etcd(text.to_owned()));
     }
     if response.canceled {
-        let text = format!("etcd has ended the watch: {}", response.cancel_reason);
+        let text = format!("etcd canceled the watch: {}", response.cancel_reason);
         return Err(CommandError::Etcd(text));
     }
     if response.created {

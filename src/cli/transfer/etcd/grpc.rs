@@ -115,11 +115,11 @@ impl GrpcService<Body> for Transport {
         Box::pin(async move {
             let response = response.await.map_err(unavailable)?;
             if !response.status().is_success() && !response.headers().contains_key("grpc-status") {
-                let text = format!("it does not speak gRPC: HTTP status {}", response.status());
+                let text = format!("not a gRPC endpoint: HTTP status {}", response.status());
                 return Err(Status::failed_precondition(text));
             }
             // tonic stops at the trailers, so it reaches this only if there are none.
-            let cut_off = stream::iter([Err(unavailable("the stream was cut off"))]);
+            let cut_off = stream::iter([Err(unavailable("the stream was interrupted"))]);
             Ok(response.map(|body| {
                 Body::new(StreamBody::new(
                     BodyStream::new(body).map_err(unavailable).chain(cut_off),

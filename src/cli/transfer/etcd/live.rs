@@ -63,12 +63,16 @@ impl Etcd {
         }
         let tls = match (is_encrypted, etcd_ca) {
             (false, _) => None,
-            (true, None) => return Err(wrong("for https:// give --etcd-ca FILE".into())),
+            (true, None) => return Err(wrong("https:// requires --etcd-ca FILE".into())),
             (true, Some(ca)) => {
                 let identity = match (etcd_cert, etcd_key) {
                     (None, None) => None,
                     (Some(certificate), Some(key)) => Some(IdentityFiles { certificate, key }),
-                    _ => return Err(wrong("--etcd-cert and --etcd-key go together".into())),
+                    _ => {
+                        return Err(wrong(
+                            "--etcd-cert and --etcd-key must be used together".into(),
+                        ));
+                    }
                 };
                 let tls = TlsClient::load(TlsClientFiles { ca, identity });
                 Some(tls.map_err(|error| wrong(error.to_string()))?.with_protocols(&["h2"]))
@@ -77,7 +81,7 @@ impl Etcd {
         let login = match etcd_user.as_deref().map(|user| user.split_once(':')) {
             None => None,
             Some(Some((name, password))) => Some((name.to_owned(), password.to_owned())),
-            Some(None) => return Err(wrong("--etcd-user is NAME:PASSWORD".into())),
+            Some(None) => return Err(wrong("--etcd-user must be NAME:PASSWORD".into())),
         };
         Ok(Self { members, turn: 0, tls, login, connection: None, timeout })
     }
@@ -118,7 +122,7 @@ impl Etcd {
                 let response: AuthenticateResponse = connection.call(method, login).await?;
                 let token = response.token.parse();
                 connection.token =
-                    Some(token.map_err(|_| Status::internal("the token is no text"))?);
+                    Some(token.map_err(|_| Status::internal("the token is not valid text"))?);
             }
             self.connection = Some(connection);
         }
@@ -172,7 +176,7 @@ pub(super) fn may_pass(status: &Status) -> bool {
 impl From<Status> for CommandError {
     fn from(status: Status) -> Self {
         let next = match status.code() {
-            Code::Unavailable => "; check that etcd runs and --from-etcd names it",
+            Code::Unavailable => "; check that etcd is running and --from-etcd is correct",
             Code::PermissionDenied | Code::InvalidArgument => "; check --etcd-user",
             Code::OutOfRange => "; import again",
             _ => "",

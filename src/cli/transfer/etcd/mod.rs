@@ -71,7 +71,7 @@ async fn import_live(
     say(global, terminal, || {
         let Summary { imported, leases, users, roles, .. } = summary;
         format!(
-            "copied {imported} pairs of revision {revision}, {leases} leases, {users} users and \
+            "copied {imported} keys at revision {revision}, {leases} leases, {users} users and \
              {roles} roles"
         )
     })?;
@@ -96,7 +96,7 @@ async fn import_live(
     if let Some(differences) = compared.differences {
         return Err(different(differences));
     }
-    say(global, terminal, || format!("compared {} pairs: no difference", compared.pairs))?;
+    say(global, terminal, || format!("compared {} keys: no difference", compared.pairs))?;
     if global.json() {
         terminal.json(&summary)?;
     }
@@ -106,8 +106,8 @@ async fn import_live(
 fn different(differences: Differences) -> CommandError {
     let Differences { keys, first } = differences;
     CommandError::Etcd(format!(
-        "{keys} keys are not the same here as there, the first of them {first:?}; if nobody else \
-         writes to either side, import again"
+        "{keys} keys differ from etcd, starting with {first:?}; if no other client writes to \
+         either side, import again"
     ))
 }
 
@@ -118,7 +118,7 @@ async fn copy(
     range: &KeyRange,
     revision: u64,
 ) -> Result<(), CommandError> {
-    let mut progress = Progress::start("pairs copied", None);
+    let mut progress = Progress::start("keys copied", None);
     let mut pages = live::Pages::new(range, revision);
     while let Some(page) = pages.next(etcd).await? {
         if let Some(total) = page.total {

@@ -88,7 +88,7 @@ pub(super) async fn import(
     });
 
     let mut target = Target::new(client);
-    let mut progress = Progress::start("pairs imported", None);
+    let mut progress = Progress::start("keys imported", None);
     let mut summary = Summary::default();
     while let Some(found) = found.recv().await {
         match found {
@@ -112,7 +112,7 @@ pub(super) async fn import(
     (summary.imported, summary.leases) = (target.written(), target.leases());
     say(global, terminal, || {
         let Summary { imported, leases, etcd_revision, .. } = summary;
-        format!("imported {imported} pairs up to revision {etcd_revision}, and {leases} leases")
+        format!("imported {imported} keys up to revision {etcd_revision}, and {leases} leases")
     })?;
     if global.json() {
         terminal.json(&summary)?;
@@ -135,7 +135,7 @@ fn objection(file: &mut File) -> io::Result<Option<&'static str>> {
     match bytes % BLOCK_BYTES {
         0 => return Ok(None),
         CHECKSUM_BYTES => {}
-        _ => return Ok(Some("is not a database of etcd, or it is truncated; save it again")),
+        _ => return Ok(Some("is not an etcd database, or is truncated; save it again")),
     }
     let mut hash = Sha256::new();
     io::copy(&mut (&mut *file).take(bytes - CHECKSUM_BYTES), &mut HashWriter(&mut hash))?;
@@ -164,7 +164,7 @@ fn read(
     range: &KeyRange,
     mut take: impl FnMut(Found) -> bool,
 ) -> Result<(), Stop> {
-    let damaged = |_| Stop::Unreadable(BoltError::Damaged("a record is not one of etcd's"));
+    let damaged = |_| Stop::Unreadable(BoltError::Damaged("a record is malformed"));
     let mut database = Bolt::open(file)?;
     // First, so that damage is found before anything is written.
     let mut last: HashMap<Bytes, Vec<u8>> = HashMap::new();
