@@ -13,13 +13,13 @@ pub enum ExitReason {
     Requested,
     /// The disk refused, or lied. What was acknowledged is in the log of a quorum; this node must
     /// not go on with what it holds in memory.
-    #[error("storage failed: {0}; free space or replace the disk, then start the node again")]
+    #[error("storage failed: {0}{advice}", advice = storage_advice(.0))]
     StorageFailed(String),
     /// Consensus stopped by itself.
     #[error("consensus failed: {0}; restart the node, and report this if it recurs")]
     ConsensusFailed(String),
     /// An actor failed more often than its budget allows. The budget of the supervisor's own tasks is 0.
-    #[error("actor {actor} failed too often: {reason}; start the node again")]
+    #[error("actor {actor} failed: {reason}; restart the node")]
     ActorFailed {
         /// Which.
         actor: &'static str,
@@ -47,6 +47,15 @@ pub enum ExitReason {
          --cluster-key file of the cluster that its data belongs to"
     )]
     OtherClusterKey,
+}
+
+/// What to do about a storage error, unless its text already says so after a semicolon.
+fn storage_advice(reason: &str) -> &'static str {
+    if reason.contains("; ") {
+        ""
+    } else {
+        "; free space or replace the disk, then restart the node"
+    }
 }
 
 impl ExitReason {
@@ -103,5 +112,27 @@ impl Exit {
         let mut reports = self.0.subscribe();
         let reason = reports.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         reason.expect("this holds a sender")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::StorageError;
+
+    #[test]
+    fn a_storage_failure_gives_its_advice_once() {
+        let source = std::io::ErrorKind::StorageFull.into();
+        let full = StorageError::DiskFull { path: "/data".into(), source };
+        for reason in [full.to_string(), "input/output error".to_owned()] {
+            let text = ExitReason::StorageFailed(reason).to_string();
+            assert_eq!(text.matches("free space").count(), 1, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_actor_failure_does_not_claim_to_be_repeated() {
+        let failed = ExitReason::ActorFailed { actor: "raft", reason: "panicked".into() };
+        assert_eq!(failed.to_string(), "actor raft failed: panicked; restart the node");
     }
 }
