@@ -5,6 +5,7 @@
 
 use std::io::IsTerminal;
 
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{EnvFilter, reload};
 
@@ -20,6 +21,24 @@ pub const DEFAULT_FILTER: &str = "info,openraft=error,ractor=error,tarpc=off,hyp
 /// Added to a filter that does not name it. tarpc tells of each call whose time is up as of an
 /// error, and of nothing else: the caller knows, and the metrics count it.
 const TARPC: &str = "tarpc";
+
+/// Crates of this program that a filter may name without a level.
+const CRATES: [&str; 14] = [
+    "chainfire",
+    "openraft",
+    "ractor",
+    TARPC,
+    "axum",
+    "h2",
+    "heed",
+    "hyper",
+    "hyper_util",
+    "rustls",
+    "tokio",
+    "tokio_util",
+    "tonic",
+    "tower",
+];
 
 /// Longest filter that is looked at, in bytes.
 const FILTER_BYTES_MAX: usize = 4_096;
@@ -93,11 +112,36 @@ fn parse_filter(filter: Option<&str>) -> Result<EnvFilter, LoggingError> {
         let reason = format!("it exceeds {FILTER_BYTES_MAX} bytes");
         return Err(LoggingError::InvalidFilter { reason });
     }
-    let quiet = format!("{text},{TARPC}=off");
-    let text = if text.contains(TARPC) { text } else { &quiet };
+    let directives = text.split(',').map(str::trim).filter(|directive| !directive.is_empty());
+    let mut text = directives.map(normalize).collect::<Result<Vec<_>, _>>()?.join(",");
+    if text.is_empty() {
+        return parse_filter(None);
+    }
+    if !text.contains(TARPC) {
+        text = format!("{text},{TARPC}=off");
+    }
     EnvFilter::try_new(text).map_err(|error| LoggingError::InvalidFilter {
         reason: error.to_string().replace('\n', " "),
     })
+}
+
+/// Accepts `warning` for `warn`, and refuses an unknown bare word: `EnvFilter` would take it for a
+/// target, and log nothing else.
+fn normalize(directive: &str) -> Result<String, LoggingError> {
+    let (target, level) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
+    if level.eq_ignore_ascii_case("warning") {
+        return Ok(format!("{target}warn"));
+    }
+    let is_bare = !directive.contains(['=', '[']);
+    let is_crate = directive.split("::").next().is_some_and(|name| CRATES.contains(&name));
+    if is_bare && !is_crate && directive.parse::<LevelFilter>().is_err() {
+        let reason = format!(
+            "{directive:?} is neither a level (off, error, warn, info, debug, trace) nor a crate of \
+             this program"
+        );
+        return Err(LoggingError::InvalidFilter { reason });
+    }
+    Ok(directive.to_owned())
 }
 
 #[cfg(test)]
@@ -125,6 +169,24 @@ mod tests {
         for filter in ["info,x=[", "a=b=c", &"x".repeat(FILTER_BYTES_MAX + 1)] {
             let error = parse_filter(Some(filter)).expect_err("no filter").to_string();
             assert!(!error.contains('\n'), "{error}");
+        }
+    }
+
+    #[test]
+    fn warning_means_warn() {
+        let parsed = |filter| parse_filter(Some(filter)).expect("valid").to_string();
+        assert_eq!(parsed("warning"), parsed("warn"));
+        assert_eq!(parsed("WARNING, openraft=Warning"), parsed("warn,openraft=warn"));
+    }
+
+    #[test]
+    fn a_bare_word_must_be_a_level_or_a_crate() {
+        for filter in ["INFO", "off", "chainfire", "warn,chainfire::audit", "info,other=debug"] {
+            assert!(parse_filter(Some(filter)).is_ok(), "{filter}");
+        }
+        for filter in ["verbose", "info,opneraft", "inf"] {
+            let error = parse_filter(Some(filter)).expect_err(filter).to_string();
+            assert!(error.contains("neither a level"), "{error}");
         }
     }
 }
