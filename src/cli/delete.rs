@@ -8,6 +8,7 @@ use super::failure::CommandError;
 use super::global::Global;
 use super::json::{DeleteJson, print_pair};
 use super::keys::KeyArguments;
+use super::status::diagnose;
 use super::terminal::{Progress, Terminal};
 
 /// `del`.
@@ -21,6 +22,14 @@ pub(super) struct DeleteArguments {
 }
 
 pub(super) async fn run(
+    global: &Global,
+    arguments: DeleteArguments,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    diagnose(global, execute(global, arguments, terminal).await).await
+}
+
+async fn execute(
     global: &Global,
     arguments: DeleteArguments,
     terminal: &mut Terminal,

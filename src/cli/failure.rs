@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::error::ErrorKind;
 
@@ -10,6 +11,14 @@ use crate::auth::{CredentialsError, KeyFileError};
 use crate::client::{Error, Failure};
 use crate::types::OperationError;
 
+/// The client reports why a node is unavailable as text. These words mark a handshake that failed
+/// on credentials or certificates; such a text has its own advice.
+const AUTHENTICATION_WORDS: [&str; 3] = ["credentials", "certificate", "key's secret"];
+/// The same for a connection on which only one end uses TLS.
+const TLS_WORDS: [&str; 2] = ["speaks TLS", "speak TLS"];
+/// The same for a node that is running, but cannot reach a leader or a quorum.
+const QUORUM_WORDS: [&str; 2] = ["no leader", "no quorum"];
+
 /// Why a command did not do what it was asked. Its text is one line that says what to do next.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CommandError {
@@ -17,7 +26,7 @@ pub(super) enum CommandError {
     #[error("{0}")]
     Usage(String),
     /// The cluster did not do it.
-    #[error("{0}{hint}", hint = next_step(.0))]
+    #[error("{}", describe(.0))]
     Client(#[from] Error),
     /// There is nothing to sign with.
     #[error(transparent)]
@@ -80,17 +89,22 @@ pub(super) enum CommandError {
     #[error("etcd: {0}")]
     Etcd(String),
     /// Some endpoints said nothing.
-    #[error(
-        "{missing} of {all} endpoints did not answer: {reason}; check that the nodes run and \
-         --endpoints names them"
-    )]
+    #[error("{missing} of {all} endpoints failed: {}", describe(first))]
     Unreachable {
         /// How many.
         missing: usize,
         /// Of how many.
         all: usize,
         /// Why the first of them did not.
-        reason: String,
+        first: Error,
+    },
+    /// Another client held the lock for the whole of `--wait`.
+    #[error(
+        "the lock was not acquired within {wait:?}: another client holds it; try again, or increase --wait"
+    )]
+    LockNotAcquired {
+        /// How long was waited.
+        wait: Duration,
     },
     /// No node that answers knows a leader.
     #[error("{}", no_quorum(*answering, *all))]
@@ -181,6 +195,11 @@ impl CommandError {
         Self::Usage(format!("{}; see 'chainfire --help'", words.join(" ")))
     }
 
+    /// Whether a node was reached, and the credentials or the TLS settings were wrong.
+    pub(super) fn is_rejection(&self) -> bool {
+        matches!(self, Self::Client(error) if is_rejection(error))
+    }
+
     /// The exit code.
     pub(super) fn code(&self) -> u8 {
         match self {
@@ -218,8 +237,9 @@ fn no_quorum(answering: usize, all: usize) -> String {
         );
     }
     format!(
-        "no quorum: {answering} of {all} voters answers, so nothing can be written; start the others \
-         (docs/operations/repair.md)"
+        "no quorum: {answering} of {all} voters reachable, {} required; start the other voters \
+         (docs/operations/repair.md)",
+        all / 2 + 1
     )
 }
 
@@ -229,6 +249,32 @@ fn is_failed(error: &Error) -> bool {
         Error::Failed(_) => true,
         Error::Unknown { .. } | Error::Applied { .. } => false,
     }
+}
+
+fn mentions(reason: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| reason.contains(word))
+}
+
+/// Whether a node was reached, and the credentials or the TLS settings were wrong.
+pub(super) fn is_rejection(error: &Error) -> bool {
+    matches!(error, Error::Failed(Failure::Unavailable { reason })
+        if mentions(reason, &AUTHENTICATION_WORDS) || mentions(reason, &TLS_WORDS))
+}
+
+/// An error of the client in the terms of the command line, with what to do next.
+fn describe(error: &Error) -> String {
+    let text = match error {
+        Error::Failed(Failure::Unavailable { reason })
+            if mentions(reason, &AUTHENTICATION_WORDS) =>
+        {
+            format!("authentication failed: {reason}")
+        }
+        Error::Failed(Failure::Operation(OperationError::LeaseNotFound { lease })) => {
+            format!("lease {lease:016x} does not exist")
+        }
+        _ => error.to_string(),
+    };
+    text + next_step(error)
 }
 
 /// What to do about an error of the client, where its own text does not say.
@@ -241,15 +287,21 @@ fn next_step(error: &Error) -> &'static str {
         Error::Failed(failure) => failure,
     };
     match failure {
+        Failure::Unavailable { .. } if is_rejection(error) => "",
+        Failure::Unavailable { reason } if mentions(reason, &QUORUM_WORDS) => {
+            "; the cluster may have lost quorum: check it with 'chainfire status'"
+        }
         Failure::Unavailable { .. } => {
-            "; check that the nodes run and --endpoints names them, or give a longer --timeout"
+            "; check that the nodes are running and --endpoints is correct, or increase --timeout"
         }
         Failure::PermissionDenied { .. } => "; ask for the permission or use another user",
         Failure::Operation(error) => match error {
             OperationError::FutureRevision { .. } => "; omit --rev to read the current revision",
             OperationError::Compacted { .. } => "; read at that revision or a later one",
             OperationError::KeyNotFound => "; put it with a value first",
-            OperationError::LeaseNotFound { .. } => "; grant the lease first",
+            OperationError::LeaseNotFound { .. } => {
+                "; it may have expired or been revoked: see 'chainfire lease list'"
+            }
             OperationError::KeyTooLong { .. } => "; use a shorter key",
             OperationError::RequestTooLarge { .. } | OperationError::TooManyOperations { .. } => {
                 "; split it"
@@ -267,6 +319,8 @@ fn next_step(error: &Error) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::TlsError;
+    use crate::rpc::transport::{HandshakeError, Refusal};
 
     #[test]
     fn exit_codes_tell_failed_from_wrong_and_unknown() {
@@ -288,12 +342,58 @@ mod tests {
 
     #[test]
     fn an_error_is_one_line_with_a_next_step() {
-        let reason = "no\nleader".to_owned();
+        let reason = "connection\nrefused".to_owned();
         let error = CommandError::Client(Failure::Unavailable { reason }.into());
         assert_eq!(
             error.line(),
-            "unavailable: no leader; check that the nodes run and --endpoints names them, or give \
-             a longer --timeout"
+            "unavailable: connection refused; check that the nodes are running and --endpoints is \
+             correct, or increase --timeout"
+        );
+    }
+
+    fn unavailable(reason: impl ToString) -> Error {
+        Failure::Unavailable { reason: reason.to_string() }.into()
+    }
+
+    #[test]
+    fn wrong_credentials_and_certificates_are_not_blamed_on_stopped_nodes() {
+        let table = [
+            HandshakeError::Refused(Refusal::SignatureDoesNotMatch),
+            HandshakeError::Refused(Refusal::SignatureRequired),
+            HandshakeError::Refused(Refusal::NotAuthenticated),
+            HandshakeError::Unproven,
+            HandshakeError::TlsUnexpected,
+            TlsError::NotTls.into(),
+            TlsError::UnknownIssuer.into(),
+            TlsError::Expired.into(),
+            TlsError::CertificateWanted.into(),
+            TlsError::WrongName { name: "a".into() }.into(),
+            TlsError::CertificateRefused { alert: "UnknownCA".into() }.into(),
+        ];
+        for cause in table {
+            let status =
+                CommandError::Unreachable { missing: 1, all: 1, first: unavailable(&cause) };
+            for error in [CommandError::Client(unavailable(&cause)), status] {
+                assert!(error.line().ends_with(&cause.to_string()), "{error}");
+                assert_eq!(error.code(), 1);
+            }
+        }
+        let wrong_key = CommandError::Client(unavailable(Refusal::SignatureDoesNotMatch));
+        assert!(wrong_key.line().starts_with("authentication failed: "), "{wrong_key}");
+        assert!(!is_rejection(&unavailable(HandshakeError::Timeout)));
+    }
+
+    #[test]
+    fn a_node_without_a_leader_points_to_the_quorum() {
+        let line = CommandError::Client(unavailable("no leader is known")).line();
+        assert!(line.contains("lost quorum") && !line.contains("--endpoints"), "{line}");
+    }
+
+    #[test]
+    fn an_unknown_lease_is_shown_in_hexadecimal() {
+        let error = CommandError::Client(OperationError::LeaseNotFound { lease: 0xabc }.into());
+        assert!(
+            error.line().starts_with("lease 0000000000000abc does not exist; it may have expired")
         );
     }
 }

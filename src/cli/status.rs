@@ -9,12 +9,14 @@ use super::cluster::table;
 use super::failure::CommandError;
 use super::global::Global;
 use super::terminal::Terminal;
-use crate::client::Error;
+use crate::client::{Error, Failure};
 use crate::json::{StatusJson, node_role};
 use crate::types::{Distrust, MemberRole, NodeStatus};
 
 /// How often it is asked while somebody watches.
 const WATCH_EVERY: Duration = Duration::from_secs(2);
+/// Timeout of each request that looks for the cause of a failed command.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Takes the cursor to the first line and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
@@ -88,6 +90,30 @@ async fn show(global: &Global, terminal: &mut Terminal) -> Result<(), CommandErr
     all_answered(each)
 }
 
+/// Reports a lost quorum as such. The client knows only what its last attempt met, which is
+/// often one of the stopped nodes.
+pub(super) async fn diagnose(
+    global: &Global,
+    outcome: Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    let Err(error @ CommandError::Client(Error::Failed(Failure::Unavailable { .. }))) = &outcome
+    else {
+        return outcome;
+    };
+    if error.is_rejection() {
+        return outcome;
+    }
+    let global = Global { timeout: global.timeout.min(DIAGNOSIS_TIMEOUT), ..global.clone() };
+    let quorum = async {
+        let each = global.client_for_one()?.build()?.cluster().status_of_each().await;
+        check_quorum(&global, &each).await
+    };
+    match Box::pin(quorum).await {
+        Err(lost @ CommandError::NoQuorum { answering, all }) if answering <= all / 2 => Err(lost),
+        _ => outcome,
+    }
+}
+
 /// An error when no node that answers knows a leader.
 async fn check_quorum(global: &Global, each: &Answers) -> Result<(), CommandError> {
     let mut answered = each.iter().filter_map(|(_, status)| status.as_ref().ok()).peekable();
@@ -116,11 +142,9 @@ pub(super) fn all_answered(each: Answers) -> Result<(), CommandError> {
     let reasons: Vec<_> = each.into_iter().filter_map(|(_, status)| status.err()).collect();
     match reasons.first() {
         None => Ok(()),
-        Some(first) => Err(CommandError::Unreachable {
-            missing: reasons.len(),
-            all,
-            reason: first.to_string(),
-        }),
+        Some(first) => {
+            Err(CommandError::Unreachable { missing: reasons.len(), all, first: first.clone() })
+        }
     }
 }
 

@@ -96,6 +96,11 @@ async fn without_a_majority_nothing_is_acknowledged_and_local_reads_go_on() {
         (said && status.status.code() == Some(1)).then_some(())
     })
     .await;
+    eventually("a read names the lost quorum, not one endpoint", async || {
+        let get = chainfire(&["--endpoints", &endpoints, "--timeout", "1s", "get", "before"]);
+        String::from_utf8_lossy(&get.stderr).contains("no quorum: 1 of 3 voters").then_some(())
+    })
+    .await;
 
     cluster.nodes[(leader + 1) % 3].restart();
     client.put("again", "3").await.expect("a majority is back");

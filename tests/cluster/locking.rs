@@ -12,7 +12,7 @@ use chainfire::types::KeyValue;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::timeout;
 
-use crate::harness::{Cluster, PATIENCE, command, eventually, root_credentials_file};
+use crate::harness::{Cluster, PATIENCE, chainfire, command, eventually, root_credentials_file};
 
 /// So long that no renewal and no expiry falls into a test.
 const LONG: Duration = Duration::from_secs(600);
@@ -267,7 +267,12 @@ async fn nohup_protects_the_holder_and_its_command() {
 async fn whoever_gives_up_has_removed_its_key_when_it_exits() {
     let site = Site::new();
     let lock = site.client.lock("jobs").ttl(LONG).await.expect("nobody holds it");
-    assert_eq!(site.lock(&["--ttl", "600", "--wait", "1"], "true").exit().await.code(), Some(1));
+    let endpoints = site.cluster.endpoints();
+    let late =
+        chainfire(&["--endpoints", &endpoints, "lock", "jobs", "--ttl", "600", "--wait", "1"]);
+    let error = String::from_utf8_lossy(&late.stderr);
+    assert_eq!(late.status.code(), Some(1));
+    assert!(error.contains("not acquired within 1s") && !error.contains("--timeout"), "{error}");
     assert_eq!(site.keys().await.len(), 1);
     for arguments in [&["lock", "jobs"][..], &["elect", "jobs", "me"]] {
         let mut waiter = site.start(command(&[arguments, &["--ttl", "600"]].concat()));

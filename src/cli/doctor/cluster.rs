@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::finding::Finding;
+use crate::cli::failure::is_rejection;
 use crate::client::Error;
 use crate::types::{
     ActorFailure, ActorHealth, Distrust, KeyRecord, Member, MemberRole, NodeStatus,
@@ -82,7 +83,10 @@ fn quorum(members: &[Member], statuses: &[&NodeStatus]) -> Finding {
 
 fn silent((address, status): &(String, Result<NodeStatus, Error>)) -> Option<Finding> {
     let error = status.as_ref().err()?;
-    let advice = "start the node, or remove it with 'chainfire member remove'";
+    let advice = match is_rejection(error) {
+        true => "check --credentials, the --tls-* options and the node's certificate",
+        false => "start the node, or remove it with 'chainfire member remove'",
+    };
     Some(Finding::failed("member", format!("{address} is unreachable: {error}"), advice))
 }
 

@@ -37,7 +37,10 @@ pub(super) async fn run(
     let mut findings = match ask(global).await {
         Ok(asked) => examine(&asked),
         Err(error) => {
-            let advice = "check that the nodes are running and --endpoints is correct";
+            let advice = match error.is_rejection() {
+                true => "check --credentials and the --tls-* options",
+                false => "check that the nodes are running and --endpoints is correct",
+            };
             vec![Finding::failed("cluster", error.line(), advice)]
         }
     };
