@@ -110,13 +110,19 @@ pub(super) async fn run(
             (cluster.remove(node).force(force), "was removed")
         }
         MemberCommand::Replace { old, new, force } => {
-            (cluster.replace(old, new).force(force), "is a voter in its place")
+            let done = replaced(&old, &new);
+            let call = cluster.replace(old, new).force(force);
+            return report(global, call.await?, done, terminal);
         }
         MemberCommand::Update { node, peer_addr, client_addr } => {
             (cluster.update(node, peer_addr, client_addr), "was updated")
         }
     };
     change(global, call, done, terminal).await
+}
+
+fn replaced(old: &str, new: &str) -> String {
+    format!("member {old} was removed, and {new} replaces it as a voter")
 }
 
 fn role(learner: bool) -> JoinTarget {
@@ -169,10 +175,19 @@ async fn change(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let node_id = call.await?;
+    report(global, node_id, format!("node {node_id} {done}"), terminal)
+}
+
+fn report(
+    global: &Global,
+    node_id: NodeId,
+    line: String,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
     if global.json() {
         terminal.json(&DoneJson { node_id })?;
     } else {
-        terminal.line(format!("node {node_id} {done}"))?;
+        terminal.line(line)?;
     }
     Ok(terminal.flush()?)
 }
@@ -260,4 +275,14 @@ fn member_row(member: &Member) -> Vec<String> {
 #[derive(Debug, Serialize)]
 struct DoneJson {
     node_id: NodeId,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replacement_names_both_members() {
+        assert_eq!(replaced("c", "d"), "member c was removed, and d replaces it as a voter");
+    }
 }
