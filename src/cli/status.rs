@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::Args;
+use indicatif::BinaryBytes;
 
 use super::cluster::table;
 use super::failure::CommandError;
@@ -11,7 +12,7 @@ use super::global::Global;
 use super::terminal::Terminal;
 use crate::client::{Error, Failure};
 use crate::json::{StatusJson, node_role};
-use crate::types::{Distrust, MemberRole, NodeStatus};
+use crate::types::{MemberRole, NodeStatus};
 
 /// How often it is asked while somebody watches.
 const WATCH_EVERY: Duration = Duration::from_secs(2);
@@ -58,32 +59,12 @@ pub(super) async fn run(
 /// Shows all that answer. One that does not is a failure, and a lost quorum is.
 async fn show(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
     let each = global.client_for_one()?.build()?.cluster().status_of_each().await;
-    let answered = each.iter().map(|(endpoint, status)| (endpoint.as_str(), status.as_ref().ok()));
     if global.json() {
-        let rows: Vec<_> =
-            answered.map(|(endpoint, status)| StatusJson::new(endpoint, status)).collect();
-        terminal.json(&rows)?;
+        let rows =
+            each.iter().map(|(endpoint, status)| StatusJson::new(endpoint, status.as_ref().ok()));
+        terminal.json(&rows.collect::<Vec<_>>())?;
     } else {
-        let mut table = table(&[
-            "endpoint",
-            "id",
-            "name",
-            "role",
-            "leader",
-            "term",
-            "log",
-            "applied",
-            "revision",
-            "db bytes",
-            "used",
-            "deleting",
-            "version",
-            "untrusted",
-        ]);
-        for (endpoint, status) in answered {
-            table.add_row(status_row(endpoint, status));
-        }
-        terminal.line(table.to_string())?;
+        terminal.line(text(&each))?;
     }
     terminal.flush()?;
     check_quorum(global, &each).await?;
@@ -148,46 +129,89 @@ pub(super) fn all_answered(each: Answers) -> Result<(), CommandError> {
     }
 }
 
-fn status_row(endpoint: &str, status: Option<&NodeStatus>) -> Vec<String> {
-    let Some(status) = status else {
-        return vec![endpoint.to_owned(), String::new(), String::new(), "unreachable".to_owned()];
-    };
-    let leader = status.leader_id.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
-    vec![
-        endpoint.to_owned(),
+/// Two tables, so that each fits 80 columns, then a line for each unusual condition.
+fn text(each: &Answers) -> String {
+    let mut nodes = table(&["endpoint", "id", "name", "role", "version"]);
+    let mut progress =
+        table(&["id", "leader", "term", "log", "applied", "revision", "db size", "used"]);
+    let mut notes = Vec::new();
+    for (endpoint, status) in each {
+        let Ok(status) = status else {
+            nodes.add_row([endpoint, "", "", "unreachable"]);
+            continue;
+        };
+        let id = status.node_id.to_string();
+        nodes.add_row([endpoint, &id, &status.name, node_role(status.role), &status.version]);
+        progress.add_row(progress_row(status));
+        notes.extend(conditions(status).map(|condition| format!(" {}: {condition}", status.name)));
+    }
+    let mut parts = vec![nodes.trim_fmt()];
+    parts.extend((!progress.is_empty()).then(|| progress.trim_fmt()));
+    parts.extend((!notes.is_empty()).then(|| notes.join("\n")));
+    parts.join("\n\n")
+}
+
+fn progress_row(status: &NodeStatus) -> [String; 8] {
+    let space = status.space;
+    let used = space.used_bytes.saturating_mul(100).checked_div(space.limit_bytes);
+    [
         status.node_id.to_string(),
-        status.name.clone(),
-        node_role(status.role).to_owned(),
-        leader,
+        status.leader_id.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
         status.term.to_string(),
         status.last_log_index.to_string(),
         status.applied_index.to_string(),
         status.revision.to_string(),
-        status.db_size_bytes.to_string(),
-        space(status),
-        deletes(status),
-        status.version.clone(),
-        untrusted(status),
+        BinaryBytes(status.db_size_bytes).to_string(),
+        used.map_or_else(|| "-".to_owned(), |used| format!("{used}%")),
     ]
 }
 
-/// How much of what it may its state takes.
-fn space(status: &NodeStatus) -> String {
-    let space = status.space;
-    let share = space.used_bytes.saturating_mul(100).checked_div(space.limit_bytes);
-    let full = if space.is_full { " FULL" } else { "" };
-    share.map_or_else(|| "-".to_owned(), |share| format!("{share}%{full}"))
+/// A full node, untrusted data, and large deletes in progress.
+fn conditions(status: &NodeStatus) -> impl Iterator<Item = String> {
+    let full = status.space.is_full.then(|| "FULL: writes that add data are refused".to_owned());
+    let untrusted = status.untrusted.iter().map(|reason| format!("untrusted: {}", reason.name()));
+    let deletes = status.deletes.iter().map(|delete| {
+        format!("deleting at revision {}: {} keys so far", delete.revision, delete.deleted)
+    });
+    full.into_iter().chain(untrusted).chain(deletes)
 }
 
-/// Deletes of many keys that are being written out: at which revision, and how far they are.
-fn deletes(status: &NodeStatus) -> String {
-    let each = status.deletes.iter();
-    let each: Vec<_> = each.map(|it| format!("{}: {} keys", it.revision, it.deleted)).collect();
-    each.join(", ")
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{ClusterId, DeleteProgress, Distrust, NodeRole, SpaceUse};
 
-/// Why the node does not trust what it holds; nothing when it does.
-fn untrusted(status: &NodeStatus) -> String {
-    let names: Vec<_> = status.untrusted.iter().map(Distrust::name).collect();
-    names.join(", ")
+    #[test]
+    fn a_large_cluster_fits_80_columns() {
+        let status = NodeStatus {
+            node_id: 12,
+            name: "chainfire-prod-1".into(),
+            cluster_id: ClusterId(1),
+            leader_id: Some(11),
+            role: NodeRole::Follower,
+            term: 12_345,
+            last_log_index: 123_456_789_012,
+            applied_index: 123_456_789_011,
+            revision: 123_456_789_010,
+            compact_revision: 0,
+            db_size_bytes: 1_023 << 20,
+            version: "0.10.12".into(),
+            untrusted: vec![Distrust::StateDiffers { index: 1 }],
+            space: SpaceUse { used_bytes: 100, limit_bytes: 100, is_full: true },
+            deletes: vec![DeleteProgress { revision: 123_456_789_000, deleted: 25_000_000 }],
+            clock_ms: 0,
+            reads_format: 1,
+            written_format: 1,
+            log_size_bytes: 0,
+        };
+        let text = text(&vec![
+            ("kv-1.prod.eu.example.com:4601".into(), Ok(status)),
+            ("kv-2.prod.eu.example.com:4601".into(), Err(Failure::NoEndpoint.into())),
+        ]);
+        assert!(text.lines().all(|line| line.len() <= 80), "{text}");
+        for part in ["123456789012", "1023.00 MiB", "unreachable", "FULL", "untrusted", "deleting"]
+        {
+            assert!(text.contains(part), "{part} is missing in\n{text}");
+        }
+    }
 }

@@ -95,12 +95,8 @@ fn show(
         terminal.json(&findings)?;
         return Ok(terminal.flush()?);
     }
-    for Finding { check, level, found, advice } in findings {
-        let word = level.word();
-        terminal.line(format!("{word:<8} {check}: {found}"))?;
-        if !advice.is_empty() {
-            terminal.line(format!("{:<8} -> {advice}", ""))?;
-        }
+    for line in findings.iter().flat_map(Finding::lines) {
+        terminal.line(line)?;
     }
     Ok(terminal.flush()?)
 }
