@@ -68,6 +68,10 @@ fn command() -> clap::Command {
     command.help_template(template + TEMPLATE_TAIL)
 }
 
+#[cfg(all(test, feature = "server", feature = "etcd"))]
+#[path = "help_reference.rs"]
+mod reference;
+
 #[cfg(test)]
 mod tests {
     use super::*;
