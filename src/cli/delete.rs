@@ -8,6 +8,7 @@ use super::failure::CommandError;
 use super::global::Global;
 use super::json::{DeleteJson, print_pair};
 use super::keys::KeyArguments;
+use super::status::diagnose;
 use super::terminal::{Progress, Terminal};
 
 /// `del`.
@@ -15,12 +16,20 @@ use super::terminal::{Progress, Terminal};
 pub(super) struct DeleteArguments {
     #[command(flatten)]
     pub(super) keys: KeyArguments,
-    /// Write the deleted pairs as well
+    /// Also print the deleted keys and values
     #[arg(long)]
     pub(super) prev_kv: bool,
 }
 
 pub(super) async fn run(
+    global: &Global,
+    arguments: DeleteArguments,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    diagnose(global, execute(global, arguments, terminal).await).await
+}
+
+async fn execute(
     global: &Global,
     arguments: DeleteArguments,
     terminal: &mut Terminal,
