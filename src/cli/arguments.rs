@@ -51,6 +51,14 @@ pub(super) enum Command {
     /// Run a node
     #[cfg(feature = "server")]
     Serve(Box<ServeArguments>),
+    /// Run a node with etcd's flags, variables or configuration file
+    #[cfg(feature = "etcd")]
+    #[command(disable_help_flag = true)]
+    Etcd {
+        /// etcd's flags; see 'chainfire etcd --help'
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        flags: Vec<std::ffi::OsString>,
+    },
     /// Generate the cluster key and the root credentials of a new cluster
     #[cfg(feature = "server")]
     Keygen(KeygenArguments),

@@ -18,6 +18,7 @@ const SECTIONS: [(&str, &[&str]); 6] = [
         "Nodes",
         &[
             "serve",
+            "etcd",
             "keygen",
             "status",
             "top",

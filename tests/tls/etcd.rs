@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use chainfire::config::{ListenEtcd, TlsConfig};
+use chainfire::config::{EtcdMode, ListenEtcd, TlsConfig};
 use chainfire::net::tls::IdentityFiles;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -28,13 +28,20 @@ struct Certified {
 
 impl Certified {
     async fn start() -> Self {
+        Self::start_in(None).await
+    }
+
+    async fn start_in(etcd_mode: Option<EtcdMode>) -> Self {
         let files = tempfile::tempdir().expect("a directory");
         let authority = Authority::new(files.path(), "ours");
         let identity = authority.issue("node", &["127.0.0.1"]);
         let tls = Some(section(&identity, Some(&authority.ca)));
         let tls = TlsConfig { http: tls.clone(), client: tls, ..TlsConfig::default() };
         let free_port = ListenEtcd::At("127.0.0.1:0".parse().expect("an address"));
-        let alone = Alone::start_with(tls, |config| config.listen_etcd = free_port).await;
+        let alone = Alone::start_with(tls, |config| {
+            (config.listen_etcd, config.etcd_mode) = (free_port, etcd_mode.clone())
+        })
+        .await;
         Self { alone, authority, identity, _files: files }
     }
 
@@ -106,4 +113,35 @@ async fn a_certificate_that_names_no_user_is_counted() {
     let counted = r#"chainfire_auth_refusals_total{reason="unknown_certificate_user"} 1"#;
     node.alone.counted(counted).await;
     node.alone.node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_of_connections_waits_for_its_handshakes() {
+    let node = Certified::start().await;
+    let connect =
+        async |_| ask(node.connect(node.etcd(), &TLS13).await.expect("TLS"), "GET /livez").await;
+    for status in futures_util::future::join_all((0..400).map(connect)).await {
+        assert_eq!(status, "HTTP/1.1 200 OK");
+    }
+    node.alone.node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_named_cipher_suites_are_offered() {
+    let named = vec!["TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305".to_owned()];
+    for (suites, expected) in
+        [(named, Some("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256")), (Vec::new(), None)]
+    {
+        let node = Certified::start_in(Some(EtcdMode {
+            tls12_suites: Some(suites),
+            ..EtcdMode::default()
+        }))
+        .await;
+        let stream = node.connect(node.etcd(), &TLS12).await.ok();
+        let agreed =
+            stream.and_then(|it| it.get_ref().1.negotiated_cipher_suite()?.suite().as_str());
+        assert_eq!(agreed, expected);
+        node.connect(node.etcd(), &TLS13).await.expect("TLS 1.3");
+        node.alone.node.shutdown().await;
+    }
 }

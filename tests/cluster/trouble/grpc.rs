@@ -43,14 +43,19 @@ impl GrpcService<Body> for Transport {
 
 impl Etcd {
     pub async fn connect(node: &Node) -> Self {
-        let address = node.etcd.expect("a listener");
+        let root = root_credentials();
+        let etcd = Self::anonymous(node.etcd.expect("a listener")).await;
+        etcd.log_in(&root.access_key_id, root.secret_access_key.expose()).await
+    }
+
+    /// One connection that has not logged in.
+    pub async fn anonymous(address: std::net::SocketAddr) -> Self {
         let socket = TokioIo::new(TcpStream::connect(address).await.expect("connected"));
         let (requests, connection) = handshake(TokioExecutor::new(), socket).await.expect("HTTP/2");
         tokio::spawn(connection);
         let origin = format!("http://{address}").parse().expect("a URI");
-        let etcd = Self { grpc: Grpc::with_origin(Transport(requests), origin), headers: vec![] };
-        let root = root_credentials();
-        etcd.log_in(&root.access_key_id, root.secret_access_key.expose()).await
+        let grpc = Grpc::with_origin(Transport(requests), origin);
+        Self { grpc: grpc.max_decoding_message_size(usize::MAX), headers: vec![] }
     }
 
     /// The same connection, logged in as somebody else.

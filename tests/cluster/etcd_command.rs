@@ -1,0 +1,119 @@
+//! `chainfire etcd`: nodes that are started with etcd's flags.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use chainfire::etcd::wire::etcdserverpb::*;
+use tonic::Code;
+
+use crate::etcd_limits::put;
+use crate::harness::{chainfire, eventually, free_address};
+use crate::launch::{PROGRAM, Process};
+use crate::trouble::grpc::Etcd;
+
+struct Member {
+    name: &'static str,
+    clients: [SocketAddr; 2],
+    peer: SocketAddr,
+}
+
+impl Member {
+    fn new(name: &'static str) -> Self {
+        Self { name, clients: [free_address(), free_address()], peer: free_address() }
+    }
+
+    /// Starts the program under the name `etcd`.
+    fn start(&self, directory: &Path, flags: &str) -> Process {
+        let (Self { name, clients: [first, second], peer }, link) = (self, directory.join("etcd"));
+        if !link.exists() {
+            std::os::unix::fs::symlink(PROGRAM, &link).expect("linked");
+        }
+        let mut command = Command::new(link);
+        command.current_dir(directory).env("ETCD_NAME", name).args(flags.split_whitespace());
+        command.arg(format!("--listen-client-urls=http://{first},http://{second}"));
+        command.args(["--listen-peer-urls", &format!("http://{peer}"), "--snapshot-count=10000"]);
+        Process::start(&mut command, &directory.join(format!("{name}.log")))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_is_open_on_loopback_until_auth_enable_and_stays_closed_after_a_kill() {
+    let (directory, member) = (tempfile::tempdir().expect("a directory"), Member::new("a"));
+    let mut process = member.start(directory.path(), "");
+    process.wait_ready();
+    process.wait_logged("snapshot-count");
+    let etcd = Etcd::anonymous(member.clients[1]).await;
+    put(&etcd, "k", 1).await.expect("no user is needed");
+    let page = etcd.with("origin", "http://example.org");
+    assert_eq!(put(&page, "k", 1).await.expect_err("a web page").code(), Code::InvalidArgument);
+    let enable = || {
+        etcd.call::<_, AuthEnableResponse>("/etcdserverpb.Auth/AuthEnable", AuthEnableRequest {})
+    };
+    assert_eq!(
+        enable().await.expect_err("no root").message(),
+        "etcdserver: root user does not exist"
+    );
+    let add = AuthUserAddRequest { name: "root".into(), password: "secret".into(), options: None };
+    etcd.call::<_, AuthUserAddResponse>("/etcdserverpb.Auth/UserAdd", add).await.expect("added");
+    enable().await.expect("enabled");
+    drop(process);
+
+    let process = member.start(directory.path(), "");
+    process.wait_ready();
+    let etcd = Etcd::anonymous(member.clients[0]).await;
+    assert_eq!(
+        put(&etcd, "k", 1).await.expect_err("closed").message(),
+        "etcdserver: user name is empty"
+    );
+    put(&etcd.log_in("root", "secret").await, "k", 1).await.expect("root may");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_added_and_joins_an_existing_cluster_by_its_peer_url() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (first, second) = (Member::new("a"), Member::new("b"));
+    let founder = first.start(directory.path(), "");
+    founder.wait_ready();
+    let etcd = Etcd::anonymous(first.clients[0]).await;
+    put(&etcd, "before", 1).await.expect("put");
+    let add =
+        MemberAddRequest { peer_ur_ls: vec![format!("http://{}", second.peer)], is_learner: false };
+    let added: MemberAddResponse =
+        etcd.call("/etcdserverpb.Cluster/MemberAdd", add).await.expect("added");
+    let list = format!("a=http://{},b=http://{}", first.peer, second.peer);
+    let flags = format!("--initial-cluster {list} --initial-cluster-state existing");
+    assert_eq!(
+        second.start(directory.path(), &flags).wait_exit().code(),
+        Some(2),
+        "no cluster key"
+    );
+
+    let joiner =
+        second.start(directory.path(), &format!("{flags} --cluster-key a.etcd/cluster-key.toml"));
+    joiner.wait_ready();
+    let joined = Etcd::anonymous(second.clients[0]).await;
+    let votes = async || {
+        let request = MemberListRequest::default();
+        let listed: MemberListResponse =
+            joined.call("/etcdserverpb.Cluster/MemberList", request).await.ok()?;
+        listed.members.into_iter().find(|member| member.name == "b" && !member.is_learner)
+    };
+    assert_eq!(eventually("it votes", votes).await.id, added.member.expect("one").id);
+    let credentials = directory.path().join("a.etcd/root-credentials.toml");
+    let (peer, credentials) = (second.peer.to_string(), credentials.to_str().expect("text"));
+    let read = chainfire(&["--endpoints", &peer, "--credentials", credentials, "get", "before"]);
+    assert!(read.status.success() && read.stdout.starts_with(b"before"), "{read:?}");
+}
+
+#[test]
+fn a_directory_with_etcds_data_is_left_as_it_is() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let data = directory.path().join("a.etcd");
+    fs::create_dir_all(data.join("member/snap")).expect("made");
+    assert_eq!(Member::new("a").start(directory.path(), "").wait_exit().code(), Some(2));
+    let log = fs::read_to_string(directory.path().join("a.log")).expect("a log");
+    assert!(log.contains("chainfire snapshot restore a.etcd --new-cluster"), "{log}");
+    assert_eq!(fs::read_dir(&data).expect("listed").count(), 1);
+}
