@@ -225,11 +225,18 @@ fn visit_cluster<'a, E>(
 
 impl Action<'_> {
     /// Returns whether a machine that holds the cluster's key file, but is not a member yet, may
-    /// ask this.
+    /// ask this: to join, and to replace the member that it was.
     pub fn is_for_joining_nodes(self) -> bool {
         matches!(
             self,
-            Action::Cluster(ClusterRequest::Join { .. } | ClusterRequest::MembershipStatus { .. })
+            Action::Status
+                | Action::Members
+                | Action::Cluster(
+                    ClusterRequest::Join { .. }
+                        | ClusterRequest::MembershipStatus { .. }
+                        | ClusterRequest::CancelJoin { .. }
+                        | ClusterRequest::Remove { force: false, .. }
+                )
         )
     }
 

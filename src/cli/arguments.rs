@@ -23,6 +23,7 @@ use super::lock::{ElectArguments, LockArguments};
 use super::members::{JoinCommand, MemberCommand, UpgradeCommand};
 use super::presign::PresignArguments;
 use super::put::PutArguments;
+use super::rollback::RollbackArguments;
 #[cfg(feature = "server")]
 use super::serve::ServeArguments;
 #[cfg(feature = "server")]
@@ -97,6 +98,8 @@ pub(super) enum ClusterCommand {
     Get(GetArguments),
     /// Delete a key or a range of keys
     Del(DeleteArguments),
+    /// Restore keys to their values at an earlier revision
+    Rollback(RollbackArguments),
     /// Run a transaction read from standard input
     Txn(TxnArguments),
     /// Watch a key or a range of keys for changes

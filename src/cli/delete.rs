@@ -1,5 +1,6 @@
 //! `del`.
 
+use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use clap::Args;
@@ -8,8 +9,8 @@ use super::failure::CommandError;
 use super::global::Global;
 use super::json::{DeleteJson, print_pair};
 use super::keys::KeyArguments;
-use super::status::diagnose;
-use super::terminal::{Progress, Terminal};
+use super::terminal::{Progress, Terminal, confirm};
+use crate::types::KeyRange;
 
 /// `del`.
 #[derive(Clone, Debug, Args)]
@@ -19,6 +20,9 @@ pub(super) struct DeleteArguments {
     /// Also print the deleted keys and values
     #[arg(long)]
     pub(super) prev_kv: bool,
+    /// Do not ask before deleting every key
+    #[arg(long, short)]
+    yes: bool,
 }
 
 pub(super) async fn run(
@@ -26,16 +30,12 @@ pub(super) async fn run(
     arguments: DeleteArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    diagnose(global, execute(global, arguments, terminal).await).await
-}
-
-async fn execute(
-    global: &Global,
-    arguments: DeleteArguments,
-    terminal: &mut Terminal,
-) -> Result<(), CommandError> {
     let client = global.client_for_one()?.connect().await?;
-    let mut delete = client.delete_range(arguments.keys.range());
+    let range = arguments.keys.range();
+    if range == KeyRange::all() && !arguments.yes && confirm("Delete every key?")? == Some(false) {
+        return Err(CommandError::Declined);
+    }
+    let mut delete = client.delete_range(range);
     if arguments.prev_kv {
         delete = delete.prev_kv();
     }
@@ -62,5 +62,12 @@ async fn execute(
             print_pair(terminal, pair)?;
         }
     }
-    Ok(terminal.flush()?)
+    terminal.flush()?;
+    if response.deleted > 0 {
+        let before = response.revision - 1;
+        // The delete succeeded, whether or not this is read.
+        let _ =
+            writeln!(io::stderr(), "to undo this, use 'chainfire rollback' with --rev {before}");
+    }
+    Ok(())
 }

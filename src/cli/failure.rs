@@ -114,6 +114,22 @@ pub(super) enum CommandError {
         /// How many there are.
         all: usize,
     },
+    /// The user answered a question with no.
+    #[error("cancelled; nothing was changed")]
+    Declined,
+    /// A rollback would overwrite a write that came after its start.
+    #[error("{0} was changed by another client; run the command again to review the rest")]
+    Changed(String),
+    /// A rollback stopped before its end.
+    #[error("stopped after {done} of {total} keys: {source}")]
+    Rollback {
+        /// How many keys are known to be rolled back.
+        done: u64,
+        /// How many were to be.
+        total: u64,
+        /// Why.
+        source: Box<Self>,
+    },
     /// Nodes hold different pairs.
     #[error(
         "the endpoints differ at revision {revision}; see 'Members whose states differ' in \
@@ -206,7 +222,7 @@ impl CommandError {
             Self::Usage(_) | Self::Credentials(_) | Self::Tls(_) => 2,
             Self::Client(error) | Self::Pair { source: error, .. } if !is_failed(error) => 3,
             Self::Client(Error::Failed(Failure::NoEndpoint | Failure::InvalidEndpoint { .. })) => 2,
-            Self::Import { source, .. } => source.code(),
+            Self::Import { source, .. } | Self::Rollback { source, .. } => source.code(),
             Self::Child { code } => *code,
             #[cfg(feature = "server")]
             Self::Restore(crate::node::RestoreError::NotAnInitialMember { .. }) => 2,

@@ -9,7 +9,6 @@ use super::failure::CommandError;
 use super::global::Global;
 use super::json::{RangeJson, print_pair};
 use super::keys::KeyArguments;
-use super::status::diagnose;
 use super::terminal::Terminal;
 use crate::client::{Client, Error, Range};
 use crate::types::{KeyValue, OperationError, RangeResponse, SortOrder, SortTarget};
@@ -121,14 +120,6 @@ impl GetArguments {
 }
 
 pub(super) async fn run(
-    global: &Global,
-    arguments: GetArguments,
-    terminal: &mut Terminal,
-) -> Result<(), CommandError> {
-    diagnose(global, execute(global, arguments, terminal).await).await
-}
-
-async fn execute(
     global: &Global,
     arguments: GetArguments,
     terminal: &mut Terminal,

@@ -11,7 +11,10 @@ use super::arguments::Arguments;
 const SECTIONS: [(&str, &[&str]); 6] = [
     (
         "Keys and values",
-        &["get", "put", "del", "txn", "watch", "export", "import", "compact", "presign"],
+        &[
+            "get", "put", "del", "rollback", "txn", "watch", "export", "import", "compact",
+            "presign",
+        ],
     ),
     ("Coordination", &["lease", "lock", "elect"]),
     (

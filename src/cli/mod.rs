@@ -45,6 +45,7 @@ mod members;
 mod output;
 mod presign;
 mod put;
+mod rollback;
 #[cfg(feature = "server")]
 mod serve;
 mod signals;
@@ -120,6 +121,7 @@ fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 fn run_on_the_network(global: &Global, command: ClusterCommand) -> Result<(), CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(dispatch(global, command, &mut Terminal::of(global)));
+    let done = runtime.block_on(status::diagnose(global, done));
     // A thread may still wait for a line of standard input: it must not hold the process.
     runtime.shutdown_background();
     done
@@ -136,6 +138,7 @@ fn dispatch<'a>(
         Command::Put(put) => put::run(global, put, terminal).boxed_local(),
         Command::Get(get) => get::run(global, get, terminal).boxed_local(),
         Command::Del(delete) => delete::run(global, delete, terminal).boxed_local(),
+        Command::Rollback(rollback) => rollback::run(global, rollback, terminal).boxed_local(),
         Command::Txn(txn) => txn::run(global, txn, terminal).boxed_local(),
         Command::Watch(watch) => watch::run(global, watch, terminal).boxed_local(),
         Command::Lease { command } => lease::run(global, command, terminal).boxed_local(),

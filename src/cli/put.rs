@@ -11,7 +11,6 @@ use super::failure::CommandError;
 use super::global::Global;
 use super::json::{PutJson, print_pair};
 use super::lease::lease_id;
-use super::status::diagnose;
 use super::terminal::Terminal;
 use crate::types::limits::REQUEST_BYTES_MAX;
 use crate::types::{LeaseId, OperationError};
@@ -39,14 +38,6 @@ pub(super) struct PutArguments {
 }
 
 pub(super) async fn run(
-    global: &Global,
-    arguments: PutArguments,
-    terminal: &mut Terminal,
-) -> Result<(), CommandError> {
-    diagnose(global, execute(global, arguments, terminal).await).await
-}
-
-async fn execute(
     global: &Global,
     arguments: PutArguments,
     terminal: &mut Terminal,

@@ -58,13 +58,10 @@ pub(super) struct ServeArguments {
     /// Bootstrap a new cluster with these members, including this node [default: this node only]
     #[arg(long, value_name = "NAME=PEERADDR,...")]
     initial_cluster: Option<InitialCluster>,
-    /// Join the cluster of these members: receive a snapshot, catch up, then become a voter
-    #[arg(
-        long,
-        value_name = "CLIENTADDR,...",
-        value_delimiter = ',',
-        conflicts_with = "initial_cluster"
-    )]
+    /// Join the cluster of these members: receive a snapshot, catch up, then become a voter. With
+    /// --initial-cluster: bootstrap if none of them has data, and replace the member that this node
+    /// was if it lost its data
+    #[arg(long, value_name = "CLIENTADDR,...", value_delimiter = ',')]
     join: Option<Vec<String>>,
     /// Fetch a snapshot from these members and wait for 'chainfire member add'
     #[arg(long, value_name = "CLIENTADDR,...", value_delimiter = ',', conflicts_with_all = ["initial_cluster", "join"])]

@@ -63,6 +63,17 @@ impl Terminal {
     }
 }
 
+/// Asks a question that is answered with yes or no. Returns none unless the user is at a terminal.
+pub(super) fn confirm(question: &str) -> io::Result<Option<bool>> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(None);
+    }
+    write!(io::stderr(), "{question} [y/N] ")?;
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    Ok(Some(["y", "yes"].contains(&answer.trim().to_lowercase().as_str())))
+}
+
 /// Progress of long work: a bar on a terminal, a plain line every few seconds elsewhere.
 pub(super) struct Progress {
     what: &'static str,

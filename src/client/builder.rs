@@ -233,7 +233,7 @@ mod tests {
         let error = Client::builder().endpoints(none).build().expect_err("no endpoint");
         assert_eq!(error, Failure::NoEndpoint.into());
         let error = Client::builder().endpoints(["nonsense"]).build().expect_err("no port");
-        assert!(error.to_string().contains("'nonsense' is no endpoint"), "{error}");
+        assert!(error.to_string().contains("invalid endpoint 'nonsense'"), "{error}");
     }
 
     #[test]

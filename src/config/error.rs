@@ -149,6 +149,6 @@ pub enum ConfigError {
         bounds: String,
     },
     /// A node founds a cluster, or joins one, or takes a snapshot of one and waits.
-    #[error("initial_cluster, join and bootstrap_from are mutually exclusive; set only one")]
+    #[error("bootstrap_from cannot be combined with initial_cluster or join")]
     SeveralWaysIn,
 }

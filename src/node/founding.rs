@@ -25,8 +25,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::actors::RaftMembers;
+use super::discovery::Discovery;
 use crate::actors::raft::ConsensusError;
+use crate::actors::{ExitReason, RaftMembers};
 use crate::config::InitialCluster;
 use crate::rpc::peer::{Lane, PeerCallError, PeerConnections};
 use crate::sha256::Sha256;
@@ -42,6 +43,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 const TELL_AFTER: Duration = Duration::from_secs(2);
 /// How often the log names them after that.
 const TELL_EVERY: Duration = Duration::from_secs(10);
+
+/// How long a node that can also join waits for the log of a cluster that exists.
+const LOG_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Sets this digest apart from every other use of SHA-256.
 const ALONE_DOMAIN: &[u8] = b"chainfire founded alone v1\0";
@@ -89,11 +93,25 @@ pub(super) async fn found(
     members: &RaftMembers,
     peers: &PeerConnections,
     initial_members: BTreeMap<NodeId, PeerAddress>,
-) -> Result<(), ConsensusError> {
+    discovery: Option<Discovery>,
+) -> Result<(), ExitReason> {
+    let failed = |error: ConsensusError| ExitReason::ConsensusFailed(error.to_string());
+    let mut exists_since = None;
     let me = members.node().node_id;
     let others: Vec<_> = initial_members.iter().filter(|(id, _)| **id != me).collect();
     let mut tell_at = Instant::now() + TELL_AFTER;
-    while !members.is_founded().await? {
+    while !members.is_founded().await.map_err(failed)? {
+        if let Some(discovery) = &discovery
+            && let Some(holder) = discovery.holder().await
+        {
+            if exists_since.get_or_insert_with(Instant::now).elapsed() > LOG_WAIT_MAX {
+                return Err(ExitReason::NotRecognised(format!(
+                    "the cluster already exists at {holder}; restart this node, and it joins"
+                )));
+            }
+            sleep(PAUSE).await;
+            continue;
+        }
         let asked = others.iter().map(|(id, initial_member)| async move {
             let lane = peers.peer(**id, &initial_member.peer_addr, Lane::Control);
             (**id, lane.is_founded(ASK_MAX).await)
@@ -104,7 +122,7 @@ pub(super) async fn found(
                 initial_members = initial_members.len(),
                 "every founder is empty: founding"
             );
-            return members.found(initial_members).await;
+            return members.found(initial_members).await.map_err(failed);
         }
         if Instant::now() >= tell_at {
             tell_at = Instant::now() + TELL_EVERY;

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
+use super::discovery::Discovery;
 use super::error::{JoinError, StartError};
 use crate::actors::{Exit, ExitReason, RaftHandle};
 use crate::auth::{CLIENT_SERVICE, ClusterKey};
@@ -44,6 +45,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(super) async fn identity(
     config: &NodeConfig,
     introduction: &ConnectOptions,
+    discovery: Option<&Discovery>,
     client: SocketAddr,
     peer: SocketAddr,
 ) -> Result<Option<Identity>, StartError> {
@@ -68,7 +70,8 @@ pub(super) async fn identity(
             let options =
                 ConnectOptions { cluster_id: held.map(|it| it.0), ..introduction.clone() };
             let asked = ClusterRequest::Join { request, held: held.and_then(|it| it.1) };
-            let (given, unusable) = ask_to_join(&joining.contacts, &options, asked).await?;
+            let (given, unusable) =
+                ask_to_join(&joining.contacts, &options, discovery, asked).await?;
             tell_what_becomes_of(held, unusable.as_deref());
             (joining.given, joining.empties) = (Some(given), unusable.is_some());
             joining.write(&config.data_dir).map_err(JoinError::from)?;
@@ -142,6 +145,7 @@ fn begin(config: &NodeConfig, is_detached: bool) -> Result<Option<Joining>, Stor
 async fn ask_to_join(
     contacts: &[String],
     introduction: &ConnectOptions,
+    discovery: Option<&Discovery>,
     request: ClusterRequest,
 ) -> Result<((ClusterId, JoinTicket), Option<String>), JoinError> {
     let give_up = Instant::now() + ASK_MAX;
@@ -156,7 +160,21 @@ async fn ask_to_join(
                 Ok(_) => return Err(JoinError::Nonsense(contact.clone())),
                 Err(AskError::Later(failed)) => (reason, all_refused) = (failed, false),
                 Err(AskError::NotThere(refused)) => reason = refused,
-                Err(AskError::Refused(error)) => return Err(JoinError::Refused(error)),
+                Err(AskError::Refused(error)) => {
+                    let (Some(discovery), ClusterRequest::Join { request: me, .. }) =
+                        (discovery, &request)
+                    else {
+                        return Err(JoinError::Refused(error));
+                    };
+                    match discovery.remove_predecessor(contact, me).await {
+                        Some(Ok(())) => {
+                            (reason, all_refused) = (error.to_string(), false);
+                            break;
+                        }
+                        Some(Err(failed)) => (reason, all_refused) = (failed.to_string(), false),
+                        None => return Err(JoinError::Refused(error)),
+                    }
+                }
             }
             // Each reason is logged at once, but only once.
             if told.insert((contact, reason.clone())) {

@@ -25,6 +25,7 @@
 
 mod claims;
 mod counters;
+mod discovery;
 mod error;
 mod faults;
 mod founding;

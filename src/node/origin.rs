@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use super::discovery::Discovery;
 use super::error::StartError;
 use super::joining;
 use crate::config::{ConfigError, NodeConfig};
@@ -27,10 +28,11 @@ impl Origin {
     pub(super) async fn find(
         config: &NodeConfig,
         introduction: &ConnectOptions,
+        discovery: Option<&Discovery>,
         client_addr: SocketAddr,
         peer_addr: SocketAddr,
     ) -> Result<Self, StartError> {
-        match joining::identity(config, introduction, client_addr, peer_addr).await? {
+        match joining::identity(config, introduction, discovery, client_addr, peer_addr).await? {
             Some(identity) => Ok(Self::Given(identity)),
             None => refuse_to_found_unasked(config).map(|()| Self::InitialMember),
         }

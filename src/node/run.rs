@@ -11,7 +11,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::error::StartError;
 use super::handle::Node;
-use super::process;
+use super::{discovery, process};
 use crate::actors::ExitReason;
 use crate::config::NodeConfig;
 
@@ -28,8 +28,14 @@ pub fn run(config: NodeConfig, on_hangup: impl Fn()) -> ExitCode {
         Err(error) => return cannot_start(&StartError::Runtime(error)),
     };
     process::prepare(&config);
+    let rejoins = discovery::is_automatic(&config).then(|| config.data_dir.clone());
     runtime.block_on(async {
-        match run_to_the_end(config, &on_hangup).await {
+        let ended = run_to_the_end(config, &on_hangup).await;
+        let code = ended.as_ref().map_or_else(StartError::code, ExitReason::code);
+        if let Some(data_dir) = rejoins.filter(|_| code == ExitReason::Removed.code()) {
+            discovery::move_aside(data_dir).await;
+        }
+        match ended {
             Ok(reason) => {
                 if reason != ExitReason::Requested {
                     say(&reason.to_string());

@@ -15,6 +15,10 @@ fn busy_metrics() -> NodeMetrics {
     metrics.snapshot_done(SnapshotKind::Built, 10, 0.1);
     metrics.peer_answered(2, Duration::from_millis(1));
     metrics.peer_failed(3);
+    metrics.peer_pinged(2, Duration::from_millis(1));
+    metrics.peer_traffic(2)(1, 1);
+    metrics.etcd_traffic()(1, 1);
+    metrics.etcd_limit_exceeded("request_bytes");
     metrics.entries_sent(2, 5);
     metrics.consensus_snapshot_sent(2);
     metrics.joins_open("seeding", 1);

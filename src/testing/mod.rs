@@ -13,7 +13,7 @@
 
 use std::io;
 
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use tempfile::TempDir;
 
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
@@ -74,11 +74,19 @@ impl Cluster {
                 }
             }
             configure(index, &mut config);
-            cluster.members.push(Member { config, node: None });
-            cluster.restart(index).await?;
-            if let Some(node) = cluster.node(index) {
+            let starting = async {
+                let node = Node::start(config.clone()).await?;
                 node.ready().await?;
-            }
+                Ok::<_, ClusterError>(node)
+            };
+            // Nobody can join a node that has failed.
+            let first_failed = OptionFuture::from(cluster.node(0).map(Node::failed));
+            let node = tokio::select! {
+                node = starting => node?,
+                Some(reason) = first_failed => return Err(ClusterError::Failed(reason)),
+            };
+            node.endpoints.keep_ports(&mut config);
+            cluster.members.push(Member { config, node: Some(node) });
         }
         Ok(cluster)
     }

@@ -49,6 +49,7 @@ mod packages;
 mod pause;
 mod restart;
 mod retry;
+mod rollback;
 mod rotation;
 mod shutdown;
 mod signing;

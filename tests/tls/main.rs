@@ -11,6 +11,8 @@ mod launch;
 mod limits;
 mod nodes;
 mod peers;
+#[cfg(feature = "etcd")]
+mod pods;
 mod process;
 mod protocols;
 mod reload;

@@ -261,7 +261,7 @@ mod tests {
             (&named("bob"), None, range(&inside), denied),
             (&node, Some("@node"), membership_status, Ok(3)),
             (&node, Some("@node"), range(&inside), denied),
-            (&node, Some("@node"), Action::Status, denied),
+            (&node, Some("@node"), Action::Snapshot, denied),
             (&Principal::anyone(), None, Action::Snapshot, Ok(3)),
         ] {
             assert_eq!(ask(principal, key, action), decided, "{principal:?} {action:?}");

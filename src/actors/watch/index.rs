@@ -169,10 +169,10 @@ mod tests {
             (0..).zip(ranges.clone()).map(|(id, range)| watch(id, range)).collect();
         let mut index = WatchIndex::default();
         watches.iter().for_each(|watch| index.add(watch.clone()));
-        for key in ["a", "a/", "a/b", "a/bc", "a/c", "b", "c", "z", ""] {
+        for key in ["a", "a/", "a/b", "a/bc", "a/c", "b", "c", "z", "\0"] {
             let expected: Vec<u64> = (0..)
                 .zip(&ranges)
-                .filter(|(_, range)| range.contains(key.as_bytes()) || **range == KeyRange::all())
+                .filter(|(_, range)| range.contains(key.as_bytes()))
                 .map(|(id, _)| id)
                 .collect();
             assert_eq!(found(&index, key), expected, "{key:?}");

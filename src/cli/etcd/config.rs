@@ -185,7 +185,7 @@ impl Plan {
         let list: Vec<_> =
             members.iter().map(|(name, address)| format!("{name}={address}")).collect();
         let list = list.join(",");
-        refuse_etcd_data(config, &list)?;
+        refuse_etcd_data(config, members.len() == 1)?;
         let joins = match given.text("initial-cluster-state").unwrap_or("new") {
             "new" => false,
             "existing" if members.len() > 1 || has_data => true,
@@ -254,19 +254,27 @@ fn cluster_key(
     }
 }
 
-fn refuse_etcd_data(config: &NodeConfig, members: &str) -> Result<(), FlagError> {
+fn refuse_etcd_data(config: &NodeConfig, is_alone: bool) -> Result<(), FlagError> {
     let member = config.data_dir.join("member");
     if !member.join("snap").exists() && !member.join("wal").exists() {
         return Ok(());
     }
     let directory = config.data_dir.components().as_path().display().to_string();
-    let command = format!(
-        "chainfire snapshot restore {} --new-cluster --data-dir {} --name {} --initial-cluster {}",
-        quoted(&directory),
-        quoted(&format!("{directory}-chainfire")),
-        quoted(&config.name),
-        quoted(members),
-    );
+    let credentials = if is_alone {
+        format!("{directory}-chainfire/root-credentials.toml")
+    } else {
+        "root-credentials.toml".to_owned()
+    };
+    let mut words = vec!["--endpoints".to_owned(), config.advertised_peer(config.listen_peer)];
+    words.extend(["--credentials".to_owned(), credentials]);
+    if let Some(TlsSection { certificate, key, ca: Some(ca) }) = &config.tls.peer {
+        for (flag, file) in [("--tls-ca", ca), ("--tls-cert", certificate), ("--tls-key", key)] {
+            words.extend([flag.to_owned(), file.display().to_string()]);
+        }
+    }
+    words.extend(["import", "--from-etcd-snapshot", &directory].map(str::to_owned));
+    let words: Vec<_> = words.iter().map(|word| quoted(word)).collect();
+    let command = format!("chainfire {}", words.join(" "));
     Err(FlagError::EtcdData { directory, command })
 }
 

@@ -38,8 +38,8 @@ enum FlagError {
     #[error("--{flag} is not supported: {instead}")]
     Refused { flag: String, instead: &'static str },
     #[error(
-        "{directory} holds etcd's data, which was left untouched. Stop etcd, convert the data with \
-         `{command}`, and give the new directory as --data-dir"
+        "{directory} holds etcd's data, which was left untouched. Start this node with \
+         --data-dir {directory}-chainfire, then import the data with `{command}`"
     )]
     EtcdData { directory: String, command: String },
     #[error(

@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn what_is_no_pair_says_why() {
-        let long = format!(r#"{{"key":"{}","value":""}}"#, "AAAA".repeat(400));
+        let long = format!(r#"{{"key":"{}","value":""}}"#, "AAAA".repeat(700));
         let table = [
             ("{", "EOF"),
             ("[]", "expected a JSON object"),
@@ -108,7 +108,7 @@ mod tests {
             (r#"{"key":"aw==","value":"","size":1}"#, "unknown field `size`"),
             (r#"{"k\n":"aw==","value":""}"#, "unknown field `k `"),
             (r#"{"key":"aw==","value":""} x"#, "trailing"),
-            (long.as_str(), "the key has 1200 bytes"),
+            (long.as_str(), "the key has 2100 bytes"),
             ("\u{0}", "invalid record"),
         ];
         for (line, what) in table {

@@ -9,7 +9,6 @@ use clap::Args;
 use super::failure::CommandError;
 use super::global::Global;
 use super::json::{TxnJson, print_pair};
-use super::status::diagnose;
 use super::terminal::Terminal;
 use crate::types::limits::REQUEST_BYTES_MAX;
 use crate::types::{TxnOperationResponse, TxnRequest, TxnResponse};
@@ -42,14 +41,6 @@ pub(super) struct TxnArguments {
 }
 
 pub(super) async fn run(
-    global: &Global,
-    arguments: TxnArguments,
-    terminal: &mut Terminal,
-) -> Result<(), CommandError> {
-    diagnose(global, execute(global, arguments, terminal).await).await
-}
-
-async fn execute(
     global: &Global,
     arguments: TxnArguments,
     terminal: &mut Terminal,

@@ -120,9 +120,8 @@ impl NodeConfig {
                 return Err(ConfigError::InvalidAddress { field, value });
             }
         }
-        let founds = self.initial_cluster.is_some();
-        let ways = [founds, !self.join.is_empty(), !self.bootstrap_from.is_empty()];
-        if ways.into_iter().filter(|given| *given).count() > 1 {
+        let has_other_way = self.initial_cluster.is_some() || !self.join.is_empty();
+        if has_other_way && !self.bootstrap_from.is_empty() {
             return Err(ConfigError::SeveralWaysIn);
         }
         Ok(())
@@ -133,6 +132,7 @@ impl NodeConfig {
         let address = self.advertised_peer(self.listen_peer);
         let name = self.name.clone();
         match cluster.peer_addr(&self.name) {
+            None if !self.join.is_empty() => Ok(()),
             None => Err(ConfigError::NotAnInitialMember { name, address }),
             Some(said) if said != address => {
                 Err(ConfigError::InitialMemberElsewhere { name, said: said.to_owned(), address })

@@ -5,6 +5,7 @@ use super::listeners::{BoundAddresses, Listeners};
 use crate::actors::Exit;
 use crate::auth::ClusterKey;
 use crate::config::{InitialCluster, NodeConfig};
+use crate::node::discovery::Discovery;
 use crate::node::error::StartError;
 use crate::node::origin::Origin;
 use crate::node::storage;
@@ -27,6 +28,8 @@ pub(super) struct Prepared {
     /// How the node connects to members before it is one.
     pub(super) introduction: ConnectOptions,
     pub(super) origin: Origin,
+    /// Set if the node decides by itself whether it bootstraps or joins.
+    pub(super) discovery: Option<Discovery>,
     /// The members that the cluster begins with if this node founds it.
     pub(super) initial_members: InitialCluster,
 }
@@ -35,7 +38,7 @@ impl Prepared {
     /// Reads the keys and certificates, binds the ports, and determines the identity of the node.
     /// If none is `given` and the configuration names members to join, it asks them for one.
     pub(super) async fn new(
-        config: NodeConfig,
+        mut config: NodeConfig,
         given: Option<Identity>,
         metrics: NodeMetrics,
     ) -> Result<(Self, Listeners), StartError> {
@@ -50,11 +53,13 @@ impl Prepared {
         let introduction =
             joining::introduction(cluster_key.as_ref(), certificates.to_members.clone());
         storage::prepare(&config).await?;
+        let own = config.advertised_client(addresses.client);
+        let discovery = Discovery::decide(&mut config, &introduction, &own).await?;
         let origin = match given {
             Some(identity) => Origin::Given(identity),
             None => {
                 let BoundAddresses { client, peer, .. } = addresses;
-                Origin::find(&config, &introduction, client, peer).await?
+                Origin::find(&config, &introduction, discovery.as_ref(), client, peer).await?
             }
         };
         let initial_members = config.initial_members(addresses.peer);
@@ -67,6 +72,7 @@ impl Prepared {
             addresses,
             introduction,
             origin,
+            discovery,
             initial_members,
         };
         Ok((prepared, listeners))

@@ -7,7 +7,7 @@ use super::Lifetime;
 use super::listeners::Listeners;
 use super::prepared::Prepared;
 use crate::actors::{
-    ClientKeys, ExitReason, Keyring, NodeHandles, PeerKeys, RaftPeers, RunningActors,
+    ClientKeys, Keyring, NodeHandles, PeerKeys, RaftPeers, RunningActors,
 };
 use crate::auth::{CLIENT_SERVICE, ClusterKey, PEER_SERVICE};
 use crate::entropy;
@@ -153,10 +153,10 @@ impl Running {
             return Ok(consensus.found(members).await?);
         }
         let (peers, Lifetime { tasks, exit }) = (self.connections.clone(), &self.prepared.lifetime);
-        let exit = exit.clone();
+        let (exit, discovery) = (exit.clone(), self.prepared.discovery.clone());
         tasks.root().run_job("bootstrap", async move {
-            if let Err(error) = founding::found(&consensus, &peers, members).await {
-                exit.report(ExitReason::ConsensusFailed(error.to_string()));
+            if let Err(reason) = founding::found(&consensus, &peers, members, discovery).await {
+                exit.report(reason);
             }
         });
         Ok(())

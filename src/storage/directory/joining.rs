@@ -37,6 +37,16 @@ pub struct Joining {
 }
 
 impl Joining {
+    /// The record of a directory that is being emptied.
+    pub const DISCARDED: Self = Self {
+        nonce: 0,
+        contacts: Vec::new(),
+        waits: false,
+        given: None,
+        empties: false,
+        discarded: true,
+    };
+
     /// The record in `data_dir`, if a join was begun there and is not complete.
     ///
     /// # Errors

@@ -4,6 +4,7 @@
 //! contradict it; the snapshot file is moved to the others; `CURRENT` points to the new state; the
 //! mark is removed. After a crash before the last step, everything is done again.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
@@ -11,9 +12,11 @@ use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use super::DistrustMark;
 use crate::consensus::{RaftLogId, log_id_to_openraft};
 use crate::runtime::blocking;
+use crate::storage::detached::NO_NODE;
+use crate::storage::directory::{Joining, is_made};
 use crate::storage::log::{LogOptions, LogStore};
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
-use crate::storage::state::rebuild;
+use crate::storage::state::{rebuild, summary_of};
 use crate::storage::{DataDir, FatalSink, NoHooks, StorageError};
 use crate::types::LogId;
 
@@ -30,6 +33,39 @@ pub async fn least_index(
     let state = log.get_log_state().await.map_err(|error| unreadable(directory, error))?;
     close(log).await;
     Ok(state.last_purged_log_id.map(|log_id| log_id.index))
+}
+
+/// Empties the directory of an initial member that has neither received an entry nor voted. Returns
+/// whether there is no data directory at `path` afterwards.
+///
+/// # Errors
+/// The directory is in use, or the disk's.
+pub async fn discard_if_unused(
+    path: &Path,
+    options: &LogOptions,
+    map_bytes: u64,
+) -> Result<bool, StorageError> {
+    let path = path.to_owned();
+    if !is_made(&path) {
+        return Ok(true);
+    }
+    let directory = blocking(move || DataDir::open_existing(&path)).await?;
+    let state = directory.state_path();
+    let state = blocking(move || summary_of(&state, map_bytes)).await;
+    if directory.identity().node_id == NO_NODE || !state.is_ok_and(|it| it.applied.is_none()) {
+        return Ok(false);
+    }
+    // A log that cannot be read is repaired at the start.
+    let Ok(mut log) = open_log(&directory, options).await else { return Ok(false) };
+    let has_no_entry = log.get_log_state().await.is_ok_and(|state| state.last_log_id.is_none());
+    let vote = log.get_log_reader().await.read_vote().await;
+    close(log).await;
+    let is_unused =
+        has_no_entry && vote.is_ok_and(|vote| vote.is_none_or(|it| it.leader_id.term == 0));
+    if is_unused {
+        blocking(move || Joining::DISCARDED.discard(directory.path())).await?;
+    }
+    Ok(is_unused)
 }
 
 /// Makes what `file` holds the state. The file must lie in the directory's `incoming/`. Returns the

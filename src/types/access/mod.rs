@@ -213,13 +213,13 @@ mod tests {
     }
 
     #[test]
-    fn names_are_plain() {
+    fn a_name_is_any_text_without_control_characters() {
         let longest = "n".repeat(NAME_BYTES_MAX);
-        for good in ["a", "A-1", "svc.web_2", &longest] {
+        for good in ["a", "A-1", "svc.web_2", "a b", "a/b", "ä", &longest] {
             assert!(is_name(good), "{good}");
         }
         let longer = "n".repeat(NAME_BYTES_MAX + 1);
-        for bad in ["", "a b", "a/b", "@a", "ä", "a\n", &longer] {
+        for bad in ["", "@a", "a\n", &longer] {
             assert!(!is_name(bad), "{bad}");
         }
         assert!(is_key_id("CF0A") && !is_key_id("CF/A") && !is_key_id(""));

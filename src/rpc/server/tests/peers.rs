@@ -255,7 +255,7 @@ async fn a_forgotten_peer_is_connected_anew() {
 async fn a_message_that_fits_no_frame_is_surely_not_sent() {
     let server = PeerServer::start(IDENTITY).await;
     let lane = connections().peer(1, &server.address, Lane::Append);
-    let error = soon(lane.append(append(9 * 1_024 * 1_024), LONG)).await.expect_err("too long");
+    let error = soon(lane.append(append(17 * 1_024 * 1_024), LONG)).await.expect_err("too long");
     assert!(matches!(error, PeerCallError::Unreachable { .. }), "{error}");
     assert!(error.to_string().contains("does not fit a frame"), "{error}");
     lane.append(append(0), LONG).await.expect("the connection lives on");

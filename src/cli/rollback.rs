@@ -1,0 +1,259 @@
+//! `rollback`: writes the values of an earlier revision back.
+//!
+//! The range is read twice, page by page: at the earlier revision and at the one current when the
+//! command starts. Each write is conditional on the key being unchanged since the latter.
+
+use std::cmp::Ordering;
+use std::ffi::OsString;
+use std::io::{self, Write};
+
+use bytes::Bytes;
+use clap::Args;
+use serde::Serialize;
+
+use super::bytes::from_argument;
+use super::failure::CommandError;
+use super::global::Global;
+use super::terminal::{Progress, Terminal, confirm};
+use crate::client::{Client, Condition, Error, Pages, Step, Txn};
+use crate::json::Base64;
+use crate::types::limits::TXN_OPERATIONS_MAX;
+use crate::types::{KeyRange, KeyValue, PutRequest, TxnOperation};
+
+/// The most bytes of keys and values in one transaction, unless it has a single key.
+const BATCH_BYTES_MAX: usize = 512 * 1_024;
+
+/// `rollback`.
+#[derive(Clone, Debug, Args)]
+pub(super) struct RollbackArguments {
+    /// The key
+    #[arg(required_unless_present = "prefix", conflicts_with = "prefix")]
+    key: Option<OsString>,
+    /// The end of a range that starts at KEY, exclusive
+    range_end: Option<OsString>,
+    /// Roll back all keys with this prefix; '' for every key
+    #[arg(long)]
+    prefix: Option<OsString>,
+    /// The revision to go back to
+    #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
+    rev: u64,
+    /// Apply the changes without asking
+    #[arg(long, short)]
+    yes: bool,
+    /// Only list the changes
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+}
+
+impl RollbackArguments {
+    fn range(&self) -> KeyRange {
+        let bytes = |argument: &Option<OsString>| argument.clone().map(from_argument);
+        match (bytes(&self.key), bytes(&self.range_end)) {
+            (Some(key), Some(end)) => KeyRange::between(key, end),
+            (Some(key), None) => KeyRange::single(key),
+            (None, _) => KeyRange::prefix(bytes(&self.prefix).unwrap_or_default()),
+        }
+    }
+}
+
+/// What happens to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Action {
+    /// It was deleted since.
+    Create,
+    /// Its value or lease was changed since.
+    Update,
+    /// It was created since.
+    Delete,
+    /// The lease that it had has ended. Without the lease it would never expire.
+    Skip,
+}
+
+struct Change {
+    action: Action,
+    /// The pair to write, or the one to delete.
+    pair: KeyValue,
+    /// The key's current mod revision; 0 if it does not exist.
+    current: u64,
+}
+
+#[derive(Serialize)]
+struct ChangeJson {
+    action: Action,
+    key: Base64,
+}
+
+/// The pairs of a range at one revision, in key order.
+struct Pairs {
+    pages: Pages,
+    page: std::vec::IntoIter<KeyValue>,
+}
+
+impl Pairs {
+    fn at(client: &Client, range: &KeyRange, revision: u64) -> Self {
+        let pages = client.range(range.clone()).revision(revision).pages();
+        Self { pages, page: Vec::new().into_iter() }
+    }
+
+    async fn peek(&mut self) -> Result<Option<&KeyValue>, Error> {
+        if self.page.len() == 0
+            && let Some(page) = self.pages.next().await?
+        {
+            self.page = page.kvs.into_iter();
+        }
+        Ok(self.page.as_slice().first())
+    }
+}
+
+/// The changes that lead from one revision back to an earlier one.
+struct Changes<'a> {
+    client: &'a Client,
+    earlier: Pairs,
+    current: Pairs,
+    /// The lease last asked about, and whether it exists.
+    lease: (i64, bool),
+}
+
+impl<'a> Changes<'a> {
+    fn new(client: &'a Client, range: &KeyRange, earlier: u64, current: u64) -> Self {
+        let (earlier, current) =
+            (Pairs::at(client, range, earlier), Pairs::at(client, range, current));
+        Self { client, earlier, current, lease: (0, true) }
+    }
+
+    async fn next(&mut self) -> Result<Option<Change>, Error> {
+        loop {
+            let order = match (self.earlier.peek().await?, self.current.peek().await?) {
+                (Some(earlier), Some(current)) => earlier.key.cmp(&current.key),
+                (Some(_), None) => Ordering::Less,
+                (None, _) => Ordering::Greater,
+            };
+            let earlier = order.is_le().then(|| self.earlier.page.next()).flatten();
+            let now = order.is_ge().then(|| self.current.page.next()).flatten();
+            let current = now.as_ref().map_or(0, |pair| pair.mod_revision);
+            let (action, pair) = match (earlier, now) {
+                (None, None) => return Ok(None),
+                (Some(was), Some(is)) if (&was.value, was.lease) == (&is.value, is.lease) => {
+                    continue;
+                }
+                (Some(was), _) if !self.may_attach(was.lease).await? => (Action::Skip, was),
+                (Some(was), Some(_)) => (Action::Update, was),
+                (Some(was), None) => (Action::Create, was),
+                (None, Some(is)) => (Action::Delete, is),
+            };
+            return Ok(Some(Change { action, pair, current }));
+        }
+    }
+
+    async fn may_attach(&mut self, lease: i64) -> Result<bool, Error> {
+        if lease != 0 && lease != self.lease.0 {
+            self.lease = (lease, self.client.leases().time_to_live(lease).await?.is_some());
+        }
+        Ok(lease == 0 || self.lease.1)
+    }
+}
+
+pub(super) async fn run(
+    global: &Global,
+    arguments: RollbackArguments,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    let (client, range) = (global.client()?.connect().await?, arguments.range());
+    let current = client.range(range.clone()).limit(1).keys_only().await?.revision;
+    let changes = || Changes::new(&client, &range, arguments.rev, current);
+    let total = list(global, changes(), terminal).await?;
+    if total == 0 || arguments.dry_run {
+        return Ok(writeln!(io::stderr(), "{total} keys to change; nothing was changed")?);
+    }
+    if !arguments.yes {
+        let question = format!("Change {total} keys back to revision {}?", arguments.rev);
+        let unasked = || CommandError::Usage("nothing was changed; repeat with --yes".to_owned());
+        if !confirm(&question)?.ok_or_else(unasked)? {
+            return Err(CommandError::Declined);
+        }
+    }
+    let mut done = 0;
+    let applied = apply(changes(), total, &mut done).await;
+    applied.map_err(|source| CommandError::Rollback { done, total, source: Box::new(source) })?;
+    Ok(writeln!(io::stderr(), "to undo this, roll back to revision {current}")?)
+}
+
+/// Prints the changes. Returns how many keys they write.
+async fn list(
+    global: &Global,
+    mut changes: Changes<'_>,
+    terminal: &mut Terminal,
+) -> Result<u64, CommandError> {
+    let mut total = 0;
+    while let Some(Change { action, pair: KeyValue { key, .. }, .. }) = changes.next().await? {
+        total += u64::from(action != Action::Skip);
+        if global.json() {
+            terminal.json(&ChangeJson { action, key: Base64(key) })?;
+            continue;
+        }
+        terminal.line(match action {
+            Action::Create => format!("create {}", quoted(&key)),
+            Action::Update => format!("update {}", quoted(&key)),
+            Action::Delete => format!("delete {}", quoted(&key)),
+            Action::Skip => format!("skip   {} (its lease has ended)", quoted(&key)),
+        })?;
+    }
+    terminal.flush()?;
+    Ok(total)
+}
+
+async fn apply(mut changes: Changes<'_>, total: u64, done: &mut u64) -> Result<(), CommandError> {
+    let mut progress = Progress::start("keys rolled back", Some(total));
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    loop {
+        let next = changes.next().await?;
+        let size = next.as_ref().map_or(0, |it| 2 * it.pair.key.len() + it.pair.value.len());
+        let is_full = batch.len() == TXN_OPERATIONS_MAX || bytes + size > BATCH_BYTES_MAX;
+        if !batch.is_empty() && (is_full || next.is_none()) {
+            write(changes.client, &batch).await?;
+            *done += batch.len() as u64;
+            progress.set(*done);
+            (batch, bytes) = (Vec::new(), 0);
+        }
+        match next {
+            Some(Change { action: Action::Skip, .. }) => {}
+            Some(change) => {
+                bytes += size;
+                batch.push(change);
+            }
+            None => break,
+        }
+    }
+    progress.finish();
+    Ok(())
+}
+
+/// Applies all of the changes, or none.
+async fn write(client: &Client, batch: &[Change]) -> Result<(), CommandError> {
+    let unchanged =
+        |change: &Change| Condition::mod_revision(change.pair.key.clone()).equals(change.current);
+    let operation = |Change { action, pair, .. }: &Change| {
+        let (key, value, lease) = (pair.key.clone(), pair.value.clone(), pair.lease);
+        match action {
+            Action::Delete => Step::delete(key),
+            _ => TxnOperation::Put(PutRequest { key, value, lease, ..PutRequest::default() }),
+        }
+    };
+    let txn = Txn::new().when(batch.iter().map(unchanged)).then(batch.iter().map(operation));
+    if client.txn(txn).await?.succeeded {
+        return Ok(());
+    }
+    for Change { pair, current, .. } in batch {
+        if client.get(pair.key.clone()).await?.map_or(0, |now| now.mod_revision) != *current {
+            return Err(CommandError::Changed(quoted(&pair.key)));
+        }
+    }
+    Err(CommandError::Changed("a key".to_owned()))
+}
+
+/// Shows a key on one line, with control characters escaped.
+fn quoted(key: &Bytes) -> String {
+    str::from_utf8(key)
+        .map_or_else(|_| format!("\"{}\"", key.escape_ascii()), |text| format!("{text:?}"))
+}

@@ -1,0 +1,146 @@
+//! One configuration for every member: with both `initial_cluster` and `join`, a node decides at each
+//! start whether it continues, joins or bootstraps.
+//!
+//! # What must stay true
+//! - A node does not bootstrap while a node named in `join` reports data.
+//! - Only a directory without a log entry and without a vote is deleted. That of a removed member
+//!   is moved aside.
+//! - A member is removed to make room only if it has this node's name and peer address, and does
+//!   not answer.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use super::error::StartError;
+use super::limits::log_options;
+use crate::config::{InitialCluster, NodeConfig};
+use crate::rpc::transport::{ConnectOptions, call_context, connect_store};
+use crate::runtime::blocking;
+use crate::storage::Joining;
+use crate::storage::repair::discard_if_unused;
+use crate::types::{ClusterRequest, JoinRequest, MemberRole, NodeStatus, RequestError};
+
+/// How long a node may take to report its status.
+const STATUS_MAX: Duration = Duration::from_secs(2);
+/// How long the cluster may take to remove a member.
+const REMOVE_MAX: Duration = Duration::from_secs(30);
+
+/// Returns whether the node decides by itself how it enters the cluster.
+pub(super) fn is_automatic(config: &NodeConfig) -> bool {
+    config.initial_cluster.is_some() && !config.join.is_empty()
+}
+
+/// The other nodes that may hold the cluster's data.
+#[derive(Clone)]
+pub(super) struct Discovery {
+    contacts: Vec<String>,
+    options: ConnectOptions,
+}
+
+impl Discovery {
+    /// Leaves either `initial_cluster` or `join` in the configuration. Returns none, and changes
+    /// nothing, unless it has both. `own` is this node's client address.
+    pub(super) async fn decide(
+        config: &mut NodeConfig,
+        options: &ConnectOptions,
+        own: &str,
+    ) -> Result<Option<Self>, StartError> {
+        if !is_automatic(config) {
+            return Ok(None);
+        }
+        let contacts = config.join.iter().filter(|contact| *contact != own).cloned().collect();
+        let discovery = Self { contacts, options: options.clone() };
+        let directory = &config.data_dir;
+        let (log, map_bytes) = (log_options(config), config.storage.state_map_bytes);
+        let is_empty = match Joining::read(directory)? {
+            // An interrupted `discard_if_unused`.
+            Some(record) if record == Joining::DISCARDED => {
+                record.discard(directory).map(|()| true)?
+            }
+            Some(_) => false,
+            None => discard_if_unused(directory, &log, map_bytes).await?,
+        };
+        let is_listed = |list: &InitialCluster| list.node_id(&config.name).is_some();
+        let may_found = is_empty && !config.learner && config.initial_cluster.iter().any(is_listed);
+        if may_found && discovery.holder().await.is_none() {
+            config.join.clear();
+        } else {
+            config.initial_cluster = None;
+            if !discovery.contacts.is_empty() {
+                config.join.clone_from(&discovery.contacts);
+            }
+        }
+        Ok(Some(discovery))
+    }
+
+    /// Returns a node that has data, if one answers.
+    pub(super) async fn holder(&self) -> Option<&str> {
+        let statuses = join_all(self.contacts.iter().map(|contact| self.status(contact))).await;
+        let has_data = |status: &Option<Result<NodeStatus, RequestError>>| match status {
+            Some(Ok(status)) => status.last_log_index > 0 || status.applied_index > 0,
+            // A member of an earlier release does not tell.
+            Some(Err(error)) => !error.is_retryable(),
+            None => false,
+        };
+        statuses.iter().position(has_data).map(|place| self.contacts[place].as_str())
+    }
+
+    async fn status(&self, address: &str) -> Option<Result<NodeStatus, RequestError>> {
+        let asked = async {
+            let connection = connect_store(address, &self.options).await.ok()?;
+            connection.client.status(call_context(STATUS_MAX)).await.ok()
+        };
+        timeout(STATUS_MAX, asked).await.ok()?
+    }
+
+    /// Removes the member that this node was before it lost its data. Returns none if there is no
+    /// such member.
+    pub(super) async fn remove_predecessor(
+        &self,
+        contact: &str,
+        me: &JoinRequest,
+    ) -> Option<Result<(), RequestError>> {
+        let connection = connect_store(contact, &self.options).await.ok()?;
+        let members = connection.client.members(call_context(STATUS_MAX)).await.ok()?.ok()?;
+        let former =
+            members.iter().find(|it| it.name == me.name && it.peer_addr == me.peer_addr)?;
+        if self.status(&former.client_addr).await.is_some() {
+            return None;
+        }
+        tracing::warn!(member = former.id, "replacing the member that had this name and address");
+        let node = former.id.to_string();
+        let request = match former.role {
+            MemberRole::Joining => ClusterRequest::CancelJoin { node },
+            _ => ClusterRequest::Remove { node, force: false },
+        };
+        // After a lost response the join is tried again, which shows the outcome.
+        let removed = connection.client.cluster(call_context(REMOVE_MAX), request).await;
+        Some(removed.map_or(Ok(()), |response| response.map(drop)))
+    }
+}
+
+/// Renames the data directory of a removed member, so that the next start joins as a new one.
+/// Replaces the directory of an earlier removal.
+pub(super) async fn move_aside(directory: PathBuf) {
+    let moved = blocking(move || -> std::io::Result<PathBuf> {
+        let directory = directory.canonicalize()?;
+        let mut aside = directory.clone().into_os_string();
+        aside.push(".removed");
+        let aside = PathBuf::from(aside);
+        if Joining::is_made(&aside) {
+            std::fs::remove_dir_all(&aside)?;
+        }
+        std::fs::rename(directory, &aside).map(|()| aside)
+    });
+    match moved.await {
+        Ok(aside) => tracing::warn!(
+            directory = %aside.display(),
+            "the data of the removed member was moved aside and can be deleted; at its next start \
+             this node joins as a new member"
+        ),
+        Err(error) => tracing::error!(%error, "cannot move the data directory aside"),
+    }
+}

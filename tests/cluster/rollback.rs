@@ -1,0 +1,117 @@
+//! `rollback`, and what `del` does to make it possible.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use chainfire::client::{Client, Step, Txn};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use crate::harness::{Cluster, chainfire, dump, root_credentials_file};
+use crate::launch::PROGRAM;
+
+async fn contents(client: &Client) -> Vec<(bytes::Bytes, bytes::Bytes, i64)> {
+    let pairs = dump(client).await.expect("read").into_iter();
+    pairs.map(|pair| (pair.key, pair.value, pair.lease)).collect()
+}
+
+/// Changes random keys under `app/`; a few values are large.
+async fn churn(client: &Client, random: &mut StdRng) -> u64 {
+    for _ in 0..20 {
+        let mut steps = Vec::new();
+        for slot in 0..100_u8 {
+            let key = [b"app/", &[slot, random.random_range(240..=255)][..]].concat();
+            let length = if random.random_ratio(1, 100) { 200_000 } else { 20 };
+            let value: Vec<u8> = (0..length).map(|_| random.random()).collect();
+            steps.push(if random.random_ratio(1, 4) {
+                Step::delete(key)
+            } else {
+                Step::put(key, value)
+            });
+        }
+        client.txn(Txn::new().then(steps)).await.expect("applied");
+    }
+    client.put("app/mark", "").await.expect("put").revision
+}
+
+/// Runs a command at a terminal, and returns when it has asked its question.
+fn asked(cluster: &Cluster, arguments: &str) -> Child {
+    let line = format!("{PROGRAM} --endpoints {} {arguments}", cluster.endpoints());
+    let mut command = Command::new("script");
+    command
+        .args(["-qec", &line, "/dev/null"])
+        .env("CHAINFIRE_CREDENTIALS", root_credentials_file());
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script");
+    let mut shown = Vec::new();
+    BufReader::new(child.stdout.as_mut().expect("piped"))
+        .read_until(b']', &mut shown)
+        .expect("read");
+    assert!(shown.ends_with(b"[y/N]"), "{}", shown.escape_ascii());
+    child
+}
+
+/// Returns the exit code, and what was printed after the answer.
+fn answer(mut child: Child, text: &str) -> (Option<i32>, String) {
+    writeln!(child.stdin.as_mut().expect("piped"), "{text}").expect("typed");
+    let mut shown = String::new();
+    child.stdout.take().expect("piped").read_to_string(&mut shown).expect("read");
+    (child.wait().expect("a child").code(), shown)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prefix_returns_to_an_earlier_revision_and_other_keys_stay() {
+    let cluster = Cluster::of_one();
+    let (client, endpoints) = (cluster.client(), cluster.endpoints());
+    let run = |arguments: &[&str]| chainfire(&[&["--endpoints", &endpoints], arguments].concat());
+    let mut random = StdRng::seed_from_u64(7);
+    let grant = async || client.leases().grant(Duration::from_secs(600)).await.expect("granted").id;
+    let (kept, ended) = (grant().await, grant().await);
+    client.put("app/kept", "1").lease(kept).await.expect("put");
+    client.put("app/lock", "1").lease(ended).await.expect("put");
+    let revision = churn(&client, &mut random).await.to_string();
+    let mut expected = contents(&client).await;
+    expected.retain(|(key, ..)| key != "app/lock");
+    expected.push(("other".into(), "new".into(), 0));
+    client.leases().revoke(ended).await.expect("revoked");
+    client.put("app/kept", "1").await.expect("put");
+    client.put("other", "new").await.expect("put");
+    churn(&client, &mut random).await;
+
+    let changed = contents(&client).await;
+    let unconfirmed = run(&["rollback", "--prefix", "app/", "--rev", &revision]);
+    assert_eq!(unconfirmed.status.code(), Some(2), "{unconfirmed:?}");
+    let listed = String::from_utf8(unconfirmed.stdout).expect("text");
+    assert!(listed.contains("update \"app/kept\"\n") && listed.contains("skip   \"app/lock\""));
+    assert!(contents(&client).await == changed);
+    let applied = run(&["rollback", "--prefix", "app/", "--rev", &revision, "--yes"]);
+    assert!(applied.status.success(), "{}", applied.stderr.escape_ascii());
+    assert!(contents(&client).await == expected);
+
+    let deleted = run(&["del", "", "--prefix"]);
+    assert_eq!(deleted.stdout, format!("{}\n", expected.len()).as_bytes());
+    let hint = String::from_utf8(deleted.stderr).expect("text");
+    let before = hint.split_whitespace().last().expect("a revision");
+    assert!(run(&["rollback", "--prefix", "", "--rev", before, "-y"]).status.success());
+    assert!(contents(&client).await == expected);
+
+    client.compact(before.parse().expect("a number")).await.expect("compacted");
+    let too_old = run(&["rollback", "--prefix", "app/", "--rev", &revision, "--yes"]);
+    assert!(String::from_utf8_lossy(&too_old.stderr).contains("compacted"), "{too_old:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_terminal_is_asked_first_and_a_write_after_the_preview_is_not_overwritten() {
+    let cluster = Cluster::of_one();
+    let client = cluster.client();
+    let revision = client.put("k", "old").await.expect("put").revision;
+    client.put("k", "wrong").await.expect("put");
+    let waiting = asked(&cluster, &format!("rollback k --rev {revision}"));
+    client.put("k", "concurrent").await.expect("put");
+    let (code, shown) = answer(waiting, "y");
+    assert!(code == Some(1) && shown.contains("0 of 1 keys: \"k\" was changed"), "{shown}");
+    assert_eq!(answer(asked(&cluster, "del '' --prefix"), "").0, Some(1));
+    assert_eq!(client.get("k").await.expect("read").expect("kept").value, "concurrent");
+    assert_eq!(answer(asked(&cluster, "del '' --from-key"), "yes").0, Some(0));
+    assert_eq!(client.get("k").await.expect("read"), None);
+}
