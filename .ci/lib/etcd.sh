@@ -13,6 +13,12 @@ check_clients() {
     grep -q ' 0 failed, 0 skipped$' "$scratch/results" || fail "a client skipped its suite"
 }
 
+# check_differences [OPTION...]: compares the responses of CHAINFIRE_BIN with those of etcd.
+check_differences() {
+    echo "--- differential $*"
+    tests/etcd/differential/run "$CHAINFIRE_BIN" "$@"
+}
+
 # check_patroni [MODE]: Patroni runs as the user postgres, who cannot read a cache in a home directory.
 check_patroni() {
     echo "--- patroni $*"

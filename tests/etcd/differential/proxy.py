@@ -1,0 +1,41 @@
+"""A TCP proxy on loopback for one connection, which it cuts after a number of bytes or on request."""
+
+import contextlib
+import math
+import socket
+
+from servers import WAIT_SECONDS_MAX
+
+
+class Proxy:
+    """`client` is a client that is connected through the proxy."""
+
+    def __init__(self, client, request_bytes=math.inf, response_bytes=math.inf):
+        self.sockets = []
+        listener = socket.create_server(("127.0.0.1", 0))
+        listener.settimeout(WAIT_SECONDS_MAX)
+        self.client = client.through(listener.getsockname()[1])
+        client.resources.callback(self.cut)
+        client.background(self._serve, listener, request_bytes, response_bytes)
+
+    def _serve(self, listener, request_bytes, response_bytes):
+        with listener:
+            near, _ = listener.accept()
+        with near, socket.create_connection(("127.0.0.1", self.client.server.port)) as far:
+            self.sockets = [near, far]
+            requests = self.client.background(self._copy, near, far, request_bytes)
+            self._copy(far, near, response_bytes)
+            requests.result()
+
+    def _copy(self, source, target, bytes_left):
+        with contextlib.suppress(OSError):
+            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while bytes_left and (data := source.recv(min(bytes_left, 1 << 18))):
+                target.sendall(data)
+                bytes_left -= len(data)
+        self.cut()
+
+    def cut(self):
+        for end in self.sockets:
+            with contextlib.suppress(OSError):
+                end.shutdown(socket.SHUT_RDWR)
