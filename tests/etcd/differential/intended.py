@@ -73,10 +73,11 @@ INTENDED = [
         Case("Range with an encoded empty end", "count", NUMBER, "1"),
     ),
     Intended(
-        "a transaction with both a failing read and a failing put reports the put",
-        "it reports the first of them",
+        "a request with two faults reports an unknown lease before a missing key, and a put before a read",
+        "it can report the other fault",
         "Both errors are true, and nothing is written",
         Case("(.*: )?Txn", "error", ".*: (requested lease|key) not found", "OUT_OF_RANGE: .*"),
+        Case("(.*: )?(Put|Txn)", "error", "NOT_FOUND: .*lease not found", "INVALID_ARGUMENT: .*key not found"),
     ),
     Intended(
         "a comparison with an unknown operator or target can succeed",

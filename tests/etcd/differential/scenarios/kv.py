@@ -37,6 +37,7 @@ def edges(client):
             client.call("Range", case, **ALL, sort_order=order, sort_target=target, limit=2)
             client.call("Range", **ALL, sort_order=order, sort_target=target, keys_only=True)
     client.call("Range", "with an encoded empty end", key=b"c", range_end=b"", count_only=True)
+    client.call("Put", key=b"missing", lease=404, ignore_value=True)
     transactions(client)
     sizes(client)
     for revision in (-1, 0, 0, 3, 3, 2, INT64_MAX, client.revision()):
