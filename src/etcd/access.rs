@@ -155,6 +155,12 @@ pub(super) async fn user_get(
     context: &Context,
     request: AuthUserGetRequest,
 ) -> Result<AuthUserGetResponse, Failure> {
+    if request.name == ROOT && api.lacks_root(context).await {
+        return Err(Failure::told(
+            tonic::Code::FailedPrecondition,
+            "etcdserver: user name not found",
+        ));
+    }
     let users = api.users(context, named(request.name)).await?;
     let roles = users.into_iter().flat_map(|user| user.roles).collect();
     Ok(AuthUserGetResponse { header: api.header_now(), roles })
@@ -245,7 +251,8 @@ pub(super) async fn role_get(
             roles.into_iter().flat_map(|role| role.permissions).collect()
         }
     };
-    let perm = permissions.into_iter().map(permission).collect();
+    let mut perm: Vec<_> = permissions.into_iter().map(permission).collect();
+    perm.sort_by(|one, other| one.key.cmp(&other.key));
     Ok(AuthRoleGetResponse { header: api.header_now(), perm })
 }
 

@@ -24,7 +24,9 @@ impl Api {
         Ok(members.into_iter().map(|it| member(it, self.peer_scheme)).collect())
     }
 
+    /// Returns the member that an administrator wants to change.
     async fn find(&self, context: &Context, id: u64) -> Result<Member, Failure> {
+        self.administer(context)?;
         let members = self.service.members(context.caller()?, context.within).await?;
         let found = members.into_iter().find(|member| member.id == id);
         found.ok_or(Failure::MEMBER_NOT_FOUND)
@@ -107,8 +109,17 @@ pub(super) async fn update(
     context: &Context,
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Failure> {
-    let peer_addr = Some(peer_address(&request.peer_ur_ls)?);
-    let node = api.find(context, request.id).await?.id.to_string();
+    let peer_addr = peer_address(&request.peer_ur_ls)?;
+    let member = api.find(context, request.id).await?;
+    let members = api.service.members(context.caller()?, context.within).await?;
+    if members.iter().any(|other| other.id != member.id && other.peer_addr == peer_addr) {
+        return Err(Failure::PEER_URL_EXISTS);
+    }
+    if member.role == MemberRole::Joining {
+        let text = "etcdserver: the member has not joined yet; remove it and add it again";
+        return Err(Failure::told(tonic::Code::FailedPrecondition, text));
+    }
+    let (node, peer_addr) = (member.id.to_string(), Some(peer_addr));
     api.change(context, ClusterRequest::Update { node, peer_addr, client_addr: None }).await?;
     let members = api.members(context).await?;
     Ok(MemberUpdateResponse { header: api.cluster_header(), members })
@@ -124,7 +135,6 @@ pub(super) async fn promote(
         return Err(Failure::NOT_A_LEARNER);
     }
     if member.role == MemberRole::Joining {
-        api.administer(context)?;
         return Err(Failure::LEARNER_NOT_READY);
     }
     let node = member.id.to_string();

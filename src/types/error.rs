@@ -225,7 +225,7 @@ pub enum OperationError {
         lease: i64,
     },
     /// A lease has a positive number.
-    #[error("invalid lease ID {lease}; use a positive number, or 0 to have one assigned")]
+    #[error("invalid lease ID {lease}; use another number, or 0 to have one assigned")]
     InvalidLeaseId {
         /// What was given.
         lease: i64,

@@ -31,8 +31,8 @@ async fn what_is_too_large_is_refused_with_its_limit_and_nothing_is_applied() {
     let client = cluster.client();
     let revision = client.put("before", "x").await.expect("acknowledged").revision;
 
-    let key = client.put(vec![b'k'; 1_025], "v").await.expect_err("too long").to_string();
-    assert!(key.contains("1024"), "{key}");
+    let key = client.put(vec![b'k'; 1_975], "v").await.expect_err("too long").to_string();
+    assert!(key.contains("1974"), "{key}");
     let value = client.put("k", vec![0; 1_572_864]).await.expect_err("too large").to_string();
     assert!(value.contains("1572864"), "{value}");
     for bytes in [2 * 1024 * 1024, 64 * 1024 * 1024] {
@@ -49,7 +49,7 @@ async fn what_is_too_large_is_refused_with_its_limit_and_nothing_is_applied() {
     let depth = client.txn(nested).await.expect_err("nested too deep").to_string();
     assert!(depth.contains("nested"), "{depth}");
     client.put("", "v").await.expect_err("an empty key");
-    let exact = client.put(vec![b'k'; 1_024], "v").await.expect("exactly the limit is allowed");
+    let exact = client.put(vec![b'k'; 1_974], "v").await.expect("exactly the limit is allowed");
     assert_eq!(exact.revision, revision + 1, "nothing of the refused was applied");
 }
 
@@ -62,7 +62,7 @@ fn the_command_line_says_what_is_wrong_in_one_line() {
         all.extend(arguments);
         chainfire(&all)
     };
-    refusal(&run(&["put", &"k".repeat(1_025), "v"]), 1);
+    refusal(&run(&["put", &"k".repeat(1_975), "v"]), 1);
     refusal(&run(&["put"]), 2);
     refusal(&run(&["put", "k", "v", "--no-such-flag"]), 2);
     refusal(&run(&["no-such-command"]), 2);

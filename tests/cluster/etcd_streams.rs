@@ -134,7 +134,7 @@ async fn a_large_revision_is_one_watch_response_with_and_without_fragments() {
 async fn a_revision_above_the_limit_cancels_the_watch_and_none_of_it_is_sent() {
     let cluster = start("[etcd]\nrange_bytes_max = 17000000\n");
     let (client, node) = (cluster.client(), &cluster.nodes[0]);
-    fill(&client, 18, 1_000_000).await;
+    fill(&client, 35, 1_000_000).await;
     let mut responses = watch(node, 0, false);
     client.delete_range(KeyRange::prefix("k/")).await.expect("deleted");
     let response = responses.next().expect("a response");

@@ -44,6 +44,8 @@ pub(in crate::etcd) fn request_of_put(message: PutMessage) -> Result<PutRequest,
 /// Converts a read.
 pub(in crate::etcd) fn request_of_range(message: RangeMessage) -> Result<RangeRequest, Failure> {
     let sort = sort(&message);
+    // No revision is below a negative maximum.
+    let excludes_all = message.max_mod_revision < 0 || message.max_create_revision < 0;
     Ok(RangeRequest {
         limit: to_u64(message.limit),
         revision: to_u64(message.revision),
@@ -51,7 +53,7 @@ pub(in crate::etcd) fn request_of_range(message: RangeMessage) -> Result<RangeRe
         keys_only: message.keys_only,
         count_only: message.count_only,
         serializable: message.serializable,
-        min_mod_revision: to_u64(message.min_mod_revision),
+        min_mod_revision: if excludes_all { u64::MAX } else { to_u64(message.min_mod_revision) },
         max_mod_revision: to_u64(message.max_mod_revision),
         min_create_revision: to_u64(message.min_create_revision),
         max_create_revision: to_u64(message.max_create_revision),

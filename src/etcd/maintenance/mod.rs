@@ -31,16 +31,18 @@ pub(super) async fn status(
     if status.leader_id.is_none() {
         errors.push(Failure::NO_LEADER.text().to_owned());
     }
+    // As in etcd, the log does not count.
+    let state_bytes = status.db_size_bytes.saturating_sub(status.log_size_bytes);
     Ok(StatusResponse {
         header: api.header(status.revision),
         version: ETCD_VERSION.to_owned(),
-        db_size: to_i64(status.db_size_bytes),
+        db_size: to_i64(state_bytes),
         leader: status.leader_id.unwrap_or(0),
         raft_index: status.last_log_index,
         raft_term: status.term,
         raft_applied_index: status.applied_index,
         errors,
-        db_size_in_use: to_i64(status.space.used_bytes.min(status.db_size_bytes)),
+        db_size_in_use: to_i64(status.space.used_bytes.min(state_bytes)),
         is_learner: status.role == NodeRole::Learner,
     })
 }

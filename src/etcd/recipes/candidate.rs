@@ -126,7 +126,7 @@ impl Candidate {
         self.keeps_key = true;
         match is_there {
             true => Ok(own.revision),
-            false => Err(Failure::told(Code::Unknown, "etcdserver: session expired")),
+            false => Err(Failure::told(Code::Unknown, "mutex: session is expired")),
         }
     }
 

@@ -6,9 +6,7 @@ use std::time::Duration;
 use super::Lifetime;
 use super::listeners::Listeners;
 use super::prepared::Prepared;
-use crate::actors::{
-    ClientKeys, Keyring, NodeHandles, PeerKeys, RaftPeers, RunningActors,
-};
+use crate::actors::{ClientKeys, Keyring, NodeHandles, PeerKeys, RaftPeers, RunningActors};
 use crate::auth::{CLIENT_SERVICE, ClusterKey, PEER_SERVICE};
 use crate::entropy;
 #[cfg(feature = "etcd")]

@@ -132,6 +132,12 @@ INTENDED = [
         Case("app@example.org: (AuthStatus|Range of an empty range)", "error", DENIED, "OK"),
     ),
     Intended(
+        "`ignore_value` and `ignore_lease` need the permission to write",
+        "they also need the permission to read",
+        "The response reveals whether the key exists",
+        Case(".*Put with ignore_.* and no right to read", "error", ".*key not found", DENIED),
+    ),
+    Intended(
         "attaching a key to a lease needs the permission to write all keys of the lease",
         "the user who granted the lease needs it only for that key",
         "Another user could otherwise lock the owner out by attaching a key",
@@ -151,6 +157,12 @@ INTENDED = [
         Case(".*: (Lock|Leader|Hash|HashKV|Defragment)", "error", "UNKNOWN: .*permission denied", DENIED),
         Case("(Unlock|Proclaim|Resign).*", "error", f"UNKNOWN: {NO_KEY}", f"INVALID_ARGUMENT: {NO_KEY}"),
         Case("MemberRemove of the only voter", "error", "UNKNOWN: .*started members", "FAILED_PRECONDITION: .*"),
+    ),
+    Intended(
+        "`member update` works before the member has started",
+        "`FailedPrecondition`; remove the member and add it again",
+        "The peer URL identifies the node that may join",
+        Case("MemberUpdate of a learner", "error", "OK", "FAILED_PRECONDITION: .*not joined yet.*"),
     ),
     Intended(
         "a member that was added as a voter is listed as one at once",

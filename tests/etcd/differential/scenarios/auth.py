@@ -183,7 +183,7 @@ def token_life(client):
 
 
 def random_permissions(client, random, calls):
-    generator = Generator(random, has_empty_ranges=False)
+    generator = Generator(random, is_root=False)
     for name in ("root", "ann"):
         add_user(client, name)
     client.call("AuthEnable")

@@ -32,8 +32,8 @@ class Generator:
     It avoids the intended differences that would make the two stores diverge. The edge cases cover those.
     """
 
-    def __init__(self, random, has_empty_ranges=True):
-        self.random, self.revision, self.has_empty_ranges = random, 1, has_empty_ranges
+    def __init__(self, random, is_root=True):
+        self.random, self.revision, self.is_root = random, 1, is_root
 
     def pick(self, *choices):
         return self.random.choice(choices)
@@ -53,7 +53,7 @@ class Generator:
 
     def span(self, chance=0.5):
         key, end = self.key(), self.pick(b"\0", b"\0", self.key(), self.key())
-        if not self.has_empty_ranges and end <= key:
+        if not self.is_root and end <= key:
             end = b"\0"
         return {"key": key, **self.some(chance if end else 0, range_end=end)}
 
@@ -74,7 +74,7 @@ class Generator:
             "key": self.key(),
             **self.some(0.7, value=self.value(), prev_kv=True),
             **self.some(0.15, lease=self.pick(*LEASES)),
-            **self.some(0.06, ignore_value=True, ignore_lease=True),
+            **self.some(0.06 * self.is_root, ignore_value=True, ignore_lease=True),
         }
 
     def delete(self):
