@@ -1,0 +1,1 @@
+"""The programs that the steps start, and clients for them."""

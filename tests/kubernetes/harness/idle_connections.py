@@ -1,0 +1,84 @@
+"""Many HTTP/2 connections that send no request, as a gRPC client holds them while it is idle."""
+
+import selectors
+import socket
+import ssl
+
+from harness.checks import POLL_INTERVAL_S, TIMEOUT_S, in_parallel
+
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+HEADER_BYTES = 9
+SETTINGS, PING, GOAWAY = 4, 6, 7
+ACK = 1
+CONCURRENT_HANDSHAKES = 128
+
+
+def frame(kind: int, flags: int = 0, payload: bytes = b"") -> bytes:
+    return len(payload).to_bytes(3, "big") + bytes([kind, flags, 0, 0, 0, 0]) + payload
+
+
+class IdleConnections:
+    """Keeps `count` connections open, and counts every attempt to connect."""
+
+    def __init__(self, address: tuple[str, int], tls: ssl.SSLContext, count: int) -> None:
+        self.address = address
+        self.tls = tls
+        self.tls.set_alpn_protocols(["h2"])
+        self.count = count
+        self.attempts = 0
+        self.selector = selectors.DefaultSelector()
+
+    def __len__(self) -> int:
+        return len(self.selector.get_map())
+
+    def close(self) -> None:
+        for key in list(self.selector.get_map().values()):
+            key.fileobj.close()
+        self.selector.close()
+
+    def maintain(self) -> bool:
+        """Answer the server and replace closed connections. Return whether all are open."""
+        self.answer()
+        missing = self.count - len(self)
+        self.attempts += missing
+        for connection in in_parallel(self.connect, range(missing), CONCURRENT_HANDSHAKES):
+            if connection:
+                self.selector.register(connection, selectors.EVENT_READ, bytearray())
+        self.answer()
+        return len(self) == self.count
+
+    def connect(self, _: int) -> ssl.SSLSocket | None:
+        try:
+            plain = socket.create_connection(self.address, TIMEOUT_S)
+            connection = self.tls.wrap_socket(plain, server_hostname=self.address[0])
+            connection.sendall(PREFACE + frame(SETTINGS))
+        except OSError:
+            return None
+        connection.setblocking(False)
+        return connection
+
+    def answer(self) -> None:
+        while events := self.selector.select(POLL_INTERVAL_S):
+            for key, _ in events:
+                if not answer_frames(key.fileobj, key.data):
+                    self.selector.unregister(key.fileobj)
+                    key.fileobj.close()
+
+
+def answer_frames(connection: ssl.SSLSocket, buffer: bytearray) -> bool:
+    """Acknowledge settings and pings. Return whether the connection is still usable."""
+    try:
+        received = connection.recv(1 << 16)
+        buffer += received
+        while len(buffer) >= (end := HEADER_BYTES + int.from_bytes(buffer[:3], "big")):
+            kind, flags, payload = buffer[3], buffer[4], bytes(buffer[HEADER_BYTES:end])
+            del buffer[:end]
+            if kind == GOAWAY:
+                return False
+            if kind in (SETTINGS, PING) and not flags & ACK:
+                connection.sendall(frame(kind, ACK, payload if kind == PING else b""))
+    except ssl.SSLWantReadError:
+        return True
+    except OSError:
+        return False
+    return bool(received)

@@ -1,0 +1,110 @@
+"""A bridge, and one network namespace on it for each host.
+
+Each member has a host, so it can use kubeadm's ports unchanged. The clients, including the
+control plane, run beside the bridge and always reach every host.
+"""
+
+import contextlib
+import http.client
+import os
+import ssl
+import subprocess
+from collections.abc import Iterator, Sequence
+
+import launch
+
+from harness.checks import TIMEOUT_S, expect
+from harness.process import run
+
+# From the range for documentation; kubeadm rejects loopback addresses.
+BRIDGE_ADDRESS = "192.0.2.254"
+UNUSED_MAC = "02:00:00:00:00:01"
+CLONE_NEWNET = 0x40000000
+
+
+def create_bridge() -> None:
+    commands = f"""
+        link set lo up
+        link add name bridge0 address 02:00:00:00:00:fe type bridge
+        address add {BRIDGE_ADDRESS}/24 dev bridge0
+        link set bridge0 up
+        route add default dev bridge0
+    """
+    run("ip", "-batch", "-", input=commands)
+
+
+def http_get(address: str, port: int, path: str, tls: ssl.SSLContext | None = None):
+    """Return the status and the body. The status is 0 if there is no response."""
+    if tls:
+        connection = http.client.HTTPSConnection(address, port, timeout=TIMEOUT_S, context=tls)
+    else:
+        connection = http.client.HTTPConnection(address, port, timeout=TIMEOUT_S)
+    with contextlib.closing(connection):
+        try:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+        except (OSError, http.client.HTTPException) as error:
+            return 0, repr(error)
+
+
+class Host:
+    """A network namespace with the address 192.0.2.NUMBER."""
+
+    def __init__(self, number: int) -> None:
+        self.address = f"192.0.2.{number}"
+        # Keeps the namespace alive while no server runs in it.
+        self.holder = subprocess.Popen(
+            ["unshare", "--net", "sh", "-c", "echo; exec sleep infinity"], stdout=subprocess.PIPE
+        )
+        self.holder.stdout.readline()
+        self.namespace = f"/proc/{self.holder.pid}/ns/net"
+        outside = f"""
+            link add name host{number} type veth peer name eth0 netns {self.holder.pid}
+            link set host{number} master bridge0 up
+        """
+        inside = f"""
+            link set lo up
+            address add {self.address}/24 dev eth0
+            link set eth0 up
+            route add default dev eth0
+        """
+        run("ip", "-batch", "-", input=outside)
+        run(*self.command("ip", "-batch", "-"), input=inside)
+
+    def command(self, *words: object) -> list[object]:
+        return ["nsenter", f"--net={self.namespace}", *words]
+
+    def get_local(self, port: int, path: str) -> tuple[int, str]:
+        """Send a request to the host's loopback address, as its kubelet would."""
+        with open("/proc/thread-self/ns/net") as ours, open(self.namespace) as theirs:
+            expect(launch.LIBC.setns(theirs.fileno(), CLONE_NEWNET) == 0, "setns failed")
+            try:
+                return http_get("127.0.0.1", port, path)
+            finally:
+                if launch.LIBC.setns(ours.fileno(), CLONE_NEWNET) != 0:
+                    os.abort()
+
+    def accepted_connections(self) -> int:
+        with open(f"/proc/{self.holder.pid}/net/snmp") as file:
+            names, values = (line.split() for line in file if line.startswith("Tcp:"))
+        return int(values[names.index("PassiveOpens")])
+
+    def open_connections(self, port: int) -> int:
+        established = "01"
+        with open(f"/proc/{self.holder.pid}/net/tcp") as file:
+            rows = [line.split() for line in file]
+        return sum(row[1].endswith(f":{port:04X}") and row[3] == established for row in rows)
+
+    @contextlib.contextmanager
+    def cut_off_from(self, others: Sequence["Host"]) -> Iterator[None]:
+        """Silently drop packets in both directions, by sending them to a MAC that nobody has."""
+        pairs = [pair for other in others for pair in ((self, other), (other, self))]
+        try:
+            for source, target in pairs:
+                entry = (target.address, "dev", "eth0", "lladdr", UNUSED_MAC, "nud", "permanent")
+                run(*source.command("ip", "neighbour", "replace", *entry))
+            yield
+        finally:
+            for source, target in pairs:
+                run(*source.command("ip", "neighbour", "delete", target.address, "dev", "eth0"))

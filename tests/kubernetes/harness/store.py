@@ -1,0 +1,183 @@
+"""The cluster under test. Chainfire and etcd differ only in the cluster key and in restoring."""
+
+import json
+import re
+import shutil
+import signal
+import ssl
+from pathlib import Path
+
+from harness.checks import expect, in_parallel, wait_for
+from harness.kubeadm import Kubeadm
+from harness.network import Host
+from harness.process import Server, run
+
+CLIENT_PORT, PEER_PORT, METRICS_PORT = 2379, 2380, 2381
+CLUSTER_KEY = "cluster-key.toml"
+
+
+class Member:
+    """One member on its own host."""
+
+    def __init__(self, number: int, directory: Path, cluster_pki: Path) -> None:
+        self.name = f"member{number}"
+        self.host = Host(number)
+        self.url = f"https://{self.host.address}:{CLIENT_PORT}"
+        self.peer_url = f"https://{self.host.address}:{PEER_PORT}"
+        self.log = directory / f"{self.name}.log"
+        self.kubeadm = Kubeadm(directory / self.name, self.host.address)
+        self.kubeadm.create_member_certificates(cluster_pki)
+        self.cluster_key = self.kubeadm.pki / "etcd" / CLUSTER_KEY
+        self.command: list[object] = []
+        self.server: Server | None = None
+
+    def start(self) -> None:
+        self.server = Server(self.host.command(*self.command), self.log)
+
+    def save_cluster_key(self) -> None:
+        """Copy the key that a single member generated out of its data directory."""
+        if not self.cluster_key.exists():
+            shutil.copy(self.kubeadm.data / CLUSTER_KEY, self.cluster_key)
+
+    def probe(self, path: str) -> tuple[int, str]:
+        return self.host.get_local(METRICS_PORT, path)
+
+    def is_ready(self) -> bool:
+        return self.probe("/readyz")[0] == 200
+
+    def wait_ready(self) -> None:
+        self.server.wait_ready(self.is_ready)
+
+    def restart(self, number: int = signal.SIGTERM) -> None:
+        self.server.stop(number)
+        self.start()
+        self.wait_ready()
+
+
+class Store:
+    """The members, and etcdctl with the API server's certificate."""
+
+    def __init__(self, directory: Path, pki: Path, chainfire: str | None) -> None:
+        """Without the path of a Chainfire binary, the members run etcd."""
+        self.directory = directory
+        self.pki = pki
+        self.chainfire = chainfire
+        self.members: list[Member] = []
+        target = chainfire or shutil.which("etcd")
+        expect(target, "not found: etcd")
+        self.program = directory / "etcd"
+        self.program.symlink_to(target)
+
+    def bootstrap(self, count: int) -> None:
+        self.members = in_parallel(self.create_member, range(1, count + 1))
+        extra_args = {"initial-cluster": self.initial_cluster()} if count > 1 else {}
+        if self.chainfire and count > 1:
+            run(self.chainfire, "keygen", "--out", self.directory / "keys")
+            for member in self.members:
+                shutil.copy(self.directory / "keys" / CLUSTER_KEY, member.cluster_key)
+        for member in self.members:
+            self.configure(member, extra_args)
+        self.start_stopped()
+
+    def create_member(self, number: int) -> Member:
+        return Member(number, self.directory, self.pki)
+
+    def configure(self, member: Member, extra_args: dict[str, str]) -> None:
+        version = None
+        if not self.chainfire:
+            version = re.search(r"etcd Version: (\S+)", run(self.program, "--version"))[1]
+        program, *flags = member.kubeadm.etcd_command(extra_args, version)
+        member.command = [self.directory / program, *flags]
+
+    def initial_cluster(self) -> str:
+        return ",".join(f"{member.name}={member.peer_url}" for member in self.members)
+
+    def start_stopped(self) -> None:
+        for member in self.members:
+            if not (member.server and member.server.is_running()):
+                member.start()
+        for member in self.members:
+            member.wait_ready()
+
+    def join(self) -> None:
+        """Add a member with the calls of `kubeadm join --control-plane`."""
+        first, member = self.members[0], self.create_member(len(self.members) + 1)
+        if self.chainfire:
+            first.save_cluster_key()
+            shutil.copy(first.cluster_key, member.cluster_key)
+        # kubeadm retries both calls: etcd refuses them while the cluster settles.
+        add = ("member", "add", member.name, "--learner", f"--peer-urls={member.peer_url}")
+        added = wait_for("member add", lambda: self.query(*add))["member"]
+        expect(added.get("isLearner"), f"not added as a learner: {added}")
+        self.members.append(member)
+        self.configure(
+            member, {"initial-cluster": self.initial_cluster(), "initial-cluster-state": "existing"}
+        )
+        member.start()
+        member.server.wait_ready(lambda: member.probe("/livez")[0] == 200)
+        wait_for("promotion", lambda: self.etcdctl("member", "promote", f"{added['ID']:x}"))
+        member.wait_ready()
+
+    def restore(self, backup: Path) -> None:
+        """Destroy every member and its data, and start the same command lines on the backup."""
+        for member in self.members:
+            member.server.stop()
+            if self.chainfire:
+                member.save_cluster_key()
+        for member in self.members:
+            shutil.rmtree(member.kubeadm.data)
+            target = ["snapshot", "restore", backup, "--data-dir", member.kubeadm.data]
+            target += ["--name", member.name]
+            if self.chainfire:
+                peers = self.initial_cluster().replace("https://", "")
+                run(self.chainfire, *target, "--new-cluster", "--initial-cluster", peers)
+            else:
+                run(
+                    "etcdutl", *target, "--initial-cluster", self.initial_cluster(),
+                    "--initial-advertise-peer-urls", member.peer_url,
+                    "--bump-revision=1000000000", "--mark-compacted",
+                )  # fmt: skip
+        self.start_stopped()
+
+    def tls_context(self) -> ssl.SSLContext:
+        context = ssl.create_default_context(cafile=self.pki / "etcd/ca.crt")
+        client = self.pki / "apiserver-etcd-client"
+        context.load_cert_chain(f"{client}.crt", f"{client}.key")
+        return context
+
+    def etcdctl_command(
+        self,
+        *arguments: object,
+        member: Member | None = None,
+        certificate: str = "apiserver-etcd-client",
+        timeout_s: int = 120,
+    ) -> list[object]:
+        return [
+            "etcdctl", f"--endpoints={(member or self.members[0]).url}",
+            f"--cacert={self.pki}/etcd/ca.crt", f"--cert={self.pki}/{certificate}.crt",
+            f"--key={self.pki}/{certificate}.key", "--dial-timeout=30s",
+            f"--command-timeout={timeout_s}s", *arguments,
+        ]  # fmt: skip
+
+    def etcdctl(self, *arguments: object, **options) -> str:
+        return run(*self.etcdctl_command(*arguments, **options))
+
+    def query(self, *arguments: object, **options) -> dict:
+        return json.loads(self.etcdctl(*arguments, "--write-out=json", **options))
+
+    def status(self, member: Member) -> dict:
+        return self.query("endpoint", "status", member=member)[0]["Status"]
+
+    def is_leader(self, member: Member) -> bool:
+        status = self.status(member)
+        return status.get("leader") == status["header"]["member_id"]
+
+    def leader(self, among: list[Member] | None = None) -> Member:
+        members = among or self.members
+        return wait_for("a leader", lambda: next(filter(self.is_leader, members), None))
+
+    def others(self, member: Member) -> list[Member]:
+        return [other for other in self.members if other is not member]
+
+    def cpu_seconds(self) -> float:
+        return sum(member.server.cpu_seconds() for member in self.members)

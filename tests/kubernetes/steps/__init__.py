@@ -1,0 +1,41 @@
+"""The steps, in order. Each raises on failure, or returns what it measured."""
+
+from steps import api, faults, load, membership, monitoring, startup, tutorial
+
+STEPS = {
+    step.__name__: step
+    for step in (
+        startup.start,
+        startup.tls,
+        startup.probes,
+        monitoring.metrics,
+        api.objects,
+        api.deployment,
+        api.paging,
+        api.consistent,
+        api.quiet,
+        load.pods,
+        load.reads,
+        load.idle,
+        faults.kill,
+        faults.rolling,
+        api.apiservers,
+        load.deletion,
+        faults.contention,
+        load.connections,
+        # Long after `paging`, and before a restart of the API server delays its compaction.
+        api.expiry,
+        faults.apiserver,
+        faults.restore,
+        load.crds,
+        load.secrets,
+        membership.grow,
+        membership.partition,
+        monitoring.gauges,
+        monitoring.counters,
+        monitoring.streams,
+        monitoring.histograms,
+        monitoring.quorum,
+        tutorial.tutorial,
+    )
+}

@@ -1,0 +1,39 @@
+"""The commands of docs/tutorials/kubernetes.md, as printed."""
+
+import re
+from pathlib import Path
+
+from harness.checks import NotApplicableError, expect, wait_for
+from harness.network import Host
+from harness.process import Server
+from harness.scenario import Scenario
+
+PAGE = Path(__file__).resolve().parents[3] / "docs/tutorials/kubernetes.md"
+
+
+def tutorial(scenario: Scenario) -> str:
+    """Every `sh` block succeeds in one shell, and prints the `text` block that follows it."""
+    if not scenario.store.chainfire:
+        raise NotApplicableError("requires --store chainfire")
+    page = PAGE.read_text()
+    commands, outputs = (
+        re.findall(rf"^```{language}\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
+        for language in ("sh", "text")
+    )
+    expect(commands and outputs, f"{PAGE.name} has no commands or no output")
+    directory = scenario.directory / "tutorial"
+    (directory / "bin").mkdir(parents=True)
+    (directory / "bin/chainfire").symlink_to(scenario.store.chainfire)
+    script = "\n".join(["set -e", 'PATH="$PWD/bin:$PATH"', *commands])
+    # In a PID namespace of its own, the shell takes its servers with it even if it fails.
+    command = Host(100).command("unshare", "--pid", "--mount-proc", "--kill-child", "bash", "-c")
+    shell = Server([*command, script], directory / "tutorial.log")
+    try:
+        wait_for("the tutorial to finish", lambda: not shell.is_running(), 240)
+    finally:
+        shell.stop()
+        expect(shell.process.returncode == 0, f"the commands failed; {shell.log_tail()}")
+    printed = shell.log.read_text(errors="replace")
+    for output in outputs:
+        expect(output in printed, f"the commands did not print {output!r}; {shell.log_tail()}")
+    return f"{len(commands)} blocks of commands"
