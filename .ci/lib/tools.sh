@@ -13,6 +13,8 @@ need() {
         cargo-deb) cached from_cargo "$tool" 3.8.0 ;;
         cargo-deny) cached from_conda_or_cargo "$tool" 0.19.0 ;;
         cargo-sbom) cached from_cargo "$tool" 0.10.0 ;;
+        etcdctl) cached from_debian_suite etcd-client trixie ;;
+        kubernetes) cached from_conda_kubernetes "$tool" 1.34.3 ;;
         kubernetes-validate) cached from_pypi "$tool" 1.37.0 ;;
         mypy) cached from_pypi "$tool" 2.5.0 ;;
         oxlint) need node; cached from_npm "$tool" 1.99.0 ;;
@@ -22,6 +24,7 @@ need() {
         buildah | chromium | curl | git | openssl) has "$tool" || from_debian "$tool" ;;
         cc | c++ | dpkg-shlibdeps) has "$tool" || from_debian build-essential ;;
         ip) has ip || from_debian iproute2 ;;
+        nsenter | unshare) has "$tool" || from_debian util-linux ;;
         node) need_node ;;
         postgresql) compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || from_debian postgresql ;;
         prometheus | promtool) has "$tool" || from_debian prometheus ;;
@@ -85,6 +88,19 @@ from_npm() {
 
 from_conda() {
     micromamba create --quiet --yes --prefix "$3" --override-channels --channel conda-forge "$1==$2"
+}
+
+from_conda_kubernetes() {
+    has micromamba || fail "Kubernetes $2 is installed from conda-forge; put micromamba on PATH and run the step again"
+    micromamba create --quiet --yes --prefix "$3" --override-channels --channel conda-forge \
+        "kubernetes-server==$2" "kubernetes-node==$2"
+}
+
+# from_debian_suite PACKAGE SUITE PREFIX: unpacks the package without installing it.
+from_debian_suite() {
+    # In its own shell, because that file also defines a function named need.
+    CACHE="$3" bash -c '. tests/etcd/lib/install.sh && debs root "$2" "$1"' bash "$1" "$2"
+    ln -s root/usr/bin "$3/bin"
 }
 
 # An unoptimised tool compiles sooner and is fast enough.
