@@ -1,16 +1,18 @@
 """Many HTTP/2 connections that send no request, as a gRPC client holds them while it is idle."""
 
+import collections
 import selectors
 import socket
 import ssl
 
-from harness.checks import POLL_INTERVAL_S, TIMEOUT_S, in_parallel
+from harness.checks import TIMEOUT_S, expect, in_parallel
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 HEADER_BYTES = 9
 SETTINGS, PING, GOAWAY = 4, 6, 7
 ACK = 1
 CONCURRENT_HANDSHAKES = 128
+BATCH = 1024
 
 
 def frame(kind: int, flags: int = 0, payload: bytes = b"") -> bytes:
@@ -18,14 +20,14 @@ def frame(kind: int, flags: int = 0, payload: bytes = b"") -> bytes:
 
 
 class IdleConnections:
-    """Keeps `count` connections open, and counts every attempt to connect."""
+    """Opens `count` connections, and records why any fails."""
 
     def __init__(self, address: tuple[str, int], tls: ssl.SSLContext, count: int) -> None:
         self.address = address
         self.tls = tls
         self.tls.set_alpn_protocols(["h2"])
         self.count = count
-        self.attempts = 0
+        self.failures: list[str] = []
         self.selector = selectors.DefaultSelector()
 
     def __len__(self) -> int:
@@ -36,31 +38,37 @@ class IdleConnections:
             key.fileobj.close()
         self.selector.close()
 
-    def maintain(self) -> bool:
-        """Answer the server and replace closed connections. Return whether all are open."""
-        self.answer()
-        missing = self.count - len(self)
-        self.attempts += missing
-        for connection in in_parallel(self.connect, range(missing), CONCURRENT_HANDSHAKES):
-            if connection:
+    def open_all(self) -> None:
+        """Make exactly one attempt for each connection."""
+        self.failures.clear()
+        for first in range(0, self.count, BATCH):
+            batch = range(first, min(first + BATCH, self.count))
+            for connection in filter(None, in_parallel(self.connect, batch, CONCURRENT_HANDSHAKES)):
                 self.selector.register(connection, selectors.EVENT_READ, bytearray())
+            self.expect_none_lost()
+
+    def expect_none_lost(self) -> bool:
         self.answer()
-        return len(self) == self.count
+        causes = dict(collections.Counter(self.failures))
+        expect(not causes, f"{len(self)} of {self.count} connections are open; lost: {causes}")
+        return True
 
     def connect(self, _: int) -> ssl.SSLSocket | None:
         try:
             plain = socket.create_connection(self.address, TIMEOUT_S)
             connection = self.tls.wrap_socket(plain, server_hostname=self.address[0])
             connection.sendall(PREFACE + frame(SETTINGS))
-        except OSError:
+        except OSError as error:
+            self.failures.append(repr(error))
             return None
         connection.setblocking(False)
         return connection
 
     def answer(self) -> None:
-        while events := self.selector.select(POLL_INTERVAL_S):
+        while events := self.selector.select(0):
             for key, _ in events:
                 if not answer_frames(key.fileobj, key.data):
+                    self.failures.append("closed by the server")
                     self.selector.unregister(key.fileobj)
                     key.fileobj.close()
 

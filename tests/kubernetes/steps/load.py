@@ -156,8 +156,7 @@ def connections(scenario: Scenario) -> str:
     member.restart()
     baseline = member.server.memory_bytes()
     with contextlib.closing(IdleConnections(address, store.tls_context(), count)) as pool:
-        wait_for("the connections", pool.maintain)
-        expect_equal(pool.attempts, count, "attempts to connect")
+        pool.open_all()
         memory = member.server.memory_bytes()
 
         member.server.send_signal(signal.SIGTERM)
@@ -165,10 +164,9 @@ def connections(scenario: Scenario) -> str:
         member.server.stop(signal.SIGTERM)
         member.start()
         member.server.wait_ready(is_listening)
-        wait_for("the reconnections", pool.maintain)
+        pool.open_all()
         member.wait_ready()
-        expect_throughout(options.idle_seconds, pool.maintain, "a connection was refused")
-        expect_equal(pool.attempts - count, count, "attempts to reconnect")
+        expect_throughout(options.idle_seconds, pool.expect_none_lost, "a connection was lost")
         store.etcdctl("put", "/test/connections", "served", member=member)
         growth = (max(memory, member.server.memory_bytes()) - baseline) / count
     summary = f"{count} reconnected once each; {growth / KIB:.1f} KiB of private memory each"
