@@ -406,6 +406,8 @@ fn take_changes(core: &StateCore, head: &mut Head, changes: Vec<Change>) -> usiz
                 core.peer_addrs.send_replace(head.peer_addrs());
             }
             Change::SetAccess { revision, edits } => {
+                // Every step of an import ends with this change.
+                head.tables.deleted.leave_open(head.position.revision);
                 head.access = std::sync::Arc::new(head.access.edited(*revision, edits));
                 core.access.send_replace(std::sync::Arc::clone(&head.access));
             }

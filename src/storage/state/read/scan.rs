@@ -58,12 +58,13 @@ pub(crate) fn scan(
         let each = |key: &[u8], seen: SeenKey| {
             let meta = seen.visible.and_then(VisibleVersion::existing);
             visits.key(key, meta.is_some() || !skips && counts(seen, moment.compact_revision))?;
-            let Some(meta) = meta else {
+            // A span holds for later revisions too.
+            if meta.is_some() || seen.has_later {
+                run.end_before(key);
+            } else {
                 run.pass(key);
-                return ControlFlow::Continue(());
-            };
-            run.end_before(key);
-            visit(key, &meta)
+            }
+            meta.map_or(ControlFlow::Continue(()), |meta| visit(key, &meta))
         };
         let end = span.as_ref().map_or(&rest.range_end, |(start, _)| start);
         let part = KeyRange::between(rest.key.clone(), end.clone());

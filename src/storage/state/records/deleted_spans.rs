@@ -5,7 +5,8 @@
 //!
 //! # What must stay true
 //! - No key exists in a span at any revision from the span's `since` on. A put splits its span before
-//!   its revision becomes visible, and a scan adds no span if a put came after the revision it read.
+//!   its revision becomes visible. A scan ends a span at a key with a later version, and adds none if
+//!   a put came after the revision it read, which its view may lack.
 //! - This is a cache. No result depends on what it holds.
 
 use std::collections::BTreeMap;
@@ -32,7 +33,7 @@ pub(crate) struct DeletedSpans(Mutex<Spans>);
 struct Spans {
     /// By first key. They do not overlap.
     by_start: BTreeMap<Bytes, Span>,
-    /// The main revision of the last put.
+    /// The main revision of the last put since the tables were opened.
     last_put: u64,
 }
 
@@ -63,11 +64,16 @@ impl DeletedSpans {
     /// Notes that `key` exists from main revision `revision` on.
     pub(crate) fn put(&self, key: &[u8], revision: u64) {
         let mut spans = self.0.lock();
-        spans.last_put = revision;
+        spans.last_put = revision.max(spans.last_put);
         let Some(start) = spans.containing(key).map(|(start, _)| start.clone()) else { return };
         let Some(Span { end, since }) = spans.by_start.remove(&start) else { return };
         spans.insert(start, Span { end: Bytes::copy_from_slice(key), since });
         spans.insert([key, &[0]].concat().into(), Span { end, since });
+    }
+
+    /// Notes that more puts may follow in `revision`, which an import writes in parts.
+    pub(crate) fn leave_open(&self, revision: u64) {
+        self.0.lock().last_put = revision + 1;
     }
 
     /// Returns the start and the end of the first span in `range` that holds at revision `at`.
@@ -123,7 +129,7 @@ impl<'a> Run<'a> {
         self.keys += RUN_KEYS_MIN - 2;
     }
 
-    /// The scan has come to an existing key.
+    /// The scan has come to a key that exists, or has a later version.
     pub(crate) fn end_before(&mut self, key: &[u8]) {
         let is_long = std::mem::take(&mut self.keys) >= RUN_KEYS_MIN;
         if let Some(start) = self.start.take().filter(|_| is_long) {
