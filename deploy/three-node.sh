@@ -38,5 +38,6 @@ for name in a b c; do
 done
 echo "export CHAINFIRE_CREDENTIALS=$directory/root-credentials.toml"
 echo "export CHAINFIRE_ENDPOINTS=127.0.0.1:4611,127.0.0.1:4621,127.0.0.1:4631"
-# The first node that ends ends the cluster: this is an example, not a supervisor.
-wait -n
+echo "# process IDs of a, b and c: ${nodes[*]}"
+# A node that ends is not restarted; the others go on.
+wait

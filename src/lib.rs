@@ -126,6 +126,8 @@ pub mod failpoint;
 #[doc(hidden)]
 pub mod http;
 #[cfg(any(feature = "cli", feature = "server"))]
+mod input;
+#[cfg(any(feature = "cli", feature = "server"))]
 #[doc(hidden)]
 pub mod json;
 #[cfg(feature = "server")]

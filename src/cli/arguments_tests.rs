@@ -28,7 +28,7 @@ fn durations_are_a_number_and_a_unit() {
     for (text, milliseconds) in table {
         assert_eq!(duration(text), Ok(Duration::from_millis(milliseconds)), "{text}");
     }
-    for text in ["", "s", "0s", "-1s", "1.5s", "10 s", "10d", "99999999999999999999s"] {
+    for text in ["", "s", "0s", "-1s", "1ns", "10 parsecs", "99999999999999999999s"] {
         assert!(duration(text).is_err(), "{text}");
     }
 }

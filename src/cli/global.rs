@@ -9,6 +9,7 @@ use super::failure::CommandError;
 use super::tls::TlsArguments;
 use crate::auth::{Credentials, CredentialsError};
 use crate::client::{Client, ClientBuilder, DEFAULT_ENDPOINT};
+use crate::input;
 
 /// In place of a file of credentials: requests are not signed.
 const NO_CREDENTIALS: &str = "none";
@@ -73,12 +74,17 @@ pub(super) enum OutputFormat {
 impl Global {
     /// A client as the arguments say.
     pub(super) fn client(&self) -> Result<ClientBuilder, CommandError> {
-        let named = self.endpoints.iter().map(|endpoint| endpoint.trim());
+        let tls = self.tls.client()?;
+        let secure = |endpoint| input::without_scheme(endpoint, "https://");
+        if let Some(url) = self.endpoints.iter().find(|it| tls.is_none() && secure(it).is_some()) {
+            return Err(CommandError::Usage(format!("{url:?} needs TLS; give --tls-ca FILE")));
+        }
+        let named = self.endpoints.iter().map(|it| secure(it).unwrap_or(input::address(it)));
         let builder = Client::builder()
             .endpoints(named.filter(|endpoint| !endpoint.is_empty()))
             .timeout(self.timeout)
             .connect_timeout(self.timeout.min(Duration::from_secs(2)));
-        let builder = match self.tls.client()? {
+        let builder = match tls {
             Some(tls) => builder.tls(tls),
             None => builder,
         };
@@ -116,20 +122,12 @@ impl Global {
     }
 }
 
-/// Reads `500ms`, `10s`, `2m`, `1h`, or a bare number of seconds. Not zero.
+/// Reads a duration, or a bare number of seconds. At least a millisecond.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let unit_ms = match unit {
-        "ms" => 1,
-        "" | "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => 0,
-    };
-    let milliseconds = number.parse().ok().and_then(|number: u64| number.checked_mul(unit_ms));
-    match milliseconds {
-        Some(milliseconds) if milliseconds > 0 => Ok(Duration::from_millis(milliseconds)),
-        _ => Err("expected a positive number and a unit: 500ms, 10s, 2m".to_owned()),
+    let duration = text.parse().map(Duration::from_secs).or_else(|_| input::duration(text))?;
+    match u64::try_from(duration.as_millis()) {
+        Ok(0) => Err("expected a positive duration, such as 500ms, 10s or 2m".to_owned()),
+        Ok(_) => Ok(duration),
+        Err(_) => Err("the duration is too long".to_owned()),
     }
 }

@@ -1,7 +1,8 @@
 //! `serve`: runs a node until it is asked to stop.
 
+use std::convert::Infallible;
 use std::io::Write;
-use std::net::SocketAddr;
+use std::net::{AddrParseError, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -9,7 +10,7 @@ use clap::Args;
 
 use super::logging::{self, FILTER_VARIABLE, LogFormat};
 use crate::config::{ConfigOverrides, InitialCluster, ListenEtcd, ListenMetrics, NodeConfig};
-use crate::node;
+use crate::{input, node};
 
 /// Exit code of a wrong configuration.
 const USAGE: u8 = 2;
@@ -27,13 +28,13 @@ pub(super) struct ServeArguments {
     #[arg(long)]
     name: Option<String>,
     /// Listen address for clients [default: 127.0.0.1:4601]
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = socket)]
     listen_client: Option<SocketAddr>,
     /// Listen address for peers [default: 127.0.0.1:4602]
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = socket)]
     listen_peer: Option<SocketAddr>,
     /// Listen address for the HTTP gateway, metrics and probes [default: 127.0.0.1:4603]
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = socket)]
     listen_http: Option<SocketAddr>,
     /// Listen address for etcd clients, or 'off' [default: 127.0.0.1:2379, if it is free]
     #[arg(long, value_name = "ADDR")]
@@ -43,17 +44,17 @@ pub(super) struct ServeArguments {
     #[arg(long, value_name = "ADDR")]
     listen_metrics: Option<ListenMetrics>,
     /// Address to advertise to clients [default: the client listen address]
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = address)]
     advertise_client: Option<String>,
     /// Address to advertise to peers [default: the peer listen address]
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = address)]
     advertise_peer: Option<String>,
     /// Address that HTTP clients connect to and sign as the Host header, in addition to the listen
     /// address
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = address)]
     advertise_http: Option<String>,
     /// Address to advertise to etcd clients [default: the etcd listen address]
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = address)]
     advertise_etcd: Option<String>,
     /// Bootstrap a new cluster with these members, including this node [default: this node only]
     #[arg(long, value_name = "NAME=PEERADDR,...")]
@@ -61,10 +62,10 @@ pub(super) struct ServeArguments {
     /// Join the cluster of these members: receive a snapshot, catch up, then become a voter. With
     /// --initial-cluster: bootstrap if none of them has data, and replace the member that this node
     /// was if it lost its data
-    #[arg(long, value_name = "CLIENTADDR,...", value_delimiter = ',')]
+    #[arg(long, value_name = "CLIENTADDR,...", value_parser = address, value_delimiter = ',')]
     join: Option<Vec<String>>,
     /// Fetch a snapshot from these members and wait for 'chainfire member add'
-    #[arg(long, value_name = "CLIENTADDR,...", value_delimiter = ',', conflicts_with_all = ["initial_cluster", "join"])]
+    #[arg(long, value_name = "CLIENTADDR,...", value_parser = address, value_delimiter = ',', conflicts_with_all = ["initial_cluster", "join"])]
     bootstrap_from: Option<Vec<String>>,
     /// Join as a learner, which receives the log and does not vote
     #[arg(long)]
@@ -132,6 +133,14 @@ impl From<ServeArguments> for ConfigOverrides {
             stale_reads: arguments.stale_reads,
         }
     }
+}
+
+fn socket(text: &str) -> Result<SocketAddr, AddrParseError> {
+    input::address(text).parse()
+}
+
+fn address(text: &str) -> Result<String, Infallible> {
+    Ok(input::address(text).to_owned())
 }
 
 fn wrong_usage(message: &str) -> ExitCode {

@@ -1,6 +1,7 @@
 //! `watch`: every change as it happens, until interrupted.
 
 use std::ffi::OsString;
+use std::io::Write;
 
 use clap::Args;
 use serde::Serialize;
@@ -14,6 +15,9 @@ use super::keys::KeyArguments;
 use super::terminal::Terminal;
 use crate::client::Changes;
 use crate::types::WatchEvent;
+
+/// Linux limits a variable to 128 KiB, including its name, `=` and a final NUL.
+const VARIABLE_BYTES_MAX: usize = 128 * 1_024 - "CHAINFIRE_WATCH_VALUE=".len() - 1;
 
 /// `watch`.
 #[derive(Clone, Debug, Args)]
@@ -30,7 +34,8 @@ pub(super) struct WatchArguments {
     #[arg(long, alias = "progress-notify")]
     progress: bool,
     /// Run this command for each event, with CHAINFIRE_WATCH_REVISION, _EVENT_TYPE (PUT or DELETE),
-    /// _KEY and _VALUE in its environment
+    /// _KEY and _VALUE in its environment. A key or value with a NUL byte, or of about 128 KiB or
+    /// more, is passed empty and named in _OMITTED
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -62,7 +67,7 @@ pub(super) async fn run(
             }
             if !arguments.command.is_empty() {
                 terminal.flush()?;
-                let mut child = child::start(&arguments.command, environment(event)?)?;
+                let mut child = child::start(&arguments.command, environment(event))?;
                 child::ended(child.wait().await?)?;
             }
         }
@@ -83,18 +88,33 @@ fn print(terminal: &mut Terminal, event: &WatchEvent) -> std::io::Result<()> {
     print_pair(terminal, &event.kv)
 }
 
-fn environment(event: &WatchEvent) -> Result<[(&'static str, OsString); 4], CommandError> {
-    let text = |bytes: &[u8]| {
-        to_argument(bytes.to_vec()).map_err(|reason| {
-            CommandError::Usage(format!("a key or value is not valid text: {reason}"))
+/// A key or value that no variable can hold is left empty, and named in `CHAINFIRE_WATCH_OMITTED`.
+fn environment(event: &WatchEvent) -> [(&'static str, OsString); 5] {
+    let mut omitted = Vec::new();
+    let mut text = |name: &'static str, bytes: &[u8]| {
+        let fits = bytes.len() <= VARIABLE_BYTES_MAX && !bytes.contains(&0);
+        fits.then(|| to_argument(bytes.to_vec()).ok()).flatten().unwrap_or_else(|| {
+            omitted.push(name);
+            OsString::new()
         })
     };
-    Ok([
-        ("CHAINFIRE_WATCH_REVISION", event.kv.mod_revision.to_string().into()),
+    let (key, value) = (text("KEY", &event.kv.key), text("VALUE", &event.kv.value));
+    let (revision, omitted) = (event.kv.mod_revision, omitted.join(" "));
+    if !omitted.is_empty() {
+        // The command is told as well.
+        let _ = writeln!(
+            std::io::stderr(),
+            "chainfire: revision {revision}: {omitted} has a NUL byte or is too long for a \
+             variable, and is passed empty"
+        );
+    }
+    [
+        ("CHAINFIRE_WATCH_REVISION", revision.to_string().into()),
         ("CHAINFIRE_WATCH_EVENT_TYPE", kind(event).into()),
-        ("CHAINFIRE_WATCH_KEY", text(&event.kv.key)?),
-        ("CHAINFIRE_WATCH_VALUE", text(&event.kv.value)?),
-    ])
+        ("CHAINFIRE_WATCH_KEY", key),
+        ("CHAINFIRE_WATCH_VALUE", value),
+        ("CHAINFIRE_WATCH_OMITTED", omitted.into()),
+    ]
 }
 
 /// One line of JSON.

@@ -170,7 +170,7 @@ impl ClientBuilder {
             follow_leader: self.follow_leader,
             follower: OnceLock::new(),
         };
-        Client { inner: Arc::new(inner) }
+        Client { inner: Arc::new(inner), scope: super::scope::Scope::default() }
     }
 }
 

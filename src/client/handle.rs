@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 
 use super::pool::Pool;
+use super::scope::Scope;
 use super::session::Sessions;
 use super::watch::shared::Watches;
 use crate::types::limits::RETRY_WINDOW_MS;
@@ -14,6 +15,7 @@ use crate::types::limits::RETRY_WINDOW_MS;
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(super) inner: Arc<Inner>,
+    pub(super) scope: Scope,
 }
 
 /// What the clones of a client share.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::Stream;
+use futures_util::stream::try_unfold;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -87,6 +89,29 @@ impl Mirror {
                 return Ok(known);
             }
         }
+    }
+
+    /// Returns a stream of the current keys, and then of the keys after each change. A slow reader
+    /// skips to the latest state. The stream ends after an error.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = chainfire::testing::Cluster::start(1).await?;
+    /// # let client = cluster.client().await?;
+    /// use futures_util::TryStreamExt;
+    ///
+    /// let mut states = std::pin::pin!(client.mirror("config/").await?.into_stream());
+    /// assert_eq!(states.try_next().await?.map(|state| state.pairs.len()), Some(0));
+    /// client.put("config/color", "blue").await?;
+    /// assert_eq!(states.try_next().await?.map(|state| state.pairs.len()), Some(1));
+    /// # cluster.shutdown().await; Ok(()) }
+    /// ```
+    pub fn into_stream(self) -> impl Stream<Item = Result<Arc<Mirrored>, Error>> + Send {
+        try_unfold((self, true), |(mut mirror, is_first)| async move {
+            let state = if is_first { mirror.get()? } else { mirror.changed().await? };
+            mirror.returned_revision = state.changed_revision;
+            Ok(Some((state, (mirror, false))))
+        })
     }
 
     /// Waits until every change up to `revision` is in the mirror: what this client wrote, for

@@ -9,7 +9,7 @@ use futures_util::stream::try_unfold;
 use super::call::{Call, Request};
 use super::connection::Store;
 use super::error::{Error, Failure};
-use super::handle::{Client, Inner, request_timeout};
+use super::handle::{Client, request_timeout};
 use crate::types::{
     KeyRange, KeyValue, OperationError, RangeRequest, RangeResponse, Sort, SortOrder, SortTarget,
 };
@@ -156,7 +156,7 @@ impl Request for ReadKey {
     type Response = Option<KeyValue>;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<Option<KeyValue>, Error> {
-        Ok(client.inner.range(self.request, timeout).await?.kvs.pop())
+        Ok(client.read_range(self.request, timeout).await?.kvs.pop())
     }
 }
 
@@ -164,18 +164,21 @@ impl Request for ReadRange {
     type Response = RangeResponse;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<RangeResponse, Error> {
-        client.inner.range(self.request, timeout).await
+        client.read_range(self.request, timeout).await
     }
 }
 
-impl Inner {
-    async fn range(
+impl Client {
+    async fn read_range(
         &self,
-        request: RangeRequest,
+        mut request: RangeRequest,
         timeout: Duration,
     ) -> Result<RangeResponse, Error> {
+        self.scope.enter_range(&mut request.range);
         let send = |store: Store, context| store.share(context, request.clone());
-        self.read(timeout, send).await
+        let mut response: RangeResponse = self.inner.read(timeout, send).await?;
+        self.scope.leave(&mut response.kvs);
+        Ok(response)
     }
 }
 
@@ -232,7 +235,7 @@ impl Pages {
     async fn fetch(&self, request: &RangeRequest) -> Result<RangeResponse, Error> {
         let Call { client, timeout, .. } = &self.range;
         let timeout = request_timeout(client.inner.timeout, *timeout);
-        let response = client.inner.range(request.clone(), timeout).await;
+        let response = client.read_range(request.clone(), timeout).await;
         let behind = matches!(
             response.as_ref().err().and_then(Error::operation),
             Some(OperationError::FutureRevision { .. })
@@ -241,7 +244,7 @@ impl Pages {
             // Another node than the one of the first page, and it has not come that far yet. A
             // linearizable read waits until it has.
             let request = RangeRequest { serializable: false, ..request.clone() };
-            return client.inner.range(request, timeout).await;
+            return client.read_range(request, timeout).await;
         }
         response
     }

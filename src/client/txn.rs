@@ -145,6 +145,27 @@ impl Step {
         TxnOperation::Put(PutRequest { key, value, ..PutRequest::default() })
     }
 
+    /// Stores one pair and attaches it to a lease, which must exist.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = chainfire::testing::Cluster::start(1).await?;
+    /// # let client = cluster.client().await?;
+    /// use chainfire::client::{Condition, Step, Txn};
+    ///
+    /// let lease = client.leases().grant(std::time::Duration::from_secs(60)).await?.id;
+    /// let register = Txn::new()
+    ///     .when([Condition::version("workers/1").equals(0_u64)])
+    ///     .then([Step::put_leased("workers/1", "idle", lease)]);
+    /// assert!(client.txn(register).await?.succeeded);
+    /// assert_eq!(client.get("workers/1").await?.map(|pair| pair.lease), Some(lease));
+    /// # cluster.shutdown().await; Ok(()) }
+    /// ```
+    pub fn put_leased(key: impl Into<Bytes>, value: impl Into<Bytes>, lease: i64) -> TxnOperation {
+        let (key, value) = (key.into(), value.into());
+        TxnOperation::Put(PutRequest { key, value, lease, ..PutRequest::default() })
+    }
+
     /// Reads one key.
     pub fn get(key: impl Into<Bytes>) -> TxnOperation {
         Self::range(KeyRange::single(key))
@@ -196,12 +217,21 @@ impl Request for Transaction {
     type Response = TxnResponse;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<TxnResponse, Error> {
-        let Self { request, serializable } = self;
+        let mut response = self.send_scoped(client, timeout).await?;
+        client.scope.leave_txn(&mut response);
+        Ok(response)
+    }
+}
+
+impl Transaction {
+    async fn send_scoped(self, client: &Client, timeout: Duration) -> Result<TxnResponse, Error> {
+        let Self { mut request, serializable } = self;
         if request.depth() > TXN_DEPTH_MAX {
             // A node would take such a frame for an attack and hang up.
             let error = OperationError::NestedTooDeep { max: TXN_DEPTH_MAX as u64 };
             return Err(Failure::from(error).into());
         }
+        client.scope.enter_txn(&mut request);
         if !request.is_read_only() {
             return match client.inner.write(Operation::Txn(request), timeout, None).await? {
                 OperationResponse::Txn(response) => Ok(response),

@@ -81,9 +81,13 @@ impl Delete {
 impl Request for PutRequest {
     type Response = PutResponse;
 
-    async fn send(self, client: &Client, timeout: Duration) -> Result<PutResponse, Error> {
+    async fn send(mut self, client: &Client, timeout: Duration) -> Result<PutResponse, Error> {
+        client.scope.enter_key(&mut self.key);
         match client.inner.write(Operation::Put(self), timeout, None).await? {
-            OperationResponse::Put(response) => Ok(response),
+            OperationResponse::Put(mut response) => {
+                client.scope.leave(&mut response.prev_kv);
+                Ok(response)
+            }
             other => Err(unexpected_write(&other)),
         }
     }
@@ -93,10 +97,14 @@ impl Request for DeleteKeys {
     type Response = DeleteRangeResponse;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<DeleteRangeResponse, Error> {
-        let Self { request, progress } = self;
+        let Self { mut request, progress } = self;
+        client.scope.enter_range(&mut request.range);
         let operation = Operation::DeleteRange(request);
         match client.inner.write(operation, timeout, progress.as_deref()).await? {
-            OperationResponse::DeleteRange(response) => Ok(response),
+            OperationResponse::DeleteRange(mut response) => {
+                client.scope.leave(&mut response.prev_kvs);
+                Ok(response)
+            }
             other => Err(unexpected_write(&other)),
         }
     }

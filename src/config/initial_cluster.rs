@@ -113,6 +113,7 @@ impl FromStr for InitialCluster {
             let (name, address) = member.split_once('=').ok_or_else(|| {
                 InitialClusterError::NotAPair { member: member.chars().take(64).collect() }
             })?;
+            let address = crate::input::address(address);
             check_name(name).map_err(|reason| InitialClusterError::InvalidName {
                 name: name.chars().take(64).collect(),
                 reason,

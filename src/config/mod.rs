@@ -13,7 +13,10 @@ mod error;
 mod etcd_api;
 mod initial_cluster;
 mod legacy_timings;
+mod notation;
 mod optional_listener;
+#[cfg(test)]
+mod reference;
 mod sections;
 mod validate;
 
@@ -275,9 +278,11 @@ impl NodeConfig {
     /// Reads TOML over the defaults. The error is the line (from 1; 0 = unknown) and what is
     /// wrong there, in one line. Never panics, whatever the text.
     pub fn from_toml(text: &str) -> Result<Self, (usize, String)> {
+        let line_at = |text: &str, offset| Some(text.get(..offset)?.matches('\n').count() + 1);
+        let text = &notation::normalize(text)
+            .map_err(|(offset, reason)| (line_at(text, offset).unwrap_or(0), reason))?;
         let mut config: Self = toml::from_str(text).map_err(|error| {
-            let before = error.span().and_then(|span| text.get(..span.start));
-            let line = before.map_or(0, |before| before.matches('\n').count() + 1);
+            let line = error.span().and_then(|span| line_at(text, span.start)).unwrap_or(0);
             (line, error.message().replace('\n', " "))
         })?;
         config.raft = legacy_timings::resolve(&config.raft, text).unwrap_or(config.raft);

@@ -52,7 +52,7 @@ impl<const PORT: u16> FromStr for OptionalListener<PORT> {
     type Err = OptionalListenerError;
 
     fn from_str(text: &str) -> Result<Self, OptionalListenerError> {
-        match text {
+        match crate::input::address(text).to_lowercase().as_str() {
             "auto" => Ok(Self::Auto),
             "off" => Ok(Self::Off),
             address => {

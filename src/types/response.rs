@@ -25,6 +25,34 @@ pub struct KeyValue {
     pub lease: i64,
 }
 
+impl KeyValue {
+    /// Returns the key as text. See [`Client::put_ref`](crate::client::Client::put_ref).
+    ///
+    /// # Errors
+    /// It is not UTF-8.
+    pub fn key_str(&self) -> Result<&str, std::str::Utf8Error> {
+        str::from_utf8(&self.key)
+    }
+
+    /// Returns the value as text.
+    ///
+    /// # Errors
+    /// It is not UTF-8.
+    pub fn value_str(&self) -> Result<&str, std::str::Utf8Error> {
+        str::from_utf8(&self.value)
+    }
+
+    /// Parses the value as JSON. Needs the feature `json`; see
+    /// [`Client::put_json`](crate::client::Client::put_json).
+    ///
+    /// # Errors
+    /// It is not the JSON of a `T`.
+    #[cfg(feature = "json")]
+    pub fn value_json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, serde_json::Error> {
+        serde_json::from_slice(&self.value)
+    }
+}
+
 /// The response to an [`Operation`](super::Operation). Each operation has the variant of the same
 /// name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -51,6 +51,7 @@ mod restart;
 mod retry;
 mod rollback;
 mod rotation;
+mod scoped;
 mod shutdown;
 mod signing;
 mod slow;

@@ -65,7 +65,7 @@ async fn a_prefix_lists_pairs_as_json() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_makes_no_sense_is_refused_with_what_to_change() {
     let server = Server::start().await;
-    let long = format!("/v1/keys/{}", "k".repeat(1_025));
+    let long = format!("/v1/keys/{}", "k".repeat(1_975));
     for (method, target, body, status, code) in [
         ("GET", "/v1/keys", "", 400, "InvalidRequest"),
         ("GET", "/v1/keys/a?limit=1", "", 400, "InvalidRequest"),

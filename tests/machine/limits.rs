@@ -38,7 +38,7 @@ fn uses_of(key: Vec<u8>) -> Vec<Result<(), OperationError>> {
 }
 
 #[test]
-fn a_key_has_1_to_1024_bytes_wherever_it_is_named() {
+fn a_key_is_neither_empty_nor_too_long_wherever_it_is_named() {
     for outcome in uses_of(Vec::new()) {
         assert_eq!(outcome, Err(OperationError::EmptyKey));
     }

@@ -259,6 +259,7 @@ impl Generator {
             0 => Bytes::new(),
             1 => vec![b'k'; 1_024].into(),
             2 => vec![b'k'; 1_025].into(),
+            3 => vec![b'k'; 1_975].into(),
             _ => Bytes::from_static(self.one_of(&KEYS)),
         }
     }

@@ -314,8 +314,7 @@ fn duration(
     flag: &str,
     of_number: impl Fn(u64) -> Duration,
 ) -> Result<Option<Duration>, FlagError> {
-    let parse =
-        |text: &str| text.parse().map(&of_number).or_else(|_| humantime::parse_duration(text));
+    let parse = |text: &str| text.parse().map(&of_number).or_else(|_| crate::input::duration(text));
     given.text(flag).map(parse).transpose().map_err(|error| FlagError::invalid(flag, error))
 }
 

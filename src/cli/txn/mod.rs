@@ -2,7 +2,7 @@
 
 pub(super) mod syntax;
 
-use std::io::{BufRead, Read, Write, stderr, stdin};
+use std::io::{BufRead, IsTerminal, Read, Write, stderr, stdin};
 
 use clap::Args;
 
@@ -51,7 +51,7 @@ pub(super) async fn run(
         success: lines.list(SUCCESS, syntax::request)?,
         failure: lines.list(FAILURE, syntax::request)?,
     };
-    drop(lines);
+    lines.expect_end()?;
     let client = global.client_for_one()?.connect().await?;
     let response = client.txn(request.into()).await?;
     if global.json() {
@@ -91,6 +91,16 @@ impl<R: BufRead> Lines<R> {
         Ok(list)
     }
 
+    /// Refuses input after the third list. A terminal has no end to wait for.
+    fn expect_end(mut self) -> Result<(), CommandError> {
+        while !self.interactive && !stdin().is_terminal() && !self.input.fill_buf()?.is_empty() {
+            if self.next()?.is_some() {
+                return Err(self.malformed("a transaction has three lists; remove an empty line"));
+            }
+        }
+        Ok(())
+    }
+
     /// The next line; none when it is empty or there is none.
     fn next(&mut self) -> Result<Option<String>, CommandError> {
         let mut line = Vec::new();
@@ -101,7 +111,7 @@ impl<R: BufRead> Lines<R> {
         }
         let line = String::from_utf8(line)
             .map_err(|_| self.malformed("invalid UTF-8; write other bytes as \\xHH"))?;
-        let line = line.trim_end_matches(['\n', '\r']);
+        let line = line.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']);
         Ok((!line.trim().is_empty()).then(|| line.to_owned()))
     }
 

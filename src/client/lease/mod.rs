@@ -149,7 +149,12 @@ impl Request for AskLease {
     async fn send(self, client: &Client, timeout: Duration) -> Result<Option<LeaseStatus>, Error> {
         let Self { id, keys } = self;
         match ask(client, timeout, LeaseRequest::TimeToLive { id, keys }).await? {
-            LeaseResponse::TimeToLive(status) => Ok(status),
+            LeaseResponse::TimeToLive(mut status) => {
+                if let Some(status) = &mut status {
+                    status.keys.retain_mut(|key| client.scope.leave_key(key));
+                }
+                Ok(status)
+            }
             other => Err(unexpected(&other)),
         }
     }

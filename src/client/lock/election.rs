@@ -1,6 +1,8 @@
 //! Elections: a lock whose holder says something that everybody can read.
 
 use bytes::Bytes;
+use futures_util::Stream;
+use futures_util::stream::try_unfold;
 
 use super::{Call, Client, Error, Failure, Lock, TakeLock, TurnAtLock};
 use crate::client::txn::Txn;
@@ -100,6 +102,24 @@ pub struct Observer {
 }
 
 impl Observer {
+    /// Returns the leaders as a stream, which ends after an error.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = chainfire::testing::Cluster::start(1).await?;
+    /// # let client = cluster.client().await?;
+    /// use futures_util::TryStreamExt;
+    ///
+    /// let election = client.election("scheduler");
+    /// let mut leaders = std::pin::pin!(election.observe().into_stream());
+    /// let _leading = election.campaign("host-1").await?;
+    /// assert_eq!(leaders.try_next().await?.expect("it has no end").value, "host-1");
+    /// # cluster.shutdown().await; Ok(()) }
+    /// ```
+    pub fn into_stream(self) -> impl Stream<Item = Result<Leader, Error>> + Send {
+        try_unfold(self, |mut observer| async move { Ok(Some((observer.next().await?, observer))) })
+    }
+
     /// Waits until another one leads than was told last, or the leader says something else. Of
     /// several that led meanwhile only the last is told.
     ///

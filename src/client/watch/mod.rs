@@ -98,7 +98,11 @@ impl Watch {
     /// watch goes on at another one.
     pub async fn next(&mut self) -> Result<Changes, Error> {
         match self.changes.read().await {
-            Some(Ok((changes, is_awaited))) => {
+            Some(Ok((mut changes, is_awaited))) => {
+                let events = changes.events.iter_mut();
+                self.client
+                    .scope
+                    .leave(events.flat_map(|it| it.prev_kv.iter_mut().chain([&mut it.kv])));
                 if is_awaited {
                     self.client.inner.watches.look();
                 }
@@ -146,7 +150,8 @@ impl Drop for Watch {
 impl Request for WatchKeys {
     type Response = Watch;
 
-    async fn send(self, client: &Client, timeout: Duration) -> Result<Watch, Error> {
+    async fn send(mut self, client: &Client, timeout: Duration) -> Result<Watch, Error> {
+        client.scope.enter_range(&mut self.create.range);
         let deadline = Instant::now() + timeout;
         let mut met = "no node took the watch in time".to_owned();
         loop {

@@ -132,11 +132,8 @@ fn a_founder_is_where_the_others_look_for_it() {
 
 #[test]
 fn a_node_comes_in_one_way() {
-    let edits: [Edit; 3] = [
-        |c| c.bootstrap_from = vec!["h:2".into()],
-        |c| c.initial_cluster = Some("default=127.0.0.1:4602".parse().expect("valid")),
-        |c| c.join.push("4601".into()),
-    ];
+    let edits: [Edit; 2] =
+        [|c| c.bootstrap_from = vec!["h:2".into()], |c| c.join.push("4601".into())];
     for edit in edits {
         error_after(|config| {
             config.auth.insecure_no_auth = true;

@@ -10,6 +10,9 @@ use rustls::{Error, InconsistentKeys, RootCertStore};
 
 use crate::auth::{KeyFileError, read_private_file};
 
+/// Some editors begin a file with it. The PEM parser would skip the block that follows.
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
 /// Largest file of certificates that is read, in bytes. A bigger one is a mistaken path.
 const CERTIFICATES_BYTES_MAX: u64 = 1_024 * 1_024;
 
@@ -101,7 +104,9 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileErro
     let mut text = Vec::new();
     let file = File::open(path).map_err(unreadable)?;
     file.take(CERTIFICATES_BYTES_MAX).read_to_end(&mut text).map_err(unreadable)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
+    // Concatenated files each bring their own byte order mark.
+    let text = String::from_utf8_lossy(&text).replace(BYTE_ORDER_MARK, "");
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let found = found.map_err(|error| unfit(path, &error))?;
     if found.is_empty() {
         return Err(TlsFileError::NoCertificate { path: path.to_owned() });
@@ -126,7 +131,8 @@ impl IdentityFiles {
     pub(super) fn read(&self) -> Result<Identity, TlsFileError> {
         let chain = certificates(&self.certificate)?;
         let text = read_private_file(&self.key)?;
-        let key = PrivateKeyDer::from_pem_slice(text.as_bytes());
+        let key =
+            PrivateKeyDer::from_pem_slice(text.trim_start_matches(BYTE_ORDER_MARK).as_bytes());
         let key = key.map_err(|_| TlsFileError::NoKey { path: self.key.clone() })?;
         Ok((chain, key))
     }

@@ -12,7 +12,6 @@ use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use super::DistrustMark;
 use crate::consensus::{RaftLogId, log_id_to_openraft};
 use crate::runtime::blocking;
-use crate::storage::detached::NO_NODE;
 use crate::storage::directory::{Joining, is_made};
 use crate::storage::log::{LogOptions, LogStore};
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
@@ -52,7 +51,7 @@ pub async fn discard_if_unused(
     let directory = blocking(move || DataDir::open_existing(&path)).await?;
     let state = directory.state_path();
     let state = blocking(move || summary_of(&state, map_bytes)).await;
-    if directory.identity().node_id == NO_NODE || !state.is_ok_and(|it| it.applied.is_none()) {
+    if !state.is_ok_and(|it| it.applied.is_none()) {
         return Ok(false);
     }
     // A log that cannot be read is repaired at the start.

@@ -202,7 +202,7 @@ impl Model {
     }
 
     fn execute(&mut self, operation: &Operation) -> StoredResponse {
-        rules::check(operation)?;
+        rules::check(operation, rules::COMMAND_KEY_BYTES)?;
         let mut attempt = Attempt::new(self);
         let response = match operation {
             Operation::Put(request) => OperationResponse::Put(attempt.put(request)?),
@@ -289,7 +289,7 @@ impl Model {
     }
 
     pub(crate) fn read_txn(&self, request: &TxnRequest) -> Result<TxnResponse, OperationError> {
-        rules::check(&Operation::Txn(request.clone()))?;
+        rules::check(&Operation::Txn(request.clone()), rules::READ_KEY_BYTES)?;
         if !rules::only_reads(request) {
             return Err(OperationError::NotReadOnly);
         }

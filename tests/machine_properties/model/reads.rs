@@ -52,7 +52,7 @@ impl Model {
 
     /// A range outside a transaction: an answer in key order is cut where its bytes end.
     pub(crate) fn range(&self, request: &RangeRequest) -> Result<RangeResponse, OperationError> {
-        rules::check_range(&request.range)?;
+        rules::check_range(&request.range, rules::READ_KEY_BYTES)?;
         let state = match request.revision {
             0 => self.state_at(self.revision()),
             revision => self.readable(revision)?,

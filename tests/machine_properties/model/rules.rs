@@ -10,17 +10,21 @@ use super::reads::in_range;
 type Checked = Result<(), OperationError>;
 
 const REQUEST_BYTES: usize = 1_572_864;
+/// The longest key in a command. These histories are in command format 1.
+pub(super) const COMMAND_KEY_BYTES: u64 = 1_024;
+/// The longest key in a read.
+pub(super) const READ_KEY_BYTES: u64 = 1_974;
 
-pub(super) fn check(operation: &Operation) -> Checked {
+pub(super) fn check(operation: &Operation, key_bytes: u64) -> Checked {
     match operation {
         Operation::Put(request) => {
-            check_put(request)?;
+            check_put(request, key_bytes)?;
             check_bytes(request.key.len() + request.value.len())
         }
-        Operation::DeleteRange(request) => check_range(&request.range),
+        Operation::DeleteRange(request) => check_range(&request.range, key_bytes),
         Operation::Txn(request) => {
             let mut sums = (0, 0);
-            check_txn(request, 1, &mut sums)?;
+            check_txn(request, 1, &mut sums, key_bytes)?;
             check_bytes(sums.1)?;
             let mut writes = Vec::new();
             collect_writes(request, &mut Vec::new(), &mut writes);
@@ -60,23 +64,28 @@ fn check_key(key: &Bytes, max: u64) -> Checked {
     }
 }
 
-fn check_put(request: &PutRequest) -> Checked {
-    check_key(&request.key, 1_024)?;
+fn check_put(request: &PutRequest, key_bytes: u64) -> Checked {
+    check_key(&request.key, key_bytes)?;
     let value_given = request.ignore_value && !request.value.is_empty();
     let lease_given = request.ignore_lease && request.lease != 0;
     if value_given || lease_given { Err(OperationError::IgnoredFieldGiven) } else { Ok(()) }
 }
 
-pub(super) fn check_range(range: &KeyRange) -> Checked {
+pub(super) fn check_range(range: &KeyRange, key_bytes: u64) -> Checked {
     if range.range_end.is_empty() {
-        return check_key(&range.key, 1_024);
+        return check_key(&range.key, key_bytes);
     }
-    check_key(&range.key, 1_025)?;
-    check_key(&range.range_end, 1_025)
+    check_key(&range.key, key_bytes + 1)?;
+    check_key(&range.range_end, key_bytes + 1)
 }
 
 /// `sums`: operations and bytes so far.
-fn check_txn(request: &TxnRequest, depth: usize, sums: &mut (usize, usize)) -> Checked {
+fn check_txn(
+    request: &TxnRequest,
+    depth: usize,
+    sums: &mut (usize, usize),
+    key_bytes: u64,
+) -> Checked {
     if depth > 8 {
         return Err(OperationError::NestedTooDeep { max: 8 });
     }
@@ -92,7 +101,7 @@ fn check_txn(request: &TxnRequest, depth: usize, sums: &mut (usize, usize)) -> C
         return Err(OperationError::TooManyOperations { operations, max: 1_536 });
     }
     for compare in &request.compares {
-        check_range(&compare.range)?;
+        check_range(&compare.range, key_bytes)?;
         sums.1 += compare.range.key.len() + compare.range.range_end.len();
         if let CompareTarget::Value(value) = &compare.target {
             sums.1 += value.len();
@@ -101,18 +110,18 @@ fn check_txn(request: &TxnRequest, depth: usize, sums: &mut (usize, usize)) -> C
     for operation in request.success.iter().chain(&request.failure) {
         match operation {
             TxnOperation::Range(request) => {
-                check_range(&request.range)?;
+                check_range(&request.range, key_bytes)?;
                 sums.1 += request.range.key.len() + request.range.range_end.len();
             }
             TxnOperation::DeleteRange(request) => {
-                check_range(&request.range)?;
+                check_range(&request.range, key_bytes)?;
                 sums.1 += request.range.key.len() + request.range.range_end.len();
             }
             TxnOperation::Put(request) => {
-                check_put(request)?;
+                check_put(request, key_bytes)?;
                 sums.1 += request.key.len() + request.value.len();
             }
-            TxnOperation::Txn(nested) => check_txn(nested, depth + 1, sums)?,
+            TxnOperation::Txn(nested) => check_txn(nested, depth + 1, sums, key_bytes)?,
         }
     }
     Ok(())

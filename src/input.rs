@@ -1,0 +1,63 @@
+//! Durations, sizes and addresses as people write them, in flags, variables and files alike.
+
+use std::time::Duration;
+
+use bytesize::ByteSize;
+
+/// Parses `500ms`, `2.5s`, `1m30s` or `7d`, in either letter case.
+///
+/// # Errors
+/// What is expected instead.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    // Lower case only: humantime reads `M` as months.
+    humantime::parse_duration(&text.trim().to_lowercase())
+        .map_err(|_| "expected a number and a unit, such as 500ms, 2.5s, 1m30s or 7d".to_owned())
+}
+
+/// Parses a number of bytes: `4096`, `8GiB` (powers of 1,024) or `1.5 MB` (powers of 1,000).
+///
+/// # Errors
+/// What is expected instead.
+pub fn size(text: &str) -> Result<u64, String> {
+    match text.trim().parse() {
+        // The parser saturates.
+        Ok(ByteSize(bytes)) if bytes < u64::MAX => Ok(bytes),
+        _ => Err("expected a size, such as 4096, 512KiB or 8GiB".to_owned()),
+    }
+}
+
+/// Returns `HOST:PORT` without surrounding space, and without `http://` and a final slash. Any other
+/// scheme stays, so that the address is refused: it may promise TLS that is not configured.
+pub fn address(text: &str) -> &str {
+    without_scheme(text, "http://").unwrap_or(text.trim())
+}
+
+/// Returns the `HOST:PORT` of a URL with this scheme.
+pub fn without_scheme<'a>(text: &'a str, scheme: &str) -> Option<&'a str> {
+    let (start, rest) = text.trim().split_at_checked(scheme.len())?;
+    start.eq_ignore_ascii_case(scheme).then(|| rest.strip_suffix('/').unwrap_or(rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_sizes_and_addresses_are_read_as_they_are_meant() {
+        for (text, ms) in
+            [("1m30s", 90_000), ("2.5s", 2_500), ("7d", 604_800_000), (" 5M", 300_000)]
+        {
+            assert_eq!(duration(text), Ok(Duration::from_millis(ms)), "{text}");
+        }
+        for (text, bytes) in [("8GiB", 8 << 30), ("1.5 mb", 1_500_000), ("4096", 4_096)] {
+            assert_eq!(size(text), Ok(bytes), "{text}");
+        }
+        for text in ["", "-1s", "-1", "soon", "99999999999999999999999s", "99999999999PiB"] {
+            assert!(duration(text).is_err() && size(text).is_err(), "{text}");
+        }
+        assert_eq!(
+            ["HTTP://a:1/", " a:1 ", "https://a:1", "ä"].map(address),
+            ["a:1", "a:1", "https://a:1", "ä"]
+        );
+    }
+}
