@@ -13,6 +13,7 @@ need() {
         cargo-deb) cached from_cargo "$tool" 3.8.0 ;;
         cargo-deny) cached from_conda_or_cargo "$tool" 0.19.0 ;;
         cargo-sbom) cached from_cargo "$tool" 0.10.0 ;;
+        etcd) cached from_debian_suite etcd-server trixie ;;
         etcdctl) cached from_debian_suite etcd-client trixie ;;
         kubernetes) cached from_conda_kubernetes "$tool" 1.34.3 ;;
         kubernetes-validate) cached from_pypi "$tool" 1.37.0 ;;

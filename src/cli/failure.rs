@@ -65,6 +65,14 @@ pub(super) enum CommandError {
         /// What is wrong, and what to do.
         reason: String,
     },
+    /// The same, in a file.
+    #[error("{}, {source}", path.display())]
+    InFile {
+        /// The file.
+        path: PathBuf,
+        /// The line, and what is wrong with it.
+        source: Box<Self>,
+    },
     /// A pair of an import was not acknowledged.
     #[error("line {line}: {source}")]
     Pair {

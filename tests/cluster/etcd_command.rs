@@ -114,6 +114,6 @@ fn a_directory_with_etcds_data_is_left_as_it_is() {
     fs::create_dir_all(data.join("member/snap")).expect("made");
     assert_eq!(Member::new("a").start(directory.path(), "").wait_exit().code(), Some(2));
     let log = fs::read_to_string(directory.path().join("a.log")).expect("a log");
-    assert!(log.contains(" import --from-etcd-snapshot a.etcd`"), "{log}");
+    assert!(log.contains(" import --exact --from-etcd-snapshot a.etcd`"), "{log}");
     assert_eq!(fs::read_dir(&data).expect("listed").count(), 1);
 }

@@ -61,4 +61,5 @@ mod strangers;
 mod together;
 #[cfg(all(debug_assertions, feature = "etcd"))]
 mod trouble;
+mod typed_input;
 mod watching;

@@ -272,7 +272,7 @@ fn refuse_etcd_data(config: &NodeConfig, is_alone: bool) -> Result<(), FlagError
             words.extend([flag.to_owned(), file.display().to_string()]);
         }
     }
-    words.extend(["import", "--from-etcd-snapshot", &directory].map(str::to_owned));
+    words.extend(["import", "--exact", "--from-etcd-snapshot", &directory].map(str::to_owned));
     let words: Vec<_> = words.iter().map(|word| quoted(word)).collect();
     let command = format!("chainfire {}", words.join(" "));
     Err(FlagError::EtcdData { directory, command })

@@ -6,7 +6,7 @@
 
 use std::collections::HashSet;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 
+use super::document::Document;
 use super::line::{ImportedPair, LINE_BYTES_MAX, parse};
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
@@ -24,13 +25,19 @@ use crate::client::{Client, Error};
 /// Lines read ahead of the writes.
 const LINES_AHEAD: usize = 256;
 
+/// How many bytes other than white space identify the format: a byte order mark and `{"header"`.
+const FORMAT_BYTES: usize = 12;
+/// How far they are looked for.
+const START_BYTES_MAX: usize = 4_096;
+
 /// A pair and the line it stands on.
 type Numbered = (u64, ImportedPair);
 
 /// `import`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct ImportArguments {
-    /// The input file: JSON lines with `key` and `value` in base64 [default: standard input]
+    /// The input file: the output of 'chainfire export', 'consul kv export' or 'etcdctl get -w json'
+    /// [default: standard input]
     #[cfg_attr(feature = "etcd", arg(conflicts_with = "etcd"))]
     pub(in crate::cli) file: Option<PathBuf>,
     /// Number of concurrent writes
@@ -52,8 +59,15 @@ pub(in crate::cli) async fn run(
     if arguments.etcd.are_given() {
         return super::etcd::run(global, arguments.etcd, terminal).await;
     }
+    let name = arguments.file.clone().filter(|path| path != "-");
     // The input first: a wrong path needs no cluster to be found out.
     let input = Input::open(arguments.file)?;
+    let named = |error| match (&name, error) {
+        (Some(path), error @ CommandError::Line { .. }) => {
+            CommandError::InFile { path: PathBuf::from(path), source: Box::new(error) }
+        }
+        (_, error) => error,
+    };
     let client = global.client()?.connect().await?;
     let (sender, mut lines) = mpsc::channel(LINES_AHEAD);
     // A thread of its own, because standard input may stay silent for ever; it ends when nobody
@@ -65,10 +79,11 @@ pub(in crate::cli) async fn run(
         keys_in_flight: HashSet::new(),
         written: 0,
         leased: 0,
+        flagged: 0,
         progress: Progress::start("keys imported", None),
     };
-    let outcome = import.run(&mut lines).await;
-    let Import { written, leased, progress, .. } = import;
+    let outcome = import.run(&mut lines).await.map_err(named);
+    let Import { written, leased, flagged, progress, .. } = import;
     progress.finish();
     outcome.map_err(|source| CommandError::Import { written, source: Box::new(source) })?;
     if global.json() {
@@ -78,6 +93,9 @@ pub(in crate::cli) async fn run(
         if leased > 0 {
             terminal.line(format!("{leased} of them had a lease, which was not imported"))?;
         }
+    }
+    if flagged > 0 {
+        writeln!(io::stderr(), "{flagged} of them had flags in Consul, which were not imported")?;
     }
     Ok(terminal.flush()?)
 }
@@ -90,7 +108,7 @@ enum Input {
 
 impl Input {
     fn open(path: Option<PathBuf>) -> Result<Self, CommandError> {
-        let Some(path) = path else { return Ok(Self::Standard) };
+        let Some(path) = path.filter(|path| path != "-") else { return Ok(Self::Standard) };
         match File::open(&path) {
             Ok(file) => Ok(Self::File { path, file }),
             Err(source) => Err(CommandError::File { path, source }),
@@ -100,15 +118,36 @@ impl Input {
     /// Sends each pair, and at most one error, which is the last thing sent.
     fn read_all(self, to: &mpsc::Sender<Result<Numbered, CommandError>>) {
         let ended = match self {
-            Self::Standard => read_lines(io::stdin().lock(), to).map_err(CommandError::Stream),
-            Self::File { path, file } => read_lines(BufReader::new(file), to)
-                .map_err(|source| CommandError::File { path, source }),
+            Self::Standard => read(io::stdin().lock(), to).map_err(CommandError::Stream),
+            Self::File { path, file } => {
+                read(file, to).map_err(|source| CommandError::File { path, source })
+            }
         };
         if let Err(error) = ended {
             // When nobody listens any more, an earlier error was told.
             let _ = to.blocking_send(Err(error));
         }
     }
+}
+
+fn read(mut input: impl Read, to: &mpsc::Sender<Result<Numbered, CommandError>>) -> io::Result<()> {
+    // No more is awaited than tells the formats apart: a pipe may deliver a line at a time.
+    let mut start = Vec::new();
+    let significant = |start: &[u8]| start.iter().filter(|it| !it.is_ascii_whitespace()).count();
+    while start.len() < START_BYTES_MAX && significant(&start) < FORMAT_BYTES {
+        if input.by_ref().take(1).read_to_end(&mut start)? == 0 {
+            break;
+        }
+    }
+    let start = start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&start);
+    let input = BufReader::new(start.chain(input));
+    let Some(document) = Document::of(start) else { return read_lines(input, to) };
+    let read = document.read(input, &mut |line, pair| to.blocking_send(Ok((line, pair))).is_ok());
+    if let Err((line, reason)) = read {
+        // When nobody listens any more, an earlier error was told.
+        let _ = to.blocking_send(Err(CommandError::Line { line, reason }));
+    }
+    Ok(())
 }
 
 fn read_lines(
@@ -144,6 +183,7 @@ struct Import {
     keys_in_flight: HashSet<Bytes>,
     written: u64,
     leased: u64,
+    flagged: u64,
     progress: Progress,
 }
 
@@ -172,6 +212,7 @@ impl Import {
             }
             if outcome.is_ok() {
                 self.leased += u64::from(pair.lease != 0);
+                self.flagged += u64::from(pair.has_flags);
                 self.keys_in_flight.insert(key.clone());
                 let put = self.client.put(key.clone(), pair.value.0);
                 in_flight.push(async move { (line, key, put.await) });

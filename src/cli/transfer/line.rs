@@ -29,19 +29,36 @@ impl From<KeyValue> for ExportedPair {
 }
 
 /// A pair as it is imported. What `get -o json` says of a pair is allowed and not needed.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(in crate::cli) struct ImportedPair {
     pub(super) key: Base64,
+    /// etcd's JSON omits an empty one.
+    #[serde(default)]
     pub(super) value: Base64,
     #[serde(default)]
     pub(super) lease: i64,
+    /// Whether it had flags in Consul.
+    #[serde(skip)]
+    pub(super) has_flags: bool,
     #[serde(default, rename = "version")]
-    _version: u64,
+    pub(super) _version: u64,
     #[serde(default, rename = "create_revision")]
-    _create_revision: u64,
+    pub(super) _create_revision: u64,
     #[serde(default, rename = "mod_revision")]
-    _mod_revision: u64,
+    pub(super) _mod_revision: u64,
+}
+
+impl ImportedPair {
+    pub(super) fn checked(self) -> Result<Self, String> {
+        match self.key.0.len() {
+            0 => Err("the key is empty; give at least one byte".to_owned()),
+            bytes if bytes > KEY_BYTES_MAX => {
+                Err(format!("the key has {bytes} bytes; at most {KEY_BYTES_MAX} are allowed"))
+            }
+            _ => Ok(self),
+        }
+    }
 }
 
 /// Reads a line; none when it is blank.
@@ -60,13 +77,7 @@ pub(in crate::cli) fn parse(line: &[u8]) -> Result<Option<ImportedPair>, String>
         let what = text.split(" at line ").next().unwrap_or(&text);
         format!("invalid record: {what}; {EXAMPLE}")
     })?;
-    match pair.key.0.len() {
-        0 => Err("the key is empty; give at least one byte".to_owned()),
-        bytes if bytes > KEY_BYTES_MAX => {
-            Err(format!("the key has {bytes} bytes; at most {KEY_BYTES_MAX} are allowed"))
-        }
-        _ => Ok(Some(pair)),
-    }
+    pair.checked().map(Some)
 }
 
 #[cfg(test)]
@@ -102,7 +113,7 @@ mod tests {
         let table = [
             ("{", "EOF"),
             ("[]", "expected a JSON object"),
-            (r#"{"key":"aw=="}"#, "missing field `value`"),
+            (r#"{"value":"aw=="}"#, "missing field `key`"),
             (r#"{"key":"k!","value":""}"#, "not base64"),
             (r#"{"key":"","value":""}"#, "the key is empty"),
             (r#"{"key":"aw==","value":"","size":1}"#, "unknown field `size`"),

@@ -4,6 +4,7 @@
 //! at one revision. An import stores key and value; leases belong to the cluster they were
 //! granted in, and versions start anew. So the export of an import has the same keys and values.
 
+mod document;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod export;

@@ -126,6 +126,12 @@ class Store:
                 member.save_cluster_key()
         for member in self.members:
             shutil.rmtree(member.kubeadm.data)
+        self.fill(backup, "--bump-revision=1000000000", "--mark-compacted")
+        self.start_stopped()
+
+    def fill(self, backup: Path, *etcdutl_flags: str) -> None:
+        """Create the data directory of every member from the backup."""
+        for member in self.members:
             target = ["snapshot", "restore", backup, "--data-dir", member.kubeadm.data]
             target += ["--name", member.name]
             if self.chainfire:
@@ -134,10 +140,8 @@ class Store:
             else:
                 run(
                     "etcdutl", *target, "--initial-cluster", self.initial_cluster(),
-                    "--initial-advertise-peer-urls", member.peer_url,
-                    "--bump-revision=1000000000", "--mark-compacted",
+                    "--initial-advertise-peer-urls", member.peer_url, *etcdutl_flags,
                 )  # fmt: skip
-        self.start_stopped()
 
     def tls_context(self) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=self.pki / "etcd/ca.crt")

@@ -1,6 +1,6 @@
 """The steps, in order. Each raises on failure, or returns what it measured."""
 
-from steps import api, faults, load, membership, monitoring, startup, tutorial
+from steps import api, faults, load, membership, monitoring, moving, startup, tutorial
 
 STEPS = {
     step.__name__: step
@@ -36,6 +36,8 @@ STEPS = {
         monitoring.streams,
         monitoring.histograms,
         monitoring.quorum,
+        # It replaces the store with a single member.
+        moving.move,
         tutorial.tutorial,
     )
 }

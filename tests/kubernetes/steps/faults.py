@@ -62,7 +62,7 @@ def restore(scenario: Scenario) -> str:
     with workload.Informer(api, maps) as informer:
         api.create(maps, "saved")
         store.etcdctl("snapshot", "save", backup, certificate="etcd/healthcheck-client")
-        run(store.chainfire or "etcdutl", "snapshot", "status", backup)
+        run("etcdutl", "snapshot", "status", backup)
         api.create(maps, "unsaved")
         wait_for("the informer to see the last write", lambda: "unsaved" in informer.mirror)
         store.restore(backup)

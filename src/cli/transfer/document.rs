@@ -1,0 +1,174 @@
+//! The JSON documents that `consul kv export` and `etcdctl get -w json` write, read pair by pair.
+
+use std::cell::Cell;
+use std::fmt;
+use std::io::{self, BufRead, Read};
+use std::marker::PhantomData;
+
+use serde::de::{
+    self, DeserializeOwned, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor,
+};
+use serde::{Deserialize, Deserializer};
+
+use super::line::{ImportedPair, LINE_BYTES_MAX};
+use crate::json::Base64;
+
+/// Which program wrote a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Document {
+    /// An array of entries.
+    Consul,
+    /// An object with the pairs in `kvs`.
+    Etcdctl,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ConsulEntry {
+    key: String,
+    #[serde(default)]
+    flags: u64,
+    value: Option<Base64>,
+}
+
+impl From<ConsulEntry> for ImportedPair {
+    fn from(ConsulEntry { key, flags, value }: ConsulEntry) -> Self {
+        let (key, value) = (Base64(key.into()), value.unwrap_or_default());
+        Self { key, value, has_flags: flags != 0, ..Self::default() }
+    }
+}
+
+/// Takes a pair and the line on which it ends. Returns whether to go on.
+type Sink<'a> = &'a mut dyn FnMut(u64, ImportedPair) -> bool;
+
+impl Document {
+    /// Recognises a document by its first bytes. None means JSON Lines.
+    pub(super) fn of(start: &[u8]) -> Option<Self> {
+        let start: Vec<u8> = start.iter().copied().filter(|it| !it.is_ascii_whitespace()).collect();
+        match &start[..] {
+            [b'[', ..] => Some(Self::Consul),
+            _ if start.starts_with(b"{\"header\"") || start.starts_with(b"{\"kvs\"") => {
+                Some(Self::Etcdctl)
+            }
+            // The fields in alphabetical order, as `jq -S` writes them.
+            _ if start.starts_with(b"{\"count\"") => Some(Self::Etcdctl),
+            _ => None,
+        }
+    }
+
+    /// Passes each pair to `sink`. The error has its line.
+    pub(super) fn read(self, input: impl BufRead, sink: Sink<'_>) -> Result<(), (u64, String)> {
+        let position = Position::default();
+        let mut json =
+            serde_json::Deserializer::from_reader(Counted { input, position: &position });
+        let read = match self {
+            Self::Consul => Pairs::<ConsulEntry> { sink, position: &position, entry: PhantomData }
+                .deserialize(&mut json),
+            Self::Etcdctl => json.deserialize_map(Response { sink, position: &position }),
+        };
+        read.and_then(|()| json.end()).map_err(|error| {
+            // It may quote the input.
+            let text = error.to_string().replace(char::is_control, " ");
+            (position.line(), text.split(" at line ").next().unwrap_or(&text).to_owned())
+        })
+    }
+}
+
+#[derive(Default)]
+struct Position {
+    line_feeds: Cell<u64>,
+    /// Read since the end of the last pair.
+    bytes: Cell<usize>,
+}
+
+impl Position {
+    fn line(&self) -> u64 {
+        self.line_feeds.get() + 1
+    }
+}
+
+/// Counts lines, and bounds the size of one pair.
+struct Counted<'a, R> {
+    input: R,
+    position: &'a Position,
+}
+
+impl<R: Read> Read for Counted<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let (read, Position { line_feeds, bytes }) = (self.input.read(buffer)?, self.position);
+        line_feeds
+            .update(|it| it + buffer[..read].iter().filter(|it| **it == b'\n').count() as u64);
+        bytes.update(|it| it + read);
+        if bytes.get() > LINE_BYTES_MAX {
+            return Err(io::Error::other(format!("a pair is longer than {LINE_BYTES_MAX} bytes")));
+        }
+        Ok(read)
+    }
+}
+
+/// An array of pairs, each written as an `E`.
+struct Pairs<'a, E> {
+    sink: Sink<'a>,
+    position: &'a Position,
+    entry: PhantomData<E>,
+}
+
+impl<'de, E: DeserializeOwned + Into<ImportedPair>> DeserializeSeed<'de> for Pairs<'_, E> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_seq(self)
+    }
+}
+
+impl<'de, E: DeserializeOwned + Into<ImportedPair>> Visitor<'de> for Pairs<'_, E> {
+    type Value = ();
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an array of key-value pairs")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
+        while let Some(entry) = entries.next_element::<E>()? {
+            self.position.bytes.set(0);
+            let pair = entry.into().checked().map_err(de::Error::custom)?;
+            if !(self.sink)(self.position.line(), pair) {
+                return Err(de::Error::custom("the import has stopped"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// etcd's response to a range.
+struct Response<'a> {
+    sink: Sink<'a>,
+    position: &'a Position,
+}
+
+impl<'de> Visitor<'de> for Response<'_> {
+    type Value = ();
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("the output of 'etcdctl get -w json'")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
+        const FIELDS: &[&str] = &["header", "kvs", "more", "count"];
+        while let Some(name) = fields.next_key::<String>()? {
+            if name == "kvs" {
+                let (sink, position) = (&mut *self.sink, self.position);
+                fields.next_value_seed(Pairs::<ImportedPair> {
+                    sink,
+                    position,
+                    entry: PhantomData,
+                })?;
+            } else if FIELDS.contains(&name.as_str()) {
+                fields.next_value::<IgnoredAny>()?;
+            } else {
+                return Err(de::Error::unknown_field(&name, FIELDS));
+            }
+        }
+        Ok(())
+    }
+}

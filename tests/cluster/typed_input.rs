@@ -1,0 +1,83 @@
+//! Input as people type it, and as editors and other programs save it.
+
+use std::fs;
+use std::process::Output;
+
+use crate::harness::{Cluster, chainfire_with_input, command, dump};
+use crate::launch::{Process, wait_for};
+
+fn run(cluster: &Cluster, arguments: &[&str], input: &str) -> Output {
+    let url = format!("http://{}/", cluster.endpoints());
+    let global = ["--endpoints", &url, "--timeout", "1m30s"];
+    chainfire_with_input(&[&global, arguments].concat(), input.as_bytes())
+}
+
+fn said(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_format_is_imported_as_the_same_pairs_however_it_was_saved() {
+    let cluster = Cluster::of_one();
+    let client = cluster.client();
+    let formats = [
+        "{\"key\":\"YQ==\",\"value\":\"MQ==\"}\n\n{\"key\":\"Yi8=\"}\n",
+        "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 7,\n\t\t\"value\": \"MQ==\"\n\t},\n\
+         \t{\"key\": \"b/\", \"flags\": 0, \"value\": \"\"}\n]\n",
+        "{\"header\":{\"cluster_id\":14841639068965178418,\"revision\":3},\"kvs\":[{\"key\":\"YQ==\",\
+         \"create_revision\":2,\"mod_revision\":2,\"version\":1,\"value\":\"MQ==\"},{\"key\":\"Yi8=\",\
+         \"create_revision\":3,\"mod_revision\":3,\"version\":1}],\"count\":2}\n",
+    ];
+    for clean in formats {
+        for text in [clean.to_owned(), format!("\u{feff}\n{clean}").replace('\n', "\r\n")] {
+            client.delete_range(chainfire::types::KeyRange::all()).await.expect("deleted");
+            let imported = run(&cluster, &["import", "-"], &text);
+            assert!(imported.status.success(), "{text}: {imported:?}");
+            assert_eq!(said(&imported).contains("1 of them had flags"), text.contains("flags"));
+            let pairs = dump(&client).await.expect("read");
+            let pairs: Vec<_> = pairs.iter().map(|it| (&it.key[..], &it.value[..])).collect();
+            assert_eq!(pairs, [(&b"a"[..], &b"1"[..]), (b"b/", b"")], "{text}");
+        }
+    }
+    assert_eq!(run(&cluster, &["export", "-"], "").stdout.split(|it| *it == b'\n').count(), 3);
+    let cut =
+        run(&cluster, &["import"], "[\n{\"key\":\"c\",\"value\":\"\"},\n{\"key\":\"d\",\"val");
+    assert!(!cut.status.success() && said(&cut).contains("line 3: EOF"), "{cut:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_document_larger_than_any_one_pair_may_be_is_imported() {
+    let cluster = Cluster::of_one();
+    let entry =
+        |n| format!("{{\"key\":\"k{n}\",\"flags\":0,\"value\":\"{}\"}}", "QUJD".repeat(1_000));
+    let document = format!("[{}]", (0..1_000).map(entry).collect::<Vec<_>>().join(","));
+    assert_eq!(run(&cluster, &["import"], &document).stdout, b"imported 1000 keys\n");
+    let endless = format!("[{{\"key\":\"{}", "k".repeat(3 << 20));
+    assert!(said(&run(&cluster, &["import"], &endless)).contains("a pair is longer than"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_with_a_fourth_list_is_refused_and_one_from_an_editor_is_applied() {
+    let cluster = Cluster::of_one();
+    let refused = run(&cluster, &["txn"], "\nput a 1\n\nput b 2\n\n\nput c 3\n");
+    assert!(refused.status.code() == Some(2) && said(&refused).contains("line 7"), "{refused:?}");
+    assert_eq!(dump(&cluster.client()).await.expect("read"), []);
+    let saved = "\u{feff}version(\"a\") = \"0\"\r\n\r\nput a 1\r\n\r\n\r\n\r\n";
+    assert_eq!(run(&cluster, &["txn"], saved).stdout, b"SUCCESS\n\nOK\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_runs_its_command_also_for_a_value_that_no_variable_can_hold() {
+    let cluster = Cluster::of_one();
+    let (client, seen) = (cluster.client(), cluster.directory().join("seen"));
+    let longest = 128 * 1_024 - "CHAINFIRE_WATCH_VALUE=".len() - 1;
+    for value in [vec![0], vec![b'v'; longest], vec![b'v'; longest + 1], vec![b'v']] {
+        client.put("k", value).await.expect("put");
+    }
+    let script = "echo ${#CHAINFIRE_WATCH_VALUE}:$CHAINFIRE_WATCH_OMITTED >>\"$0\"";
+    let mut watch = command(&["--endpoints", &cluster.endpoints(), "watch", "k", "--rev", "1"]);
+    watch.args(["--", "sh", "-c", script]).arg(&seen);
+    let _watch = Process::start(&mut watch, &cluster.directory().join("watch.log"));
+    let lines = || fs::read_to_string(&seen).ok().filter(|it| it.matches('\n').count() == 4);
+    assert_eq!(wait_for("four runs", lines), format!("0:VALUE\n{longest}:\n0:VALUE\n1:\n"));
+}

@@ -1,0 +1,85 @@
+"""A running control plane moves to etcd and back."""
+
+import contextlib
+import signal
+
+from harness import workload
+from harness.checks import NotApplicableError, expect, expect_equal, in_parallel, wait_for
+from harness.process import Server
+from harness.scenario import Scenario
+from harness.store import Store
+
+OBJECTS = 200
+
+
+def move(scenario: Scenario) -> str:
+    """Resource versions and leases survive both ways, and the controllers are not restarted."""
+    chainfire = scenario.store.chainfire
+    if not chainfire:
+        raise NotApplicableError("requires --store chainfire")
+    maps = scenario.api.create_namespace("move") + "/configmaps"
+    in_parallel(lambda n: scenario.api.create(maps, f"before-{n}"), range(OBJECTS))
+    with workload.Informer(scenario.api, maps) as informer:
+        with switching(scenario, informer, "etcd", None, 20) as etcd:
+            leave(scenario, etcd)
+        with switching(scenario, informer, "chainfire", chainfire, 30) as target:
+            arrive(scenario, target)
+    return f"to etcd and back; {OBJECTS} resource versions kept, and the controllers went on"
+
+
+@contextlib.contextmanager
+def switching(
+    scenario: Scenario, informer: workload.Informer, name: str, binary: str | None, host: int
+):
+    """The block stops the API server and fills a new store, which then replaces the old one."""
+    api, old, maps = scenario.api, scenario.store, informer.collection
+    directory = scenario.directory / f"moved-to-{name}"
+    directory.mkdir()
+    new = Store(directory, scenario.pki, binary)
+    new.members = [new.create_member(host)]
+    new.configure(new.members[0], {})
+    before = api.versions(maps)
+    yield new
+    for member in old.members:
+        member.server.stop()
+    scenario.store = new
+    scenario.start_api()
+    expect_equal(api.versions(maps), before, f"resource versions on {name}")
+    api.create(maps, f"on-{name}")
+    workload.deploy(api, f"on-{name}", 3)
+    informer.wait_current()
+    expect(all(it.is_running() for it in scenario.controllers), "a controller has exited")
+
+
+def leave(scenario: Scenario, etcd: Store) -> None:
+    backup = scenario.directory / "for-etcd.db"
+    lease = scenario.store.query("lease", "grant", "3600")["ID"]
+    scenario.api.server.stop()
+    scenario.store.etcdctl("snapshot", "save", backup)
+    etcd.fill(backup)
+    etcd.start_stopped()
+    expect(f"{lease:016x}" in etcd.etcdctl("lease", "list"), "a lease is missing in etcd")
+
+
+def arrive(scenario: Scenario, target: Store) -> None:
+    target.start_stopped()
+    member, pki = target.members[0], scenario.pki
+    own = member.kubeadm.pki / "etcd"
+    command = [
+        target.chainfire, "--endpoints", member.peer_url,
+        "--credentials", member.kubeadm.data / "root-credentials.toml",
+        "--tls-ca", own / "ca.crt", "--tls-cert", own / "peer.crt", "--tls-key", own / "peer.key",
+        "import", "--exact", "--follow", "--from-etcd", scenario.store.members[0].url,
+        "--etcd-ca", pki / "etcd/ca.crt", "--etcd-cert", pki / "apiserver-etcd-client.crt",
+        "--etcd-key", pki / "apiserver-etcd-client.key",
+    ]  # fmt: skip
+    importer = Server(command, target.directory / "import.log")
+    importer.wait_ready(lambda: "copying changes" in importer.log.read_text())
+    workload.deploy(scenario.api, "during-import", 3)
+    scenario.api.server.stop()
+    importer.send_signal(signal.SIGINT)
+    wait_for("the import to finish", lambda: not importer.is_running())
+    expect(importer.process.returncode == 0, importer.log_tail())
+    revisions = [it.status(it.members[0])["header"]["revision"] for it in (scenario.store, target)]
+    # An event may expire in either store.
+    expect(abs(revisions[0] - revisions[1]) < OBJECTS, f"the revisions differ: {revisions}")
