@@ -18,6 +18,7 @@
 use std::fmt;
 
 use crate::types::access::{AccessOperation, AccessRequest};
+use crate::types::import::is_step;
 use crate::types::{
     ClusterRequest, KeyRange, Operation, PutRequest, RangeRequest, TxnOperation, TxnRequest,
 };
@@ -95,6 +96,9 @@ pub fn visit_required_permissions<'a, E>(
     visit: &mut impl FnMut(RequiredPermission<'a>) -> Result<(), E>,
 ) -> Result<(), E> {
     match action {
+        Action::Operation(Operation::Put(request)) if is_step(request) => {
+            visit(RequiredPermission::Administer)
+        }
         Action::Operation(Operation::Put(request)) => visit_put(request, visit),
         Action::Operation(Operation::DeleteRange(request)) => {
             visit_delete((&request.range).into(), request.prev_kv, visit)

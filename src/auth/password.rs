@@ -6,6 +6,7 @@
 //!
 //! ```text
 //!   hash    hex of: salt: 16 bytes | Argon2id of the password: 32 bytes
+//!           or, for a password imported from etcd, bcrypt's text: $2a$COST$...
 //! ```
 
 use argon2::{Algorithm, Argon2, Params, Version};
@@ -36,6 +37,16 @@ pub fn hash(password: &str, salt: [u8; SALT_BYTES]) -> SecretKey {
         .hash_password_into(password.as_bytes(), &salt, &mut hashed[SALT_BYTES..])
         .expect("the lengths are within Argon2's limits");
     SecretKey::new(hex::encode(&hashed))
+}
+
+/// Returns whether `hash` is a bcrypt hash, as etcd stores them.
+pub fn is_bcrypt(hash: &str) -> bool {
+    hash.parse::<bcrypt::HashParts>().is_ok_and(|parts| (4..=31).contains(&parts.get_cost()))
+}
+
+/// Checks a password against a bcrypt hash. As in etcd, only its first 72 bytes count.
+pub fn matches_bcrypt(password: &str, hash: &SecretKey) -> bool {
+    bcrypt::verify(password, hash.expose()).unwrap_or(false)
 }
 
 /// Returns the credential id of sessions that began with this version of a user's password.

@@ -6,22 +6,6 @@ use signal_hook::consts::SIGINT;
 #[cfg(unix)]
 use signal_hook::consts::{SIGHUP, SIGTERM};
 
-/// Waits until this process is asked to end, from the keyboard or by a signal.
-#[cfg(feature = "etcd")]
-pub(super) async fn asked_to_end() -> io::Result<()> {
-    #[cfg(unix)]
-    {
-        use tokio::signal::unix::{SignalKind, signal};
-        let mut terminated = signal(SignalKind::terminate())?;
-        tokio::select! {
-            interrupted = tokio::signal::ctrl_c() => interrupted,
-            _ = terminated.recv() => Ok(()),
-        }
-    }
-    #[cfg(not(unix))]
-    tokio::signal::ctrl_c().await
-}
-
 /// The signals that ask a process to exit: SIGINT, SIGTERM and SIGHUP. None is missed once this exists.
 pub(super) struct Signals {
     #[cfg(unix)]

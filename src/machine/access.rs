@@ -246,7 +246,7 @@ fn reseal(tables: &AccessTables, keys: &[Resealed], passwords: &[Resealed]) -> V
 /// Several nodes may propose this, and again after a restart. Only the first proposal has an
 /// effect.
 fn bootstrap(tables: &AccessTables, key: &AccessKey) -> Vec<AccessEdit> {
-    if tables.revision > 0 {
+    if tables.is_bootstrapped() {
         return Vec::new();
     }
     let roles = BTreeSet::from([ROOT.to_owned()]);

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use crate::types::import::{IN_PROGRESS, is_held_back, is_step};
 use crate::types::{Command, Operation, OperationError, OperationResponse};
 
 use super::access;
@@ -15,7 +16,8 @@ use super::compact::compact;
 use super::conclusion::Conclusion;
 use super::delete_range::delete_range;
 use super::draft::Draft;
-use super::failure::settle_command;
+use super::failure::{Failure, settle_command};
+use super::import;
 use super::lease;
 use super::node_registry;
 use super::permission;
@@ -96,6 +98,27 @@ type Executed = Result<(OperationResponse, Vec<Change>), OperationError>;
 
 /// Does what a command asks, which must be valid and permitted.
 fn execute<V: StateView>(
+    view: &V,
+    command: &Command,
+    now_ms: u64,
+    limits: &ApplyLimits,
+    rules: Rules,
+) -> Result<Executed, V::Error> {
+    if is_held_back(&command.operation) && view.access().is_importing() {
+        return Ok(Err(OperationError::PermissionDenied { reason: IN_PROGRESS.to_owned() }));
+    }
+    if let Operation::Put(request) = &command.operation
+        && is_step(request)
+    {
+        let step = import::validate(&request.value, rules).map_err(Failure::Refused);
+        let by = (&command.principal, now_ms);
+        return settle_command(step.and_then(|step| import::apply(view, step, by, &limits.leases)));
+    }
+    execute_request(view, command, now_ms, limits, rules)
+}
+
+/// Executes any operation but a step of an import.
+fn execute_request<V: StateView>(
     view: &V,
     command: &Command,
     now_ms: u64,

@@ -23,6 +23,7 @@ mod event;
 mod failure;
 mod fingerprint;
 mod folders;
+mod import;
 mod key_rules;
 mod lease;
 mod limits;

@@ -5,6 +5,7 @@
 //! [`apply`](super::apply()) checks again, because the entries in the log were accepted by an
 //! earlier leader, which may have run another release.
 
+use crate::types::import::is_step;
 use crate::types::limits::{TXN_DEPTH_MAX, TXN_OPERATIONS_MAX, TXN_TOTAL_MAX};
 use crate::types::{
     Compare, CompareTarget, DeleteRangeRequest, KeyRange, Operation, OperationError, PutRequest,
@@ -16,7 +17,7 @@ use super::key_rules::{validate_key, validate_key_range};
 use super::lease::validate_grant;
 use super::member::validate_member;
 use super::node_registry::validate_cluster;
-use super::{Rules, access};
+use super::{Rules, access, import};
 
 /// Checks the operation of a command by the default rules.
 pub fn validate(operation: &Operation) -> Result<(), OperationError> {
@@ -37,6 +38,11 @@ impl Rules {
     /// Checks the operation of a command.
     pub fn validate(self, operation: &Operation) -> Result<(), OperationError> {
         match operation {
+            Operation::Put(request) if is_step(request) && !self.is_first_format() => {
+                // Only an administrator sends one, so the node's own limit does not apply.
+                validate_size(put_bytes(request), Self::of_format(self.format))?;
+                import::validate(&request.value, self).map(drop)
+            }
             Operation::Put(request) => {
                 validate_put(request, self)?;
                 validate_size(put_bytes(request), self)

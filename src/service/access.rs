@@ -21,6 +21,7 @@ use crate::auth::password::PASSWORD_BYTES_MAX;
 use crate::machine::StateView;
 use crate::runtime::blocking;
 use crate::types::access::{AccessPage, CreatedKey, KeyRecord, Listing, NewPassword, WhoAmI};
+use crate::types::import::is_mark;
 use crate::types::{
     AccessError, AccessKey, AccessOperation, AccessOperationResponse, AccessRequest,
     AccessResponse, AccessTables, KeyRange, Operation, OperationError, OperationResponse,
@@ -225,7 +226,8 @@ fn list(tables: &AccessTables, request: &AccessRequest) -> Result<AccessResponse
                 }
                 None => tables.roles.range(after(listing)).map(|(_, role)| role).collect(),
             };
-            let roles = roles.into_iter().map(|role| (**role).clone());
+            let roles = roles.into_iter().filter(|role| !is_mark(&role.name));
+            let roles = roles.map(|role| (**role).clone());
             Ok(AccessResponse::Roles(page(revision, roles)))
         }
         AccessRequest::Keys(listing) => {

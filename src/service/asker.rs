@@ -12,6 +12,7 @@ use crate::actors::Credential;
 use crate::auth::TRUSTED_ID;
 use crate::rpc::transport::SessionUser;
 use crate::telemetry::{SlowLog, SlowPart};
+use crate::types::import::{IN_PROGRESS, is_held_back};
 use crate::types::{AccessTables, Principal, RequestError, RequestId, RequestName};
 
 /// A user at the other end of a connection, or the one that signed a request.
@@ -65,11 +66,43 @@ impl Asker {
         action: Action<'_>,
     ) -> Result<u64, RequestError> {
         let decided = backend.auth.authorise(&self.principal, self.credential(), action);
-        decided.map_err(|denial| {
+        let revision = decided.map_err(|denial| {
             let refused = Decision::Refused(denial.name());
             backend.audit.record(self.record(request_id, action, refused, ""));
-            denial.into()
-        })
+            RequestError::from(denial)
+        })?;
+        if backend.auth.is_importing() {
+            // The published view may lag behind the step that ended the import.
+            self.refuse_during_import(backend, &backend.raft.access(), action)?;
+        }
+        Ok(revision)
+    }
+
+    /// Whether it calls over a connection of Chainfire's own protocol.
+    pub(super) fn is_native(&self) -> bool {
+        self.line_id.is_none()
+    }
+
+    /// Keeps a half-imported store from everybody but an administrator's native client, which may
+    /// read it.
+    fn refuse_during_import(
+        &self,
+        backend: &Backend,
+        tables: &AccessTables,
+        action: Action<'_>,
+    ) -> Result<(), RequestError> {
+        let is_refused = tables.is_importing()
+            && match action {
+                Action::Operation(operation) => is_held_back(operation),
+                Action::Range(_) | Action::ReadTxn(_) | Action::Snapshot => {
+                    !self.is_native() || !self.may(backend, Action::Snapshot)
+                }
+                _ => false,
+            };
+        if is_refused {
+            return Err(RequestError::Refused { reason: IN_PROGRESS.to_owned() });
+        }
+        Ok(())
     }
 
     /// Authorises a read again if users, roles or keys have changed between `decided_by`, their
@@ -87,8 +120,9 @@ impl Asker {
         let decided = backend.auth.authorise_at(tables, &self.principal, self.credential(), action);
         decided.map_err(|denial| {
             backend.audit.record(self.record(None, action, Decision::Refused("revoked"), ""));
-            denial.into()
-        })
+            RequestError::from(denial)
+        })?;
+        self.refuse_during_import(backend, tables, action)
     }
 
     /// Whether the user may do something. Not audited: nothing is refused.

@@ -6,7 +6,8 @@ use tokio::time::timeout;
 
 use super::session::Session;
 use crate::machine::Rules;
-use crate::types::{Operation, RequestError, RequestId};
+use crate::types::import::is_step;
+use crate::types::{Operation, OperationError, RequestError, RequestId};
 
 /// How long a new cluster may take to switch to the newest command format.
 const FORMAT_WAIT: Duration = Duration::from_secs(2);
@@ -21,10 +22,7 @@ impl Session {
             return Ok(());
         }
         let Err(refusal) = Rules::of_format(written).validate(operation) else { return Ok(()) };
-        let mut registry = self.backend.raft.node_registry();
-        let switched =
-            async { registry.wait_for(|it| it.written_format() >= needed).await.is_ok() };
-        if Box::pin(timeout(FORMAT_WAIT, switched)).await == Ok(true) {
+        if self.has_newest_format().await {
             return Ok(());
         }
         let reason = format!(
@@ -32,6 +30,14 @@ impl Session {
              finish' has run"
         );
         Err(RequestError::Refused { reason })
+    }
+
+    /// Returns whether the cluster writes the format of this front end's rules, or does so soon.
+    pub(super) async fn has_newest_format(&self) -> bool {
+        let (mut registry, needed) = (self.backend.raft.node_registry(), self.rules.format);
+        let switched =
+            async { registry.wait_for(|it| it.written_format() >= needed).await.is_ok() };
+        Box::pin(timeout(FORMAT_WAIT, switched)).await == Ok(true)
     }
 }
 
@@ -60,6 +66,8 @@ pub(super) fn refuse_not_for_clients(operation: &Operation) -> Result<(), Reques
         Operation::RegisterMember { .. } | Operation::Cluster(_) => Err(RequestError::Invalid {
             reason: "only nodes publish what they are; use 'chainfire member'".to_owned(),
         }),
+        // To the other front ends, a step of an import is what it looks like.
+        Operation::Put(put) if is_step(put) => Err(OperationError::EmptyKey.into()),
         Operation::Put(_)
         | Operation::DeleteRange(_)
         | Operation::Txn(_)

@@ -26,6 +26,7 @@ mod caller;
 mod checks;
 mod front_end;
 mod health;
+mod import;
 mod inspection;
 mod lease;
 pub mod limits;

@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -34,6 +35,7 @@ use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::transport::SessionUser;
 use crate::service::Decision;
 use crate::service::audit::id_of_one_request;
+use crate::types::import::is_step;
 use crate::types::{
     ClientId, ClusterRequest, ClusterResponse, Defragmented, Member, NodeStatus, Operation,
     OperationResponse, Principal, RequestError, RequestId, RequestName, SignedRequest, TxnRequest,
@@ -56,6 +58,8 @@ pub struct Session {
     pub(super) rules: Rules,
     /// The first client id that it used, and what the log has for it. Most callers have one.
     client: OnceLock<(ClientId, ClientId)>,
+    /// The pieces of the last long step of an import.
+    pub(super) import_pieces: Mutex<Vec<u8>>,
 }
 
 /// The permission to execute one call.
@@ -93,6 +97,7 @@ impl Session {
             reads_stale: false,
             rules: Rules::DEFAULT,
             client: OnceLock::new(),
+            import_pieces: Mutex::default(),
         }
     }
 
@@ -108,7 +113,8 @@ impl Session {
         let Caller { user, remote, request_id, signed: _ } = caller;
         let line_id = id_of_one_request(request_id);
         let asker = Arc::new(Asker::new(user, Some(remote), Some(line_id)));
-        Self { backend, asker, long_reads, reads_stale, rules, client: OnceLock::new() }
+        let (client, import_pieces) = Default::default();
+        Self { backend, asker, long_reads, reads_stale, rules, client, import_pieces }
     }
 
     /// Returns when the caller's key or user is no longer active.
@@ -218,8 +224,16 @@ impl Session {
     ) -> Result<OperationResponse, RequestError> {
         let WriteRequest { request_id, operation } = request;
         validate_request_id(&request_id)?;
-        refuse_not_for_clients(&operation)?;
-        self.propose(Some(request_id), operation, None, deadline).await
+        match operation {
+            Operation::Put(put) if is_step(&put) && self.asker.is_native() => {
+                // It is rare and large.
+                Box::pin(self.import(request_id, put, deadline)).await
+            }
+            operation => {
+                refuse_not_for_clients(&operation)?;
+                self.propose(Some(request_id), operation, None, deadline).await
+            }
+        }
     }
 
     /// Lets the state drop the responses before `request_id`, by a write that changes nothing.

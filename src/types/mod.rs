@@ -32,6 +32,8 @@ pub mod error;
 pub mod event;
 mod health;
 #[doc(hidden)]
+pub mod import;
+#[doc(hidden)]
 pub mod join;
 #[doc(hidden)]
 pub mod key_range;

@@ -1,5 +1,7 @@
 //! Moving in from a cluster that speaks etcd's API, which another of our own does.
 
+mod exact;
+
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -72,7 +74,7 @@ async fn a_cluster_is_copied_while_it_changes() {
     let output = import.wait_with_output().await.expect("it ends");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
-    assert!(errors.contains("passwords cannot be read"), "{errors}");
+    assert!(errors.contains("passwords are not imported"), "{errors}");
 
     assert_eq!(pairs(&new).await, pairs(&old).await);
     for lease in [first, second] {

@@ -10,6 +10,7 @@ mod broken_state;
 mod compaction;
 mod golden_cluster;
 mod golden_command;
+mod imports;
 mod leases;
 mod limits;
 mod members;

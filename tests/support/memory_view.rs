@@ -116,7 +116,8 @@ impl MemoryView {
     fn change(&mut self, change: Change) {
         match change {
             Change::SetRevision(revision) => {
-                assert_eq!(revision, self.revision + 1, "revisions advance by one");
+                let jumps = self.access.is_importing() && revision > self.revision;
+                assert!(jumps || revision == self.revision + 1, "revisions advance by one");
                 self.revision = revision;
                 self.writes = 0;
             }

@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// Ends when the cluster has a user.
 pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, access: AccessWatch) {
-    while access.borrow().revision == 0 {
+    while !access.borrow().is_bootstrapped() {
         if raft.leads() {
             let key = keyring.root_key(&mut entropy::source());
             let write = ForwardedWrite::of_cluster(Operation::Access(AccessOperation::Bootstrap(

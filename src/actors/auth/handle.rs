@@ -95,6 +95,11 @@ impl AuthHandle {
         Arc::clone(&self.view.borrow())
     }
 
+    /// Whether an import from etcd is in progress, by the published view.
+    pub fn is_importing(&self) -> bool {
+        self.view.borrow().tables().is_importing()
+    }
+
     /// Follows the view.
     pub fn watch(&self) -> watch::Receiver<Arc<AuthView>> {
         self.view.clone()

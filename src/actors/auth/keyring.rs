@@ -63,7 +63,7 @@ impl Keyring {
 
     /// Whether there is any user yet: the state was founded, or received, and applied.
     pub fn has_users(&self) -> bool {
-        self.views.borrow().revision() > 0
+        self.views.borrow().tables().is_bootstrapped()
     }
 
     /// Returns the users, roles and keys at this moment.
@@ -73,7 +73,7 @@ impl Keyring {
 
     /// Returns when the cluster has its first user, or the node stops.
     pub async fn first_user(&self) {
-        let _ = self.views.clone().wait_for(|view| view.revision() > 0).await;
+        let _ = self.views.clone().wait_for(|view| view.tables().is_bootstrapped()).await;
     }
 
     /// The keys in force at this moment, for one request.
@@ -118,25 +118,37 @@ impl Keyring {
             let of = self.sealed_for(&id, password.version);
             self.cluster.open(&password.sealed_hash, &of).ok()
         });
-        // A user that is not known takes the time of one that is.
-        let salt = kept.as_ref().and_then(password::salt_of).unwrap_or([0; SALT_BYTES]);
-        let hashed = password::hash(given, salt);
-        let is_same = self.token_keys[0].is_same(kept?.expose(), hashed.expose());
+        let is_same = match kept {
+            Some(kept) if password::is_bcrypt(kept.expose()) => {
+                password::matches_bcrypt(given, &kept)
+            }
+            kept => {
+                // A user that is not known takes the time of one that is.
+                let salt = kept.as_ref().and_then(password::salt_of).unwrap_or([0; SALT_BYTES]);
+                let hashed = password::hash(given, salt);
+                self.token_keys[0].is_same(kept?.expose(), hashed.expose())
+            }
+        };
         let shown = Shown::Password { user: user.to_owned(), version: known?.version };
         is_same.then_some(shown)
     }
 
     /// The record of a password. Takes as long as logging in with it.
     pub fn seal_password(&self, user: &str, password: &str, rng: &mut impl CryptoRng) -> Password {
-        let (mut salt, mut nonce, mut version) = ([0; SALT_BYTES], [0; NONCE_BYTES], [0; 8]);
+        let mut salt = [0; SALT_BYTES];
         rng.fill_bytes(&mut salt);
+        self.seal_hash(user, &password::hash(password, salt), rng)
+    }
+
+    /// The record of a password of which only the hash is known.
+    pub fn seal_hash(&self, user: &str, hash: &SecretKey, rng: &mut impl CryptoRng) -> Password {
+        let (mut nonce, mut version) = ([0; NONCE_BYTES], [0; 8]);
         rng.fill_bytes(&mut nonce);
         rng.fill_bytes(&mut version);
         let version = u64::from_be_bytes(version);
-        let hash = password::hash(password, salt);
         let id = password_id(user);
         let of = self.sealed_for(&id, version);
-        let sealed_hash = self.cluster.master_key.seal(&hash, &of, nonce).into();
+        let sealed_hash = self.cluster.master_key.seal(hash, &of, nonce).into();
         Password { user: user.to_owned(), version, sealed_hash }
     }
 

@@ -204,6 +204,9 @@ fn on_look(state: &mut LeaseState) {
         return;
     }
     let raft = state.raft.clone();
+    if raft.access().is_importing() {
+        return;
+    }
     let mut due = raft.due_leases(EXPIRED_AT_ONCE_MAX);
     if due.is_empty() && raft.unwritten_time_ms() < UNWRITTEN_TIME_MAX_MS {
         return;

@@ -60,6 +60,7 @@ impl Drop for Audited<'_> {
 /// Returns the name of an action, in one word.
 pub(in crate::service) fn action_name(action: Action<'_>) -> &'static str {
     match action {
+        Action::Operation(Operation::Put(put)) if crate::types::import::is_step(put) => "import",
         Action::Operation(Operation::Put(_)) => "put",
         Action::Operation(Operation::DeleteRange(_)) => "delete_range",
         Action::Operation(Operation::Txn(_)) => "txn",

@@ -39,6 +39,7 @@ use crate::actors::AuthView;
 use crate::actors::watch::{ReadyWatches, Watch};
 use crate::machine;
 use crate::rpc::api::{WatchRequest, WatchResponse};
+use crate::types::import::IN_PROGRESS;
 use crate::types::{
     CreateWatch, KeyRange, RangeRequest, RequestError, WatchEnd, WatchId, WatchUpdate,
 };
@@ -229,6 +230,12 @@ impl Watcher {
     fn check_right(&self, range: &KeyRange) -> Result<u64, WatchEnd> {
         let request = RangeRequest::new(range.clone());
         let permitted = self.session.permit(None, Action::Range(&request));
+        // Not even for an administrator: an import writes some revisions in parts.
+        let backend = self.backend();
+        if permitted.is_ok() && backend.auth.is_importing() && backend.raft.access().is_importing()
+        {
+            return Err(WatchEnd::PermissionDenied { reason: IN_PROGRESS.to_owned() });
+        }
         permitted.map(|permit| permit.auth_revision).map_err(|error| denied(&error))
     }
 

@@ -158,7 +158,8 @@ fn needed(
 /// Whether an operation can make the state larger for good.
 fn adds(operation: &Operation) -> bool {
     match operation {
-        Operation::Put(_) | Operation::GrantLease(_) => true,
+        Operation::Put(put) => !crate::types::import::is_abandon(put),
+        Operation::GrantLease(_) => true,
         Operation::Txn(request) => txn_adds(request),
         _ => false,
     }

@@ -1,111 +1,134 @@
-//! Copies users and roles. Their passwords cannot be read.
+//! Writes etcd's users and roles here.
+//!
+//! An exact import makes each of them what it is in etcd, with its password. Any other import only
+//! adds, because the users of a store in use are not etcd's to change.
 
-use tonic::Code;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::live::Etcd;
+use super::accounts::Accounts;
+use super::job::Job;
 use crate::cli::failure::CommandError;
-use crate::client::{Access, Client, Error, Failure};
-use crate::etcd::wire::authpb;
-use crate::etcd::wire::authpb::permission::Type;
-use crate::etcd::wire::etcdserverpb::{
-    AuthRoleGetRequest, AuthRoleGetResponse, AuthRoleListRequest, AuthRoleListResponse,
-    AuthStatusRequest, AuthStatusResponse, AuthUserGetRequest, AuthUserGetResponse,
-    AuthUserListRequest, AuthUserListResponse,
-};
-use crate::types::{AccessError, KeyRange, OperationError, Permission, PermissionKind};
+use crate::client::{Access, Error, Failure};
+use crate::types::Permission;
+use crate::types::access::{ETCD_AUTH_ENABLED, ROOT};
+use crate::types::import::Step;
 
-/// Which has all rights in etcd, and here.
-const ROOT: &str = "root";
-
-/// What was copied, and what is left to do.
-#[derive(Default)]
-pub(super) struct Accounts {
-    pub(super) users: u64,
-    pub(super) roles: u64,
-    pub(super) hint: Option<&'static str>,
+/// The users and roles that exist here.
+struct Present {
+    users: BTreeMap<String, BTreeSet<String>>,
+    roles: BTreeMap<String, Vec<Permission>>,
 }
 
-pub(super) async fn copy(etcd: &mut Etcd, client: &Client) -> Result<Accounts, CommandError> {
-    let status: AuthStatusResponse =
-        match etcd.ask("etcdserverpb.Auth/AuthStatus", &AuthStatusRequest {}).await {
-            Ok(status) => status,
-            // Releases before 3.5 do not tell. Then the lists do.
-            Err(status) if status.code() == Code::Unimplemented => {
-                AuthStatusResponse { enabled: true, ..AuthStatusResponse::default() }
+/// Returns whether users and roles can be written here, and warns if etcd has some that cannot.
+pub(super) async fn are_wanted(job: &Job<'_>, accounts: &Accounts) -> Result<bool, CommandError> {
+    match job.client.access().roles().await {
+        Ok(_) => Ok(true),
+        Err(Error::Failed(Failure::Refused { reason } | Failure::PermissionDenied { reason })) => {
+            if !accounts.users.is_empty() || !accounts.roles.is_empty() {
+                job.terminal.warn(&format!("users and roles are not imported: {reason}"));
             }
-            Err(status) => return Err(status.into()),
-        };
-    if !status.enabled {
-        return Ok(Accounts::default());
+            Ok(false)
+        }
+        Err(error) => Err(error.into()),
     }
-    let roles: AuthRoleListResponse =
-        match etcd.ask("etcdserverpb.Auth/RoleList", &AuthRoleListRequest {}).await {
-            Ok(roles) => roles,
-            Err(status) if status.code() == Code::PermissionDenied => {
-                let hint = "users and roles were not copied, which only etcd's root may read";
-                return Ok(Accounts { hint: Some(hint), ..Accounts::default() });
-            }
-            Err(status) => return Err(status.into()),
-        };
-    let access = client.access();
-    let mut accounts = Accounts::default();
-    for role in roles.roles.into_iter().filter(|role| role != ROOT) {
-        copy_role(etcd, &access, role).await?;
-        accounts.roles += 1;
-    }
-    let users: AuthUserListResponse =
-        etcd.ask("etcdserverpb.Auth/UserList", &AuthUserListRequest {}).await?;
-    for user in users.users.into_iter().filter(|user| user != ROOT) {
-        copy_user(etcd, &access, user).await?;
-        accounts.users += 1;
-    }
-    if accounts.users > 0 {
-        accounts.hint = Some(
-            "passwords cannot be read from etcd: give the users new ones ('etcdctl user passwd \
-             NAME') or access keys ('chainfire key create NAME')",
-        );
-    }
-    Ok(accounts)
 }
 
-async fn copy_role(etcd: &mut Etcd, access: &Access, role: String) -> Result<(), CommandError> {
-    let request = AuthRoleGetRequest { role };
-    let found: AuthRoleGetResponse = etcd.ask("etcdserverpb.Auth/RoleGet", &request).await?;
-    let role = request.role;
-    unless_there(access.add_role(role.clone()).await)?;
-    for permission in found.perm {
-        access.grant_permission(role.clone(), permission_of(permission)).await?;
+pub(super) async fn copy(job: &mut Job<'_>, accounts: &Accounts) -> Result<(), CommandError> {
+    let (access, is_exact) = (job.client.access(), job.summary.exact);
+    let users = access.users().await?.into_iter().map(|user| (user.name, user.roles));
+    let roles = access.roles().await?.into_iter().map(|role| (role.name, role.permissions));
+    let present = Present { users: users.collect(), roles: roles.collect() };
+    if is_exact && accounts.is_enabled && !present.roles.contains_key(ETCD_AUTH_ENABLED) {
+        access.add_role(ETCD_AUTH_ENABLED).await?;
+    }
+    (job.summary.users, job.summary.roles) = (0, 0);
+    for (name, wanted) in &accounts.roles {
+        let copied = copy_role(&access, name, wanted, present.roles.get(name), is_exact).await;
+        copied.map_err(|error| failed("role", name, &error))?;
+        job.summary.roles += 1;
+    }
+    let importer = access.who_am_i().await?.user;
+    for (name, account) in accounts.users.iter().filter(|(name, _)| is_exact || *name != ROOT) {
+        let known = present.users.get(name);
+        let copied = async {
+            if known.is_none() {
+                access.add_user(name).await?;
+            }
+            let known = known.cloned().unwrap_or_default();
+            // An import locks out neither root nor the user who runs it.
+            let stays =
+                |role: &str| !is_exact || role == ROOT && [ROOT, &importer].contains(&&**name);
+            for role in known.difference(&account.roles).filter(|role| !stays(role)) {
+                access.revoke_role(name, role).await?;
+            }
+            for role in account.roles.difference(&known) {
+                access.grant_role(name, role).await?;
+            }
+            if is_exact {
+                job.send(&Step::Password { user: name.clone(), hash: account.hash.clone() })
+                    .await?;
+            }
+            Ok(())
+        };
+        copied.await.map_err(|error| failed("user", name, &error))?;
+        job.summary.users += 1;
+    }
+    if is_exact {
+        return prune(job, accounts, present).await;
     }
     Ok(())
 }
 
-async fn copy_user(etcd: &mut Etcd, access: &Access, name: String) -> Result<(), CommandError> {
-    let request = AuthUserGetRequest { name };
-    let found: AuthUserGetResponse = etcd.ask("etcdserverpb.Auth/UserGet", &request).await?;
-    let user = request.name;
-    unless_there(access.add_user(user.clone()).await)?;
-    for role in found.roles {
-        access.grant_role(user.clone(), role).await?;
+async fn copy_role(
+    access: &Access,
+    name: &str,
+    wanted: &[Permission],
+    known: Option<&Vec<Permission>>,
+    is_exact: bool,
+) -> Result<(), Error> {
+    if known.is_none() {
+        access.add_role(name).await?;
+    }
+    let known = known.map_or(&[][..], Vec::as_slice);
+    for permission in known.iter().filter(|known| is_exact && !wanted.contains(known)) {
+        access.revoke_permission(name, permission.range.clone()).await?;
+    }
+    for permission in wanted.iter().filter(|wanted| !known.contains(wanted)) {
+        access.grant_permission(name, permission.clone()).await?;
     }
     Ok(())
 }
 
-fn permission_of(permission: authpb::Permission) -> Permission {
-    let kind = match permission.perm_type() {
-        Type::Read => PermissionKind::Read,
-        Type::Write => PermissionKind::Write,
-        Type::Readwrite => PermissionKind::ReadWrite,
+/// Names or removes the users and roles that etcd lacks. A user with an access key was made here,
+/// and stays with its roles.
+async fn prune(job: &Job<'_>, accounts: &Accounts, present: Present) -> Result<(), CommandError> {
+    let (access, Present { mut users, mut roles }) = (job.client.access(), present);
+    users.retain(|name, _| !accounts.users.contains_key(name));
+    roles.retain(|name, _| !accounts.roles.contains_key(name) && name != ETCD_AUTH_ENABLED);
+    for key in access.keys().await? {
+        for role in users.remove(&key.user).unwrap_or_default() {
+            roles.remove(&role);
+        }
+    }
+    users.remove(ROOT);
+    let warn = |what: &str, name: &str| {
+        job.terminal.warn(&format!("{what} {name:?} is not in etcd; --prune removes it"));
     };
-    let authpb::Permission { key, range_end, .. } = permission;
-    Permission { kind, range: KeyRange { key, range_end } }
+    for name in users.into_keys() {
+        match job.prunes {
+            true => drop(access.remove_user(name).await?),
+            false => warn("user", &name),
+        }
+    }
+    for name in roles.into_keys() {
+        match job.prunes {
+            true => drop(access.remove_role(name).await?),
+            false => warn("role", &name),
+        }
+    }
+    Ok(())
 }
 
-/// An earlier import may have added it.
-fn unless_there<T>(added: Result<T, Error>) -> Result<(), Error> {
-    match added {
-        Err(Error::Failed(Failure::Operation(OperationError::Access(
-            AccessError::UserExists { .. } | AccessError::RoleExists { .. },
-        )))) => Ok(()),
-        added => added.map(drop),
-    }
+fn failed(what: &str, name: &str, error: &Error) -> CommandError {
+    CommandError::Etcd(format!("{what} {name:?} was not imported: {error}"))
 }

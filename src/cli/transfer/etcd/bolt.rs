@@ -35,6 +35,8 @@ const DEPTH_MAX: usize = 32;
 /// Longest page with its overflow. etcd's longest value is 1.5 MiB, unless somebody has changed that.
 const PAGE_BYTES_MAX: u64 = 256 * 1_024 * 1_024;
 
+const NO_BUCKET: &str = "a bucket is missing";
+
 /// Why a file cannot be read.
 #[derive(Debug, Error)]
 pub(super) enum BoltError {
@@ -95,7 +97,7 @@ impl<F: Read + Seek> Bolt<F> {
             Ok::<_, E>(())
         })?;
         let Some(found) = found else {
-            return Err(BoltError::Damaged("a bucket is missing").into());
+            return Err(BoltError::Damaged(NO_BUCKET).into());
         };
         let damaged = || BoltError::Damaged("a bucket is truncated");
         let root = found.first_chunk::<8>().ok_or_else(damaged)?;
@@ -109,6 +111,18 @@ impl<F: Read + Seek> Bolt<F> {
                 Ok(())
             }
             root => self.walk(root, visit),
+        }
+    }
+
+    /// Like [`visit`](Self::visit), for a bucket that not every database has.
+    pub(super) fn visit_if_there(
+        &mut self,
+        bucket: &[u8],
+        visit: impl FnMut(&[u8], &[u8]) -> Result<(), BoltError>,
+    ) -> Result<(), BoltError> {
+        match self.visit(bucket, visit) {
+            Err(BoltError::Damaged(NO_BUCKET)) => Ok(()),
+            visited => visited,
         }
     }
 
@@ -157,19 +171,18 @@ impl<F: Read + Seek> Bolt<F> {
             return Err(outside);
         }
         self.file.seek(SeekFrom::Start(at))?;
-        let mut head = [0; PAGE_HEAD_BYTES];
-        self.file.read_exact(&mut head)?;
-        if u64_at(&head, 0)? != id {
+        let mut page = vec![0; self.page_bytes as usize];
+        self.file.read_exact(&mut page)?;
+        if u64_at(&page, 0)? != id {
             return Err(BoltError::Damaged("a page has the ID of another page"));
         }
-        let overflow = u64::from(u32_at(&head, 12)?);
+        let overflow = u64::from(u32_at(&page, 12)?);
         let bytes = (overflow + 1) * self.page_bytes;
         if at.saturating_add(bytes) > self.bytes || bytes > PAGE_BYTES_MAX {
             return Err(outside);
         }
-        let mut page = vec![0; usize::try_from(bytes).map_err(|_| outside)?];
-        self.file.seek(SeekFrom::Start(at))?;
-        self.file.read_exact(&mut page)?;
+        page.resize(usize::try_from(bytes).map_err(|_| outside)?, 0);
+        self.file.read_exact(&mut page[self.page_bytes as usize..])?;
         Ok(page)
     }
 }

@@ -1,94 +1,168 @@
-//! Compares the pairs here with those in etcd, page by page.
+//! The final check: compares the pairs here with etcd's, page by page.
+//!
+//! After an exact import every field must be equal. Otherwise values and leases must, and keys that
+//! exist only here are kept or pruned.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use super::expected::Expected;
+use super::job::Job;
 use super::live::{self, Etcd};
+use super::pair::{key_digest, of_etcd, of_ours, pair_digest, shown};
 use super::target::Target;
 use crate::cli::failure::CommandError;
 use crate::cli::terminal::Progress;
 use crate::client;
-use crate::types::KeyRange;
+use crate::types::import::KeyChange;
 
-/// The result of a comparison.
-pub(super) struct Compared {
+/// A comparison under way.
+pub(super) struct Comparison<'a> {
+    ours: client::Pages,
+    read: VecDeque<KeyChange>,
+    /// None in an exact import.
+    target: Option<&'a mut Target>,
+    prunes: bool,
     /// How many pairs etcd has.
-    pub(super) pairs: u64,
-    pub(super) differences: Option<Differences>,
+    pairs: u64,
+    differing: Keys,
+    only_here: Keys,
+    progress: Progress,
 }
 
-/// Keys with another value, or on one side alone.
-pub(super) struct Differences {
-    pub(super) keys: u64,
-    pub(super) first: Bytes,
-}
+/// How many keys there are of a kind, and the first.
+#[derive(Default)]
+struct Keys(u64, Bytes);
 
-type Pair = (Bytes, Bytes);
-
-/// Compares a range as etcd had it at `revision` with what it is here now.
-pub(super) async fn compare(
-    etcd: &mut Etcd,
-    target: &mut Target,
-    range: &KeyRange,
-    revision: u64,
-) -> Result<Compared, CommandError> {
-    let mut progress = Progress::start("keys compared", None);
-    let mut pages = live::Pages::new(range, revision);
-    let mut ours =
-        Ours { pages: target.client.range(range.clone()).pages(), read: VecDeque::new() };
-    let mut mine = ours.next().await?;
-    let mut compared = Compared { pairs: 0, differences: None };
-    while let Some(page) = pages.next(etcd).await? {
-        if let Some(total) = page.total {
-            progress.set_total(total);
+impl Keys {
+    fn add(&mut self, key: Bytes) {
+        if self.0 == 0 {
+            self.1 = key;
         }
-        compared.pairs += page.pairs.len() as u64;
-        progress.set(compared.pairs);
-        for theirs in page.pairs {
-            // What comes before it is here alone.
-            while let Some((key, _)) = mine.take_if(|(key, _)| *key < theirs.key) {
-                compared.differ(key);
-                mine = ours.next().await?;
+        self.0 += 1;
+    }
+}
+
+impl<'a> Comparison<'a> {
+    pub(super) fn new(job: &Job<'_>, target: Option<&'a mut Target>) -> Self {
+        Self {
+            ours: job.client.range(job.range.clone()).pages(),
+            read: VecDeque::new(),
+            target,
+            prunes: job.prunes,
+            pairs: 0,
+            differing: Keys::default(),
+            only_here: Keys::default(),
+            progress: Progress::start("keys compared", None),
+        }
+    }
+
+    /// Compares with etcd's Range at the job's revision. Returns how many pairs etcd has.
+    pub(super) async fn with_live(
+        mut self,
+        job: &Job<'_>,
+        etcd: &mut Etcd,
+    ) -> Result<u64, CommandError> {
+        let mut pages = live::Pages::new(&job.range, job.summary.etcd_revision);
+        let mut mine = self.next().await?;
+        while let Some(page) = pages.next(etcd).await? {
+            if let Some(total) = page.total {
+                self.progress.set_total(total);
             }
-            match mine.take_if(|(key, _)| *key == theirs.key) {
-                Some((_, value)) => {
-                    if value != theirs.value {
-                        compared.differ(theirs.key);
-                    }
-                    mine = ours.next().await?;
+            for theirs in page.pairs.into_iter().map(of_etcd) {
+                self.pairs += 1;
+                while let Some(earlier) = mine.take_if(|mine| mine.key < theirs.key) {
+                    self.note_only_here(earlier.key).await?;
+                    mine = self.next().await?;
                 }
-                None => compared.differ(theirs.key),
+                let Some(same) = mine.take_if(|mine| mine.key == theirs.key) else {
+                    self.differing.add(theirs.key);
+                    continue;
+                };
+                let has_same_contents = same.value == theirs.value && same.lease == theirs.lease;
+                if !has_same_contents || self.target.is_none() && same != theirs {
+                    self.differing.add(theirs.key);
+                }
+                mine = self.next().await?;
             }
         }
-        target.renew_when_due().await?;
+        while let Some(later) = mine {
+            self.note_only_here(later.key).await?;
+            mine = self.next().await?;
+        }
+        self.conclude(job).await
     }
-    while let Some((key, _)) = mine {
-        compared.differ(key);
-        mine = ours.next().await?;
+
+    /// Compares with a file. Returns how many pairs it has.
+    pub(super) async fn with_file(
+        mut self,
+        job: &Job<'_>,
+        mut expected: Expected,
+    ) -> Result<u64, CommandError> {
+        self.pairs = expected.pairs.len() as u64;
+        self.progress.set_total(self.pairs);
+        while let Some(mine) = self.next().await? {
+            match expected.pairs.remove(&key_digest(&mine.key)) {
+                None => self.note_only_here(mine.key).await?,
+                Some(digest) if digest == pair_digest(&mine, self.target.is_none()) => {}
+                Some(_) => self.differing.add(mine.key),
+            }
+        }
+        if let missing @ 1.. = expected.pairs.len() as u64 {
+            self.differing.add(expected.any_key().await);
+            self.differing.0 += missing - 1;
+        }
+        self.conclude(job).await
     }
-    progress.finish();
-    Ok(compared)
-}
 
-impl Compared {
-    fn differ(&mut self, key: Bytes) {
-        self.differences.get_or_insert(Differences { keys: 0, first: key }).keys += 1;
-    }
-}
-
-/// The pairs here, in the order of their keys.
-struct Ours {
-    pages: client::Pages,
-    read: VecDeque<Pair>,
-}
-
-impl Ours {
-    async fn next(&mut self) -> Result<Option<Pair>, client::Error> {
+    /// Returns the next pair here, in key order.
+    async fn next(&mut self) -> Result<Option<KeyChange>, client::Error> {
         while self.read.is_empty() {
-            let Some(page) = self.pages.next().await? else { return Ok(None) };
-            self.read.extend(page.kvs.into_iter().map(|pair| (pair.key, pair.value)));
+            if let Some(target) = &mut self.target {
+                target.renew_when_due().await?;
+            }
+            let Some(page) = self.ours.next().await? else { return Ok(None) };
+            self.progress.advance(page.kvs.len() as u64);
+            self.read.extend(page.kvs.into_iter().map(of_ours));
         }
         Ok(self.read.pop_front())
     }
+
+    async fn note_only_here(&mut self, key: Bytes) -> Result<(), client::Error> {
+        let Some(target) = &mut self.target else {
+            self.differing.add(key);
+            return Ok(());
+        };
+        if self.prunes {
+            target.delete(key.clone()).await?;
+        }
+        self.only_here.add(key);
+        Ok(())
+    }
+
+    async fn conclude(self, job: &Job<'_>) -> Result<u64, CommandError> {
+        self.progress.finish();
+        if let Some(target) = self.target {
+            target.flush().await?;
+        }
+        if let Keys(keys @ 1.., first) = &self.only_here {
+            let fate = if self.prunes { "deleted" } else { "kept; --prune deletes them" };
+            let first = shown(first);
+            job.terminal
+                .warn(&format!("{keys} keys that etcd lacks, such as {first}, were {fate}"));
+        }
+        match &self.differing {
+            Keys(0, _) => Ok(self.pairs),
+            Keys(keys, first) => Err(different(*keys, first)),
+        }
+    }
+}
+
+pub(super) fn different(keys: u64, first: &[u8]) -> CommandError {
+    CommandError::Etcd(format!(
+        "{keys} keys differ from etcd, starting with {}; if no other client writes to either \
+         side, import again",
+        shown(first)
+    ))
 }

@@ -7,17 +7,17 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use signal_hook::consts::{SIGINT, SIGTERM};
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::Code;
 
 use super::live::{Etcd, Watch, may_pass};
 use super::target::Target;
 use crate::cli::failure::CommandError;
-use crate::cli::signals::asked_to_end;
+use crate::cli::signals::Signals;
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{
-    LeaseLeasesRequest, LeaseLeasesResponse, WatchCreateRequest, WatchProgressRequest,
-    WatchRequest, WatchResponse,
+    WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use crate::etcd::wire::mvccpb::Event;
 use crate::etcd::wire::mvccpb::event::EventType;
@@ -35,13 +35,14 @@ pub(super) async fn follow(
     target: &mut Target,
     range: &KeyRange,
     after: u64,
+    signals: Signals,
 ) -> Result<u64, CommandError> {
     let mut copied = after;
     let mut goal = None;
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut count = 0_u64;
-    let mut asked = pin!(asked_to_end());
+    let mut asked = pin!(asked_to_finish(signals));
     let mut watch = etcd.watch(&create(range, copied)).await?;
     while goal.is_none_or(|goal| copied < goal) {
         tokio::select! {
@@ -75,7 +76,15 @@ pub(super) async fn follow(
     Ok(copied)
 }
 
-fn create(range: &KeyRange, after: u64) -> WatchRequest {
+/// Waits for Ctrl-C or SIGTERM. A lost terminal does not say that the writers have stopped.
+pub(super) async fn asked_to_finish(mut signals: Signals) -> Result<(), CommandError> {
+    match signals.next().await {
+        SIGINT | SIGTERM => Ok(()),
+        _ => Err(CommandError::Etcd("the terminal was closed while changes were copied".into())),
+    }
+}
+
+pub(super) fn create(range: &KeyRange, after: u64) -> WatchRequest {
     let KeyRange { key, range_end } = range.clone();
     let start_revision = i64::try_from(after + 1).unwrap_or(i64::MAX);
     let create = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
@@ -89,7 +98,7 @@ fn ask_progress(watch: &Watch) {
 }
 
 /// Returns the revision up to which a response tells everything; 0 when it does not say.
-fn revision(response: &WatchResponse) -> Result<u64, CommandError> {
+pub(super) fn revision(response: &WatchResponse) -> Result<u64, CommandError> {
     if response.compact_revision > 0 {
         let text = "etcd has compacted changes that were not copied yet; import again";
         return Err(CommandError::Etcd(text.to_owned()));
@@ -129,16 +138,14 @@ async fn apply(
         if is_delete || !target.has_lease(etcd, pair.lease).await? {
             target.delete(pair.key).await?;
         } else {
-            target.put(pair).await?;
+            target.put(super::pair::of_etcd(pair)).await?;
         }
     }
     Ok(target.flush().await?)
 }
 
 async fn forget_ended_leases(etcd: &mut Etcd, target: &mut Target) -> Result<(), CommandError> {
-    let listed: LeaseLeasesResponse =
-        etcd.ask("etcdserverpb.Lease/LeaseLeases", &LeaseLeasesRequest {}).await?;
-    target.keep_leases(&listed.leases.iter().map(|lease| lease.id).collect());
+    target.keep_leases(&etcd.lease_ids().await?.into_iter().collect());
     Ok(())
 }
 

@@ -14,8 +14,9 @@ use super::grpc::Connection;
 use crate::cli::failure::CommandError;
 use crate::client::{IdentityFiles, TlsClient, TlsClientFiles};
 use crate::etcd::wire::etcdserverpb::{
-    AuthenticateRequest, AuthenticateResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
-    RangeRequest, RangeResponse, WatchRequest, WatchResponse,
+    AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, AuthenticateResponse,
+    LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    RangeRequest, RangeResponse, SnapshotRequest, SnapshotResponse, WatchRequest, WatchResponse,
 };
 use crate::etcd::wire::mvccpb::KeyValue;
 use crate::types::KeyRange;
@@ -143,6 +144,38 @@ impl Etcd {
             self.ask("etcdserverpb.Lease/LeaseTimeToLive", &request).await?;
         let granted = u64::try_from(response.granted_ttl).ok().filter(|_| response.ttl > 0);
         Ok(granted.map(Duration::from_secs))
+    }
+
+    /// Returns the TTL in seconds that a lease was granted for, also in its last second.
+    pub(super) async fn granted_ttl(&mut self, id: i64) -> Result<Option<i64>, CommandError> {
+        let request = LeaseTimeToLiveRequest { id, keys: false };
+        let response: LeaseTimeToLiveResponse =
+            self.ask("etcdserverpb.Lease/LeaseTimeToLive", &request).await?;
+        Ok(Some(response.granted_ttl).filter(|ttl| *ttl > 0))
+    }
+
+    pub(super) async fn lease_ids(&mut self) -> Result<Vec<i64>, CommandError> {
+        let listed: LeaseLeasesResponse =
+            self.ask("etcdserverpb.Lease/LeaseLeases", &LeaseLeasesRequest {}).await?;
+        Ok(listed.leases.iter().map(|lease| lease.id).collect())
+    }
+
+    /// Returns none before etcd 3.5, and when this user may not ask.
+    pub(super) async fn auth_status(&mut self) -> Result<Option<AuthStatusResponse>, Status> {
+        match self.ask("etcdserverpb.Auth/AuthStatus", &AuthStatusRequest {}).await {
+            Err(status)
+                if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
+            {
+                Ok(None)
+            }
+            status => status.map(Some),
+        }
+    }
+
+    /// Begins a snapshot at the member that was asked last.
+    pub(super) async fn snapshot(&mut self) -> Result<Streaming<SnapshotResponse>, Status> {
+        let request = stream::iter([SnapshotRequest {}]);
+        self.connect().await?.stream("etcdserverpb.Maintenance/Snapshot", request).await
     }
 
     /// Begins a watch with this request. Tries other members for as long as a call may take.

@@ -1,139 +1,136 @@
-//! `import --from-etcd` and `--from-etcd-snapshot`: the keys of an etcd cluster, live or from a file.
+//! `import --from-etcd` and `--from-etcd-snapshot`: the data of an etcd cluster, live, from a
+//! snapshot or from a data directory.
 //!
-//! ```text
-//!   leases and pairs of one revision -> users and roles -> changes since then -> compare
-//! ```
+//! An administrator's import into an empty store is `exact`: a running etcd is asked for a snapshot,
+//! so all three sources are read alike. Every other import is `plain`, and says so first.
 //!
 //! # What must stay true
 //! - etcd is only read.
-//! - Changes are written in etcd's order, and a key has the lease that it has there. So clients go on
-//!   renewing their leases here after they were moved.
+//! - Nothing is written unless everything fits.
+//! - A key has the lease that it has in etcd, so clients go on renewing their leases here.
 
 mod access;
+mod accounts;
 mod arguments;
 mod bolt;
 mod compare;
+mod exact;
+mod expected;
+mod fields;
+mod fit;
 mod follow;
 mod grpc;
+mod job;
 mod live;
-mod report;
+mod pair;
+mod plain;
 mod saved;
+mod source;
 mod target;
+mod wal;
 
 use crate::cli::bytes::from_argument;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
-use crate::cli::terminal::{Progress, Terminal};
+use crate::cli::terminal::Terminal;
+use crate::machine::Rules;
 use crate::types::KeyRange;
+use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use crate::types::import::Step;
 pub(in crate::cli) use arguments::EtcdArguments;
-use compare::Differences;
+use exact::{Inexact, Store};
+use job::{Job, Summary};
 use live::Etcd;
-use report::{Summary, say};
-use target::Target;
+use saved::Saved;
 
 #[cfg(fuzzing)]
 pub(in crate::cli) use saved::fuzz as fuzz_snapshot;
+
+enum Source {
+    Live(Etcd),
+    File(Saved),
+}
 
 pub(in crate::cli) async fn run(
     global: &Global,
     arguments: EtcdArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let range = KeyRange::prefix(from_argument(arguments.prefix.clone()));
-    match arguments.from_etcd_snapshot {
-        Some(path) => saved::import(global, path, &range, terminal).await,
-        None => import_live(global, arguments, &range, terminal).await,
+    // The source first: a wrong one needs no cluster to be found out.
+    let source = match &arguments.from_etcd_snapshot {
+        _ if arguments.abandon => None,
+        Some(path) => Some(Source::File(source::open(path).await?)),
+        None => {
+            let mut etcd = Etcd::new(arguments.clone(), global.timeout)?;
+            etcd.revision().await?;
+            Some(Source::Live(etcd))
+        }
+    };
+    let mut job = Job {
+        global,
+        terminal,
+        client: global.client()?.connect().await?,
+        range: KeyRange::prefix(from_argument(arguments.prefix)),
+        follows: arguments.follow,
+        prunes: arguments.prune,
+        is_dry_run: arguments.dry_run,
+        summary: Summary::default(),
+        unfit: 0,
+    };
+    match source {
+        Some(source) => Box::pin(import(&mut job, source, arguments.exact)).await?,
+        None => {
+            job.send(&Step::Abandon).await?;
+            job.say("abandoned the import and deleted every key")?;
+        }
     }
-}
-
-async fn import_live(
-    global: &Global,
-    arguments: EtcdArguments,
-    range: &KeyRange,
-    terminal: &mut Terminal,
-) -> Result<(), CommandError> {
-    let follows = arguments.follow;
-    let mut etcd = Etcd::new(arguments, global.timeout)?;
-    let revision = etcd.revision().await?;
-    let client = global.client()?.connect().await?;
-    let mut target = Target::new(client.clone());
-
-    let mut summary = Summary { etcd_revision: revision, ..Summary::default() };
-    let copied = copy(&mut etcd, &mut target, range, revision).await;
-    summary.imported = target.written();
-    copied.map_err(|source| CommandError::Import {
-        written: summary.imported,
-        source: Box::new(source),
-    })?;
-    summary.leases = target.leases();
-    let accounts = access::copy(&mut etcd, &client).await?;
-    (summary.users, summary.roles) = (accounts.users, accounts.roles);
-    say(global, terminal, || {
-        let Summary { imported, leases, users, roles, .. } = summary;
-        format!(
-            "copied {imported} keys at revision {revision}, {leases} leases, {users} users and \
-             {roles} roles"
-        )
-    })?;
-    if let Some(hint) = accounts.hint {
-        terminal.warn(hint);
-    }
-
-    if follows {
-        say(global, terminal, || {
-            "copying changes; stop the programs that write to etcd, then interrupt this command \
-             (Ctrl-C) to finish"
-                .to_owned()
-        })?;
-        summary.etcd_revision = follow::follow(&mut etcd, &mut target, range, revision).await?;
-        summary.changes = target.written() - summary.imported;
-        say(global, terminal, || {
-            format!("copied {} changes up to revision {}", summary.changes, summary.etcd_revision)
-        })?;
-    }
-
-    let compared = compare::compare(&mut etcd, &mut target, range, summary.etcd_revision).await?;
-    if let Some(differences) = compared.differences {
-        return Err(different(differences));
-    }
-    say(global, terminal, || format!("compared {} keys: no difference", compared.pairs))?;
     if global.json() {
-        terminal.json(&summary)?;
+        job.terminal.json(&job.summary)?;
     }
-    Ok(terminal.flush()?)
+    Ok(job.terminal.flush()?)
 }
 
-fn different(differences: Differences) -> CommandError {
-    let Differences { keys, first } = differences;
-    CommandError::Etcd(format!(
-        "{keys} keys differ from etcd, starting with {first:?}; if no other client writes to \
-         either side, import again"
-    ))
-}
-
-/// Copies the pairs of one revision, page by page.
-async fn copy(
-    etcd: &mut Etcd,
-    target: &mut Target,
-    range: &KeyRange,
-    revision: u64,
-) -> Result<(), CommandError> {
-    let mut progress = Progress::start("keys copied", None);
-    let mut pages = live::Pages::new(range, revision);
-    while let Some(page) = pages.next(etcd).await? {
-        if let Some(total) = page.total {
-            progress.set_total(total);
-        }
-        for pair in page.pairs {
-            if target.has_lease(etcd, pair.lease).await? {
-                target.put(pair).await?;
+/// Imports exactly if that is possible.
+async fn import(job: &mut Job<'_>, source: Source, is_exact: bool) -> Result<(), CommandError> {
+    let (mut etcd, mut saved) = match source {
+        Source::Live(etcd) => (Some(etcd), None),
+        Source::File(saved) => (None, Some(saved)),
+    };
+    let Inexact { reason, is_old } = match Store::inspect(job).await? {
+        Err(inexact) => inexact,
+        Ok(store) => {
+            let mut reason = String::new();
+            if let Some(etcd) = &mut etcd {
+                saved = source::download(etcd).await?.map_err(|refusal| reason = refusal).ok();
             }
+            if let Some(database) = saved.take() {
+                match store.plan(job, &database).await? {
+                    Ok(plan) => {
+                        return Box::pin(exact::import(job, database, plan, etcd.as_mut())).await;
+                    }
+                    Err(refusal) => (reason, saved) = (refusal, Some(database)),
+                }
+            }
+            if store.mark.is_importing {
+                return Err(CommandError::Etcd(format!(
+                    "the interrupted import cannot be finished: {reason}; give its source, or run \
+                     'chainfire import --abandon'"
+                )));
+            }
+            Inexact { reason, is_old: false }
         }
-        target.renew_when_due().await?;
-        progress.set(target.written());
+    };
+    if is_exact {
+        return Err(CommandError::Etcd(format!("the import cannot be exact: {reason}")));
     }
-    target.flush().await?;
-    progress.set(target.written());
-    progress.finish();
-    Ok(())
+    job.terminal.warn(&format!(
+        "the import is not exact: {reason}. Keys get new revisions and versions, which breaks \
+         Kubernetes and the order of locks and elections"
+    ));
+    let rules = if is_old { Rules::of_format(COMMAND_FORMAT_FIRST) } else { Rules::DEFAULT };
+    match (&mut etcd, saved) {
+        (Some(etcd), _) => Box::pin(plain::import_live(job, etcd, rules)).await,
+        (None, Some(saved)) => Box::pin(plain::import_file(job, &saved, rules)).await,
+        (None, None) => unreachable!("a source is live or a file"),
+    }
 }

@@ -1,43 +1,44 @@
-//! A file of `etcdctl snapshot save`: etcd's database, and a checksum after it.
+//! What etcd's database holds.
 //!
 //! ```text
-//!   bucket "key"      revision (main u64 | "_" | sub u64 | "t" for a delete) -> the pair
-//!   bucket "lease"    id u64 -> the time that it was granted for
+//!   key         revision (main u64 | "_" | sub u64 | "t" for a delete) -> the pair
+//!   lease       id u64 -> the time that it was granted for
+//!   meta        consistent_index, finishedCompactRev, scheduledCompactRev
+//!   members     id in hex -> the member
+//!   auth        authEnabled, authRevision;  authUsers, authRoles: name -> the record
 //! ```
 //!
-//! The database has every revision that was not compacted. It is read twice: first to learn which
-//! revision of each key is the last one, and then for the pairs.
+//! The database has every revision that was not compacted. It is read once to learn which record of
+//! each key is the last one, which finds damage before anything is written, and then for the pairs.
+//! Memory grows with the number of keys, not with their size.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
-use std::path::PathBuf;
-use std::time::Duration;
+use std::io::{Read, Seek};
+use std::mem;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use bytes::Bytes;
 use prost::Message;
 use tokio::sync::mpsc;
 
+use super::accounts::Accounts;
 use super::bolt::{Bolt, BoltError};
-use super::report::{Summary, say};
-use super::target::Target;
+use super::fit;
+use super::pair::{self, KeyDigest, PairDigest};
 use crate::cli::failure::CommandError;
-use crate::cli::global::Global;
-use crate::cli::terminal::{Progress, Terminal};
+use crate::cli::terminal::Progress;
 use crate::etcd::wire::mvccpb::KeyValue;
-use crate::sha256::Sha256;
-use crate::storage::snapshot::format::MAGIC;
-use crate::types::KeyRange;
-
-/// Bytes of the checksum at the end of a snapshot. Its database has whole blocks of 512.
-const CHECKSUM_BYTES: u64 = 32;
-const BLOCK_BYTES: u64 = 512;
+use crate::types::LeaseId;
+use crate::types::import::{KeyChange, SOURCE_MEMBERS_MAX};
 
 /// Length of a revision without the tombstone mark.
 const REVISION_BYTES: usize = 17;
-
-/// Pairs read ahead of the writes.
-const PAIRS_AHEAD: usize = 1_024;
+/// The reader hands over records when it has so many bytes, or so many records.
+const HANDED_BYTES: usize = 1 << 20;
+const HANDED_RECORDS: usize = 1_024;
+/// Lots of records that are read ahead of the writes.
+const LOTS_AHEAD: usize = 4;
 
 /// `leasepb.Lease`.
 #[derive(Clone, PartialEq, Message)]
@@ -48,212 +49,265 @@ struct Lease {
     ttl: i64,
 }
 
-/// What a file has.
-#[derive(Debug, PartialEq)]
-enum Found {
-    Lease { id: i64, ttl: Duration },
-    Pair(KeyValue),
+/// A database that was read once.
+pub(super) struct Saved {
+    /// For messages.
+    pub(super) path: PathBuf,
+    /// One reader at a time: they share its position.
+    pub(super) file: Arc<File>,
+    pub(super) contents: Contents,
 }
 
-/// Why a file is not read to its end.
-enum Stop {
-    Unreadable(BoltError),
-    /// Nobody wants more of it.
-    Unwanted,
+/// Everything but the pairs themselves.
+#[derive(Default)]
+pub(super) struct Contents {
+    /// etcd's current revision.
+    pub(super) revision: u64,
+    /// The index of the last entry of etcd's log that the database has.
+    pub(super) applied_index: u64,
+    pub(super) members: Vec<u64>,
+    /// The TTL in seconds.
+    pub(super) leases: BTreeMap<LeaseId, i64>,
+    pub(super) accounts: Accounts,
+    /// The keys that exist, each with the number of its last record.
+    pub(super) keys: HashMap<KeyDigest, (u32, PairDigest)>,
+    /// The numbers of the deletes at `revision`.
+    pub(super) last_deletes: Vec<u32>,
+    /// Whether an exact import would refuse any record, also one that is not the last of its key.
+    pub(super) has_unfit: bool,
 }
+
+/// A set of records of the bucket `key`, by their numbers.
+#[derive(Clone, Default)]
+pub(super) struct Selection(Vec<u64>);
+
+/// The records of a selection in revision order, read on another thread.
+pub(super) struct Records {
+    lots: mpsc::Receiver<Result<Vec<KeyChange>, CommandError>>,
+    lot: std::vec::IntoIter<KeyChange>,
+    is_complete: bool,
+}
+
+/// Why a walk ends early; none = nobody wants more.
+struct Stop(Option<BoltError>);
 
 impl From<BoltError> for Stop {
     fn from(error: BoltError) -> Self {
-        Self::Unreadable(error)
+        Self(Some(error))
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
-pub(super) async fn import(
-    global: &Global,
-    path: PathBuf,
-    range: &KeyRange,
-    terminal: &mut Terminal,
-) -> Result<(), CommandError> {
-    let failed = |source| CommandError::File { path: path.clone(), source };
-    let mut file = File::open(&path).map_err(failed)?;
-    if let Some(reason) = objection(&mut file).map_err(failed)? {
-        return Err(CommandError::Etcd(format!("{} {reason}", path.display())));
+impl Saved {
+    pub(super) fn read(path: PathBuf, file: File) -> Result<Self, CommandError> {
+        let contents = Contents::read(&file).map_err(|error| unreadable(&path, &error))?;
+        Ok(Self { path, file: Arc::new(file), contents })
     }
-    let client = global.client()?.connect().await?;
-    let (sender, mut found) = mpsc::channel(PAIRS_AHEAD);
-    let wanted = range.clone();
-    let reader = tokio::task::spawn_blocking(move || {
-        read(file, &wanted, |found| sender.blocking_send(found).is_ok())
-    });
 
-    let mut target = Target::new(client);
-    let mut progress = Progress::start("keys imported", None);
-    let mut summary = Summary::default();
-    while let Some(found) = found.recv().await {
-        match found {
-            Found::Lease { id, ttl } => target.grant(id, Some(ttl)).await?,
-            Found::Pair(pair) => {
-                let revision = pair.mod_revision.unsigned_abs();
-                summary.etcd_revision = summary.etcd_revision.max(revision);
-                target.put(pair).await?;
-            }
+    /// Selects the last record of every key that exists.
+    pub(super) fn pairs(&self) -> Selection {
+        let mut selection = Selection::default();
+        self.contents.keys.values().for_each(|(number, _)| selection.set(*number, true));
+        selection
+    }
+
+    /// Returns the revision of the first selected record.
+    pub(super) async fn first_revision(&self, of: &Selection) -> Result<Option<u64>, CommandError> {
+        let (file, selection) = (Arc::clone(&self.file), of.clone());
+        let found = crate::runtime::blocking(move || {
+            let mut first = None;
+            visit_selected(file, &selection, |record| first.replace(record.mod_revision).is_some())
+                .map(|()| first)
+        });
+        found.await.map_err(|error| unreadable(&self.path, &error))
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
+    pub(super) fn records(&self, selection: Selection) -> Records {
+        let (sender, lots) = mpsc::channel(LOTS_AHEAD);
+        let (path, file) = (self.path.clone(), Arc::clone(&self.file));
+        tokio::task::spawn_blocking(move || {
+            let (mut lot, mut bytes) = (Vec::new(), 0);
+            let read = visit_selected(file, &selection, |record| {
+                bytes += record.key.len() + record.value.len();
+                lot.push(record);
+                if bytes < HANDED_BYTES && lot.len() < HANDED_RECORDS {
+                    return true;
+                }
+                bytes = 0;
+                sender.blocking_send(Ok(mem::take(&mut lot))).is_ok()
+            });
+            // An empty lot marks the end. Nobody may be listening any more.
+            let _ = sender.blocking_send(read.map(|()| lot).map_err(|it| unreadable(&path, &it)));
+            let _ = sender.blocking_send(Ok(Vec::new()));
+        });
+        Records { lots, lot: Vec::new().into_iter(), is_complete: false }
+    }
+}
+
+impl Records {
+    pub(super) async fn next(&mut self) -> Result<Option<KeyChange>, CommandError> {
+        if self.lot.len() == 0 && !self.is_complete {
+            let failed = || CommandError::Etcd("the reader of the database failed".to_owned());
+            self.lot = self.lots.recv().await.ok_or_else(failed)??.into_iter();
+            self.is_complete = self.lot.len() == 0;
         }
-        target.renew_when_due().await?;
-        progress.set(target.written());
+        Ok(self.lot.next())
     }
-    // The channel also closes when the reader fails or panics.
-    if let Err(Stop::Unreadable(error)) = reader.await.map_err(|error| failed(error.into()))? {
-        return Err(CommandError::Etcd(format!("{}: {error}", path.display())));
-    }
-    target.flush().await?;
-    progress.set(target.written());
-    progress.finish();
-    (summary.imported, summary.leases) = (target.written(), target.leases());
-    say(global, terminal, || {
-        let Summary { imported, leases, etcd_revision, .. } = summary;
-        format!("imported {imported} keys up to revision {etcd_revision}, and {leases} leases")
-    })?;
-    if global.json() {
-        terminal.json(&summary)?;
-    }
-    Ok(terminal.flush()?)
 }
 
-/// Returns why a file cannot be imported, judging by its type, length and checksum. A copy of the
-/// database has no checksum.
-fn objection(file: &mut File) -> io::Result<Option<&'static str>> {
-    let mut magic = Vec::new();
-    (&mut *file).take(MAGIC.len() as u64).read_to_end(&mut magic)?;
-    if magic == MAGIC {
-        return Ok(Some(
-            "was saved from Chainfire, not from etcd; use 'chainfire snapshot restore'",
-        ));
+impl Selection {
+    pub(super) fn set(&mut self, number: u32, is_selected: bool) {
+        let (word, bit) = (number as usize / 64, number % 64);
+        self.0.resize(self.0.len().max(word + 1), 0);
+        self.0[word] = self.0[word] & !(1 << bit) | u64::from(is_selected) << bit;
     }
-    let bytes = file.seek(SeekFrom::End(0))?;
-    file.seek(SeekFrom::Start(0))?;
-    match bytes % BLOCK_BYTES {
-        0 => return Ok(None),
-        CHECKSUM_BYTES => {}
-        _ => return Ok(Some("is not an etcd database, or is truncated; save it again")),
+
+    pub(super) fn count(&self) -> u64 {
+        self.0.iter().map(|word| u64::from(word.count_ones())).sum()
     }
-    let mut hash = Sha256::new();
-    io::copy(&mut (&mut *file).take(bytes - CHECKSUM_BYTES), &mut HashWriter(&mut hash))?;
-    let mut known = [0; CHECKSUM_BYTES as usize];
-    file.read_exact(&mut known)?;
-    Ok((hash.finish() != known).then_some("is damaged: its checksum is wrong; save it again"))
+
+    fn has(&self, number: usize) -> bool {
+        self.0.get(number / 64).is_some_and(|word| word >> (number % 64) & 1 == 1)
+    }
 }
 
-struct HashWriter<'a>(&'a mut Sha256);
-
-impl io::Write for HashWriter<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.update(bytes);
-        Ok(bytes.len())
+impl Contents {
+    fn read(file: impl Read + Seek) -> Result<Self, BoltError> {
+        let mut database = Bolt::open(file)?;
+        let mut contents = Self { revision: 1, ..Self::default() };
+        database.visit(b"lease", |_, value| {
+            let Lease { id, ttl } = Lease::decode(value).map_err(malformed)?;
+            contents.leases.insert(id, ttl);
+            Ok::<_, BoltError>(())
+        })?;
+        contents.read_keys(&mut database)?;
+        database.visit(b"meta", |name, value| {
+            let number = value.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
+            match name {
+                b"consistent_index" => contents.applied_index = number,
+                // Compaction may have removed the deletes of the last revisions.
+                b"finishedCompactRev" | b"scheduledCompactRev" if number > contents.revision => {
+                    contents.revision = number;
+                    contents.last_deletes.clear();
+                }
+                _ => {}
+            }
+            Ok::<_, BoltError>(())
+        })?;
+        database.visit_if_there(b"members", |id, _| {
+            let id = str::from_utf8(id).ok().and_then(|id| u64::from_str_radix(id, 16).ok());
+            contents.members.extend(id.filter(|_| contents.members.len() < SOURCE_MEMBERS_MAX));
+            Ok(())
+        })?;
+        contents.accounts = Accounts::read(&mut database)?;
+        Ok(contents)
     }
 
-    fn flush(&mut self) -> io::Result<()> {
+    fn read_keys(&mut self, database: &mut Bolt<impl Read + Seek>) -> Result<(), BoltError> {
+        let mut progress = Progress::start("revisions read", None);
+        let (mut before, mut number) = (Vec::new(), 0_u32);
+        database.visit(b"key", |revision, value| {
+            if revision <= &before[..] {
+                return Err(BoltError::Damaged("its revisions are out of order"));
+            }
+            revision.clone_into(&mut before);
+            let record = decode(revision, value)?;
+            if record.mod_revision > self.revision {
+                self.revision = record.mod_revision;
+                self.last_deletes.clear();
+            }
+            let key = pair::key_digest(&record.key);
+            let fits = fit::exact_pair(&record, &self.leases).is_ok();
+            if record.version == 0 {
+                self.keys.remove(&key);
+                self.last_deletes.extend(fits.then_some(number));
+            } else {
+                self.keys.insert(key, (number, pair::pair_digest(&record, true)));
+                self.has_unfit |= !fits;
+            }
+            number = number.checked_add(1).ok_or(BoltError::Damaged("it has too many records"))?;
+            if number.is_multiple_of(1_024) {
+                progress.set(number.into());
+            }
+            Ok(())
+        })?;
+        progress.set(number.into());
+        progress.finish();
         Ok(())
     }
 }
 
-/// Reads the leases, and then the last pair of each key of a range. `take` returns whether it wants
-/// more.
-fn read(
+/// Visits the selected records while `take` returns true.
+fn visit_selected(
     file: impl Read + Seek,
-    range: &KeyRange,
-    mut take: impl FnMut(Found) -> bool,
-) -> Result<(), Stop> {
-    let damaged = |_| Stop::Unreadable(BoltError::Damaged("a record is malformed"));
-    let mut database = Bolt::open(file)?;
-    // First, so that damage is found before anything is written.
-    let mut last: HashMap<Bytes, Vec<u8>> = HashMap::new();
-    let mut before = Vec::new();
-    database.visit(b"key", |revision, value| {
-        if revision <= &before[..] {
-            return Err(BoltError::Damaged("its revisions are out of order").into());
-        }
-        revision.clone_into(&mut before);
-        let KeyValue { key, .. } = KeyValue::decode(value).map_err(damaged)?;
-        if is_tombstone(revision)? {
-            last.remove(&key);
-        } else if range.contains(&key) {
-            last.insert(key, revision.to_vec());
-        }
-        Ok::<_, Stop>(())
-    })?;
-    database.visit(b"lease", |_, value| {
-        let Lease { id, ttl } = Lease::decode(value).map_err(damaged)?;
-        let ttl = Duration::from_secs(ttl.unsigned_abs());
-        if take(Found::Lease { id, ttl }) { Ok(()) } else { Err(Stop::Unwanted) }
-    })?;
-    database.visit(b"key", |revision, value| {
-        let pair = KeyValue::decode(value).map_err(damaged)?;
-        let is_last = last.get(&pair.key).is_some_and(|last| last == revision);
-        if !is_last || take(Found::Pair(pair)) { Ok(()) } else { Err(Stop::Unwanted) }
-    })
+    selection: &Selection,
+    mut take: impl FnMut(KeyChange) -> bool,
+) -> Result<(), BoltError> {
+    let mut number = 0;
+    let visited = Bolt::open(file)?.visit(b"key", |revision, value| {
+        number += 1;
+        let goes_on = !selection.has(number - 1) || take(decode(revision, value)?);
+        if goes_on { Ok(()) } else { Err(Stop(None)) }
+    });
+    visited.or_else(|Stop(error)| error.map_or(Ok(()), Err))
 }
 
-/// Returns whether a revision is marked as a delete. The last byte alone does not decide this: it
-/// may belong to the sub-revision.
-fn is_tombstone(revision: &[u8]) -> Result<bool, BoltError> {
+/// Decodes a record of the bucket `key`. The last byte of its revision alone does not mark a
+/// delete: it may belong to the sub-revision.
+fn decode(revision: &[u8], value: &[u8]) -> Result<KeyChange, BoltError> {
+    let pair = pair::of_etcd(KeyValue::decode(value).map_err(malformed)?);
+    let main = revision.first_chunk().map_or(0, |main| u64::from_be_bytes(*main));
+    let is_possible = pair.version > 0 && (1..=main).contains(&pair.create_revision);
     match revision.get(REVISION_BYTES..) {
-        Some([]) => Ok(false),
-        Some([b't']) => Ok(true),
+        Some([]) if pair.mod_revision == main && is_possible => Ok(pair),
+        Some([]) => Err(BoltError::Damaged("a pair does not match its revision")),
+        Some([b't']) => Ok(KeyChange { key: pair.key, mod_revision: main, ..KeyChange::default() }),
         _ => Err(BoltError::Damaged("a revision is malformed")),
     }
+}
+
+fn malformed(_: prost::DecodeError) -> BoltError {
+    BoltError::Damaged("a record is malformed")
+}
+
+fn unreadable(path: &Path, error: &BoltError) -> CommandError {
+    CommandError::Etcd(format!("{}: {error}", path.display()))
 }
 
 /// Reads bytes that may be a snapshot.
 #[cfg(fuzzing)]
 pub(in crate::cli) fn fuzz(bytes: &[u8]) {
-    let _ = read(io::Cursor::new(bytes), &KeyRange::all(), |_| true);
+    let _ = Contents::read(std::io::Cursor::new(bytes));
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::Cursor;
+
     use super::*;
 
     /// Made by etcd 3.4: see `tests/data/README.md`.
     const SNAPSHOT: &[u8] = include_bytes!("../../../../tests/data/etcd.snapshot");
 
-    fn found(range: &KeyRange) -> Vec<Found> {
-        let mut all = Vec::new();
-        let read = read(io::Cursor::new(SNAPSHOT), range, |found| {
-            all.push(found);
-            true
-        });
-        assert!(read.is_ok());
-        all
-    }
-
     #[test]
     fn a_snapshot_has_the_last_pair_of_each_key() {
-        let mut all = found(&KeyRange::all()).into_iter();
-        let Some(Found::Lease { id: 4_660, ttl }) = all.next() else { panic!("a lease") };
-        assert_eq!(ttl, Duration::from_secs(3_600));
-        let pairs = all.map(|found| match found {
-            Found::Pair(KeyValue { key, value, lease, .. }) => (key, value.len(), lease),
-            found @ Found::Lease { .. } => panic!("{found:?}"),
-        });
-        let mut pairs: Vec<_> = pairs.collect();
-        pairs.sort();
-        // 300 keys, so that there are branches, and a value longer than a page.
-        assert_eq!(pairs.len(), 303);
-        for pair in [("changed", 3, 0), ("large", 20_000, 0), ("leased", 5, 4_660)] {
-            let pair = (Bytes::from(pair.0), pair.1, pair.2);
-            assert!(pairs.contains(&pair), "{pair:?}");
-        }
-        assert_eq!(found(&KeyRange::single("large")).len(), 2, "the lease too");
+        let contents = Contents::read(Cursor::new(SNAPSHOT)).unwrap();
+        assert_eq!((contents.revision, contents.keys.len()), (307, 303));
+        assert_eq!(contents.leases, [(4_660, 3_600)].into());
+        assert!(contents.keys.contains_key(&pair::key_digest(b"changed")));
+        assert!(!contents.keys.contains_key(&pair::key_digest(b"deleted")));
     }
 
     #[test]
     fn a_damaged_snapshot_is_read_to_an_end() {
-        for at in (0..SNAPSHOT.len()).step_by(7) {
+        let mut refused = 0;
+        for at in (0..SNAPSHOT.len()).step_by(61) {
             let mut bytes = SNAPSHOT.to_vec();
             bytes[at] ^= 0x41;
-            let _ = read(io::Cursor::new(&bytes), &KeyRange::all(), |_| true);
-            let _ = read(io::Cursor::new(&SNAPSHOT[..at]), &KeyRange::all(), |_| true);
+            refused += usize::from(Contents::read(Cursor::new(&bytes)).is_err());
+            let cut = Contents::read(Cursor::new(&SNAPSHOT[..at]));
+            assert!(cut.map_or(true, |contents| contents.keys.len() == 303), "cut at {at}");
         }
+        assert!(refused > 0);
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::live::Etcd;
 use crate::cli::failure::CommandError;
 use crate::client::{Client, Error, Failure, Step, Txn};
-use crate::etcd::wire::mvccpb::KeyValue;
+use crate::types::import::KeyChange;
 use crate::types::limits::{LEASES_RENEWED_AT_ONCE_MAX, TXN_OPERATIONS_MAX};
 use crate::types::{OperationError, PutRequest, TxnOperation};
 
@@ -117,8 +117,8 @@ impl Target {
 
     /// Writes a pair, sooner or later. No two pairs with one key may be written before
     /// [`flush`](Self::flush).
-    pub(super) async fn put(&mut self, pair: KeyValue) -> Result<(), Error> {
-        let KeyValue { key, value, lease, .. } = pair;
+    pub(super) async fn put(&mut self, pair: KeyChange) -> Result<(), Error> {
+        let KeyChange { key, value, lease, .. } = pair;
         let bytes = key.len() + value.len();
         let put = TxnOperation::Put(PutRequest { key, value, lease, ..PutRequest::default() });
         self.add(put, bytes).await
@@ -157,6 +157,15 @@ impl Target {
             self.written += written?;
         }
         Ok(())
+    }
+
+    /// Waits for the writes in flight, whatever becomes of them. Returns how many changes were
+    /// written in all.
+    pub(super) async fn settle(&mut self) -> u64 {
+        while let Some(written) = self.in_flight.next().await {
+            self.written += written.unwrap_or(0);
+        }
+        self.written
     }
 
     /// Waits until everything is written.

@@ -177,9 +177,11 @@ impl LeaseTable {
         due.take(limit).map(|(deadline_ms, id)| (*id, *deadline_ms)).collect()
     }
 
-    /// Every lease's name after `after`, ascending, up to `limit`.
+    /// Every lease's name after `after`, ascending, up to `limit`. 0 = from the first, which may be
+    /// negative.
     pub(crate) fn ids(&self, after: LeaseId, limit: usize) -> Vec<LeaseId> {
-        self.names.range((Bound::Excluded(after), Bound::Unbounded)).copied().take(limit).collect()
+        let from = if after == 0 { Bound::Unbounded } else { Bound::Excluded(after) };
+        self.names.range((from, Bound::Unbounded)).copied().take(limit).collect()
     }
 }
 

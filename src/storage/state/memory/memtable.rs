@@ -105,6 +105,8 @@ pub(crate) struct Contents {
     leased_keys: BTreeMap<Vec<u8>, bool>,
     node_registry: Option<Arc<NodeRegistry>>,
     changes: usize,
+    /// The main revision of the last compaction among the changes; 0 = there is none.
+    compacted: u64,
 }
 
 impl Generation {
@@ -130,13 +132,16 @@ impl Generation {
 impl Contents {
     /// Adds a change; returns the memory it takes, in bytes.
     ///
-    /// `SetRevision`, `Compact`, what is refused as forgotten and how far staged deletes are is not kept here: it
+    /// `SetRevision`, what is refused as forgotten and how far staged deletes are is not kept here: it
     /// belongs to the head of the state.
     pub(crate) fn push(&mut self, change: Change) -> usize {
         self.changes += 1;
         match change {
+            Change::Compact(revision) => {
+                self.compacted = revision;
+                0
+            }
             Change::SetRevision(_)
-            | Change::Compact(_)
             | Change::RefuseBegun { .. }
             | Change::RefuseDated { .. }
             | Change::StageDelete(_)
@@ -305,6 +310,11 @@ impl Contents {
     /// What the cluster remembers of its nodes, if that was set.
     pub(crate) fn node_registry(&self) -> Option<&NodeRegistry> {
         self.node_registry.as_deref()
+    }
+
+    /// The main revision of the last compaction that was pushed; 0 = there was none.
+    pub(crate) fn compacted(&self) -> u64 {
+        self.compacted
     }
 
     /// How many changes were pushed.

@@ -213,7 +213,7 @@ impl<'a> TableWriter<'a> {
         // By place: where each version is in its key's chain.
         let mut links = vec![Link::default(); records.len()];
         for (key, places) in contents.places() {
-            self.write_key(key, places, records, &mut links)?;
+            self.write_key(key, places, contents, &mut links)?;
         }
         let mut bytes = std::mem::take(&mut self.buffer);
         for (record, link) in records.iter().zip(&links) {
@@ -231,14 +231,15 @@ impl<'a> TableWriter<'a> {
         Ok(())
     }
 
-    /// Links the versions of a key, whose `places` in `records` ascend, and writes the newest.
+    /// Links the versions of a key, whose `places` in `contents` ascend, and writes the newest.
     fn write_key(
         &mut self,
         key: &[u8],
         places: impl Iterator<Item = usize>,
-        records: &[MemoryRecord],
+        contents: &Contents,
         links: &mut [Link],
     ) -> Result<(), StorageError> {
+        let records = contents.records();
         let keys = self.tables.table(Table::Keys);
         let stored = keys.peek_linked(&self.txn, key)?;
         let slot = stored.map_or(Slot::ByKey, |(link, _)| Slot::Over(link));
@@ -250,7 +251,10 @@ impl<'a> TableWriter<'a> {
                 None => stored,
                 Some(newest) => Some(key_record(&records[newest], &links[newest])),
             };
-            if previous.is_none() && record.version.live.is_none_or(|live| live.version > 1) {
+            // An import brings versions without those before them, and compacts in the same command.
+            let needs_previous = record.version.revision.main > contents.compacted()
+                && record.version.live.is_none_or(|live| live.version > 1);
+            if previous.is_none() && needs_previous {
                 let reason = "the version before a change is missing".to_owned();
                 return Err(self.tables.broken(Table::Keys, reason));
             }

@@ -1,0 +1,184 @@
+//! Copies etcd's changes with their revisions, and checks the changed keys as it goes. So little is
+//! left to do once the writers have stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use tokio::time::{MissedTickBehavior, interval};
+use tonic::{Code, Status};
+
+use super::super::compare::different;
+use super::super::follow::{create, revision};
+use super::super::job::Job;
+use super::super::live::{Etcd, Watch, may_pass};
+use super::super::pair::{of_etcd, of_ours};
+use super::writer::Writer;
+use crate::cli::failure::CommandError;
+use crate::etcd::wire::etcdserverpb::{
+    RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse, WatchResponse, request_op,
+    response_op,
+};
+use crate::types::KeyRange;
+use crate::types::import::KeyChange;
+
+/// How often the changed keys are checked.
+const TICK: Duration = Duration::from_millis(250);
+/// After how many ticks the leases are listed anew.
+const TICKS_BETWEEN_LISTS: u64 = 20;
+/// Keys that one request checks.
+const CHECKED_AT_ONCE: usize = 32;
+
+/// See the module.
+pub(super) struct Follower<'a> {
+    etcd: &'a mut Etcd,
+    writer: &'a mut Writer,
+    watch: Watch,
+    /// The last revision that was pushed to the writer.
+    copied: u64,
+    unchecked: BTreeSet<Bytes>,
+}
+
+impl<'a> Follower<'a> {
+    pub(super) async fn new(
+        etcd: &'a mut Etcd,
+        writer: &'a mut Writer,
+    ) -> Result<Self, CommandError> {
+        let copied = writer.next.main;
+        writer.has_gaps = false;
+        let watch = etcd.watch(&create(&KeyRange::all(), copied)).await?;
+        Ok(Self { etcd, writer, watch, copied, unchecked: BTreeSet::new() })
+    }
+
+    /// Copies until `stop` ends, and then up to the revision that etcd has at that moment.
+    pub(super) async fn run(
+        &mut self,
+        job: &mut Job<'_>,
+        stop: impl Future<Output = Result<(), CommandError>>,
+    ) -> Result<(), CommandError> {
+        let (mut stop, mut goal) = (pin!(stop), None);
+        let (mut ticks, mut count) = (interval(TICK), 0_u64);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // Every revision of etcd has an event.
+        while goal.is_none_or(|goal| self.copied < goal) {
+            tokio::select! {
+                biased;
+                stopped = &mut stop, if goal.is_none() => {
+                    stopped?;
+                    goal = Some(self.etcd.revision().await?);
+                }
+                _ = ticks.tick() => {
+                    self.check(job).await?;
+                    count += 1;
+                    if count.is_multiple_of(TICKS_BETWEEN_LISTS) {
+                        self.copy_leases(job).await?;
+                    }
+                    ticks.reset();
+                }
+                response = self.watch.responses.message() => self.take(job, response).await?,
+                () = ready(()), if self.writer.has_unwritten() => self.writer.flush(job).await?,
+            }
+        }
+        self.check(job).await?;
+        job.summary.etcd_revision = self.copied;
+        self.copy_leases(job).await
+    }
+
+    async fn take(
+        &mut self,
+        job: &mut Job<'_>,
+        response: Result<Option<WatchResponse>, Status>,
+    ) -> Result<(), CommandError> {
+        let response = match response {
+            Ok(Some(response)) => response,
+            Err(status) if !may_pass(&status) && status.code() != Code::Cancelled => {
+                return Err(status.into());
+            }
+            // A watch ends with the member that it was on.
+            Ok(None) | Err(_) => {
+                self.watch = self.etcd.watch(&create(&KeyRange::all(), self.copied)).await?;
+                return Ok(());
+            }
+        };
+        revision(&response)?;
+        for change in response.events.into_iter().filter_map(|event| event.kv).map(of_etcd) {
+            if change.lease != 0 && !self.writer.leases.contains_key(&change.lease) {
+                // If it has ended, a later event deletes its keys.
+                let ttl = self.etcd.granted_ttl(change.lease).await?.unwrap_or(0);
+                self.writer.grant(job, &[(change.lease, ttl)].into()).await?;
+            }
+            super::super::fit::exact_pair(&change, &self.writer.leases)
+                .map_err(CommandError::Etcd)?;
+            self.copied = change.mod_revision;
+            self.unchecked.insert(change.key.clone());
+            self.writer.push(job, change).await?;
+        }
+        Ok(())
+    }
+
+    /// Grants the leases that have no keys, and removes those that have ended.
+    async fn copy_leases(&mut self, job: &mut Job<'_>) -> Result<(), CommandError> {
+        let listed: BTreeSet<_> = self.etcd.lease_ids().await?.into_iter().collect();
+        let mut granted = BTreeMap::new();
+        for id in listed.iter().filter(|id| !self.writer.leases.contains_key(id)) {
+            granted.extend(self.etcd.granted_ttl(*id).await?.map(|ttl| (*id, ttl)));
+        }
+        self.writer.grant(job, &granted).await?;
+        let known = self.writer.leases.keys().copied();
+        let ended: Vec<_> = known.filter(|id| !listed.contains(id)).collect();
+        self.writer.remove(job, &ended).await
+    }
+
+    /// Compares the changed keys. If etcd has compacted their revision, the next check does.
+    async fn check(&mut self, job: &mut Job<'_>) -> Result<(), CommandError> {
+        self.writer.flush(job).await?;
+        while !self.unchecked.is_empty() {
+            let keys: Vec<_> = self.unchecked.iter().take(CHECKED_AT_ONCE).cloned().collect();
+            let theirs = match self.read(&keys).await {
+                Err(status) if status.code() == Code::OutOfRange => return Ok(()),
+                theirs => theirs?,
+            };
+            let ours = keys.iter().map(|key| job.client.get(key.clone()).into_future());
+            for (key, ours) in keys.iter().zip(try_join_all(ours).await?) {
+                if ours.map(of_ours).as_ref() != theirs.iter().find(|pair| pair.key == key) {
+                    return Err(different(1, key));
+                }
+                self.unchecked.remove(key);
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&mut self, keys: &[Bytes]) -> Result<Vec<KeyChange>, Status> {
+        let revision = self.copied.cast_signed();
+        let reads = keys.iter().cloned().map(|key| {
+            let range = RangeRequest { key, revision, ..RangeRequest::default() };
+            RequestOp { request: Some(request_op::Request::RequestRange(range)) }
+        });
+        let request = TxnRequest { success: reads.collect(), ..TxnRequest::default() };
+        let response: TxnResponse = self.etcd.ask("etcdserverpb.KV/Txn", &request).await?;
+        let pairs = response.responses.into_iter().flat_map(|read| match read.response {
+            Some(response_op::Response::ResponseRange(range)) => range.kvs,
+            _ => Vec::new(),
+        });
+        Ok(pairs.map(of_etcd).collect())
+    }
+
+    /// Ends the check by counting the keys on both sides, and returns their number.
+    pub(super) async fn count(self, job: &Job<'_>) -> Result<u64, CommandError> {
+        let (KeyRange { key, range_end }, revision) = (KeyRange::all(), self.copied.cast_signed());
+        let request =
+            RangeRequest { key, range_end, revision, count_only: true, ..RangeRequest::default() };
+        let ours = job.client.range(KeyRange::all()).count_only().into_future();
+        let theirs = self.etcd.ask::<RangeResponse>("etcdserverpb.KV/Range", &request);
+        let (ours, theirs) = tokio::join!(ours, theirs);
+        let (ours, theirs) = (ours?.count, theirs?.count.unsigned_abs());
+        if ours == theirs {
+            return Ok(ours);
+        }
+        Err(CommandError::Etcd(format!("it has {theirs} keys, and this store has {ours}")))
+    }
+}

@@ -1,0 +1,165 @@
+//! An exact import: every pair keeps its revisions, version and lease, and every user its password.
+//!
+//! ```text
+//!   check -> begin -> leases -> pairs -> deleted keys -> users -> compare -> changes -> finish
+//! ```
+//!
+//! The store serves nobody else from `begin` to `finish`, so an import that fails anywhere leaves
+//! nothing that looks complete. The next run plans from what the store holds.
+
+mod follow;
+mod plan;
+mod writer;
+
+use std::future::ready;
+use std::mem;
+
+use super::accounts::Accounts;
+use super::compare::Comparison;
+use super::expected::Expected;
+use super::follow::asked_to_finish;
+use super::job::{Job, Summary};
+use super::live::Etcd;
+use super::pair::key_digest;
+use super::saved::Saved;
+use super::{access, fit, source};
+use crate::cli::failure::CommandError;
+use crate::cli::signals::Signals;
+use crate::cli::terminal::Progress;
+use crate::machine::Rules;
+use crate::types::KeyRange;
+use crate::types::import::KeyChange;
+use follow::Follower;
+pub(super) use plan::{Inexact, Plan, Store};
+use writer::Writer;
+
+/// Imports a database. With `etcd`, it is a snapshot of that running cluster.
+pub(super) async fn import(
+    job: &mut Job<'_>,
+    saved: Saved,
+    plan: Plan,
+    etcd: Option<&mut Etcd>,
+) -> Result<(), CommandError> {
+    let contents = &saved.contents;
+    (job.summary.exact, job.summary.etcd_revision) = (true, contents.revision);
+    if contents.has_unfit {
+        let mut records = saved.records(saved.pairs());
+        while let Some(pair) = records.next().await? {
+            job.list_unfit(fit::exact_pair(&pair, &contents.leases).err())?;
+        }
+    }
+    job.list_unfit(fit::leases(&contents.leases, Rules::DEFAULT))?;
+    let are_wanted = access::are_wanted(job, &contents.accounts).await?;
+    let accounts = are_wanted.then(|| contents.accounts.clone());
+    let mut planned =
+        Summary { imported: plan.pairs, leases: contents.leases.len() as u64, ..job.summary };
+    if let Some(accounts) = &accounts {
+        job.list_unfit(fit::accounts(accounts, Rules::DEFAULT))?;
+        (planned.users, planned.roles) = (accounts.users.len() as u64, accounts.roles.len() as u64);
+    }
+    if !job.end_check(planned)? {
+        return Ok(());
+    }
+    let writer = Writer::begin(job, plan.next, contents.members.clone()).await?;
+    let written = Box::pin(write(job, writer, (saved, plan), accounts, etcd)).await;
+    let pairs = written.map_err(|error| job.stopped(error))?;
+    job.say(&format!("compared {pairs} keys: no difference"))
+}
+
+/// Does everything after `begin`. Returns how many pairs were compared.
+async fn write(
+    job: &mut Job<'_>,
+    mut writer: Writer,
+    (mut saved, plan): (Saved, Plan),
+    accounts: Option<Accounts>,
+    etcd: Option<&mut Etcd>,
+) -> Result<u64, CommandError> {
+    load(job, &mut writer, &saved, plan).await?;
+    drop(mem::take(&mut saved.contents));
+    if let Some(accounts) = &accounts {
+        access::copy(job, accounts).await?;
+    }
+    let Some(etcd) = etcd else {
+        let expected = Expected::read(&saved, &job.range, true).await?;
+        let pairs = Comparison::new(job, None).with_file(job, expected).await?;
+        writer.finish(job).await?;
+        return job.say_copied(false).map(|()| pairs);
+    };
+    drop(saved);
+    let pairs = Comparison::new(job, None).with_live(job, etcd).await?;
+    if !job.follows {
+        writer.finish(job).await?;
+        return job.say_copied(true).map(|()| pairs);
+    }
+    let signals = Signals::listen()?;
+    job.say_copied(true)?;
+    let mut follower = Follower::new(etcd, &mut writer).await?;
+    // The writers stop only once the backlog is gone.
+    follower.run(job, ready(Ok(()))).await?;
+    job.say_following()?;
+    follower.run(job, asked_to_finish(signals)).await?;
+    let pairs = follower.count(job).await?;
+    if let Some(accounts) = &accounts {
+        refresh_accounts(job, etcd, accounts).await?;
+    }
+    writer.finish(job).await?;
+    job.say_followed().map(|()| pairs)
+}
+
+/// Makes keys and leases what they are in the database.
+async fn load(
+    job: &mut Job<'_>,
+    writer: &mut Writer,
+    saved: &Saved,
+    plan: Plan,
+) -> Result<(), CommandError> {
+    let contents = &saved.contents;
+    writer.grant(job, &contents.leases).await?;
+    let mut progress = Progress::start("keys imported", Some(plan.pairs));
+    let mut records = saved.records(plan.records);
+    while let Some(record) = records.next().await? {
+        let before = job.summary.imported;
+        writer.push(job, record).await?;
+        if job.summary.imported > before {
+            progress.set(job.summary.imported);
+        }
+    }
+    writer.advance(job, contents.revision).await?;
+    progress.set(job.summary.imported);
+    progress.finish();
+    if plan.has_deleted {
+        // etcd may have compacted the revisions at which they were deleted.
+        let mut pages = job.client.range(KeyRange::all()).keys_only().pages();
+        while let Some(page) = pages.next().await? {
+            let keys = page.kvs.into_iter().map(|pair| pair.key);
+            for key in keys.filter(|key| !contents.keys.contains_key(&key_digest(key))) {
+                let mod_revision = contents.revision;
+                writer.push(job, KeyChange { key, mod_revision, ..KeyChange::default() }).await?;
+            }
+        }
+        writer.flush(job).await?;
+    }
+    if plan.is_repeated {
+        let mut ended = job.client.leases().list().await?;
+        ended.retain(|id| !contents.leases.contains_key(id));
+        writer.remove(job, &ended).await?;
+    }
+    Ok(())
+}
+
+/// Copies users and roles again if they have changed in etcd. Passwords take another snapshot.
+async fn refresh_accounts(
+    job: &mut Job<'_>,
+    etcd: &mut Etcd,
+    copied: &Accounts,
+) -> Result<(), CommandError> {
+    let Some(status) = etcd.auth_status().await? else { return Ok(()) };
+    if status.enabled == copied.is_enabled && status.auth_revision <= copied.revision.max(1) {
+        return Ok(());
+    }
+    let saved = source::download(etcd).await?.map_err(CommandError::Etcd)?;
+    if let Some(reason) = fit::accounts(&saved.contents.accounts, Rules::DEFAULT).pop() {
+        return Err(CommandError::Etcd(reason));
+    }
+    access::copy(job, &saved.contents.accounts).await
+}

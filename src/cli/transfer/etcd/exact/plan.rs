@@ -1,0 +1,111 @@
+//! Whether a store can take an exact import, and what it lacks.
+//!
+//! It can if it is empty, or if an earlier import from the same etcd left it and nothing has changed
+//! it since. In both cases every pair that it lacks must be newer than the store.
+
+use super::super::job::Job;
+use super::super::pair::{key_digest, of_ours, pair_digest};
+use super::super::saved::{Saved, Selection};
+use crate::cli::failure::CommandError;
+use crate::client::{Error, Failure};
+use crate::types::import::{CLOSED, Mark, Step};
+use crate::types::{KeyRange, OperationError, Revision};
+
+/// A store that is empty, or as an import left it.
+pub(in super::super) struct Store {
+    /// The mark that `Begin` will find or set.
+    pub(in super::super) mark: Mark,
+    /// Whether an import has left it.
+    is_imported: bool,
+}
+
+/// Why an import cannot be exact.
+pub(in super::super) struct Inexact {
+    pub(in super::super) reason: String,
+    /// Whether the cluster has the limits of command format 1.
+    pub(in super::super) is_old: bool,
+}
+
+/// What an import will write.
+pub(in super::super) struct Plan {
+    pub(super) next: Revision,
+    pub(super) records: Selection,
+    /// How many of the records are pairs.
+    pub(super) pairs: u64,
+    /// Whether the store has keys that etcd has deleted.
+    pub(super) has_deleted: bool,
+    pub(super) is_repeated: bool,
+}
+
+impl Store {
+    pub(in super::super) async fn inspect(
+        job: &Job<'_>,
+    ) -> Result<Result<Self, Inexact>, CommandError> {
+        let inexact = |reason: &str, is_old| Ok(Err(Inexact { reason: reason.to_owned(), is_old }));
+        let status = match job.send(&Step::Status).await {
+            Err(Error::Failed(Failure::PermissionDenied { .. })) => {
+                return inexact("this user does not have the role root", false);
+            }
+            Err(Error::Failed(Failure::Refused { reason })) => return inexact(&reason, true),
+            Err(Error::Failed(Failure::Operation(OperationError::EmptyKey))) => {
+                return inexact("the cluster runs an older release", true);
+            }
+            status => status?,
+        };
+        if job.range != KeyRange::prefix("") {
+            return inexact("--prefix imports a part of etcd's history", false);
+        }
+        let mark = status.prev_kv.and_then(|pair| Mark::decode(&pair.value));
+        if let Some(mark) = mark.filter(|mark| mark.next.main == status.revision) {
+            return Ok(Ok(Self { mark, is_imported: true }));
+        }
+        let first = job.client.range(KeyRange::all()).limit(1).keys_only().skip_count().await?;
+        if !first.kvs.is_empty() {
+            return inexact("this store is in use", false);
+        }
+        let mark = Mark { next: Revision::new(status.revision, CLOSED), ..Mark::default() };
+        Ok(Ok(Self { mark, is_imported: false }))
+    }
+
+    /// Returns what to write, or why etcd's history does not continue this store's.
+    pub(in super::super) async fn plan(
+        &self,
+        job: &Job<'_>,
+        saved: &Saved,
+    ) -> Result<Result<Plan, String>, CommandError> {
+        let (contents, next) = (&saved.contents, self.mark.next);
+        let (mut records, mut has_keys, mut has_deleted) = (saved.pairs(), false, false);
+        let mut pages = job.client.range(KeyRange::all()).pages();
+        while let Some(page) = pages.next().await? {
+            for pair in page.kvs.into_iter().map(of_ours) {
+                has_keys = true;
+                match contents.keys.get(&key_digest(&pair.key)) {
+                    Some((number, digest)) => {
+                        records.set(*number, *digest != pair_digest(&pair, true));
+                    }
+                    None => has_deleted = true,
+                }
+            }
+        }
+        let is_free = |main: u64| main > next.main || main == next.main && next.sub != CLOSED;
+        let source = &self.mark.source;
+        let is_same_etcd =
+            *source == contents.members || source.iter().any(|id| contents.members.contains(id));
+        let continues = (is_same_etcd || !has_keys)
+            && contents.revision >= next.main
+            && (!has_deleted || is_free(contents.revision))
+            && saved.first_revision(&records).await?.is_none_or(is_free);
+        if !continues {
+            return Ok(Err(match has_keys {
+                true => "this store was imported from another etcd, or a later snapshot".to_owned(),
+                false => format!("this store is at revision {}; use a new cluster", next.main),
+            }));
+        }
+        let pairs = records.count();
+        // A watch may start at the last revision, so its deletes come along.
+        for number in contents.last_deletes.iter().filter(|_| contents.revision > next.main) {
+            records.set(*number, true);
+        }
+        Ok(Ok(Plan { next, records, pairs, has_deleted, is_repeated: self.is_imported }))
+    }
+}

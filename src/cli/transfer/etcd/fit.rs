@@ -1,0 +1,91 @@
+//! What will not fit, found before anything is written.
+
+use std::collections::BTreeMap;
+
+use super::accounts::Accounts;
+use super::pair::shown;
+use crate::access::{Action, Grants};
+use crate::machine::Rules;
+use crate::types::access::{PERMISSIONS_PER_ROLE_MAX, ROLES_MAX, ROLES_PER_USER_MAX, USERS_MAX};
+use crate::types::import::KeyChange;
+use crate::types::limits::{KEY_BYTES_MAX, LEASES_PER_USER_MAX, REQUEST_BYTES_CEILING};
+use crate::types::{AccessOperation, GrantLeaseRequest, LeaseId, Operation, PutRequest};
+
+/// Most bytes of a key and its value in an exact import: a command, less the step around them.
+const EXACT_BYTES_MAX: usize = REQUEST_BYTES_CEILING - 128;
+
+/// Checks a pair for an exact import.
+pub(super) fn exact_pair(pair: &KeyChange, leases: &BTreeMap<LeaseId, i64>) -> Result<(), String> {
+    let (key_bytes, bytes) = (pair.key.len(), pair.key.len() + pair.value.len());
+    let reason = if !(1..=KEY_BYTES_MAX).contains(&key_bytes) {
+        format!("the key has {key_bytes} bytes; 1 to {KEY_BYTES_MAX} are allowed")
+    } else if bytes > EXACT_BYTES_MAX {
+        format!("key and value have {bytes} bytes; at most {EXACT_BYTES_MAX} are allowed")
+    } else if pair.lease != 0 && !leases.contains_key(&pair.lease) {
+        format!("its lease {} does not exist in etcd", pair.lease)
+    } else {
+        return Ok(());
+    };
+    Err(format!("key {}: {reason}", shown(&pair.key)))
+}
+
+/// Checks a pair for an ordinary put by a user with these grants; none = they are not known.
+pub(super) fn plain_pair(
+    pair: &KeyChange,
+    rules: Rules,
+    grants: Option<&Grants>,
+) -> Result<(), String> {
+    let KeyChange { key, value, .. } = pair.clone();
+    let put = Operation::Put(PutRequest { key, value, ..PutRequest::default() });
+    let grant = Operation::GrantLease(GrantLeaseRequest { id: pair.lease, ttl_seconds: 0 });
+    let reason = if let Err(refusal) = rules.validate(&put) {
+        refusal.to_string()
+    } else if let (true, Err(refusal)) = (pair.lease != 0, rules.validate(&grant)) {
+        refusal.to_string()
+    } else if grants.is_some_and(|grants| grants.check(Action::Operation(&put)).is_err()) {
+        "this user may not write it; use --prefix, or another user".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(format!("key {}: {reason}", shown(&pair.key)))
+}
+
+/// Lists the leases that do not fit.
+pub(super) fn leases(leases: &BTreeMap<LeaseId, i64>, rules: Rules) -> Vec<String> {
+    let refused = leases.iter().filter_map(|(&id, &ttl_seconds)| {
+        let grant = Operation::GrantLease(GrantLeaseRequest { id, ttl_seconds });
+        Some(format!("lease {id}: {}", rules.validate(&grant).err()?))
+    });
+    refused.chain(too_many("leases", leases.len(), LEASES_PER_USER_MAX)).collect()
+}
+
+/// Lists the users and roles that do not fit.
+pub(super) fn accounts(accounts: &Accounts, rules: Rules) -> Vec<String> {
+    let refusal =
+        |operation| Some(rules.validate(&Operation::Access(operation)).err()?.to_string());
+    let mut found = accounts.unreadable.clone();
+    for (name, permissions) in &accounts.roles {
+        let grants = permissions
+            .iter()
+            .cloned()
+            .map(|permission| AccessOperation::GrantPermission { role: name.clone(), permission });
+        let add = AccessOperation::AddRole { name: name.clone() };
+        let reason = [add].into_iter().chain(grants).find_map(refusal);
+        let reason =
+            reason.or(too_many("permissions", permissions.len(), PERMISSIONS_PER_ROLE_MAX));
+        found.extend(reason.map(|reason| format!("role {name:?}: {reason}")));
+    }
+    for (name, user) in &accounts.users {
+        let reason = refusal(AccessOperation::AddUser { name: name.clone() });
+        let reason = reason.or(too_many("roles", user.roles.len(), ROLES_PER_USER_MAX));
+        found.extend(reason.map(|reason| format!("user {name:?}: {reason}")));
+    }
+    // Root and the reserved roles take places, too.
+    found.extend(too_many("users", accounts.users.len(), USERS_MAX - 1));
+    found.extend(too_many("roles", accounts.roles.len(), ROLES_MAX - 2));
+    found
+}
+
+fn too_many(what: &str, count: usize, max: usize) -> Option<String> {
+    (count > max).then(|| format!("{count} {what}; at most {max} are allowed"))
+}

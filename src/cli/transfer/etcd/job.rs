@@ -1,0 +1,157 @@
+//! One run of the command: where it writes, and what it reports.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::cli::failure::CommandError;
+use crate::cli::global::Global;
+use crate::cli::terminal::Terminal;
+use crate::client::{Client, Error, Failure, Request as _};
+use crate::types::import::Step;
+use crate::types::limits::REQUEST_BYTES_MAX;
+use crate::types::{KeyRange, PutResponse};
+
+/// The least time that a step may take: it may carry megabytes to a slow disk.
+const STEP_TIMEOUT_MIN: Duration = Duration::from_secs(60);
+/// Bytes in one piece of a long step.
+const PIECE_BYTES: usize = 1 << 20;
+/// How often a long step is sent. A node forgets its pieces with the connection.
+const LONG_STEP_ATTEMPTS: usize = 3;
+
+/// See the module.
+pub(super) struct Job<'a> {
+    pub(super) global: &'a Global,
+    pub(super) terminal: &'a mut Terminal,
+    pub(super) client: Client,
+    pub(super) range: KeyRange,
+    pub(super) follows: bool,
+    pub(super) prunes: bool,
+    pub(super) is_dry_run: bool,
+    pub(super) summary: Summary,
+    /// How many things were listed that do not fit.
+    pub(super) unfit: u64,
+}
+
+/// What was done, for programs.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(super) struct Summary {
+    /// The last revision of etcd that was copied.
+    pub(super) etcd_revision: u64,
+    pub(super) imported: u64,
+    pub(super) leases: u64,
+    pub(super) users: u64,
+    pub(super) roles: u64,
+    pub(super) changes: u64,
+    /// Whether revisions, versions and passwords are kept.
+    pub(super) exact: bool,
+}
+
+impl Job<'_> {
+    /// Writes a line for people, at once.
+    pub(super) fn say(&mut self, line: &str) -> Result<(), CommandError> {
+        if !self.global.json() {
+            self.terminal.line(line)?;
+            self.terminal.flush()?;
+        }
+        Ok(())
+    }
+
+    /// Reports what the first copy has written.
+    pub(super) fn say_copied(&mut self, is_live: bool) -> Result<(), CommandError> {
+        let Summary { imported, leases, users, roles, etcd_revision: at, .. } = self.summary;
+        self.say(&match is_live {
+            true => format!(
+                "copied {imported} keys at revision {at}, {leases} leases, {users} users and \
+                 {roles} roles"
+            ),
+            false => format!(
+                "imported {imported} keys up to revision {at}, and {leases} leases, {users} users \
+                 and {roles} roles"
+            ),
+        })
+    }
+
+    pub(super) fn say_following(&mut self) -> Result<(), CommandError> {
+        self.say(
+            "copying changes; stop the programs that write to etcd, then interrupt this command \
+             (Ctrl-C) to finish",
+        )
+    }
+
+    pub(super) fn say_followed(&mut self) -> Result<(), CommandError> {
+        let Summary { changes, etcd_revision, .. } = self.summary;
+        self.say(&format!("copied {changes} changes up to revision {etcd_revision}"))
+    }
+
+    /// Lists things that do not fit.
+    pub(super) fn list_unfit(
+        &mut self,
+        reasons: impl IntoIterator<Item = String>,
+    ) -> Result<(), CommandError> {
+        for reason in reasons {
+            self.unfit += 1;
+            match self.global.json() {
+                true => self.terminal.json(&serde_json::json!({ "unfit": reason }))?,
+                false => self.terminal.line(reason)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the check of what `planned` counts. Returns whether the import goes on.
+    pub(super) fn end_check(&mut self, planned: Summary) -> Result<bool, CommandError> {
+        self.terminal.flush()?;
+        if self.unfit > 0 {
+            return Err(CommandError::Etcd(format!(
+                "{} listed items do not fit, and nothing was written; change or delete them in \
+                 etcd, and import again",
+                self.unfit
+            )));
+        }
+        if self.is_dry_run {
+            self.summary = planned;
+            let Summary { imported, leases, users, roles, etcd_revision, exact, .. } = planned;
+            let how = if exact { "with their revisions" } else { "with new revisions" };
+            self.say(&format!(
+                "would import {imported} keys {how}, {leases} leases, {users} users and {roles} \
+                 roles from revision {etcd_revision}; everything fits, and nothing was written"
+            ))?;
+        }
+        Ok(!self.is_dry_run)
+    }
+
+    /// Adds to an error how many keys were written before it.
+    pub(super) fn stopped(&self, source: CommandError) -> CommandError {
+        let written = self.summary.imported + self.summary.changes;
+        CommandError::Import { written, source: Box::new(source) }
+    }
+
+    /// Sends a step of an exact import, in pieces if it is longer than a request.
+    pub(super) async fn send(&self, step: &Step) -> Result<PutResponse, Error> {
+        let timeout = match step {
+            Step::Status => self.global.timeout,
+            _ => self.global.timeout.max(STEP_TIMEOUT_MIN),
+        };
+        let put = step.to_put();
+        if put.value.len() <= REQUEST_BYTES_MAX {
+            return put.send(&self.client, timeout).await;
+        }
+        let (mut offset, mut attempts) = (0, 1);
+        loop {
+            let end = put.value.len().min(offset + PIECE_BYTES);
+            let (is_last, bytes) = (end == put.value.len(), put.value.slice(offset..end));
+            match (Step::Piece { offset, is_last, bytes })
+                .to_put()
+                .send(&self.client, timeout)
+                .await
+            {
+                Ok(_) if !is_last => offset = end,
+                Err(Error::Failed(Failure::Invalid { .. })) if attempts < LONG_STEP_ATTEMPTS => {
+                    (offset, attempts) = (0, attempts + 1);
+                }
+                sent => return sent,
+            }
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! An import by ordinary puts, for a store in use, a prefix or a restricted user. Keys keep their
+//! values and leases, and get new revisions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::accounts::Accounts;
+use super::compare::Comparison;
+use super::expected::Expected;
+use super::job::{Job, Summary};
+use super::live::{Etcd, Pages};
+use super::saved::Saved;
+use super::target::Target;
+use super::{access, fit, follow, pair};
+use crate::access::Grants;
+use crate::cli::failure::CommandError;
+use crate::cli::signals::Signals;
+use crate::cli::terminal::Progress;
+use crate::client::{Error, Failure};
+use crate::machine::Rules;
+use crate::types::access::ROOT;
+use crate::types::{AccessTables, KeyRange};
+
+pub(super) async fn import_file(
+    job: &mut Job<'_>,
+    saved: &Saved,
+    rules: Rules,
+) -> Result<(), CommandError> {
+    job.summary.etcd_revision = saved.contents.revision;
+    let (grants, leases) = (grants(job).await?, &saved.contents.leases);
+    let (mut pairs, mut records) = (0, saved.records(saved.pairs()));
+    while let Some(pair) = records.next().await? {
+        if job.range.contains(&pair.key) {
+            pairs += 1;
+            let fits = fit::plain_pair(&pair, rules, grants.as_ref());
+            job.list_unfit(fits.and_then(|()| fit::exact_pair(&pair, leases)).err())?;
+        }
+    }
+    job.list_unfit(fit::leases(leases, rules))?;
+    let accounts = Some(saved.contents.accounts.clone()).filter(|accounts| accounts.is_enabled);
+    let counts = Summary { imported: pairs, leases: leases.len() as u64, ..job.summary };
+    let Some(accounts) = end_check(job, accounts, rules, counts).await? else { return Ok(()) };
+
+    let expected = Expected::read(saved, &job.range, false).await?;
+    let mut target = Target::new(job.client.clone());
+    let copied = copy_file(&mut target, saved, &job.range, pairs).await;
+    settle(job, &mut target, copied, &accounts).await?;
+    job.say_copied(false)?;
+    match Comparison::new(job, Some(&mut target)).with_file(job, expected).await {
+        Err(CommandError::Client(Error::Failed(Failure::PermissionDenied { reason }))) => {
+            job.terminal.warn(&format!("the imported keys were not compared: {reason}"));
+            Ok(())
+        }
+        compared => job.say(&format!("compared {} keys: no difference", compared?)),
+    }
+}
+
+pub(super) async fn import_live(
+    job: &mut Job<'_>,
+    etcd: &mut Etcd,
+    rules: Rules,
+) -> Result<(), CommandError> {
+    let (grants, revision) = (grants(job).await?, etcd.revision().await?);
+    let (mut pairs, mut pages) = (0, Pages::new(&job.range, revision));
+    while let Some(page) = pages.next(etcd).await? {
+        pairs += page.pairs.len() as u64;
+        let fits = |pair| fit::plain_pair(&pair::of_etcd(pair), rules, grants.as_ref()).err();
+        job.list_unfit(page.pairs.into_iter().filter_map(fits))?;
+    }
+    let accounts = Accounts::ask(etcd).await?;
+    if accounts.is_none() {
+        job.terminal.warn("users and roles are not imported, which only etcd's root may read");
+    }
+    // A lease without keys belongs to no prefix. Not every user may list them.
+    let leases = match job.range == KeyRange::prefix("") {
+        true => etcd.lease_ids().await.unwrap_or_default(),
+        false => Vec::new(),
+    };
+    job.summary.etcd_revision = etcd.revision().await?;
+    let counts = Summary { imported: pairs, leases: leases.len() as u64, ..job.summary };
+    let Some(accounts) = end_check(job, accounts, rules, counts).await? else { return Ok(()) };
+
+    let mut target = Target::new(job.client.clone());
+    let revision = job.summary.etcd_revision;
+    let copied = copy_live(&mut target, etcd, &job.range, revision, leases).await;
+    settle(job, &mut target, copied, &accounts).await?;
+    let signals = job.follows.then(Signals::listen).transpose()?;
+    job.say_copied(true)?;
+    if let Some(signals) = signals {
+        job.say_following()?;
+        let followed = follow::follow(etcd, &mut target, &job.range, revision, signals).await;
+        job.summary.changes = target.settle().await - job.summary.imported;
+        job.summary.etcd_revision = followed.map_err(|error| job.stopped(error))?;
+        job.say_followed()?;
+    }
+    let pairs = Comparison::new(job, Some(&mut target)).with_live(job, etcd).await?;
+    job.say(&format!("compared {pairs} keys: no difference"))
+}
+
+/// Returns what this user may do; none on a node without authentication.
+async fn grants(job: &Job<'_>) -> Result<Option<Grants>, CommandError> {
+    let access = job.client.access();
+    let roles = match access.who_am_i().await {
+        Err(Error::Failed(Failure::Refused { .. })) => return Ok(None),
+        me => me?.roles,
+    };
+    let mut tables = AccessTables::default();
+    for name in roles.iter().filter(|name| *name != ROOT) {
+        tables.roles.insert(name.clone(), Arc::new(access.role(name).await?));
+    }
+    Ok(Some(Grants::of_roles(&tables, &roles)))
+}
+
+/// Checks users and roles, and ends the check. Returns those to copy if the import goes on.
+async fn end_check(
+    job: &mut Job<'_>,
+    accounts: Option<Accounts>,
+    rules: Rules,
+    counts: Summary,
+) -> Result<Option<Accounts>, CommandError> {
+    let mut accounts = accounts.unwrap_or_default();
+    accounts.users.remove(ROOT);
+    if !access::are_wanted(job, &accounts).await? {
+        accounts = Accounts::default();
+    }
+    job.list_unfit(fit::accounts(&accounts, rules))?;
+    let (users, roles) = (accounts.users.len() as u64, accounts.roles.len() as u64);
+    if users > 0 {
+        job.terminal.warn(
+            "passwords are not imported, and 'auth enable' is not applied: give the users new \
+             passwords ('etcdctl user passwd NAME') or access keys ('chainfire key create NAME')",
+        );
+    }
+    Ok(job.end_check(Summary { users, roles, ..counts })?.then_some(accounts))
+}
+
+/// Counts what a copy has written, also one that failed, and then copies users and roles.
+async fn settle(
+    job: &mut Job<'_>,
+    target: &mut Target,
+    copied: Result<(), CommandError>,
+    accounts: &Accounts,
+) -> Result<(), CommandError> {
+    (job.summary.imported, job.summary.leases) = (target.settle().await, target.leases());
+    copied.map_err(|error| job.stopped(error))?;
+    if accounts.users.is_empty() && accounts.roles.is_empty() {
+        return Ok(());
+    }
+    let copied = access::copy(job, accounts).await;
+    copied.map_err(|error| job.stopped(error))
+}
+
+async fn copy_file(
+    target: &mut Target,
+    saved: &Saved,
+    range: &KeyRange,
+    pairs: u64,
+) -> Result<(), CommandError> {
+    for (id, ttl) in &saved.contents.leases {
+        target.grant(*id, Some(Duration::from_secs(ttl.unsigned_abs()))).await?;
+        target.renew_when_due().await?;
+    }
+    let mut progress = Progress::start("keys imported", Some(pairs));
+    let mut records = saved.records(saved.pairs());
+    while let Some(pair) = records.next().await? {
+        if range.contains(&pair.key) {
+            target.put(pair).await?;
+            progress.set(target.written());
+        }
+        target.renew_when_due().await?;
+    }
+    target.flush().await?;
+    progress.set(target.written());
+    progress.finish();
+    Ok(())
+}
+
+/// Copies the pairs of one revision, page by page.
+async fn copy_live(
+    target: &mut Target,
+    etcd: &mut Etcd,
+    range: &KeyRange,
+    revision: u64,
+    leases: Vec<i64>,
+) -> Result<(), CommandError> {
+    for id in leases {
+        target.has_lease(etcd, id).await?;
+        target.renew_when_due().await?;
+    }
+    let mut progress = Progress::start("keys copied", None);
+    let mut pages = Pages::new(range, revision);
+    while let Some(page) = pages.next(etcd).await? {
+        if let Some(total) = page.total {
+            progress.set_total(total);
+        }
+        for pair in page.pairs {
+            if target.has_lease(etcd, pair.lease).await? {
+                target.put(pair::of_etcd(pair)).await?;
+            }
+        }
+        target.renew_when_due().await?;
+        progress.set(target.written());
+    }
+    target.flush().await?;
+    progress.set(target.written());
+    progress.finish();
+    Ok(())
+}

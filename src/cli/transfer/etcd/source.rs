@@ -1,0 +1,125 @@
+//! Opens etcd's database: a snapshot file, a stopped member's data directory, or a download.
+//! The source is only read.
+
+use std::fs::{File, TryLockError};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+
+use tonic::Code;
+
+use super::live::Etcd;
+use super::saved::Saved;
+use super::wal;
+use crate::cli::failure::CommandError;
+use crate::cli::terminal::Progress;
+use crate::sha256::Sha256;
+use crate::storage::snapshot::format::MAGIC;
+
+/// Bytes of the checksum at the end of a snapshot. Its database has whole blocks of 512.
+const CHECKSUM_BYTES: u64 = 32;
+const BLOCK_BYTES: u64 = 512;
+const READ_BYTES: usize = 1 << 20;
+
+/// Opens a file, or the database of a data directory.
+pub(super) async fn open(given: &Path) -> Result<Saved, CommandError> {
+    let is_directory = given.is_dir();
+    let path = if is_directory { given.join("member/snap/db") } else { given.to_owned() };
+    let refused = |reason: &str| CommandError::Etcd(format!("{} {reason}", given.display()));
+    if is_directory && !path.try_exists().unwrap_or(true) {
+        return Err(refused("is not an etcd data directory: it has no member/snap/db"));
+    }
+    let file = File::open(&path);
+    let file = file.map_err(|source| CommandError::File { path: path.clone(), source })?;
+    // etcd holds an exclusive lock. Ours keeps it from starting while the file is read.
+    if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
+        return Err(refused("is in use by a running etcd; stop it, or use --from-etcd"));
+    }
+    let saved = read(path.clone(), file).await?;
+    let log = path.parent().and_then(Path::parent).unwrap_or(given).join("wal");
+    if !(is_directory || path.ends_with("member/snap/db") && log.is_dir()) {
+        return Ok(saved);
+    }
+    match wal::writes_after(&log, saved.contents.applied_index) {
+        Ok(0) => Ok(saved),
+        Ok(writes) => Err(refused(&format!(
+            "has {writes} writes in its WAL that its database lacks; start etcd, let it apply \
+             them, and stop it with SIGTERM, or use --from-etcd"
+        ))),
+        Err(error) => Err(refused(&format!(
+            "cannot be checked against {}: {error}; if etcd ran with --wal-dir, link that \
+             directory there",
+            log.display()
+        ))),
+    }
+}
+
+/// Saves a snapshot of a running etcd into a temporary file without a name. Returns the reason
+/// when this server has none for this user.
+pub(super) async fn download(etcd: &mut Etcd) -> Result<Result<Saved, String>, CommandError> {
+    let path = std::env::temp_dir();
+    let failed = |source| CommandError::File { path: path.clone(), source };
+    let mut file = tempfile::tempfile().map_err(failed)?;
+    // After a linearizable read, the member has every write that was acknowledged.
+    etcd.revision().await?;
+    let mut progress = Progress::start("bytes downloaded", None);
+    let (mut stream, mut bytes) = (etcd.snapshot().await, 0);
+    loop {
+        let message = match &mut stream {
+            Ok(stream) => stream.message().await,
+            Err(status) => Err(status.clone()),
+        };
+        let message = match message {
+            Ok(Some(message)) => message,
+            Ok(None) => break,
+            Err(status) if bytes == 0 && status.code() != Code::Unavailable => {
+                return Ok(Err(format!("etcd refused a snapshot: {}", status.message())));
+            }
+            Err(status) => return Err(status.into()),
+        };
+        if bytes == 0 && message.blob.starts_with(&MAGIC[..]) {
+            return Ok(Err("the source does not save etcd's snapshot format".to_owned()));
+        }
+        file.write_all(&message.blob).map_err(failed)?;
+        bytes += message.blob.len() as u64;
+        progress.set(bytes);
+    }
+    progress.finish();
+    read(PathBuf::from("the downloaded snapshot"), file).await.map(Ok)
+}
+
+async fn read(path: PathBuf, mut file: File) -> Result<Saved, CommandError> {
+    crate::runtime::blocking(move || match objection(&mut file) {
+        Ok(None) => Saved::read(path, file),
+        Ok(Some(reason)) => Err(CommandError::Etcd(format!("{} {reason}", path.display()))),
+        Err(source) => Err(CommandError::File { path, source }),
+    })
+    .await
+}
+
+/// Returns why a file cannot be imported, judging by its type, length and checksum. A copy of the
+/// database has no checksum.
+fn objection(file: &mut File) -> io::Result<Option<&'static str>> {
+    let mut magic = Vec::new();
+    file.rewind()?;
+    (&mut *file).take(MAGIC.len() as u64).read_to_end(&mut magic)?;
+    if magic == MAGIC {
+        return Ok(Some(
+            "was saved from Chainfire, not from etcd; use 'chainfire snapshot restore'",
+        ));
+    }
+    let bytes = file.seek(SeekFrom::End(0))?;
+    file.rewind()?;
+    match bytes % BLOCK_BYTES {
+        0 => return Ok(None),
+        CHECKSUM_BYTES => {}
+        _ => return Ok(Some("is not an etcd database, or is truncated; save it again")),
+    }
+    let (mut hash, mut buffer) = (Sha256::new(), vec![0; READ_BYTES]);
+    let mut database = (&mut *file).take(bytes - CHECKSUM_BYTES);
+    while let read @ 1.. = database.read(&mut buffer)? {
+        hash.update(&buffer[..read]);
+    }
+    let mut known = [0; CHECKSUM_BYTES as usize];
+    file.read_exact(&mut known)?;
+    Ok((hash.finish() != known).then_some("is damaged: its checksum is wrong; save it again"))
+}

@@ -1,0 +1,134 @@
+//! Imports that keep etcd's revisions, and what happens when they cannot.
+
+use chainfire::client::{Client, Request};
+use chainfire::etcd::wire::etcdserverpb::{RangeRequest, RangeResponse};
+use chainfire::types::import::{CLOSED, KeyChange, Step};
+use chainfire::types::{KeyRange, Permission, PermissionKind, Revision};
+
+use super::TRANSACTIONS;
+use crate::backup::{done, refused, text};
+use crate::harness::{Cluster, PATIENCE, chainfire, dump, free_address};
+use crate::trouble::grpc::Etcd;
+
+const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/etcd.snapshot");
+
+/// Returns the exit code, and both outputs.
+fn import(to: &Cluster, file: &str, flags: &[&str]) -> (i32, String) {
+    let endpoints = to.endpoints();
+    let arguments = ["--endpoints", &endpoints, "import", "--from-etcd-snapshot", file];
+    let output = chainfire(&[&arguments, flags].concat());
+    let both = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    (output.status.code().expect("it exits"), both)
+}
+
+#[track_caller]
+fn expect((code, output): (i32, String), expected: i32, texts: &[&str]) {
+    assert!(code == expected && texts.iter().all(|text| output.contains(text)), "{code}: {output}");
+}
+
+async fn revisions(client: &Client, key: &'static str) -> [u64; 3] {
+    let pair = client.get(key).await.expect("the cluster serves").expect("imported");
+    [pair.create_revision, pair.mod_revision, pair.version]
+}
+
+/// Leaves what an importer leaves that is killed after its first pair.
+async fn interrupt(client: &Client) {
+    let (key, value) = ("leased".into(), "value".into());
+    let first =
+        KeyChange { key, value, mod_revision: 2, create_revision: 2, version: 1, lease: 4_660 };
+    for step in [
+        Step::Begin { revision: 1, source: vec![0x8e9e_05c5_2164_694d] },
+        Step::Leases { granted: vec![(4_660, 3_600)], removed: Vec::new() },
+        Step::Changes { next: Revision::new(1, CLOSED), has_gaps: true, changes: vec![first] },
+    ] {
+        step.to_put().send(client, PATIENCE).await.expect("the step is applied");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revisions_are_kept_through_a_restart_and_a_join() {
+    let mut to = Cluster::of_one();
+    expect(import(&to, SNAPSHOT, &["--dry-run"]), 0, &["would import 303 keys with their"]);
+    assert_eq!(dump(&to.client()).await.expect("the cluster serves"), []);
+    expect(import(&to, SNAPSHOT, &[]), 0, &["imported 303 keys", "no difference"]);
+    expect(import(&to, SNAPSHOT, &["--exact"]), 0, &["imported 0 keys", "compared 303 keys"]);
+    expect(import(&to, TRANSACTIONS, &["--exact"]), 1, &["cannot be exact"]);
+    to.nodes[0].restart();
+    let joined = to.join("n2");
+    to.wait_converged().await;
+    let client = to.client_of(joined);
+    assert_eq!(revisions(&client, "changed").await, [303, 304, 2]);
+    assert_eq!(client.put("changed", "").await.expect("the cluster serves").revision, 308);
+    assert_eq!(revisions(&client, "changed").await, [303, 308, 3]);
+    let old = client.get("changed").revision(306).await.expect_err("it was not brought");
+    assert!(old.to_string().contains("compacted"), "{old}");
+    assert_eq!(client.access().roles().await.expect("the cluster serves"), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_import_serves_nobody_until_it_is_abandoned() {
+    let mut to = Cluster::new(1);
+    to.nodes[0].etcd = Some(free_address());
+    to.start_all();
+    interrupt(&to.client()).await;
+    to.nodes[0].restart();
+    let endpoints = to.endpoints();
+    assert!(refused(&["--endpoints", &endpoints, "put", "k", "v"]).contains("import --abandon"));
+    let request = RangeRequest { key: "leased".into(), ..RangeRequest::default() };
+    let etcd = Etcd::connect(&to.nodes[0]).await;
+    let read = etcd.call::<_, RangeResponse>("/etcdserverpb.KV/Range", request).await;
+    assert!(read.expect_err("half a store").message().contains("import from etcd"));
+    expect(import(&to, TRANSACTIONS, &["--prefix", "k"]), 1, &["in progress", "0 keys were"]);
+
+    done(&["--endpoints", &endpoints, "import", "--abandon"]);
+    assert_eq!(dump(&to.client()).await.expect("the cluster serves"), []);
+    done(&["--endpoints", &endpoints, "put", "k", "v"]);
+    assert!(refused(&["--endpoints", &endpoints, "import", "--abandon"]).contains("no import"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_in_use_keeps_its_keys_and_is_told_what_is_lost() {
+    let to = Cluster::of_one();
+    let client = to.client();
+    client.put("mine", "1").await.expect("the cluster serves");
+    let told = ["not exact: this store is in use", "imported 303 keys", "\"mine\", were kept"];
+    expect(import(&to, SNAPSHOT, &[]), 0, &told);
+    assert_eq!(revisions(&client, "mine").await, [2, 2, 1]);
+    expect(import(&to, SNAPSHOT, &["--prune"]), 0, &["\"mine\", were deleted"]);
+    assert_eq!(dump(&client).await.expect("the cluster serves").len(), 303);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restricted_user_learns_beforehand_which_keys_it_may_not_write() {
+    let to = Cluster::of_one();
+    let (client, file) = (to.client(), to.directory().join("ann.toml"));
+    let access = client.access();
+    access.add_role("k").await.expect("the cluster serves");
+    let permission = Permission { kind: PermissionKind::ReadWrite, range: KeyRange::prefix("k") };
+    access.grant_permission("k", permission).await.expect("the cluster serves");
+    access.add_user("ann").await.expect("the cluster serves");
+    access.grant_role("ann", "k").await.expect("the cluster serves");
+    done(&["--endpoints", &to.endpoints(), "key", "create", "ann", "--out", text(&file)]);
+    let ann = ["--credentials", text(&file)];
+    expect(import(&to, SNAPSHOT, &ann), 1, &["key \"large\"", "3 listed items"]);
+    assert_eq!(dump(&client).await.expect("the cluster serves"), []);
+    let flags = [&ann[..], &["--prefix", "k"]].concat();
+    expect(import(&to, SNAPSHOT, &flags), 0, &["role root", "imported 300 keys"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_authentication_gets_its_first_user_after_an_import() {
+    let mut to = Cluster::new(1);
+    to.nodes[0].set_insecure();
+    to.start_all();
+    let endpoints = to.endpoints();
+    let arguments =
+        ["--endpoints", &endpoints, "import", "--exact", "--from-etcd-snapshot", SNAPSHOT];
+    let output = crate::harness::command(&arguments).env_remove("CHAINFIRE_CREDENTIALS").output();
+    assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
+    to.nodes[0].terminate();
+    to.nodes[0].set_cluster_key(crate::harness::cluster_key_file());
+    to.nodes[0].start();
+    to.nodes[0].wait_ready();
+    assert_eq!(revisions(&to.client(), "changed").await, [303, 304, 2]);
+}
