@@ -114,6 +114,9 @@ fn execute<V: StateView>(
         let by = (&command.principal, now_ms);
         return settle_command(step.and_then(|step| import::apply(view, step, by, &limits.leases)));
     }
+    if let Err(refusal) = lease::check_attaches(view, command, limits, rules) {
+        return Ok(Err(refusal));
+    }
     execute_request(view, command, now_ms, limits, rules)
 }
 
@@ -125,9 +128,6 @@ fn execute_request<V: StateView>(
     limits: &ApplyLimits,
     rules: Rules,
 ) -> Result<Executed, V::Error> {
-    if let Err(refusal) = lease::check_attaches(view, command, limits, rules) {
-        return Ok(Err(refusal));
-    }
     let mut draft = Draft::new(view);
     let mut budget = Budget::of_command(limits, rules);
     let response = match &command.operation {

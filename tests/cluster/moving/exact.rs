@@ -11,6 +11,8 @@ use crate::harness::{Cluster, PATIENCE, chainfire, dump, free_address};
 use crate::trouble::grpc::Etcd;
 
 const SNAPSHOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/etcd.snapshot");
+/// The member ID of an etcd that was started without cluster flags.
+const DEFAULT_MEMBER: u64 = 0x8e9e_05c5_2164_694d;
 
 /// Returns the exit code, and both outputs.
 fn import(to: &Cluster, file: &str, flags: &[&str]) -> (i32, String) {
@@ -31,18 +33,42 @@ async fn revisions(client: &Client, key: &'static str) -> [u64; 3] {
     [pair.create_revision, pair.mod_revision, pair.version]
 }
 
-/// Leaves what an importer leaves that is killed after its first pair.
+/// Leaves what an import of `TRANSACTIONS` leaves that is killed within its first transaction.
 async fn interrupt(client: &Client) {
-    let (key, value) = ("leased".into(), "value".into());
-    let first =
-        KeyChange { key, value, mod_revision: 2, create_revision: 2, version: 1, lease: 4_660 };
+    let (key, value) = ("k000".into(), "v000".into());
+    let first = KeyChange { key, value, mod_revision: 3, create_revision: 3, version: 1, lease: 0 };
     for step in [
-        Step::Begin { revision: 1, source: vec![0x8e9e_05c5_2164_694d] },
-        Step::Leases { granted: vec![(4_660, 3_600)], removed: Vec::new() },
+        Step::Begin { revision: 1, source: vec![DEFAULT_MEMBER] },
         Step::Changes { next: Revision::new(1, CLOSED), has_gaps: true, changes: vec![first] },
     ] {
         step.to_put().send(client, PATIENCE).await.expect("the step is applied");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_resumes_within_a_transaction_and_only_from_its_own_source() {
+    let to = Cluster::of_one();
+    interrupt(&to.client()).await;
+    expect(import(&to, SNAPSHOT, &[]), 1, &["cannot be finished", "--abandon"]);
+    expect(import(&to, TRANSACTIONS, &[]), 0, &["imported 399 keys", "compared 400 keys"]);
+    assert_eq!(revisions(&to.client(), "k116").await, [2, 3, 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_keys_of_another_etcd_with_the_same_member_id_are_deleted_only_on_request() {
+    let to = Cluster::of_one();
+    let key = "other".into();
+    let other =
+        KeyChange { key, mod_revision: 2, create_revision: 2, version: 1, ..KeyChange::default() };
+    for step in [
+        Step::Begin { revision: 1, source: vec![DEFAULT_MEMBER] },
+        Step::Changes { next: Revision::new(1, CLOSED), has_gaps: true, changes: vec![other] },
+        Step::Finish { next: Revision::new(2, 1), leases: Vec::new() },
+    ] {
+        step.to_put().send(&to.client(), PATIENCE).await.expect("the step is applied");
+    }
+    expect(import(&to, TRANSACTIONS, &["--exact"]), 1, &["no key of the earlier import"]);
+    expect(import(&to, TRANSACTIONS, &["--exact", "--prune"]), 0, &["compared 400 keys"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,9 +83,9 @@ async fn revisions_are_kept_through_a_restart_and_a_join() {
     let joined = to.join("n2");
     to.wait_converged().await;
     let client = to.client_of(joined);
-    assert_eq!(revisions(&client, "changed").await, [303, 304, 2]);
+    assert_eq!(revisions(&client, "changed").await, [302, 303, 2]);
     assert_eq!(client.put("changed", "").await.expect("the cluster serves").revision, 308);
-    assert_eq!(revisions(&client, "changed").await, [303, 308, 3]);
+    assert_eq!(revisions(&client, "changed").await, [302, 308, 3]);
     let old = client.get("changed").revision(306).await.expect_err("it was not brought");
     assert!(old.to_string().contains("compacted"), "{old}");
     assert_eq!(client.access().roles().await.expect("the cluster serves"), []);
@@ -74,7 +100,7 @@ async fn an_interrupted_import_serves_nobody_until_it_is_abandoned() {
     to.nodes[0].restart();
     let endpoints = to.endpoints();
     assert!(refused(&["--endpoints", &endpoints, "put", "k", "v"]).contains("import --abandon"));
-    let request = RangeRequest { key: "leased".into(), ..RangeRequest::default() };
+    let request = RangeRequest { key: "k000".into(), ..RangeRequest::default() };
     let etcd = Etcd::connect(&to.nodes[0]).await;
     let read = etcd.call::<_, RangeResponse>("/etcdserverpb.KV/Range", request).await;
     assert!(read.expect_err("half a store").message().contains("import from etcd"));
@@ -130,5 +156,5 @@ async fn a_node_without_authentication_gets_its_first_user_after_an_import() {
     to.nodes[0].set_cluster_key(crate::harness::cluster_key_file());
     to.nodes[0].start();
     to.nodes[0].wait_ready();
-    assert_eq!(revisions(&to.client(), "changed").await, [303, 304, 2]);
+    assert_eq!(revisions(&to.client(), "changed").await, [302, 303, 2]);
 }

@@ -69,12 +69,20 @@ pub(super) struct Contents {
     /// The TTL in seconds.
     pub(super) leases: BTreeMap<LeaseId, i64>,
     pub(super) accounts: Accounts,
-    /// The keys that exist, each with the number of its last record.
-    pub(super) keys: HashMap<KeyDigest, (u32, PairDigest)>,
+    /// The keys that exist.
+    pub(super) keys: HashMap<KeyDigest, LastRecord>,
     /// The numbers of the deletes at `revision`.
     pub(super) last_deletes: Vec<u32>,
     /// Whether an exact import would refuse any record, also one that is not the last of its key.
     pub(super) has_unfit: bool,
+}
+
+/// The last record of a key.
+pub(super) struct LastRecord {
+    pub(super) number: u32,
+    pub(super) digest: PairDigest,
+    /// The low half of its create revision.
+    pub(super) created: u32,
 }
 
 /// A set of records of the bucket `key`, by their numbers.
@@ -106,7 +114,7 @@ impl Saved {
     /// Selects the last record of every key that exists.
     pub(super) fn pairs(&self) -> Selection {
         let mut selection = Selection::default();
-        self.contents.keys.values().for_each(|(number, _)| selection.set(*number, true));
+        self.contents.keys.values().for_each(|last| selection.set(last.number, true));
         selection
     }
 
@@ -222,7 +230,9 @@ impl Contents {
                 self.keys.remove(&key);
                 self.last_deletes.extend(fits.then_some(number));
             } else {
-                self.keys.insert(key, (number, pair::pair_digest(&record, true)));
+                let (digest, created) =
+                    (pair::pair_digest(&record, true), record.create_revision as u32);
+                self.keys.insert(key, LastRecord { number, digest, created });
                 self.has_unfit |= !fits;
             }
             number = number.checked_add(1).ok_or(BoltError::Damaged("it has too many records"))?;

@@ -75,13 +75,15 @@ impl Store {
     ) -> Result<Result<Plan, String>, CommandError> {
         let (contents, next) = (&saved.contents, self.mark.next);
         let (mut records, mut has_keys, mut has_deleted) = (saved.pairs(), false, false);
+        let mut shares_a_key = false;
         let mut pages = job.client.range(KeyRange::all()).pages();
         while let Some(page) = pages.next().await? {
             for pair in page.kvs.into_iter().map(of_ours) {
                 has_keys = true;
                 match contents.keys.get(&key_digest(&pair.key)) {
-                    Some((number, digest)) => {
-                        records.set(*number, *digest != pair_digest(&pair, true));
+                    Some(last) => {
+                        records.set(last.number, last.digest != pair_digest(&pair, true));
+                        shares_a_key |= last.created == pair.create_revision as u32;
                     }
                     None => has_deleted = true,
                 }
@@ -100,6 +102,10 @@ impl Store {
                 true => "this store was imported from another etcd, or a later snapshot".to_owned(),
                 false => format!("this store is at revision {}; use a new cluster", next.main),
             }));
+        }
+        // Clusters with the same flags have the same member IDs, which is too little to delete by.
+        if has_deleted && !(shares_a_key || self.mark.is_importing || job.prunes) {
+            return Ok(Err("etcd has no key of the earlier import; --prune replaces them".into()));
         }
         let pairs = records.count();
         // A watch may start at the last revision, so its deletes come along.

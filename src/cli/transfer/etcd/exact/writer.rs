@@ -49,17 +49,20 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes leases that have ended in etcd. One that still has keys expires by itself.
+    /// Removes leases that have ended in etcd. One that still has keys stays, and can be named again.
     pub(super) async fn remove(
         &mut self,
         job: &mut Job<'_>,
         ended: &[LeaseId],
     ) -> Result<(), CommandError> {
+        if ended.is_empty() {
+            return Ok(());
+        }
         for removed in ended.chunks(STEP_ITEMS_MAX) {
             job.send(&Step::Leases { granted: Vec::new(), removed: removed.to_vec() }).await?;
         }
-        let ended: BTreeSet<_> = ended.iter().collect();
-        self.leases.retain(|id, _| !ended.contains(id));
+        let left: BTreeSet<_> = job.client.leases().list().await?.into_iter().collect();
+        self.leases.retain(|id, _| left.contains(id));
         job.summary.leases = self.leases.len() as u64;
         Ok(())
     }
