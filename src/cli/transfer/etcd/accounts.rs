@@ -92,10 +92,10 @@ impl Accounts {
 
     /// Asks a cluster that requires authentication; none when this user may not.
     pub(super) async fn ask(etcd: &mut Etcd) -> Result<Option<Self>, CommandError> {
-        let mut accounts = Self::default();
         // Releases before 3.5 do not report it. Then the lists do.
-        accounts.is_enabled = etcd.auth_status().await?.is_none_or(|status| status.enabled);
-        if !accounts.is_enabled {
+        let is_enabled = etcd.auth_status().await?.is_none_or(|status| status.enabled);
+        let mut accounts = Self { is_enabled, ..Self::default() };
+        if !is_enabled {
             return Ok(Some(accounts));
         }
         let roles: AuthRoleListResponse =
