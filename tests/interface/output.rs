@@ -7,8 +7,8 @@ use crate::{Entries, json};
 
 /// `LEASE` and `ACCESS_KEY` stand for the IDs that were printed last.
 const SINGLE_NODE: &str = "\
-    import --from-etcd-snapshot etcd.snapshot
     put k 1
+    import --from-etcd-snapshot etcd.snapshot
     put k 2 --prev-kv
     put folder/k 1
     get k
