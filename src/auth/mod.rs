@@ -68,6 +68,8 @@ pub mod seal;
 pub mod sealed_file;
 #[cfg(feature = "server")]
 mod signed_headers;
+#[cfg(all(feature = "server", any(feature = "cli", feature = "etcd")))]
+pub(crate) mod stored_secrets;
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod target;

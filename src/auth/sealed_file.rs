@@ -41,6 +41,12 @@ pub enum OpenSealedError {
     Io(#[from] io::Error),
 }
 
+/// Returns whether a file begins as a sealed one does.
+pub fn is_sealed(file: &std::fs::File) -> bool {
+    let mut magic = [0; MAGIC.len()];
+    std::os::unix::fs::FileExt::read_exact_at(file, &mut magic, 0).is_ok() && magic == *MAGIC
+}
+
 impl ClusterKey {
     /// Seals all of `from` into `to`. `salt` must be random.
     ///

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::context::Context;
 use super::failure::Failure;
+use super::maintenance::PortableSnapshots;
 use super::received::{Arrivals, SMALL_MESSAGE_BYTES};
 use super::tokens::Tokens;
 use super::wire::etcdserverpb::ResponseHeader;
@@ -79,6 +80,8 @@ pub struct ApiParts {
     pub config: EtcdApiConfig,
     /// Who has full rights until `auth enable`; none = authentication is always on.
     pub trusted: Option<Trusted>,
+    /// Makes snapshots in etcd's format; none = they have ours.
+    pub portable_snapshots: Option<PortableSnapshots>,
     /// How many revisions automatic compaction keeps; none = it is off.
     pub kept_revisions: Option<u64>,
     /// The scheme of the members' peer URLs.
@@ -97,6 +100,7 @@ pub struct Api {
     pub(super) range_bytes_max: u64,
     pub(super) config: EtcdApiConfig,
     pub(super) trusted: Option<Trusted>,
+    pub(super) portable_snapshots: Option<PortableSnapshots>,
     pub(super) kept_revisions: Option<u64>,
     pub(super) peer_scheme: &'static str,
     pub(super) tokens: Tokens,
@@ -148,6 +152,7 @@ impl Api {
             tokens: Tokens::new(Duration::from_secs(config.token_ttl_s)),
             config,
             trusted: parts.trusted,
+            portable_snapshots: parts.portable_snapshots,
             kept_revisions: parts.kept_revisions,
             peer_scheme: parts.peer_scheme,
             held_responses: Arc::new(Semaphore::new(HELD_RESPONSES_MAX)),

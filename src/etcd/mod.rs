@@ -22,6 +22,7 @@ mod certificate;
 mod cluster;
 mod context;
 mod convert;
+pub mod database;
 mod failure;
 #[cfg(fuzzing)]
 pub mod fuzzing;
@@ -52,4 +53,5 @@ mod watch;
 pub mod wire;
 
 pub use api::{Api, ApiParts, ETCD_VERSION, Trusted};
+pub use maintenance::PortableSnapshots;
 pub use server::EtcdServer;

@@ -54,6 +54,8 @@ pub use restore::{
     REVISION_STEP, RestoreError, Restored, detach_copy, restore_new_cluster, restore_new_member,
     save_from_data_dir,
 };
+#[cfg(feature = "cli")]
+pub(crate) use restore::{new_cluster_from, new_member_from};
 pub use run::run;
 
 #[doc(inline)]

@@ -5,7 +5,8 @@
 //!   users and the answers kept for retries stay. The revision is moved up by [`REVISION_STEP`], and
 //!   what is below counts as compacted: the old cluster may have gone on behind the snapshot, and a
 //!   revision that a client remembers from there must not come to name another value. Founders that
-//!   restore the same file with the same list and the same step are one cluster.
+//!   restore the same file with the same list and the same step are one cluster, and may be started with
+//!   that list.
 //! - **A new member** from a snapshot, or from the copy of a stopped member's directory: the state
 //!   is there, the identity is not. `serve --join` has the cluster give it one, and only the log's
 //!   tail is sent to it.
@@ -74,7 +75,17 @@ pub fn restore_new_cluster(
     initial_members: Option<&InitialCluster>,
     revision_step: u64,
 ) -> Result<Restored, RestoreError> {
-    let file = SnapshotFile::open(file)?;
+    new_cluster_from(&SnapshotFile::open(file)?, data_dir, name, initial_members, revision_step)
+}
+
+/// [`restore_new_cluster`] from a file that is open.
+pub(crate) fn new_cluster_from(
+    file: &SnapshotFile,
+    data_dir: &Path,
+    name: &str,
+    initial_members: Option<&InitialCluster>,
+    revision_step: u64,
+) -> Result<Restored, RestoreError> {
     let defaults = NodeConfig { name: name.to_owned(), ..NodeConfig::default() };
     let listed = initial_members.is_some();
     let initial_members =
@@ -87,7 +98,8 @@ pub fn restore_new_cluster(
     let identity = Identity { cluster_id, ..founded };
     let nodes = initial_members.members();
     let members = MembershipConfig { voter_sets: vec![nodes.keys().copied().collect()], nodes };
-    make(&file, data_dir, identity, Some(Founding { members, revision_step }))
+    let listed = listed.then(|| initial_members.cluster_id());
+    make(file, data_dir, identity, Some(Founding { members, revision_step }), listed)
 }
 
 /// Makes `data_dir` a detached directory with the state in `file`: `serve --join` makes it a new
@@ -97,11 +109,19 @@ pub fn restore_new_member(
     data_dir: &Path,
     name: &str,
 ) -> Result<Restored, RestoreError> {
-    let file = SnapshotFile::open(file)?;
+    new_member_from(&SnapshotFile::open(file)?, data_dir, name)
+}
+
+/// [`restore_new_member`] from a file that is open.
+pub(crate) fn new_member_from(
+    file: &SnapshotFile,
+    data_dir: &Path,
+    name: &str,
+) -> Result<Restored, RestoreError> {
     let cluster_id = file.header().cluster_id;
     let incarnation = entropy::draw();
     let identity = Identity { cluster_id, node_id: NO_NODE, incarnation, name: name.to_owned() };
-    make(&file, data_dir, identity, None)
+    make(file, data_dir, identity, None, None)
 }
 
 /// Takes `data_dir`, the copy of a stopped member's directory, away from that member, so that
@@ -127,9 +147,10 @@ fn make(
     data_dir: &Path,
     identity: Identity,
     founding: Option<Founding>,
+    listed: Option<ClusterId>,
 ) -> Result<Restored, RestoreError> {
     let map_bytes = NodeConfig::default().storage.state_map_bytes;
-    let held = restore_snapshot(data_dir, identity.clone(), map_bytes, file, founding)?;
+    let held = restore_snapshot(data_dir, identity.clone(), map_bytes, file, founding, listed)?;
     Ok(Restored::new(data_dir, identity, held))
 }
 

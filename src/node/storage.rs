@@ -12,6 +12,7 @@ use crate::config::{InitialCluster, NodeConfig};
 use crate::entropy;
 use crate::runtime::blocking;
 use crate::storage::detached::{NO_NODE, create_open_or_adopt};
+use crate::storage::directory::restored;
 use crate::storage::log::LogStore;
 use crate::storage::migrate::prepare_directory;
 use crate::storage::repair::DistrustMark;
@@ -104,7 +105,8 @@ fn check_identity(
     }
     let given = initial_members.cluster_id();
     // etcd ignores the initial cluster once there is data.
-    if config.initial_cluster.is_some() && cluster_id != given && config.etcd_mode.is_none() {
+    let is_checked = config.initial_cluster.is_some() && config.etcd_mode.is_none();
+    if is_checked && cluster_id != given && restored::read(&config.data_dir)? != Some(given) {
         return Err(StartError::OtherCluster { path: path(), found: cluster_id, given });
     }
     Ok(())

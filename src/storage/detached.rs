@@ -16,7 +16,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::directory::{is_made, remove_contents};
+use super::directory::{is_made, remove_contents, restored};
 use super::log::reset;
 use super::migrate::prepare_directory;
 use super::names::{LOG, STATE};
@@ -30,7 +30,8 @@ use crate::types::{ClusterId, NodeId};
 pub const NO_NODE: NodeId = 0;
 
 /// Makes a data directory from a snapshot file: of a new cluster that is founded so, or detached.
-/// It is a data directory only when this has succeeded. Blocks.
+/// It is a data directory only when this has succeeded. `listed` is the ID of the initial cluster that
+/// its node may be started with. Blocks.
 ///
 /// # Errors
 /// `path` exists and is not empty; the file is damaged; the disk is full.
@@ -40,11 +41,13 @@ pub fn restore_snapshot(
     map_bytes: u64,
     file: &SnapshotFile,
     founding: Option<Founding>,
+    listed: Option<ClusterId>,
 ) -> Result<StateSummary, StorageError> {
     let node_id = identity.node_id;
     DataDir::create_filled(path, identity, |directory| {
         let applied = restore(&directory.join(STATE), map_bytes, file, founding)?;
         reset(&directory.join(LOG), map_bytes, applied, node_id)?;
+        listed.map_or(Ok(()), |listed| restored::write(directory, listed))?;
         summary_of(&directory.join(STATE), map_bytes)
     })
 }

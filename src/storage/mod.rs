@@ -7,6 +7,7 @@
 //!   IDENTITY      which node of which cluster this is          directory::identity
 //!   CLAIM         what each start claimed of the identity      directory::claim
 //!   JOINING       until the node is a member                   directory::joining
+//!   RESTORED      the initial cluster of a restore             directory::restored
 //!   FAULT         a byte for each death by a fault             directory::fault_mark
 //!   STOPPED       what the state was at the last orderly stop  stopped
 //!   DISTRUSTED    while the state must not be trusted          repair
@@ -24,7 +25,7 @@
 //!
 //! The folders import each other in one direction: `layout` and `pages` (how records and pages lie),
 //! `directory`, `snapshot`, `log`, `state`, and above them what uses both log and state (`repair`,
-//! `stopped`, `newer`, `migrate`, `detached`, `salvage`).
+//! `stopped`, `newer`, `migrate`, `contents`, `detached`, `salvage`).
 //! `tests/floors/corridors.rs` has the whole order.
 //!
 //! Failure: a failed write or sync is final, because nobody knows what the disk holds until a new
@@ -32,6 +33,7 @@
 //! The node stops; a restart recovers.
 
 pub mod budget;
+pub mod contents;
 pub mod detached;
 pub mod directory;
 pub(crate) mod durable_file;

@@ -13,6 +13,8 @@ pub(crate) const IDENTITY: &str = "IDENTITY";
 pub(crate) const CLAIM: &str = "CLAIM";
 /// There until a node that joins is a member.
 pub(crate) const JOINING: &str = "JOINING";
+/// The initial cluster that the directory was restored with.
+pub(crate) const RESTORED: &str = "RESTORED";
 /// What the state's database looked like at the last orderly stop.
 pub(crate) const STOPPED: &str = "STOPPED";
 /// There while the state must not be trusted.

@@ -1,5 +1,7 @@
 //! Backups: saved online, looked at, restored as a new cluster, and refused when they are damaged.
 
+mod formats;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -88,10 +90,14 @@ async fn a_backup_saved_under_load_becomes_a_new_cluster_whose_revision_is_moved
         ]);
         assert!(!made.contains(&old_cluster), "it has an identity of its own: {made}");
     }
-    for node in &mut restored.nodes {
-        // The directory knows its cluster.
-        node.clear_initial_cluster();
-    }
+    // With another list it is another cluster's directory. It needs no list, and accepts its own.
+    let node = &mut restored.nodes[0];
+    node.set_initial_cluster(&pairs[..2].join(","));
+    node.start();
+    assert_eq!(node.wait_exit().code(), Some(1));
+    assert!(node.log().contains("omit --initial-cluster"), "{}", node.log());
+    node.clear_initial_cluster();
+    restored.nodes[1].set_initial_cluster(&pairs.join(","));
     restored.start_all();
     let client = restored.client();
     let pairs = dump(&client).await.expect("read");
@@ -148,7 +154,7 @@ async fn a_damaged_backup_is_refused_by_name_and_no_directory_is_made_of_it() {
         let line = refused(&["snapshot", "status", text(&path)]);
         assert!(line.contains(reason) && line.contains(name), "{name}: {line}");
 
-        let mut node = Node::new(&format!("from-{name}"), cluster.directory());
+        let node = Node::new(&format!("from-{name}"), cluster.directory());
         let restore = [
             "snapshot",
             "restore",
@@ -159,15 +165,7 @@ async fn a_damaged_backup_is_refused_by_name_and_no_directory_is_made_of_it() {
         ];
         let line = refused(&restore);
         assert!(line.contains(reason), "{name}: {line}");
-        // Whether or not something was begun there: it is no data directory of anybody.
-        if fs::read_dir(&node.data_dir).is_ok_and(|mut entries| entries.next().is_some()) {
-            let line = refused(&restore);
-            assert!(line.contains("is not empty"), "{line}");
-            node.set_initial_cluster(&format!("{}={}", node.name, node.peer));
-            node.start();
-            assert!(!node.wait_exit().success(), "half a restore is detected");
-            assert!(node.log().contains("FORMAT is missing"), "{}", node.log());
-        }
+        assert!(!node.data_dir.exists(), "{name}");
     }
 }
 
@@ -295,8 +293,6 @@ async fn a_sealed_backup_opens_with_the_key_file_of_its_cluster_alone() {
         entries.find(|path| path.extension().is_some_and(|it| it == "sealed"))
     })
     .await;
-    let refused_by = refused(&["snapshot", "status", text(&sealed)]);
-    assert!(!refused_by.is_empty());
     eventually("the old one is gone", async || (!old.exists()).then_some(())).await;
     let opened = cluster.directory().join("opened.snap");
     let unseal = |key: &Path| {
@@ -308,6 +304,17 @@ async fn a_sealed_backup_opens_with_the_key_file_of_its_cluster_alone() {
     let wrong = unseal(&other.join("cluster-key.toml"));
     let line = refused(&wrong.each_ref().map(String::as_str));
     assert!(line.contains("sealed by another cluster") && !opened.exists(), "{line}");
+    let restored = cluster.directory().join("restored");
+    let restore = ["restore", "--new-cluster", "--data-dir", text(&restored)];
+    for command in [&["status"][..], &["rehearse"], &restore] {
+        let command = [&["snapshot"], command, &[text(&sealed)]].concat();
+        assert!(refused(&command).contains("is a sealed backup; give its cluster's key file"));
+        let line = refused(&[&command[..], &["--cluster-key", &wrong[5]]].concat());
+        assert!(line.contains("sealed by another cluster") && !restored.exists(), "{line}");
+        done(&[&command[..], &["--cluster-key", text(cluster_key_file())]].concat());
+    }
+    done(&["snapshot", "rehearse", text(&directory), "--cluster-key", text(cluster_key_file())]);
+    assert_eq!(fs::read_dir(&directory).expect("there").count(), 1, "nothing decrypted stays");
     let right = unseal(cluster_key_file());
     assert!(done(&right.each_ref().map(String::as_str)).contains("(ok)"));
     let mode = fs::metadata(&opened).expect("there").permissions().mode();

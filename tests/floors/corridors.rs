@@ -41,6 +41,7 @@ const CORRIDORS: &[(&str, &[&str])] = &[(
         "stopped",
         "newer",
         "migrate",
+        "contents",
         "detached",
         "salvage",
     ],

@@ -55,6 +55,12 @@ impl Downloads {
         Some(download.file.clone())
     }
 
+    /// Returns a snapshot that a client opened.
+    pub(super) fn opened(&self, digest: &[u8; 32]) -> Result<SnapshotFile, RequestError> {
+        self.raft.trust().check_gives()?;
+        self.get(digest).ok_or_else(|| unavailable("the snapshot is no longer open; open it"))
+    }
+
     fn keep(&self, file: &SnapshotFile) -> Result<(), RequestError> {
         let mut open = self.open.lock();
         if open.len() >= OPEN_MAX && !open.contains_key(&file.digest()) {
@@ -105,9 +111,7 @@ impl Downloads {
         digest: [u8; 32],
         offset_bytes: u64,
     ) -> Result<SnapshotPiece, RequestError> {
-        self.raft.trust().check_gives()?;
-        let file = self.get(&digest);
-        let file = file.ok_or_else(|| unavailable("the snapshot is no longer open; open it"))?;
+        let file = self.opened(&digest)?;
         if offset_bytes >= file.size_bytes() {
             return Ok(SnapshotPiece { checksum: crc32fast::hash(&[]), bytes: Default::default() });
         }

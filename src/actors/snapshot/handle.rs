@@ -139,6 +139,19 @@ impl SnapshotHandle {
         self.shared.downloads.read(digest, offset_bytes).await
     }
 
+    /// Returns a snapshot that a client opened, for a front end that sends it in another format.
+    ///
+    /// # Errors
+    /// When the snapshot is no longer open.
+    pub fn download(&self, digest: &[u8; 32]) -> Result<SnapshotFile, RequestError> {
+        self.shared.downloads.opened(digest)
+    }
+
+    /// Waits until the rate limit of snapshots allows so many more bytes to be sent.
+    pub async fn pace(&self, bytes: usize) {
+        self.shared.raft.rate_limiter().admit(bytes).await;
+    }
+
     async fn export_from(&self, least: u64) -> Result<SnapshotFile, RequestError> {
         self.mailbox
             .ask("snapshot", |reply, slot| SnapshotMessage::Export(least, reply, slot))

@@ -1,4 +1,4 @@
-//! `snapshot status`, and what is said of a snapshot file.
+//! Verifies a snapshot file, and says what it is.
 
 use std::path::Path;
 
@@ -9,23 +9,18 @@ use crate::cli::global::Global;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::storage::SnapshotFile;
 
-/// Reads the whole file, and says what it is.
-pub(super) fn status(
-    global: &Global,
-    path: &Path,
-    terminal: &mut Terminal,
-) -> Result<(), CommandError> {
-    let file = verified(path)?;
-    tell(global, &file, path, terminal)
-}
-
 /// Opens the file and reads every byte of it.
 pub(super) fn verified(path: &Path) -> Result<SnapshotFile, CommandError> {
     let file = SnapshotFile::open(path)?;
-    let mut progress = Progress::start("bytes verified", Some(file.size_bytes()));
+    verify(&file).map(|()| file)
+}
+
+/// Reads every byte of the file.
+pub(super) fn verify(file: &SnapshotFile) -> Result<(), CommandError> {
+    let mut progress = Progress::start("bytes verified", Some(file.file_bytes()));
     file.verify(|bytes| progress.set(bytes))?;
     progress.finish();
-    Ok(file)
+    Ok(())
 }
 
 /// Writes what a verified file is, which lies at `path` by now.
@@ -81,7 +76,7 @@ impl SnapshotJson {
             last_log_term: header.last_log_id.map(|log_id| log_id.term),
             last_log_index: header.last_log_id.map(|log_id| log_id.index),
             keys: header.key_count(),
-            size_bytes: file.size_bytes(),
+            size_bytes: file.file_bytes(),
             digest: hex(&file.digest()),
             digest_ok: true,
         }
@@ -91,4 +86,26 @@ impl SnapshotJson {
 /// A digest as text.
 pub(super) fn hex(digest: &[u8; 32]) -> String {
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// An argument as a shell takes it.
+pub(super) fn quoted(argument: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:,=@+%".contains(&byte);
+    if !argument.is_empty() && argument.bytes().all(is_plain) {
+        return argument.to_owned();
+    }
+    format!("'{}'", argument.replace('\'', "'\\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_argument_is_quoted_only_where_a_shell_would_read_it_otherwise() {
+        assert_eq!(quoted("/data/n-2.d"), "/data/n-2.d");
+        assert_eq!(quoted("[::1]:4601,h:2"), "'[::1]:4601,h:2'");
+        assert_eq!(quoted("it's here"), r"'it'\''s here'");
+        assert_eq!(quoted(""), "''");
+    }
 }

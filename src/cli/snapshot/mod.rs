@@ -2,15 +2,19 @@
 //!
 //! `save` works online, from any member; the others read files and directories, and need no node.
 
+#[cfg(feature = "etcd")]
+mod convert;
 mod file;
+mod input;
 mod rehearse;
 mod restore;
 mod save;
 mod unseal;
 
+use std::env::temp_dir;
 use std::path::PathBuf;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use rustix::fs::Mode;
 use rustix::process::umask;
 
@@ -18,28 +22,33 @@ use super::failure::CommandError;
 use super::global::Global;
 use super::output::Output;
 use super::terminal::Terminal;
+use input::KeyArgument;
 use restore::{DetachArguments, RestoreArguments};
 
 /// What to do with snapshots.
 #[derive(Debug, Subcommand)]
 pub(super) enum SnapshotCommand {
     /// Save a verified snapshot of a running cluster or a stopped node
-    Save {
-        /// The output file, created once it is complete. An interrupted save resumes
+    Save(SaveArguments),
+    /// Convert a snapshot file or sealed backup to etcd's format, which Chainfire restores too
+    #[cfg(feature = "etcd")]
+    Convert {
+        /// The snapshot file or sealed backup
+        snapshot: PathBuf,
+        /// The output file, created once it is complete
         file: PathBuf,
-        /// Read the state and the whole log from this stopped node's data directory, to recover
-        /// from permanent quorum loss. Needs as much disk space as the node uses; the directory is
-        /// not modified
-        #[arg(long, value_name = "DIR")]
-        from_data_dir: Option<PathBuf>,
         /// Overwrite the file if it exists
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        access: convert::AccessArguments,
     },
     /// Verify a snapshot file and show its metadata
     Status {
-        /// The snapshot file
+        /// The snapshot file or sealed backup
         file: PathBuf,
+        #[command(flatten)]
+        key: KeyArgument,
     },
     /// Decrypt a sealed backup into a snapshot file
     Unseal {
@@ -53,8 +62,10 @@ pub(super) enum SnapshotCommand {
     },
     /// Test a backup: restore it to a temporary directory beside it, compare, and clean up
     Rehearse {
-        /// The snapshot file, or a directory whose newest *.snap is used
+        /// The snapshot file or sealed backup, or a directory whose newest one is used
         path: PathBuf,
+        #[command(flatten)]
+        key: KeyArgument,
     },
     /// Restore a snapshot into a data directory, for a new member (start it with 'serve --join')
     /// or, with --new-cluster, for a new cluster
@@ -64,6 +75,37 @@ pub(super) enum SnapshotCommand {
     Detach(DetachArguments),
 }
 
+/// `snapshot save`.
+#[derive(Debug, Args)]
+pub(super) struct SaveArguments {
+    /// The output file, created once it is complete. An interrupted save resumes
+    file: PathBuf,
+    /// Read the state and the whole log from this stopped node's data directory, to recover
+    /// from permanent quorum loss. Needs as much disk space as the node uses; the directory is
+    /// not modified
+    #[arg(long, value_name = "DIR")]
+    from_data_dir: Option<PathBuf>,
+    /// Overwrite the file if it exists
+    #[arg(long)]
+    force: bool,
+    /// The format of the file
+    #[cfg(feature = "etcd")]
+    #[arg(long, value_enum, default_value_t = Format::Chainfire)]
+    format: Format,
+    #[cfg(feature = "etcd")]
+    #[command(flatten, next_help_heading = "Options for --format etcd")]
+    access: convert::AccessArguments,
+}
+
+#[cfg(feature = "etcd")]
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Format {
+    /// For Chainfire
+    Chainfire,
+    /// For both 'etcdutl snapshot restore' and Chainfire; larger
+    Etcd,
+}
+
 /// Runs one of them.
 pub(super) async fn run(
     global: &Global,
@@ -71,18 +113,24 @@ pub(super) async fn run(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     match command {
-        SnapshotCommand::Save { file, from_data_dir, force } => {
-            let output = Output::new(&file, force)?;
-            match from_data_dir {
-                None => save::run(global, &output, terminal).await,
-                Some(data_dir) => save::from_data_dir(global, &data_dir, &output, terminal).await,
-            }
+        SnapshotCommand::Save(arguments) => save(global, &arguments, terminal).await,
+        #[cfg(feature = "etcd")]
+        SnapshotCommand::Convert { snapshot, file, force, access } => {
+            let (output, options) = (Output::new(&file, force)?, access.load()?);
+            let key = options.cluster_key.as_ref();
+            let snapshot = input::open(&snapshot, key, &output.directory(), terminal)?;
+            convert::write(global, &snapshot, &options, &output, terminal)
         }
-        SnapshotCommand::Status { file } => file::status(global, &file, terminal),
+        SnapshotCommand::Status { file, key } => {
+            let snapshot = input::open(&file, key.load()?.as_ref(), &temp_dir(), terminal)?;
+            file::tell(global, &snapshot, &file, terminal)
+        }
         SnapshotCommand::Unseal { sealed, file, cluster_key } => {
             unseal::run(global, &sealed, &Output::new(&file, false)?, &cluster_key, terminal)
         }
-        SnapshotCommand::Rehearse { path } => rehearse::run(global, &path, terminal).await,
+        SnapshotCommand::Rehearse { path, key } => {
+            rehearse::run(global, &path, &key, terminal).await
+        }
         SnapshotCommand::Restore(arguments) => {
             // As a node does: the directory is for its owner alone.
             umask(Mode::RWXG | Mode::RWXO);
@@ -90,4 +138,33 @@ pub(super) async fn run(
         }
         SnapshotCommand::Detach(arguments) => restore::detach(global, &arguments, terminal),
     }
+}
+
+async fn save(
+    global: &Global,
+    arguments: &SaveArguments,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    let output = Output::new(&arguments.file, arguments.force)?;
+    #[cfg(feature = "etcd")]
+    let options = match arguments.format {
+        Format::Etcd => Some(arguments.access.load()?),
+        Format::Chainfire if arguments.access.is_given() => {
+            let reason = "--cluster-key, --root-password-file and --no-auth require --format etcd";
+            return Err(CommandError::Usage(reason.to_owned()));
+        }
+        Format::Chainfire => None,
+    };
+    let file = match &arguments.from_data_dir {
+        None => save::download(global, &output).await?,
+        Some(data_dir) => save::from_data_dir(data_dir, &output, terminal).await?,
+    };
+    #[cfg(feature = "etcd")]
+    if let Some(options) = options {
+        // It stays open. Under its name, a later save would resume it and miss later writes.
+        save::remove(file.path())?;
+        options.cluster_key.iter().try_for_each(|key| input::check_key(&file, key, terminal))?;
+        return convert::write(global, &file, &options, &output, terminal);
+    }
+    save::place(global, &output, &file, terminal)
 }

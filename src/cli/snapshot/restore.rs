@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::Serialize;
 
+use super::file::quoted;
+use super::input::{self, KeyArgument};
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::terminal::Terminal;
 use crate::config::{DEFAULT_NAME, InitialCluster};
-use crate::node::{REVISION_STEP, Restored, detach_copy, restore_new_cluster, restore_new_member};
+use crate::node::{REVISION_STEP, Restored, detach_copy, new_cluster_from, new_member_from};
 
 /// `snapshot detach`.
 #[derive(Clone, Debug, Args)]
@@ -31,7 +33,7 @@ pub(in crate::cli) struct DetachArguments {
 /// `snapshot restore`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct RestoreArguments {
-    /// The snapshot file
+    /// The snapshot file or sealed backup
     file: PathBuf,
     /// The data directory to create; must be absent or empty
     #[arg(long, value_name = "DIR")]
@@ -55,9 +57,8 @@ pub(in crate::cli) struct RestoreArguments {
     /// each [default: this node only]
     #[arg(long, value_name = "NAME=PEERADDR,...", requires = "new_cluster")]
     initial_cluster: Option<InitialCluster>,
-    /// The cluster key file to use in the printed command
-    #[arg(long, value_name = "FILE")]
-    cluster_key: Option<PathBuf>,
+    #[command(flatten)]
+    key: KeyArgument,
 }
 
 pub(super) fn restore(
@@ -65,14 +66,17 @@ pub(super) fn restore(
     arguments: &RestoreArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let RestoreArguments { file, data_dir, name, new_cluster, cluster_key, .. } = arguments;
+    let RestoreArguments { file, data_dir, name, new_cluster, key, .. } = arguments;
+    // The disk that is to hold the data has space for it.
+    let scratch = data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
+    let file = &input::open(file, key.load()?.as_ref(), scratch, terminal)?;
     let made = if *new_cluster {
         let step = if arguments.keep_revisions { 0 } else { arguments.bump_revision };
-        restore_new_cluster(file, data_dir, name, arguments.initial_cluster.as_ref(), step)?
+        new_cluster_from(file, data_dir, name, arguments.initial_cluster.as_ref(), step)?
     } else {
-        restore_new_member(file, data_dir, name)?
+        new_member_from(file, data_dir, name)?
     };
-    let next = next_command(&made, data_dir, !*new_cluster, cluster_key.as_deref());
+    let next = next_command(&made, data_dir, !*new_cluster, key.cluster_key.as_deref());
     tell(global, &made, data_dir, &next, terminal)
 }
 
@@ -109,15 +113,6 @@ fn next_command(made: &Restored, data_dir: &Path, joins: bool, key: Option<&Path
         None => command.push_str(" --cluster-key FILE"),
     }
     command
-}
-
-/// An argument as a shell takes it.
-fn quoted(argument: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:,=@+%".contains(&byte);
-    if !argument.is_empty() && argument.bytes().all(is_plain) {
-        return argument.to_owned();
-    }
-    format!("'{}'", argument.replace('\'', "'\\''"))
 }
 
 /// What was made, as JSON.
@@ -159,17 +154,4 @@ fn tell(
         ))?;
     }
     Ok(terminal.flush()?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_argument_is_quoted_only_where_a_shell_would_read_it_otherwise() {
-        assert_eq!(quoted("/data/n-2.d"), "/data/n-2.d");
-        assert_eq!(quoted("[::1]:4601,h:2"), "'[::1]:4601,h:2'");
-        assert_eq!(quoted("it's here"), r"'it'\''s here'");
-        assert_eq!(quoted(""), "''");
-    }
 }

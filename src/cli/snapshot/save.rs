@@ -24,11 +24,11 @@ const WRITING_PAUSE: Duration = Duration::from_millis(100);
 /// Tries in a row at one piece that arrives damaged.
 const DAMAGED_MAX: u32 = 3;
 
-pub(super) async fn run(
+/// Returns the verified snapshot of a running cluster, under its temporary name.
+pub(super) async fn download(
     global: &Global,
     output: &Output,
-    terminal: &mut Terminal,
-) -> Result<(), CommandError> {
+) -> Result<SnapshotFile, CommandError> {
     let client = global.client_for_one()?.connect().await?;
     let begun = begun(output)?;
     let info = open(&client, begun.as_ref().map(|(digest, _)| *digest)).await?;
@@ -47,7 +47,7 @@ pub(super) async fn run(
             "it does not match what the node announced; save again".into(),
         ));
     }
-    place(global, output, &file, &part, terminal)
+    Ok(file)
 }
 
 /// Puts the verified file in its place, and says what it is unless it went to a stream, which may be
@@ -56,20 +56,18 @@ pub(super) fn place(
     global: &Global,
     output: &Output,
     file: &SnapshotFile,
-    complete: &Path,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    output.place(complete)?;
+    output.place(file.path())?;
     if output.is_stream() { Ok(()) } else { tell(global, file, output.path(), terminal) }
 }
 
-/// Saves what a stopped node holds.
+/// Returns a snapshot of what a stopped node holds, under its temporary name.
 pub(super) async fn from_data_dir(
-    global: &Global,
     data_dir: &Path,
     output: &Output,
-    terminal: &mut Terminal,
-) -> Result<(), CommandError> {
+    terminal: &Terminal,
+) -> Result<SnapshotFile, CommandError> {
     let complete = output.collected(SUFFIX);
     let saved = save_from_data_dir(data_dir, &complete).await?;
     terminal.warn(&format!(
@@ -90,7 +88,7 @@ pub(super) async fn from_data_dir(
              another surviving member if there is one"
         ));
     }
-    place(global, output, &saved.file, &complete, terminal)
+    Ok(saved.file)
 }
 
 /// Waits until there is a snapshot to read.
@@ -148,7 +146,7 @@ async fn receive(client: &Client, info: &SnapshotInfo, part: &Path) -> Result<()
     file.sync_all().map_err(failed)
 }
 
-fn remove(path: &Path) -> Result<(), CommandError> {
+pub(super) fn remove(path: &Path) -> Result<(), CommandError> {
     fs::remove_file(path).map_err(|source| CommandError::File { path: path.to_owned(), source })
 }
 

@@ -28,7 +28,7 @@ pub(super) fn run(
     let file = unseal(&key, sealed, &partial).inspect_err(|_| {
         let _ = fs::remove_file(&partial);
     })?;
-    place(global, output, &file, &partial, terminal)
+    place(global, output, &file, terminal)
 }
 
 fn unseal(key: &ClusterKey, sealed: &Path, partial: &Path) -> Result<SnapshotFile, CommandError> {

@@ -1,9 +1,11 @@
 //! The state of a node, and what administrators do with it.
 
 mod hash;
+mod portable;
 mod snapshot;
 
 pub(super) use hash::{hash, hash_kv};
+pub use portable::PortableSnapshots;
 pub(super) use snapshot::snapshot;
 
 use super::Api;

@@ -5,6 +5,7 @@
 //! ```
 //!
 //! etcdctl only looks at the length. The file is no database of etcd's; `chainfire snapshot` reads it.
+//! Under `chainfire etcd` it is one; see `portable`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +51,13 @@ pub(in crate::etcd) fn snapshot(
 
 async fn copy(api: &Api, context: &Context, send: &Sender) -> Result<(), Failure> {
     let SnapshotInfo { digest, size_bytes, .. } = open(api, context).await?;
+    if let Some(portable) = &api.portable_snapshots {
+        let send_piece = |piece, mut left| async move {
+            api.administer(context)?;
+            Ok(tell(send, piece, &mut left, None).await)
+        };
+        return portable.send(digest, send_piece).await;
+    }
     let padding = padding_bytes(size_bytes);
     let mut left = size_bytes + padding + 32;
     let mut hasher = Sha256::new();

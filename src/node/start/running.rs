@@ -12,7 +12,7 @@ use crate::actors::{
 use crate::auth::{CLIENT_SERVICE, ClusterKey, PEER_SERVICE};
 use crate::entropy;
 #[cfg(feature = "etcd")]
-use crate::etcd::{Api, ApiParts, EtcdServer, Trusted};
+use crate::etcd::{Api, ApiParts, EtcdServer, PortableSnapshots, Trusted};
 use crate::http::gateway::{Gateway, GatewayParts};
 use crate::http::{HttpServer, Readiness};
 use crate::net::Listener;
@@ -186,6 +186,11 @@ impl Running {
             true => Trusted::Certificates,
             false => Trusted::Loopback,
         });
+        let portable_snapshots = config.etcd_mode.as_ref().map(|_| {
+            let (snapshots, key) = (&self.actors.handles.snapshot, &self.prepared.cluster_key);
+            let scratch = self.storage.directory.path().to_owned();
+            PortableSnapshots::new(snapshots.clone(), key.clone(), scratch)
+        });
         let api = Api::new(ApiParts {
             service,
             keyring: self.actors.handles.auth.keyring().cloned(),
@@ -194,6 +199,7 @@ impl Running {
             range_bytes_max: config.etcd.range_bytes_max,
             config: config.etcd_api.clone(),
             trusted,
+            portable_snapshots,
             // Under `chainfire etcd` a compaction ends a watch as it does on etcd.
             kept_revisions: (config.history.compact && trusted.is_none())
                 .then_some(config.history.keep_revisions),

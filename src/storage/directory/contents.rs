@@ -13,7 +13,7 @@ use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::storage::names::{
     AUDIT, AUDIT_BEFORE, CLAIM, DISTRUSTED, FAULT, FORMAT, IDENTITY, INCOMING, JOINING, LOCK, LOG,
-    PEERS, REFUSED, REFUSED_BEFORE, RESERVE, SNAPSHOTS, STATE, STOPPED,
+    PEERS, REFUSED, REFUSED_BEFORE, RESERVE, RESTORED, SNAPSHOTS, STATE, STOPPED,
 };
 use crate::storage::{StorageError, durable_file};
 
@@ -21,10 +21,11 @@ use crate::storage::{StorageError, durable_file};
 const SUBDIRECTORIES: [&str; 4] = [LOG, STATE, SNAPSHOTS, INCOMING];
 /// Everything a node makes in its directory; `FORMAT` goes first, so that what is half removed is
 /// no data directory.
-const REMOVED: [&str; 17] = [
+const REMOVED: [&str; 18] = [
     FORMAT,
     IDENTITY,
     CLAIM,
+    RESTORED,
     STOPPED,
     LOG,
     STATE,

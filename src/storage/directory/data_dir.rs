@@ -63,19 +63,24 @@ impl DataDir {
     /// its subdirectories before it counts as one: after a crash in between it is refused.
     ///
     /// # Errors
-    /// There is anything at `path` but an empty directory; or `fill`'s.
+    /// There is anything at `path` but an empty directory; or `fill`'s. Nothing stays of what was
+    /// begun.
     pub fn create_filled<T>(
         path: &Path,
         identity: Identity,
         fill: impl FnOnce(&Path) -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
+        let is_new = !path.exists();
         contents::create_directories(path)?;
         contents::check_empty(path)?;
         let _lock = lock(path)?;
-        contents::create_subdirectories(path)?;
-        let filled = fill(path)?;
-        finish(path, &identity)?;
-        Ok(filled)
+        let filled = contents::create_subdirectories(path).and_then(|()| fill(path));
+        filled.and_then(|filled| finish(path, &identity).map(|()| filled)).inspect_err(|_| {
+            // The first error is the one to report. What cannot be removed is no data directory.
+            if contents::remove_contents(path).is_ok() && is_new {
+                let _ = fs::remove_dir(path);
+            }
+        })
     }
 
     /// Opens a data directory that is there.

@@ -7,6 +7,7 @@
 //! | `IDENTITY` | which node of which cluster it belongs to | `identity` |
 //! | `CLAIM` | what each start claimed of the identity | `claim` |
 //! | `JOINING` | that the node is not a member yet | `joining` |
+//! | `RESTORED` | the initial cluster that it was restored with | `restored` |
 //! | `FAULT` | a byte for each death by a fault signal | `fault_mark` |
 
 pub mod claim;
@@ -16,6 +17,7 @@ pub(super) mod fault_mark;
 pub(super) mod format;
 pub mod identity;
 pub mod joining;
+pub mod restored;
 
 pub use claim::StartedClaim;
 pub(super) use contents::remove_contents;

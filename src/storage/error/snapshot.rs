@@ -10,6 +10,9 @@ pub enum SnapshotError {
     /// Another kind of file.
     #[error("it is not a snapshot file")]
     NotASnapshot,
+    /// A database that etcd wrote.
+    #[error("it was written by etcd; import it with 'chainfire import --from-etcd-snapshot'")]
+    EtcdDatabase,
     /// Written by a newer release.
     #[error("it has format {found}, this release reads up to {newest}; run the newer release")]
     NewerFormat {

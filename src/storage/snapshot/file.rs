@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::arriving::Arrived;
 use super::chunk::{Chunk, Record};
+use super::embedded;
 use super::format::DIGEST_BYTES;
 use super::header::SnapshotHeader;
 use super::reader::SnapshotReader;
@@ -48,7 +49,11 @@ struct OpenFile {
 #[derive(Debug)]
 struct Source {
     file: File,
+    /// Where the snapshot begins; not 0 if it is `embedded`. Offsets count from here.
+    start: u64,
+    /// The length of the snapshot.
     size_bytes: u64,
+    file_bytes: u64,
     /// How many are there already; none = all.
     arrived: Option<Arrived>,
 }
@@ -66,15 +71,25 @@ impl Drop for OpenFile {
 impl SnapshotFile {
     /// Opens a file and reads its header and digest, not its contents.
     pub fn open(path: &Path) -> Result<Self, StorageError> {
+        let file = File::open(path).map_err(|source| StorageError::Snapshot {
+            path: path.to_owned(),
+            source: SnapshotError::Io { action: "open", source },
+        })?;
+        Self::of(file, path)
+    }
+
+    /// The same for a file that is open. `path` names it in errors.
+    pub fn of(file: File, path: &Path) -> Result<Self, StorageError> {
         let failed = |source| StorageError::Snapshot { path: path.to_owned(), source };
         let io = |source| failed(SnapshotError::Io { action: "open", source });
-        let file = File::open(path).map_err(io)?;
-        let size_bytes = file.metadata().map_err(io)?.len();
-        let source = Source { file, size_bytes, arrived: None };
+        let file_bytes = file.metadata().map_err(io)?.len();
+        let start = embedded::snapshot_start(&file, file_bytes).map_err(failed)?;
+        let end = super::trailer::snapshot_end(&file, file_bytes).map_err(io)?;
+        let size_bytes = end.saturating_sub(start);
+        let source = Source { file, start, size_bytes, file_bytes, arrived: None };
         let head = source.head().map_err(failed)?;
         let mut digest = [0; DIGEST_BYTES];
-        let end = super::trailer::snapshot_end(&source.file, size_bytes)
-            .map_err(io)?
+        let end = end
             .checked_sub(DIGEST_BYTES as u64)
             .ok_or_else(|| failed(SnapshotError::Truncated { place: "its digest".into() }))?;
         source.file.read_exact_at(&mut digest, end).map_err(io)?;
@@ -95,7 +110,8 @@ impl SnapshotFile {
         let failed = |source| StorageError::Snapshot { path: path.to_owned(), source };
         let file = File::open(path);
         let file = file.map_err(|source| failed(SnapshotError::Io { action: "open", source }))?;
-        let source = Source { file, size_bytes, arrived: Some(arrived) };
+        let source =
+            Source { file, start: 0, size_bytes, file_bytes: size_bytes, arrived: Some(arrived) };
         let head = source.head().map_err(failed)?;
         Ok(Self::new(path, source, head, digest))
     }
@@ -127,17 +143,22 @@ impl SnapshotFile {
     /// # Errors
     /// It is damaged, or of a newer format.
     pub fn verify(&self, mut read: impl FnMut(u64)) -> Result<(), StorageError> {
+        let Source { file, start, file_bytes, .. } = &self.open.source;
         let mut reader = self.reader()?;
-        while reader.next_chunk().map_err(|source| self.error(source))?.is_some() {
-            read(reader.position_bytes());
+        if *start > 0 {
+            let database = |offset: u64| read(offset.min(*start));
+            embedded::verify(file, *file_bytes, database).map_err(|source| self.error(source))?;
         }
-        read(self.size_bytes());
+        while reader.next_chunk().map_err(|source| self.error(source))?.is_some() {
+            read(start + reader.position_bytes());
+        }
+        read(*file_bytes);
         Ok(())
     }
 
-    /// Its bytes, from the first.
+    /// Its bytes, from the first, without a trailer.
     pub fn bytes(&self) -> impl io::Read {
-        self.open.source.from(0)
+        io::Read::take(self.open.source.from(0), self.size_bytes())
     }
 
     /// Where it lies.
@@ -153,6 +174,11 @@ impl SnapshotFile {
     /// Its length, in bytes.
     pub fn size_bytes(&self) -> u64 {
         self.open.source.size_bytes
+    }
+
+    /// The length of the file around it, in bytes.
+    pub fn file_bytes(&self) -> u64 {
+        self.open.source.file_bytes
     }
 
     /// The SHA-256 at its end: names its contents.
@@ -308,6 +334,10 @@ impl Source {
     }
 
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<usize> {
+        let left = usize::try_from(self.size_bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
+        // The reader verifies a trailer, but not that of an embedded snapshot, which covers more.
+        let length = if self.start == 0 { bytes.len() } else { bytes.len().min(left) };
+        let (bytes, offset) = (&mut bytes[..length], self.start + offset);
         let mut filled = 0;
         while filled < bytes.len() {
             match self.file.read_at(&mut bytes[filled..], offset + filled as u64) {

@@ -21,11 +21,12 @@
 //! memory than one chunk, whatever the file says.
 //!
 //! `header`, `format` (limits and chunk headers), `chunk`, `stored`, `writer` and `reader` are pure over bytes;
-//! `file` is one file on the disk, which may still be `arriving`; `snapshot_store` is the directory that
-//! keeps the newest ones.
+//! `file` is one file on the disk, which may still be `arriving` or be `embedded` in one of etcd's format;
+//! `snapshot_store` is the directory that keeps the newest ones.
 
 mod arriving;
 mod chunk;
+mod embedded;
 mod file;
 pub(crate) mod format;
 mod header;
@@ -37,6 +38,8 @@ mod writer;
 
 pub use arriving::{Arrival, Arrived, arrival};
 pub(crate) use chunk::Chunk;
+#[cfg(feature = "etcd")]
+pub(crate) use embedded::BOLT_MAGIC;
 pub use file::SnapshotFile;
 pub(crate) use file::UnpackedChunk;
 pub(crate) use header::RecordCounts;

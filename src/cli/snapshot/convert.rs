@@ -1,0 +1,194 @@
+//! `snapshot convert` and `snapshot save --format etcd`: a snapshot that etcd restores.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde::Serialize;
+use zeroize::Zeroizing;
+
+use super::file::quoted;
+use super::input::KeyArgument;
+use crate::auth::SecretKey;
+use crate::cli::failure::CommandError;
+use crate::cli::global::Global;
+use crate::cli::output::{Output, open_collected};
+use crate::cli::terminal::{Progress, Terminal};
+use crate::etcd::database::{
+    AccessOptions, AccessReport, Authentication, Database, DatabaseError, Omitted, Report,
+};
+use crate::storage::SnapshotFile;
+
+/// etcd's default for `--quota-backend-bytes`.
+const ETCD_QUOTA_BYTES: u64 = 2 << 30;
+/// bcrypt ignores the rest of a longer password.
+const PASSWORD_BYTES_MAX: usize = 72;
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// How users get into the restored etcd.
+#[derive(Clone, Debug, Args)]
+pub(in crate::cli) struct AccessArguments {
+    #[command(flatten)]
+    key: KeyArgument,
+    /// A file with the password that root gets in etcd [default: its imported password, or else
+    /// the secret of its access key; both need --cluster-key]
+    #[arg(long, value_name = "FILE")]
+    root_password_file: Option<PathBuf>,
+    /// Disable authentication in etcd: every client that can connect has full rights
+    #[arg(long, conflicts_with = "root_password_file")]
+    no_auth: bool,
+}
+
+impl AccessArguments {
+    pub(super) fn is_given(&self) -> bool {
+        self.key.cluster_key.is_some() || self.root_password_file.is_some() || self.no_auth
+    }
+
+    pub(super) fn load(&self) -> Result<AccessOptions, CommandError> {
+        Ok(AccessOptions {
+            authentication: if self.no_auth { Authentication::Off } else { Authentication::On },
+            cluster_key: self.key.load()?,
+            root_password: self.root_password_file.as_deref().map(read_password).transpose()?,
+        })
+    }
+}
+
+fn read_password(path: &Path) -> Result<SecretKey, CommandError> {
+    let failed = |source| CommandError::File { path: path.to_owned(), source };
+    let file = File::open(path).map_err(failed)?;
+    let text = io::read_to_string(io::Read::take(file, 4_096)).map_err(failed)?;
+    let text = Zeroizing::new(text);
+    let password = text.trim_end_matches(['\r', '\n']);
+    if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains('\n') {
+        return Err(CommandError::Usage(format!(
+            "{} must hold a password of 1 to {PASSWORD_BYTES_MAX} bytes on one line",
+            path.display()
+        )));
+    }
+    Ok(SecretKey::new(password))
+}
+
+/// Writes a verified snapshot in etcd's format. The output appears when it is complete.
+pub(super) fn write(
+    global: &Global,
+    snapshot: &SnapshotFile,
+    options: &AccessOptions,
+    output: &Output,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    let failed = |error| match error {
+        DatabaseError::Snapshot(error) => CommandError::Storage(error),
+        DatabaseError::Output(source) => CommandError::File { path: output.path().into(), source },
+    };
+    let mut database = Database::plan(snapshot, options, &output.directory()).map_err(failed)?;
+    let access = &database.report().access;
+    if access.auth_enabled && access.administrator.is_none() {
+        return Err(CommandError::Usage(
+            "no administrator could log in to etcd; give --cluster-key to carry credentials over, \
+             --root-password-file to set root's password, or --no-auth to disable authentication"
+                .to_owned(),
+        ));
+    }
+    let partial = output.collected(".etcd.part");
+    // What an earlier try left is of no use.
+    let _ = fs::remove_file(&partial);
+    let written = collect(&mut database, &partial).map_err(failed);
+    written.and_then(|()| output.place(&partial)).inspect_err(|_| {
+        let _ = fs::remove_file(&partial);
+    })?;
+    warnings(database.report()).iter().for_each(|warning| terminal.warn(warning));
+    if output.is_stream() {
+        Ok(())
+    } else {
+        tell(global, database.report(), output.path(), terminal)
+    }
+}
+
+fn collect(database: &mut Database, path: &Path) -> Result<(), DatabaseError> {
+    let file = open_collected(path)?;
+    let mut progress = Progress::start("bytes written", Some(database.report().size_bytes));
+    let counted = Counted { file: &file, progress: &mut progress };
+    database.write(BufWriter::with_capacity(BUFFER_BYTES, counted))?;
+    progress.finish();
+    Ok(file.sync_all()?)
+}
+
+struct Counted<'a> {
+    file: &'a File,
+    progress: &'a mut Progress,
+}
+
+impl Write for Counted<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write(bytes).inspect(|written| self.progress.advance(*written as u64))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+/// Lists what does not go along, with what to do about it.
+fn warnings(report: &Report) -> Vec<String> {
+    let Omitted { access_keys, argon2_passwords, sealed_passwords, disabled_users } =
+        &report.access.omitted;
+    let keys: Vec<_> = access_keys.iter().map(|(id, user)| format!("{id} ({user})")).collect();
+    let lists = [
+        (&keys, "access keys are omitted; their users need a password or a certificate"),
+        (argon2_passwords, "Argon2 passwords are omitted; set them with 'etcdctl user passwd'"),
+        (sealed_passwords, "passwords are omitted without the --cluster-key that opens them"),
+        (disabled_users, "disabled users are omitted"),
+    ];
+    let lists = lists.into_iter().filter(|(names, _)| !names.is_empty());
+    let mut warnings: Vec<_> =
+        lists.map(|(names, what)| format!("{what}: {}", names.join(", "))).collect();
+    if !report.access.auth_enabled {
+        warnings.push("authentication is disabled: every client of etcd has full rights".into());
+    }
+    if report.database_bytes >= ETCD_QUOTA_BYTES / 4 * 3 {
+        warnings.push(format!(
+            "the database has {} bytes, and etcd's default quota is 2 GiB; raise its \
+             --quota-backend-bytes",
+            report.database_bytes
+        ));
+    }
+    warnings
+}
+
+#[derive(Serialize)]
+struct ConvertedJson<'a> {
+    path: String,
+    #[serde(flatten)]
+    report: &'a Report,
+}
+
+fn tell(
+    global: &Global,
+    report: &Report,
+    path: &Path,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    let path = path.display().to_string();
+    if global.json() {
+        terminal.json(&ConvertedJson { path, report })?;
+        return Ok(terminal.flush()?);
+    }
+    let AccessReport { users, roles, administrator, administrator_access_key, .. } = &report.access;
+    let auth = match (administrator, administrator_access_key) {
+        (None, _) => "disabled".to_owned(),
+        (Some(user), None) => format!("enabled; log in as {user} with its password"),
+        (Some(user), Some(id)) => {
+            format!("enabled; log in as {user} with the secret of access key {id} as the password")
+        }
+    };
+    terminal.line(format!("revision    {}", report.revision))?;
+    terminal.line(format!("keys        {}", report.keys))?;
+    terminal.line(format!("leases      {}", report.leases))?;
+    terminal.line(format!("users       {users}"))?;
+    terminal.line(format!("roles       {roles}"))?;
+    terminal.line(format!("auth        {auth}"))?;
+    terminal.line(format!("bytes       {}", report.size_bytes))?;
+    terminal.line(format!("restore it with: etcdutl snapshot restore {}", quoted(&path)))?;
+    Ok(terminal.flush()?)
+}

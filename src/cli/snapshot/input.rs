@@ -1,0 +1,114 @@
+//! Opens a snapshot, however it was saved: by Chainfire, by etcdctl, or as a sealed backup.
+
+use std::fs::File;
+use std::io::{self, BufReader};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use super::file::{quoted, verify};
+use crate::auth::sealed_file::{OpenSealedError, is_sealed};
+use crate::auth::{ClusterKey, stored_secrets};
+use crate::cli::failure::CommandError;
+use crate::cli::terminal::Terminal;
+use crate::storage::contents::access_tables;
+use crate::storage::{SnapshotError, SnapshotFile, StorageError};
+
+/// `--cluster-key`, for commands that read a snapshot.
+#[derive(Clone, Debug, Args)]
+pub(in crate::cli) struct KeyArgument {
+    /// The cluster key file. It is checked against the snapshot, and decrypts a sealed backup
+    #[arg(long, value_name = "FILE")]
+    pub(super) cluster_key: Option<PathBuf>,
+}
+
+impl KeyArgument {
+    pub(super) fn load(&self) -> Result<Option<ClusterKey>, CommandError> {
+        Ok(self.cluster_key.as_deref().map(ClusterKey::load).transpose()?)
+    }
+}
+
+/// Opens a file, reads every byte of it and checks `key` against it. A sealed backup is decrypted
+/// into a file in `scratch` that has no name, so that nothing outlasts the process.
+pub(super) fn open(
+    path: &Path,
+    key: Option<&ClusterKey>,
+    scratch: &Path,
+    terminal: &Terminal,
+) -> Result<SnapshotFile, CommandError> {
+    let failed = |source| {
+        let source = SnapshotError::Io { action: "open", source };
+        StorageError::Snapshot { path: path.to_owned(), source }
+    };
+    let mut file = File::open(path).map_err(failed)?;
+    if path.join("member/snap/db").exists() {
+        return Err(of_etcd(path, "is a data directory of etcd"));
+    }
+    if is_sealed(&file) {
+        file = unseal(file, path, key, scratch)?;
+    }
+    let file = SnapshotFile::of(file, path).map_err(|error| match error {
+        StorageError::Snapshot { source: SnapshotError::EtcdDatabase, .. } => {
+            of_etcd(path, "was written by etcd")
+        }
+        other => other.into(),
+    })?;
+    verify(&file)?;
+    key.map_or(Ok(()), |key| check_key(&file, key, terminal))?;
+    Ok(file)
+}
+
+fn of_etcd(path: &Path, what: &str) -> CommandError {
+    let path = quoted(&path.display().to_string());
+    CommandError::Snapshot(format!(
+        "{path} {what}; start an empty cluster and run: chainfire import --from-etcd-snapshot {path}"
+    ))
+}
+
+fn unseal(
+    sealed: File,
+    path: &Path,
+    key: Option<&ClusterKey>,
+    scratch: &Path,
+) -> Result<File, CommandError> {
+    let refused = |reason| CommandError::Snapshot(format!("{}: {reason}", path.display()));
+    let missing = "it is a sealed backup; give its cluster's key file with --cluster-key";
+    let key = key.ok_or_else(|| refused(missing.to_owned()))?;
+    let failed = |error: io::Error| {
+        refused(format!("cannot decrypt it into {}: {error}", scratch.display()))
+    };
+    let opened = tempfile::tempfile_in(scratch).map_err(failed)?;
+    match key.open_file(BufReader::new(sealed), &opened) {
+        Ok(()) => Ok(opened),
+        Err(OpenSealedError::Io(error)) => Err(failed(error)),
+        Err(error) => Err(refused(error.to_string())),
+    }
+}
+
+/// Refuses a key that opens none of the secrets in the snapshot. Without secrets, any key fits.
+pub(super) fn check_key(
+    file: &SnapshotFile,
+    key: &ClusterKey,
+    terminal: &Terminal,
+) -> Result<(), CommandError> {
+    let tables = access_tables(file)?;
+    let keys = tables.keys.values();
+    let keys = keys.filter(|it| stored_secrets::access_key_secret(key, it).is_none());
+    let passwords = tables.passwords.values();
+    let passwords = passwords.filter(|it| stored_secrets::password_hash(key, it).is_none());
+    let closed: Vec<_> = keys
+        .map(|it| format!("access key {} of {}", it.id, it.user))
+        .chain(passwords.map(|it| format!("the password of {}", it.user)))
+        .collect();
+    if !closed.is_empty() && closed.len() == tables.keys.len() + tables.passwords.len() {
+        return Err(CommandError::Snapshot(
+            "--cluster-key opens none of its secrets; give the key file that its cluster used \
+             when it was saved"
+                .to_owned(),
+        ));
+    }
+    for secret in closed {
+        terminal.warn(&format!("--cluster-key does not open {secret}"));
+    }
+    Ok(())
+}

@@ -1,0 +1,325 @@
+//! Decides which users, roles and passwords go to etcd, and whether its authentication is on.
+//!
+//! # What must stay true
+//! - Authentication is off only if it is known to be off, or if the caller says so.
+//! - When it is on, the report names a way in for an administrator, or says that there is none.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use serde::Serialize;
+
+use crate::auth::{ClusterKey, SecretKey, stored_secrets};
+use crate::entropy;
+use crate::etcd::wire::authpb::permission::Type;
+use crate::etcd::wire::authpb::{Permission, UserAddOptions};
+use crate::types::access::{AccessKey, ROOT};
+use crate::types::{AccessTables, PermissionKind};
+
+/// etcd's default for `--bcrypt-cost`.
+const BCRYPT_COST: u32 = 10;
+const BCRYPT_PREFIX: &str = "$2";
+
+/// Whether etcd requires a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Authentication {
+    /// Yes, unless the store has no users. That is the rule of `chainfire serve`.
+    On,
+    /// After `etcdctl auth enable`. That is the rule of `chainfire etcd`.
+    AsEnabled,
+    /// No.
+    Off,
+}
+
+/// What the caller knows and wants of users.
+#[derive(Clone, Debug)]
+pub struct AccessOptions {
+    /// Whether etcd requires a user.
+    pub authentication: Authentication,
+    /// Opens passwords and access keys.
+    pub cluster_key: Option<ClusterKey>,
+    /// The password of root, who is created if necessary.
+    pub root_password: Option<SecretKey>,
+}
+
+/// What became of the users.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct AccessReport {
+    /// Users in the database.
+    pub users: usize,
+    /// Roles in the database.
+    pub roles: usize,
+    /// Whether etcd requires a user.
+    pub auth_enabled: bool,
+    /// A user with the role root who has a password; none when authentication is off.
+    pub administrator: Option<String>,
+    /// The access key whose secret has become that password.
+    pub administrator_access_key: Option<String>,
+    /// What etcd does not get.
+    pub omitted: Omitted,
+}
+
+/// What etcd does not get.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Omitted {
+    /// The user of each access key, by its ID.
+    pub access_keys: BTreeMap<String, String>,
+    /// Users whose password is an Argon2 hash.
+    pub argon2_passwords: Vec<String>,
+    /// Users whose password could not be opened.
+    pub sealed_passwords: Vec<String>,
+    /// Users who are disabled. etcd has no such state.
+    pub disabled_users: Vec<String>,
+}
+
+/// The records of the buckets `authUsers` and `authRoles`, by name.
+pub(super) struct Access {
+    pub(super) users: BTreeMap<String, UserRecord>,
+    pub(super) roles: BTreeMap<String, RoleRecord>,
+    pub(super) revision: u64,
+    pub(super) report: AccessReport,
+}
+
+/// etcd's `authpb.User`.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct UserRecord {
+    #[prost(string, tag = "1")]
+    name: String,
+    /// A bcrypt hash. Nothing matches an empty one.
+    #[prost(string, tag = "2")]
+    password: String,
+    /// Sorted.
+    #[prost(string, repeated, tag = "3")]
+    roles: Vec<String>,
+    #[prost(message, optional, tag = "4")]
+    options: Option<UserAddOptions>,
+}
+
+/// etcd's `authpb.Role`.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct RoleRecord {
+    #[prost(string, tag = "1")]
+    name: String,
+    /// Sorted by key.
+    #[prost(message, repeated, tag = "2")]
+    permissions: Vec<Permission>,
+}
+
+impl UserRecord {
+    fn new(name: &str) -> Self {
+        // etcd ignores `user passwd` for a user with `no_password`.
+        let options = Some(UserAddOptions { no_password: false });
+        Self { name: name.to_owned(), options, ..Self::default() }
+    }
+
+    fn is_root(&self) -> bool {
+        self.roles.iter().any(|role| role == ROOT)
+    }
+}
+
+impl Access {
+    pub(super) fn of(tables: &AccessTables, options: &AccessOptions) -> Self {
+        let auth_enabled = match options.authentication {
+            Authentication::On => !tables.users.is_empty() || options.root_password.is_some(),
+            Authentication::AsEnabled => tables.is_etcd_auth_enabled(),
+            Authentication::Off => false,
+        };
+        let report = AccessReport { auth_enabled, ..AccessReport::default() };
+        let (users, revision) = (BTreeMap::new(), tables.revision.max(1));
+        let mut access = Self { users, roles: roles(tables), revision, report };
+        access.add_users(tables, options.cluster_key.as_ref());
+        if auth_enabled {
+            access.admit_administrator(tables, options);
+        } else if !tables.passwords.contains_key(ROOT) {
+            // As under `chainfire etcd`, root is left to `etcdctl user add root`.
+            access.users.remove(ROOT);
+        }
+        if access.users.values().any(UserRecord::is_root) {
+            let root = RoleRecord { name: ROOT.to_owned(), permissions: Vec::new() };
+            access.roles.insert(ROOT.to_owned(), root);
+        }
+        (access.report.users, access.report.roles) = (access.users.len(), access.roles.len());
+        access
+    }
+
+    fn add_users(&mut self, tables: &AccessTables, key: Option<&ClusterKey>) {
+        let omitted = &mut self.report.omitted;
+        omitted.access_keys.extend(tables.keys.values().map(|it| (it.id.clone(), it.user.clone())));
+        for (name, user) in &tables.users {
+            if !user.active {
+                omitted.disabled_users.push(name.clone());
+                continue;
+            }
+            let mut record = UserRecord::new(name);
+            record.roles.extend(user.roles.iter().filter(|role| !is_internal(role)).cloned());
+            if let Some(password) = tables.passwords.get(name) {
+                match key.and_then(|key| stored_secrets::password_hash(key, password)) {
+                    Some(hash) if hash.expose().starts_with(BCRYPT_PREFIX) => {
+                        hash.expose().clone_into(&mut record.password);
+                    }
+                    Some(_) => omitted.argon2_passwords.push(name.clone()),
+                    None => omitted.sealed_passwords.push(name.clone()),
+                }
+            }
+            self.users.insert(name.clone(), record);
+        }
+    }
+
+    /// Gives an administrator a password, preferably root: the one that the caller gives, the one
+    /// that it has, or the secret of its access key.
+    fn admit_administrator(&mut self, tables: &AccessTables, options: &AccessOptions) {
+        if let Some(password) = &options.root_password {
+            let root = self.users.entry(ROOT.to_owned()).or_insert_with(|| UserRecord::new(ROOT));
+            root.password = bcrypt_hash(password);
+            if let Err(place) = root.roles.binary_search(&root.name) {
+                root.roles.insert(place, ROOT.to_owned());
+            }
+        }
+        let administrators = self.users.values_mut().filter(|user| user.is_root());
+        let mut administrators: Vec<_> = administrators.collect();
+        administrators.sort_by_key(|user| user.name != ROOT);
+        for user in administrators {
+            if user.password.is_empty() {
+                let secret = |key: &AccessKey| {
+                    stored_secrets::access_key_secret(options.cluster_key.as_ref()?, key)
+                };
+                let mut keys = tables.keys_of(&user.name).filter(|key| is_unrestricted(key));
+                let found = keys.find_map(|key| Some((key.id.clone(), secret(key)?)));
+                drop(keys);
+                let Some((id, secret)) = found else { continue };
+                user.password = bcrypt_hash(&secret);
+                self.report.administrator_access_key = Some(id);
+            }
+            self.report.administrator = Some(user.name.clone());
+            return;
+        }
+    }
+}
+
+/// A password has no limits, so it must not be made of a key that has any.
+fn is_unrestricted(key: &AccessKey) -> bool {
+    key.active && key.limits.is_none()
+}
+
+fn is_internal(role: &str) -> bool {
+    role.starts_with('@')
+}
+
+fn roles(tables: &AccessTables) -> BTreeMap<String, RoleRecord> {
+    let mut records = BTreeMap::new();
+    for (name, role) in tables.roles.iter().filter(|(name, _)| !is_internal(name)) {
+        let permissions = role.permissions.iter().map(|permission| {
+            let kind = match permission.kind {
+                PermissionKind::Read => Type::Read,
+                PermissionKind::Write => Type::Write,
+                PermissionKind::ReadWrite => Type::Readwrite,
+            };
+            let range = permission.range.clone();
+            Permission { perm_type: kind.into(), key: range.key, range_end: range.range_end }
+        });
+        let mut permissions: Vec<_> = permissions.collect();
+        permissions.sort_by(|one, other| one.key.cmp(&other.key));
+        records.insert(name.clone(), RoleRecord { name: name.clone(), permissions });
+    }
+    records
+}
+
+fn bcrypt_hash(password: &SecretKey) -> String {
+    let hash = bcrypt::hash_with_salt(password.expose(), BCRYPT_COST, entropy::draw());
+    hash.expect("the cost is within bcrypt's limits").format_for_version(bcrypt::Version::TwoA)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::SealedFor;
+    use crate::types::access::{ETCD_AUTH_ENABLED, KeyLimits, Password};
+    use crate::types::{AccessEdit, Role, User};
+
+    const IMPORTED: &str = "$2a$10$imported";
+
+    fn cluster_key() -> ClusterKey {
+        ClusterKey::generate("test", &mut entropy::source())
+    }
+
+    /// root has an access key, ann an imported password, bob one of ours, and eve is disabled.
+    fn tables(key: &ClusterKey) -> AccessTables {
+        let seal = |key_id: &str, secret: &str| {
+            let of = SealedFor { cluster_id: key.cluster_id, key_id, version: 1 };
+            key.master_key.seal(&SecretKey::new(secret), &of, [0; 24]).into()
+        };
+        let user = |name: &str, role: &str, active| {
+            AccessEdit::SetUser(User { name: name.into(), roles: [role.into()].into(), active })
+        };
+        let password = |user: &str, hash| {
+            let sealed_hash = seal(&format!("@password {user}"), hash);
+            AccessEdit::SetPassword(Password { user: user.into(), version: 1, sealed_hash })
+        };
+        let access_key = AccessKey {
+            id: "KEY".into(),
+            user: ROOT.into(),
+            version: 1,
+            active: true,
+            sealed_secret: seal("KEY", "secret"),
+            limits: KeyLimits::default(),
+            used_day: 0,
+        };
+        let edits = [
+            user(ROOT, ROOT, true),
+            user("ann", "app", true),
+            user("bob", "app", true),
+            user("eve", ROOT, false),
+            password("ann", IMPORTED),
+            password("bob", "00ff"),
+            AccessEdit::SetKey(access_key),
+            AccessEdit::SetRole(Role { name: "app".into(), permissions: Vec::new() }),
+        ];
+        AccessTables::default().edited(9, &edits)
+    }
+
+    fn options(authentication: Authentication, key: Option<&ClusterKey>) -> AccessOptions {
+        AccessOptions { authentication, cluster_key: key.cloned(), root_password: None }
+    }
+
+    #[test]
+    fn bcrypt_hashes_go_along_and_roots_secret_becomes_its_password() {
+        let key = cluster_key();
+        let access = Access::of(&tables(&key), &options(Authentication::On, Some(&key)));
+        assert_eq!(access.users.keys().collect::<Vec<_>>(), ["ann", "bob", ROOT]);
+        assert_eq!(access.users["ann"].password, IMPORTED);
+        assert_eq!(access.users["bob"].password, "");
+        assert!(bcrypt::verify("secret", &access.users[ROOT].password).unwrap());
+        let report = access.report;
+        assert_eq!(report.administrator.as_deref(), Some(ROOT));
+        assert_eq!(report.administrator_access_key.as_deref(), Some("KEY"));
+        assert_eq!(report.omitted.argon2_passwords, ["bob"]);
+        assert_eq!(report.omitted.disabled_users, ["eve"]);
+        assert_eq!(report.omitted.access_keys, [("KEY".into(), ROOT.into())].into());
+    }
+
+    #[test]
+    fn without_the_cluster_key_only_a_given_password_lets_an_administrator_in() {
+        let (tables, mut options) = (tables(&cluster_key()), options(Authentication::On, None));
+        let report = Access::of(&tables, &options).report;
+        assert!(report.auth_enabled && report.administrator.is_none());
+        assert_eq!(report.omitted.sealed_passwords, ["ann", "bob"]);
+        options.root_password = Some(SecretKey::new("given"));
+        for tables in [tables, AccessTables::default()] {
+            let access = Access::of(&tables, &options);
+            assert!(access.report.auth_enabled && access.users[ROOT].is_root());
+            assert!(bcrypt::verify("given", &access.users[ROOT].password).unwrap());
+        }
+    }
+
+    #[test]
+    fn the_internal_role_enables_authentication_and_stays_behind() {
+        let key = cluster_key();
+        let (tables, options) = (tables(&key), options(Authentication::AsEnabled, Some(&key)));
+        let open = Access::of(&tables, &options);
+        assert!(!open.report.auth_enabled && !open.users.contains_key(ROOT));
+        let role = Role { name: ETCD_AUTH_ENABLED.into(), permissions: Vec::new() };
+        let closed = Access::of(&tables.edited(10, &[AccessEdit::SetRole(role)]), &options);
+        assert!(closed.report.auth_enabled);
+        assert_eq!(closed.roles.keys().collect::<Vec<_>>(), ["app", ROOT]);
+    }
+}

@@ -1,0 +1,126 @@
+//! Snapshots in etcd's format, for `chainfire etcd`.
+//!
+//! The file is made while it is sent, and is never stored on the node.
+
+use std::io::{self, BufWriter, Write};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
+use tonic::Code;
+
+use crate::actors::SnapshotHandle;
+use crate::auth::ClusterKey;
+use crate::etcd::database::{AccessOptions, Authentication, Database, DatabaseError, Report};
+use crate::etcd::failure::Failure;
+use crate::runtime::blocking;
+
+/// Most files that are made at the same time. Each takes a thread. Others wait.
+const CONVERSIONS_MAX: usize = 2;
+/// A client that takes nothing for this long loses its turn.
+const UNREAD_MAX: Duration = Duration::from_secs(60);
+/// Bytes that are passed on at a time.
+const PIECE_BYTES: usize = 256 * 1_024;
+
+/// See the module.
+pub struct PortableSnapshots {
+    snapshots: SnapshotHandle,
+    options: AccessOptions,
+    scratch: PathBuf,
+    conversions: Arc<Semaphore>,
+}
+
+impl PortableSnapshots {
+    /// `scratch` is a directory for temporary files without a name.
+    pub fn new(
+        snapshots: SnapshotHandle,
+        cluster_key: Option<ClusterKey>,
+        scratch: PathBuf,
+    ) -> Self {
+        let authentication = Authentication::AsEnabled;
+        let options = AccessOptions { authentication, cluster_key, root_password: None };
+        Self { snapshots, options, scratch, conversions: Arc::new(Semaphore::new(CONVERSIONS_MAX)) }
+    }
+
+    /// Converts the open snapshot with this digest. `send` gets each piece with the number of bytes
+    /// from its start to the end of the file, and returns whether the client is still there.
+    pub(super) async fn send<Sent: Future<Output = Result<bool, Failure>>>(
+        &self,
+        digest: [u8; 32],
+        send: impl Fn(Bytes, u64) -> Sent,
+    ) -> Result<(), Failure> {
+        let file = self.snapshots.download(&digest)?;
+        let turn = Arc::clone(&self.conversions).acquire_owned().await;
+        let turn = turn.expect("the semaphore is never closed");
+        let (options, scratch) = (self.options.clone(), self.scratch.clone());
+        let (pieces, mut received) = mpsc::channel(1);
+        let written = blocking(move || {
+            let _turn = turn;
+            file.verify(|_| {})?;
+            let mut database = Database::plan(&file, &options, &scratch)?;
+            log(database.report());
+            let output = Pieces { pieces, left_bytes: database.report().size_bytes };
+            database.write(BufWriter::with_capacity(PIECE_BYTES, output))
+        });
+        // The receiver goes with this future, and that stops the writer.
+        let sent = async move {
+            while let Some((piece, left_bytes)) = received.recv().await {
+                self.snapshots.pace(piece.len()).await;
+                let unread =
+                    |_| Failure::new(Code::Aborted, "the snapshot was not read for a minute");
+                if !timeout(UNREAD_MAX, send(piece, left_bytes)).await.map_err(unread)?? {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        match join(written, sent).await {
+            (Err(DatabaseError::Snapshot(error)), _) => {
+                tracing::error!(%error, "cannot write a snapshot in etcd's format");
+                Err(Failure::told(Code::Internal, error.to_string()))
+            }
+            (Ok(()) | Err(DatabaseError::Output(_)), sent) => sent,
+        }
+    }
+}
+
+/// etcdctl has no way to show this.
+fn log(report: &Report) {
+    let (access, omitted) = (&report.access, &report.access.omitted);
+    let passwords = omitted.argon2_passwords.len() + omitted.sealed_passwords.len();
+    let lacks_administrator = access.auth_enabled && access.administrator.is_none();
+    let has_new_password = access.administrator_access_key.is_some();
+    if passwords + omitted.disabled_users.len() > 0 || lacks_administrator || has_new_password {
+        tracing::warn!(
+            omitted_passwords = passwords,
+            omitted_users = omitted.disabled_users.len(),
+            administrator = access.administrator.as_deref(),
+            password_is_secret_of = access.administrator_access_key.as_deref(),
+            "some credentials in this snapshot restore into Chainfire but not into etcd; \
+             'chainfire snapshot convert' lists them"
+        );
+    }
+}
+
+struct Pieces {
+    pieces: mpsc::Sender<(Bytes, u64)>,
+    left_bytes: u64,
+}
+
+impl Write for Pieces {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let length = bytes.len().min(PIECE_BYTES);
+        let piece = (Bytes::copy_from_slice(&bytes[..length]), self.left_bytes);
+        self.pieces.blocking_send(piece).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        self.left_bytes = self.left_bytes.saturating_sub(length as u64);
+        Ok(length)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,69 @@
+//! What a snapshot file holds, read without building a state: users, leases and current pairs.
+//!
+//! Memory is bounded by a few chunks and one run of `revisions`, whatever the size of the file. Each
+//! chunk is checked and the records are counted, but the file's digest is left to the caller.
+
+mod pairs;
+mod revisions;
+
+pub use pairs::{CurrentPairs, Pair};
+
+use super::layout::leases::StoredLeases;
+use super::layout::{Table, access};
+use super::migrate::records;
+use super::{SnapshotFile, StorageError};
+use crate::types::{AccessTables, LeaseId};
+
+/// Returns the users, roles, access keys and passwords.
+///
+/// # Errors
+/// The file is damaged.
+pub fn access_tables(file: &SnapshotFile) -> Result<AccessTables, StorageError> {
+    let mut tables = AccessTables::default();
+    visit_table(file, Table::Access, |key, value| {
+        access::load(&mut tables, key, value).map_err(|_| unreadable(file))
+    })?;
+    Ok(tables)
+}
+
+/// Visits each lease with its time to live in milliseconds, ordered by the ID's big-endian bytes.
+///
+/// # Errors
+/// The file is damaged, or `visit` fails.
+pub fn visit_leases<E: From<StorageError>>(
+    file: &SnapshotFile,
+    mut visit: impl FnMut(LeaseId, u64) -> Result<(), E>,
+) -> Result<(), E> {
+    visit_table(file, Table::Leases, |key, value| {
+        let mut stored = StoredLeases::default();
+        stored.add(key, value).map_err(|_| unreadable(file))?;
+        stored.leases.into_iter().try_for_each(|(id, lease)| visit(id, lease.ttl_ms))
+    })
+}
+
+/// Visits the records of one table, in the current layout.
+fn visit_table<E: From<StorageError>>(
+    file: &SnapshotFile,
+    table: Table,
+    mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+) -> Result<(), E> {
+    let (mut chunks, mut raw, mut count) = (file.stored_chunks(table), Vec::new(), 0);
+    while let Some(chunk) = chunks.next()? {
+        let mut chunk = chunk.records_in(&mut raw).map_err(|source| file.error(source))?;
+        while let Some((key, value)) = file.next_record(&mut chunk)? {
+            count += 1;
+            if let Some(value) = records::of_snapshot(file, table, key, value)? {
+                visit(key, &value)?;
+            }
+        }
+    }
+    // A damaged head of a chunk may have hidden it and those after it.
+    if count != file.header().records.0[table as usize] {
+        return Err(file.contradiction("the number of records in a table").into());
+    }
+    Ok(())
+}
+
+fn unreadable(file: &SnapshotFile) -> StorageError {
+    file.contradiction("a record cannot be decoded")
+}

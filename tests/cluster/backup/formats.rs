@@ -1,0 +1,99 @@
+//! Snapshots in etcd's format, and files and keys that do not fit. `tests/etcd/leaving` restores such
+//! snapshots into etcd itself.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::{done, refused, text};
+use crate::harness::{Cluster, chainfire, cluster_key_file, dump, root_credentials};
+use crate::launch::PROGRAM;
+
+/// Returns a node with a few keys, and an empty directory for files.
+async fn filled() -> (Cluster, tempfile::TempDir) {
+    let cluster = Cluster::start(1);
+    let client = cluster.client();
+    for number in 0..40 {
+        client.put(format!("key/{}", number % 30), vec![b'v'; 9_000]).await.expect("put");
+    }
+    client.delete("key/0").await.expect("deleted");
+    (cluster, tempfile::tempdir().expect("a directory"))
+}
+
+fn names(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory).expect("there");
+    let name = |entry: fs::DirEntry| entry.file_name().into_string().expect("text");
+    entries.map(|entry| name(entry.expect("there"))).collect()
+}
+
+#[tokio::test]
+async fn a_snapshot_in_etcds_format_lists_what_etcd_lacks_and_restores_here_with_everything() {
+    let (cluster, directory) = filled().await;
+    let (file, endpoints) = (directory.path().join("for-etcd.db"), cluster.endpoints());
+    let save = ["--endpoints", &endpoints, "snapshot", "save", text(&file), "--format", "etcd"];
+    let locked_out = chainfire(&save);
+    assert_eq!(locked_out.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&locked_out.stderr).contains("--root-password-file"));
+    assert_eq!(names(directory.path()), [""; 0]);
+
+    let key = ["-o", "json", "--cluster-key", text(cluster_key_file())];
+    let report: Value = serde_json::from_str(&done(&[&save[..], &key].concat())).expect("JSON");
+    let id = root_credentials().access_key_id;
+    assert_eq!((&report["keys"], &report["revision"]), (&29.into(), &42.into()));
+    assert_eq!(report["auth_enabled"], true);
+    assert_eq!(report["administrator_access_key"], id);
+    assert_eq!(report["omitted"]["access_keys"][&id], "root");
+    assert_eq!(names(directory.path()), ["for-etcd.db"]);
+
+    assert!(done(&["snapshot", "rehearse", text(directory.path())]).contains("restored    yes"));
+    let mut restored = Cluster::new(1);
+    let node = &mut restored.nodes[0];
+    let restore = ["snapshot", "restore", text(&file), "--data-dir", text(&node.data_dir)];
+    done(&[&restore[..], &["--name", &node.name, "--new-cluster", "--keep-revisions"]].concat());
+    node.clear_initial_cluster();
+    restored.start_all();
+    let (old, new) = (cluster.client(), restored.client());
+    assert!(dump(&new).await.expect("read") == dump(&old).await.expect("read"));
+    assert!(new.get("key/0").revision(2).await.expect("the history is there").is_some());
+}
+
+#[tokio::test]
+async fn a_wrong_cluster_key_and_a_full_disk_leave_nothing_behind() {
+    let (cluster, directory) = filled().await;
+    let (file, other) = (cluster.directory().join("backup"), cluster.directory().join("other"));
+    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
+    done(&["keygen", "--out", text(&other)]);
+    let (wrong, output) = (other.join("cluster-key.toml"), directory.path().join("output"));
+    let restore = ["snapshot", "restore", text(&file), "--data-dir", text(&output)];
+    let convert = ["snapshot", "convert", text(&file), text(&output)];
+    for command in [&restore[..], &convert] {
+        let line = refused(&[command, &["--cluster-key", text(&wrong)]].concat());
+        assert!(line.contains("--cluster-key opens none of its secrets"), "{line}");
+        assert_eq!(names(directory.path()), [""; 0]);
+
+        let command = [command, &["--cluster-key", text(cluster_key_file())]].concat();
+        let limited = ["-c", r#"trap "" XFSZ; ulimit -f 128; exec "$0" "$@""#, PROGRAM];
+        let full = Command::new("sh").args(limited).args(&command).output().expect("a shell");
+        let errors = String::from_utf8_lossy(&full.stderr);
+        assert_eq!(full.status.code(), Some(1), "{errors}");
+        assert!(errors.contains(text(&output)), "{errors}");
+        assert_eq!(names(directory.path()), [""; 0]);
+    }
+    done(&restore);
+}
+
+#[test]
+fn a_snapshot_of_etcd_is_refused_with_the_command_that_imports_it() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/etcd.snapshot");
+    let directory = tempfile::tempdir().expect("a directory");
+    let output = directory.path().join("output");
+    for command in [&["status"][..], &["rehearse"], &["restore", "--data-dir", text(&output)]] {
+        let line = refused(&[&["snapshot"], command, &[file]].concat());
+        assert!(line.contains("run: chainfire import --from-etcd-snapshot "), "{line}");
+    }
+    assert!(!output.exists());
+    fs::write(&output, &fs::read(file).expect("there")[..20_000]).expect("written");
+    assert!(refused(&["snapshot", "status", text(&output)]).contains("truncated"));
+}
