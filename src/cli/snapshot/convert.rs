@@ -79,6 +79,7 @@ pub(super) fn write(
 ) -> Result<(), CommandError> {
     let failed = |error| match error {
         DatabaseError::Snapshot(error) => CommandError::Storage(error),
+        DatabaseError::Importing => CommandError::Snapshot(error.to_string()),
         DatabaseError::Output(source) => CommandError::File { path: output.path().into(), source },
     };
     let mut database = Database::plan(snapshot, options, &output.directory()).map_err(failed)?;

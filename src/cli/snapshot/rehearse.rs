@@ -31,6 +31,11 @@ pub(super) async fn run(
     let file = input::open(&path, key.load()?.as_ref(), beside, terminal)?;
     let directory = path.with_extension(NAME);
     let failed = |source| CommandError::File { path: directory.clone(), source };
+    if directory.exists() {
+        let directory = directory.display();
+        let reason = format!("{directory} exists; delete it unless another rehearsal is running");
+        return Err(CommandError::Snapshot(reason));
+    }
     fs::DirBuilder::new().mode(0o700).create(&directory).map_err(failed)?;
     let restored = restore(&file, &directory).await;
     fs::remove_dir_all(&directory).map_err(failed)?;

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use prost::Message;
 use serde::Serialize;
 
+use crate::auth::password::is_bcrypt;
 use crate::auth::{ClusterKey, SecretKey, stored_secrets};
 use crate::entropy;
 use crate::etcd::wire::authpb::permission::Type;
@@ -18,7 +19,6 @@ use crate::types::{AccessTables, PermissionKind};
 
 /// etcd's default for `--bcrypt-cost`.
 const BCRYPT_COST: u32 = 10;
-const BCRYPT_PREFIX: &str = "$2";
 
 /// Whether etcd requires a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,7 +154,7 @@ impl Access {
             record.roles.extend(user.roles.iter().filter(|role| !is_internal(role)).cloned());
             if let Some(password) = tables.passwords.get(name) {
                 match key.and_then(|key| stored_secrets::password_hash(key, password)) {
-                    Some(hash) if hash.expose().starts_with(BCRYPT_PREFIX) => {
+                    Some(hash) if is_bcrypt(hash.expose()) => {
                         hash.expose().clone_into(&mut record.password);
                     }
                     Some(_) => omitted.argon2_passwords.push(name.clone()),
@@ -236,7 +236,7 @@ mod tests {
     use crate::types::access::{ETCD_AUTH_ENABLED, KeyLimits, Password};
     use crate::types::{AccessEdit, Role, User};
 
-    const IMPORTED: &str = "$2a$10$imported";
+    const IMPORTED: &str = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
 
     fn cluster_key() -> ClusterKey {
         ClusterKey::generate("test", &mut entropy::source())

@@ -37,6 +37,7 @@ use crate::storage::contents::{CurrentPairs, Pair, access_tables, visit_leases};
 use crate::storage::snapshot::trailer::padding_bytes;
 use crate::storage::{SnapshotFile, StorageError};
 use crate::types::Revision;
+use crate::types::import::Mark;
 
 /// Buckets that `etcdutl snapshot restore` and etcd fill.
 const EMPTY_BUCKETS: [&str; 4] = ["alarm", "cluster", "members", "members_removed"];
@@ -48,6 +49,9 @@ pub enum DatabaseError {
     /// The snapshot cannot be read.
     #[error(transparent)]
     Snapshot(#[from] StorageError),
+    /// The snapshot holds a part of an import. In etcd, nothing would show that.
+    #[error("an import from etcd had not finished; finish or abandon it, and save again")]
+    Importing,
     /// The output failed.
     #[error(transparent)]
     Output(#[from] io::Error),
@@ -94,13 +98,17 @@ impl Database {
     /// Blocks.
     ///
     /// # Errors
-    /// The snapshot is damaged, or `scratch` is full.
+    /// The snapshot is damaged or holds an unfinished import, or `scratch` is full.
     pub fn plan(
         snapshot: &SnapshotFile,
         options: &AccessOptions,
         scratch: &Path,
     ) -> Result<Self, DatabaseError> {
-        let access = Access::of(&access_tables(snapshot)?, options);
+        let tables = access_tables(snapshot)?;
+        if Mark::of(&tables).is_some_and(|mark| mark.is_importing) {
+            return Err(DatabaseError::Importing);
+        }
+        let access = Access::of(&tables, options);
         let pairs = CurrentPairs::find(snapshot, scratch)?;
         let report = Report {
             revision: snapshot.header().revision + u64::from(!pairs.has_last_deletes()),

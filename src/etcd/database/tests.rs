@@ -6,12 +6,15 @@ use proptest::prelude::*;
 use super::*;
 use crate::storage::SnapshotHeader;
 use crate::storage::layout::Table;
+use crate::storage::layout::access::encode_edit;
 use crate::storage::layout::history::{HistoryRecord, encode_history_record};
 use crate::storage::layout::keys::{KeyRecord, encode_key_record};
 use crate::storage::layout::meta::{META_KEY, StateMeta, encode_meta};
 use crate::storage::layout::version::{LiveVersion, Pointers, VersionRecord, encode_revision};
 use crate::storage::snapshot::{RecordCounts, SnapshotWriter};
-use crate::types::{ClusterId, KeyRange, StagedDelete};
+use crate::types::{
+    AccessEdit, ClusterId, KeyRange, Permission, PermissionKind, Role, StagedDelete,
+};
 
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
@@ -75,7 +78,19 @@ proptest! {
 type Change = (u64, &'static str, Option<i64>);
 
 fn snapshot(changes: &[Change], revision: u64, staged: Vec<StagedDelete>) -> SnapshotFile {
+    with_access(changes, revision, staged, &[])
+}
+
+fn with_access(
+    changes: &[Change],
+    revision: u64,
+    staged: Vec<StagedDelete>,
+    access: &[AccessEdit],
+) -> SnapshotFile {
     let mut records = BTreeMap::new();
+    records.extend(
+        access.iter().map(encode_edit).map(|(key, value)| ((Table::Access, key), value.unwrap())),
+    );
     for (main, key, lease) in changes {
         let live = lease.map(|lease| LiveVersion { create_revision: 2, version: 1, lease });
         let version = VersionRecord { live, depth: 1, pointers: Pointers::NONE };
@@ -112,11 +127,14 @@ fn open(bytes: &[u8]) -> Result<SnapshotFile, StorageError> {
     file.verify(|_| {}).map(|()| file)
 }
 
-fn convert(snapshot: &SnapshotFile) -> (Report, Vec<u8>) {
+fn plan(snapshot: &SnapshotFile) -> Result<Database, DatabaseError> {
     let authentication = Authentication::Off;
     let options = AccessOptions { authentication, cluster_key: None, root_password: None };
-    let (mut database, mut file) =
-        (Database::plan(snapshot, &options, Path::new("")).unwrap(), vec![]);
+    Database::plan(snapshot, &options, Path::new(""))
+}
+
+fn convert(snapshot: &SnapshotFile) -> (Report, Vec<u8>) {
+    let (mut database, mut file) = (plan(snapshot).unwrap(), Vec::new());
     database.write(&mut file).unwrap();
     assert_eq!(file.len() as u64, database.report().size_bytes);
     (database.report().clone(), file)
@@ -177,4 +195,13 @@ fn damage_anywhere_is_found_and_not_taken_for_a_file_of_etcd() {
             assert!(!error.contains("--from-etcd-snapshot"), "{at}: {error}");
         }
     }
+}
+
+#[test]
+fn an_unfinished_import_is_refused() {
+    let range = KeyRange::prefix(Mark { is_importing: true, ..Mark::default() }.encode());
+    let permissions = vec![Permission { kind: PermissionKind::Read, range }];
+    let mark = AccessEdit::SetRole(Role { name: "@etcd-importing".into(), permissions });
+    let snapshot = with_access(&[(2, "a", Some(0))], 2, vec![], &[mark]);
+    assert!(matches!(plan(&snapshot), Err(DatabaseError::Importing)));
 }

@@ -79,11 +79,17 @@ impl PortableSnapshots {
             Ok(())
         };
         match join(written, sent).await {
-            (Err(DatabaseError::Snapshot(error)), _) => {
+            (Ok(()), sent) => sent,
+            (Err(DatabaseError::Output(it)), sent) if it.kind() == io::ErrorKind::BrokenPipe => {
+                sent
+            }
+            (Err(error @ DatabaseError::Importing), _) => {
+                Err(Failure::told(Code::FailedPrecondition, error.to_string()))
+            }
+            (Err(error), _) => {
                 tracing::error!(%error, "cannot write a snapshot in etcd's format");
                 Err(Failure::told(Code::Internal, error.to_string()))
             }
-            (Ok(()) | Err(DatabaseError::Output(_)), sent) => sent,
         }
     }
 }
