@@ -183,12 +183,6 @@ INTENDED = [
         Case("HashKV .*", "compact_revision", "-1", "absent|3"),
     ),
     Intended(
-        "a snapshot is a bbolt file",
-        "another format; use `chainfire snapshot restore`",
-        "The storage engine differs",
-        Case("Snapshot", "is_bbolt", "True", "False"),
-    ),
-    Intended(
         "`downgrade`",
         "`Unimplemented`; a member [can go back](operations/upgrade.md) until the upgrade is finished",
         "It selects one of etcd's releases",
