@@ -231,7 +231,7 @@ groups:
           runbook: docs/operations/alerts.md#chainfirebackupold
 
       - alert: ChainfireBackupsFail
-        expr: increase(chainfire_backups_failed_total[1h]) > 2
+        expr: increase(chainfire_backups_failed_total[1h]) > 2 or min_over_time(chainfire_backup_failing[5m]) == 1
         labels:
           severity: warning
         annotations:

@@ -472,3 +472,20 @@ tests:
               summary: a has taken no backup for 3h 0m 0s.
               action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
               runbook: docs/operations/alerts.md#chainfirebackupold
+
+  - name: a node whose backup command is missing until it is installed
+    interval: 1m
+    input_series:
+      - series: chainfire_backup_failing{job="chainfire", instance="a"}
+        values: 0x10 1x10 0x10
+    alert_rule_test:
+      - {eval_time: 12m, alertname: ChainfireBackupsFail, exp_alerts: []}
+      - eval_time: 20m
+        alertname: ChainfireBackupsFail
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chainfire, instance: a}
+            exp_annotations:
+              summary: a cannot take its backups, or hand them on.
+              action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
+              runbook: docs/operations/alerts.md#chainfirebackupsfail
+      - {eval_time: 23m, alertname: ChainfireBackupsFail, exp_alerts: []}

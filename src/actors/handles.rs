@@ -88,6 +88,8 @@ impl NodeHandles {
     pub(super) fn new(args: &SupervisorArgs) -> Self {
         let Consensus { raft, members, snapshots, .. } = args.consensus.clone();
         let snapshot = SnapshotHandle::new(snapshots, args.incoming.clone());
+        let keys = args.cluster_key.as_ref().map(ClusterKey::ids);
+        let health = Health::new(args.tasks.clone(), &args.certificates, keys);
         Self {
             auth: AuthHandle::new(args.cluster_key.clone()),
             membership: MembershipHandle::new(
@@ -96,11 +98,12 @@ impl NodeHandles {
                 snapshot.clone(),
                 args.tasks.of(MEMBERSHIP),
                 args.announced_joins_only,
+                health.clone(),
             ),
             leases: LeaseHandle::new(),
             watches: WatchHub::default(),
             certificates: CertificatesHandle::new(),
-            health: Health::new(args.tasks.clone()),
+            health,
             tasks: args.tasks.clone(),
             snapshot,
             raft,

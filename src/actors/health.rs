@@ -1,4 +1,4 @@
-//! How a node's actors and their tasks are, for metrics and for `doctor`.
+//! How a node's actors, tasks, backups and certificates are, for metrics and for `doctor`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,8 +6,11 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use crate::clock::monotonic;
+use super::backup::BackupRecord;
+use super::certificates::TlsListener;
+use crate::clock::{monotonic, wall};
 use crate::runtime::{TaskKind, TaskTree};
+use crate::types::member_health::{KeyIds, NodeHealth};
 use crate::types::{ActorFailure, ActorHealth, TaskHealth};
 
 /// Most characters that are kept of the reason for a failure.
@@ -18,6 +21,10 @@ const REASON_CHARS_MAX: usize = 256;
 pub struct Health {
     tasks: TaskTree,
     children: Arc<Mutex<BTreeMap<&'static str, Child>>>,
+    /// None when no backups are scheduled.
+    backup: Arc<Mutex<Option<BackupRecord>>>,
+    listeners: Arc<[TlsListener]>,
+    keys: Option<KeyIds>,
 }
 
 #[derive(Clone, Default)]
@@ -28,8 +35,22 @@ struct Child {
 }
 
 impl Health {
-    pub(super) fn new(tasks: TaskTree) -> Self {
-        Self { tasks, children: Arc::default() }
+    pub(super) fn new(tasks: TaskTree, listeners: &[TlsListener], keys: Option<KeyIds>) -> Self {
+        let (children, backup) = Default::default();
+        Self { tasks, children, backup, listeners: listeners.into(), keys }
+    }
+
+    pub(super) fn set_backup(&self, record: BackupRecord) {
+        *self.backup.lock() = Some(record);
+    }
+
+    /// Returns the node's report of its backups, certificates and cluster key.
+    pub fn node(&self) -> NodeHealth {
+        NodeHealth {
+            backup: self.backup.lock().as_ref().map(|record| record.health(wall())),
+            certificates: self.listeners.iter().filter_map(TlsListener::health).collect(),
+            cluster_key: self.keys.clone(),
+        }
     }
 
     pub(super) fn started(&self, actor: &'static str) {

@@ -25,11 +25,12 @@ use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use super::private_file::{self, KeyFileError};
-use super::retired_keys;
 use super::seal::{MasterKey, SealedFor, UnsealError};
 use super::token::TokenKey;
 use super::{Credentials, NODE_KEY_ID, PEER_KEY_ID, PEER_SERVICE, SecretKey, Signer, hex};
+use super::{owner, retired_keys};
 use crate::types::ClusterId;
+use crate::types::member_health::KeyIds;
 
 /// The file of the cluster's keys.
 pub const CLUSTER_KEY_FILE: &str = "cluster-key.toml";
@@ -244,6 +245,12 @@ impl ClusterKey {
         secrets.map(|secret| (self.peer_key_id(secret), secret.clone())).collect()
     }
 
+    /// Returns the IDs of the keys, by which two files can be compared.
+    pub(crate) fn ids(&self) -> KeyIds {
+        let accepted = self.second.as_ref().map(|second| self.peer_key_id(&second.peer_secret));
+        KeyIds { file_id: self.cluster_id, used: self.peer_key_id(&self.peer_secret), accepted }
+    }
+
     /// Returns the id of a peer secret. It tells two of them apart and reveals neither.
     fn peer_key_id(&self, secret: &SecretKey) -> String {
         let digest = derive(secret.expose().as_bytes(), PEER_ID_LABEL, self.cluster_id);
@@ -256,6 +263,7 @@ impl ClusterKey {
     /// When the file is missing, readable by others, or not a cluster key file.
     pub fn load(path: &Path) -> Result<Self, KeyFileError> {
         let text = private_file::read(path)?;
+        owner::warn_if_foreign(path);
         let malformed = |reason| KeyFileError::Malformed { path: path.to_owned(), reason };
         // The parser's message would quote the line, and so reveal a key.
         let file: File = toml::from_str(&text).map_err(|error| {

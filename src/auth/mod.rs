@@ -56,6 +56,8 @@ mod error;
 #[doc(hidden)]
 pub mod key_cache;
 #[cfg(feature = "server")]
+mod owner;
+#[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod password;
 #[cfg(feature = "server")]

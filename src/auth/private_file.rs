@@ -1,4 +1,4 @@
-//! Files that only their owner can read. This is the only module of `auth` that accesses a disk.
+//! Files that only their owner can read. Only this module of `auth` reads and writes them.
 //!
 //! A file is created completely or not at all, never replaces another one, and has mode 0600 from
 //! its first byte on. A file that others can read is refused, because its secrets may be known.
@@ -123,13 +123,24 @@ pub(super) fn create(path: &Path, text: &str) -> Result<(), KeyFileError> {
     put(path, text, |unfinished| fs::hard_link(unfinished, path))
 }
 
-/// Replaces a file by one that only its owner can read. It is on the disk when this returns.
+/// Replaces a file by one that the same users can read. It is on the disk when this returns.
 ///
 /// # Errors
 /// When it cannot be written. What was there is then as it was.
 #[cfg(feature = "server")]
 pub(super) fn replace(path: &Path, text: &str) -> Result<(), KeyFileError> {
-    put(path, text, |unfinished| fs::rename(unfinished, path))
+    put(path, text, |unfinished| {
+        // Root rotates the keys of a node that runs as another user, which must still read them.
+        if let Ok(old) = fs::metadata(path) {
+            let is_handed_over = old.mode() & 0o7777 == HANDED_OVER && old.uid() == 0;
+            let group = is_handed_over.then(|| old.gid());
+            std::os::unix::fs::chown(unfinished, Some(old.uid()), group)?;
+            if is_handed_over {
+                fs::set_permissions(unfinished, old.permissions())?;
+            }
+        }
+        fs::rename(unfinished, path)
+    })
 }
 
 /// Writes a file beside `path`, and has `name` give it that name.

@@ -3,9 +3,13 @@
 //! Standard output belongs to the answers of commands and to the `ready` line of `serve`, so
 //! nothing is logged there.
 
+use std::fmt;
 use std::io::IsTerminal;
 
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::FormatFields;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{EnvFilter, reload};
 
@@ -92,7 +96,7 @@ pub fn init(filter: Option<&str>, format: LogFormat) -> Result<LogFilter, Loggin
         .with_ansi(is_terminal && format == LogFormat::Text);
     match format {
         LogFormat::Text => {
-            let builder = builder.with_filter_reloading();
+            let builder = builder.fmt_fields(EscapedFields).with_filter_reloading();
             let handle = builder.reload_handle();
             builder.finish().try_init()?;
             Ok(LogFilter(Box::new(move |filter| handle.reload(filter))))
@@ -103,6 +107,23 @@ pub fn init(filter: Option<&str>, format: LogFormat) -> Result<LogFilter, Loggin
             builder.finish().try_init()?;
             Ok(LogFilter(Box::new(move |filter| handle.reload(filter))))
         }
+    }
+}
+
+/// Writes the message and the fields of a text line with control characters escaped. They may hold
+/// what a caller sent, which must neither begin a line nor steer a terminal.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        text.chars().try_for_each(|it| {
+            match it.is_control() || matches!(it, '\u{2028}' | '\u{2029}') {
+                true => write!(writer, "{}", it.escape_default()),
+                false => writer.write_char(it),
+            }
+        })
     }
 }
 

@@ -70,7 +70,7 @@ pub(super) enum MemberCommand {
 /// A change of one member's part.
 #[derive(Clone, Debug, Args)]
 pub(super) struct MemberChange {
-    /// The member's ID or name
+    /// The member's ID or name; id:2 or name:2 where it could be both
     pub(super) node: String,
     /// Proceed even if the cluster would lose quorum
     #[arg(long)]

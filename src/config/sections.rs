@@ -51,9 +51,10 @@ impl Default for AuditConfig {
 
 /// Backups that the node takes by itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(from = "BackupSection")]
 pub struct BackupConfig {
-    /// The time between two backups; 0 = none are taken.
+    /// The time between two backups; 0 = none are taken. A configuration file that names a
+    /// directory and omits this gets an hour.
     pub every_seconds: u64,
     /// Where they are written, on another disk than the data.
     pub directory: Option<PathBuf>,
@@ -69,6 +70,28 @@ pub struct BackupConfig {
 impl Default for BackupConfig {
     fn default() -> Self {
         Self { every_seconds: 0, directory: None, keep: 24, command: None, seal: false }
+    }
+}
+
+/// The section `[backup]` as it is written.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct BackupSection {
+    every_seconds: Option<u64>,
+    directory: Option<PathBuf>,
+    keep: Option<u64>,
+    command: Option<PathBuf>,
+    seal: bool,
+}
+
+impl From<BackupSection> for BackupConfig {
+    fn from(
+        BackupSection { every_seconds, directory, keep, command, seal }: BackupSection,
+    ) -> Self {
+        let keep = keep.unwrap_or(Self::default().keep);
+        let is_wanted = directory.is_some() && keep > 0;
+        let every_seconds = every_seconds.unwrap_or(if is_wanted { 3_600 } else { 0 });
+        Self { every_seconds, directory, keep, command, seal }
     }
 }
 

@@ -6,6 +6,7 @@
 
 use crate::types::ActorHealth;
 use crate::types::limits::{PAIR_OVERHEAD_BYTES, SHARING_MAX};
+use crate::types::member_health::{MemberHealth, NodeHealth};
 use crate::types::{
     AccessRequest, AccessResponse, ClusterRequest, ClusterResponse, Compare, CompareTarget,
     Defragmented, DeleteRangeRequest, KeyRange, KeyValue, Member, NodeStatus, Operation,
@@ -241,6 +242,20 @@ impl WireSize for Vec<RateSample> {
 impl WireSize for Vec<ActorHealth> {
     fn wire_bytes(&self) -> usize {
         self.iter().map(|actor| (4 + actor.tasks.len()) * MESSAGE_BYTES).sum()
+    }
+}
+
+impl WireSize for NodeHealth {
+    fn wire_bytes(&self) -> usize {
+        8 * MESSAGE_BYTES
+    }
+}
+
+impl WireSize for Vec<MemberHealth> {
+    fn wire_bytes(&self) -> usize {
+        self.iter()
+            .map(|it| MESSAGE_BYTES + it.health.as_ref().map_or(0, WireSize::wire_bytes))
+            .sum()
     }
 }
 

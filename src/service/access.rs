@@ -48,6 +48,10 @@ impl Session {
                 .to_owned();
             return Err(RequestError::Refused { reason });
         };
+        if self.is_root_recovery(&request) {
+            let created = Box::pin(self.recover_root(keyring, deadline)).await?;
+            return Ok(AccessResponse::KeyCreated(created));
+        }
         match &request {
             AccessRequest::Change { request_id, operation } => {
                 refuse_sealing(operation)?;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::admission::{Admission, ConnectionAdmission};
 use super::attempts::Attempts;
-use super::audit::{AuditLines, AuditQuery};
+use super::audit::{AuditKind, AuditLines, AuditQuery};
 use super::backend::Backend;
 use super::caller::Caller;
 use super::health::Condition;
@@ -308,12 +308,12 @@ impl FrontEnd {
         &self,
         caller: Caller,
         query: AuditQuery,
-        refusals: bool,
+        kind: AuditKind,
         lines_max: usize,
         within: Duration,
     ) -> Result<AuditLines, RequestError> {
         let session = self.session(caller);
-        let work = async |_| session.audit_lines(query, refusals, lines_max).await;
+        let work = async |_| session.audit_lines(query, kind, lines_max).await;
         self.run(&session, self.calls.audit, 0, within, work).await
     }
 

@@ -1,12 +1,13 @@
 //! What people look at: how the nodes are, what they did, and who changed what.
 
-use super::audit::{AuditLines, AuditQuery};
+use super::audit::{AuditKind, AuditLines, AuditQuery};
 use super::session::Session;
 use crate::access::Action;
 use crate::actors::NodeReport;
 use crate::rpc::sizes::{MESSAGE_BYTES, WireSize};
 use crate::runtime::blocking;
 use crate::types::ActorHealth;
+use crate::types::member_health::MemberHealth;
 use crate::types::{NodeId, RateSample, RequestError};
 
 impl WireSize for Vec<NodeReport> {
@@ -26,6 +27,17 @@ impl Session {
     pub fn actors(&self) -> Result<Vec<ActorHealth>, RequestError> {
         self.permit(None, Action::Status)?;
         Ok(self.backend.health.actors())
+    }
+
+    /// Returns what each member reports of its backups, certificates and cluster key.
+    pub async fn health(&self) -> Result<Vec<MemberHealth>, RequestError> {
+        let reports = self.nodes().await?.into_iter();
+        let of = |NodeReport { member, status, health, .. }| MemberHealth {
+            member,
+            is_reachable: status.is_some(),
+            health,
+        };
+        Ok(reports.map(of).collect())
     }
 
     /// Returns every member with its status.
@@ -49,11 +61,11 @@ impl Session {
         self.backend.members.rates_of(node_id).await
     }
 
-    /// Reads up to `lines_max` lines of this node's audit log, of changes or of refusals.
+    /// Reads up to `lines_max` lines of one of this node's audit logs.
     pub async fn audit_lines(
         &self,
         query: AuditQuery,
-        refusals: bool,
+        kind: AuditKind,
         lines_max: usize,
     ) -> Result<AuditLines, RequestError> {
         self.permit(None, Action::ReadAudit)?;
@@ -66,7 +78,7 @@ impl Session {
         let audit = self.backend.audit.clone();
         let reading = blocking(move || {
             let _place = place;
-            audit.read(query, refusals, lines_max)
+            audit.read(query, kind, lines_max)
         });
         reading.await.map_err(|error| failed(error.to_string()))
     }

@@ -35,6 +35,7 @@ mod pace;
 mod pages;
 mod peers;
 mod reads;
+mod root_recovery;
 mod running;
 mod session;
 mod sharing;

@@ -166,6 +166,7 @@ impl PeerCalls {
             }
             Request::Knows { node_id } => Response::Knows(Ok(self.members.knows(node_id))),
             Request::LastVote {} => Response::LastVote(raft.last_vote()),
+            Request::Health {} => Response::Health(Ok(self.members.own_health())),
             Request::Rates {} => Response::Rates(Ok(self.metrics.rates())),
         }
     }

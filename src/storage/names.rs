@@ -27,6 +27,10 @@ pub(crate) const RESERVE: &str = "RESERVE";
 pub(crate) const AUDIT: &str = "audit.log";
 /// The audit log before the current one.
 pub(crate) const AUDIT_BEFORE: &str = "audit.log.1";
+/// The audit log of administrators' changes.
+pub(crate) const ADMIN: &str = "audit-admin.log";
+/// The audit log of administrators' changes before the current one.
+pub(crate) const ADMIN_BEFORE: &str = "audit-admin.log.1";
 /// The audit log of refusals.
 pub(crate) const REFUSED: &str = "audit-refused.log";
 /// The audit log of refusals before the current one.

@@ -48,11 +48,13 @@ impl NodeMetrics {
         set(&c::STATES_DIFFER, f64::from(u8::from(differ)));
     }
 
-    /// Sets how often backups are taken, and when the newest one was begun, in seconds since 1970.
-    pub fn backups(&self, every_seconds: u64, last_seconds: u64) {
+    /// Sets how often backups are taken, when the newest one was begun, in seconds since 1970, and
+    /// whether they fail.
+    pub fn backups(&self, every_seconds: u64, last_seconds: u64, is_failing: bool) {
         let set = |metric, value| self.registry().gauge(metric, Vec::new()).set(value);
         set(&c::BACKUP_INTERVAL, every_seconds as f64);
         set(&c::BACKUP_LAST, last_seconds as f64);
+        set(&c::BACKUP_FAILING, f64::from(u8::from(is_failing)));
     }
 
     /// A backup failed.

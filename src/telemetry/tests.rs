@@ -41,7 +41,7 @@ fn busy_metrics() -> NodeMetrics {
     metrics.space(&crate::types::SpaceUse::default(), 0);
     metrics.history(0, 0);
     metrics.access_key_ends(None);
-    metrics.backups(0, 0);
+    metrics.backups(0, 0, false);
     metrics.watches(0);
     metrics.follower(2, &PeerProgress::default());
     metrics.peer_distance(2, Duration::from_millis(3));

@@ -39,6 +39,9 @@ pub mod key_range;
 pub mod lease;
 pub mod limits;
 #[doc(hidden)]
+pub mod member_health;
+mod member_word;
+#[doc(hidden)]
 pub mod membership_call;
 mod nesting;
 #[doc(hidden)]

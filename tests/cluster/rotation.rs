@@ -1,11 +1,14 @@
 //! The keys of a cluster are replaced while it runs.
 
+#[path = "trust/mod.rs"]
+mod trust;
+
 use std::fs;
 
 use chainfire::auth::ClusterKey;
 
 use crate::backup::{done, refused, text};
-use crate::harness::{Cluster, Load, chainfire, cluster_key_file, dump, eventually};
+use crate::harness::{Cluster, Load, cluster_key_file, dump, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_keys_of_a_cluster_are_replaced_while_it_is_written_to() {
@@ -21,8 +24,7 @@ async fn the_keys_of_a_cluster_are_replaced_while_it_is_written_to() {
     let before = std::fs::read_to_string(&file).expect("readable");
     let load = Load::start(&client, "load", 4);
     for step in 1..=3 {
-        let rotated = chainfire(&["keygen", "rotate", file.to_str().expect("text")]);
-        let said = String::from_utf8_lossy(&rotated.stdout).into_owned();
+        let said = done(&["keygen", "rotate", text(&file), "--endpoints", &cluster.endpoints()]);
         assert!(said.contains(&format!("step {step} of 3")), "{said}");
         // Each of them runs beside others that have not taken the step yet.
         for node in &mut cluster.nodes {
@@ -74,7 +76,7 @@ async fn data_and_backups_open_after_two_rotations_without_a_restart() {
     .await;
 
     for _ in 0..6 {
-        done(&["keygen", "rotate", text(&file)]);
+        done(&["keygen", "rotate", "--force", text(&file)]);
     }
     let key = ClusterKey::load(&file).expect("a key file");
     assert_eq!((key.peer_secrets().len(), key.token_keys().len()), (1, 1), "only the newest");
@@ -116,7 +118,7 @@ fn a_rotation_that_would_lose_a_retired_key_leaves_the_file_unchanged() {
     ] {
         let before = format!("{keys}{retired}");
         fs::write(&file, &before).expect("written");
-        let error = refused(&["keygen", "rotate", text(&file)]);
+        let error = refused(&["keygen", "rotate", "--force", text(&file)]);
         assert!(error.contains(reason), "{error}");
         assert!(fs::read_to_string(&file).expect("read") == before);
     }

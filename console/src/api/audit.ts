@@ -22,16 +22,16 @@ export interface AuditPage {
 }
 
 export interface AuditFilter {
-  refusals?: boolean;
+  kind?: "changes" | "administration" | "refusals";
   before?: number | undefined;
   revision?: number;
   limit?: number;
 }
 
 export function audit(connection: Connection, filter: AuditFilter, signal?: AbortSignal): Promise<AuditPage> {
-  const { refusals = false, before, revision, limit } = filter;
+  const { kind, before, revision, limit } = filter;
   const query = {
-    kind: refusals ? bytesFromText("refusals") : undefined,
+    kind: kind === undefined ? undefined : bytesFromText(kind),
     before,
     revision,
     limit,

@@ -29,6 +29,16 @@ export interface ClusterNode {
   /** Null: the node did not answer. */
   status: NodeStatus | null;
   unheard_ms: number | null;
+  /** Null: it takes no scheduled backups, or does not report them. */
+  backup: Backup | null;
+}
+
+export interface Backup {
+  every_seconds: number;
+  /** Null: there is no backup yet. */
+  age_seconds: number | null;
+  overdue: boolean;
+  error: string | null;
 }
 
 export interface Sample {

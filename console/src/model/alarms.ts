@@ -78,6 +78,12 @@ function nodeAlarms(node: ClusterNode, nodes: ClusterNode[]): Alarm[] {
     const advice = `${used} The cluster refuses writes that add. Delete keys and compact, or give the node more room.`;
     alarms.push({ level: "bad", title: `${name} has no space left`, advice });
   }
+  if (node.backup?.error != null) {
+    alarms.push({ level: "bad", title: `The backups of ${name} fail`, advice: node.backup.error });
+  } else if (node.backup?.overdue === true) {
+    const advice = `One is due every ${duration(node.backup.every_seconds)}. Check its log and the disk of its backups.`;
+    alarms.push({ level: "bad", title: `The backup of ${name} is overdue`, advice });
+  }
   const clock = clockDifference(node, nodes) ?? 0;
   if (Math.abs(clock) > CLOCK_MS_MAX) {
     const way = clock > 0 ? "ahead of" : "behind";

@@ -43,8 +43,20 @@ function node(
     role,
     status: status === null ? null : { ...whole, ...status },
     unheard_ms: null,
+    backup: null,
   };
 }
+
+describe("a backup", () => {
+  const alarms = (overdue: boolean, error: string | null) =>
+    alarmsOf([{ ...node(1, {}), backup: { every_seconds: 3_600, age_seconds: 60, overdue, error } }]);
+
+  it("raises an alarm when it fails or is overdue", () => {
+    expect(alarms(false, null)).toEqual([]);
+    expect(alarms(true, null)).toMatchObject([{ title: "The backup of n1 is overdue" }]);
+    expect(alarms(true, "no space")).toMatchObject([{ title: "The backups of n1 fail", advice: "no space" }]);
+  });
+});
 
 describe("a quorum", () => {
   const three = [node(1, {}), node(2, {}), node(3, null)];

@@ -2,6 +2,7 @@
 //!
 //! # What must stay true
 //! - A file has its name `NODE-DATE.snap` when it is complete, verified and on the disk.
+//! - `.NODE-pending` exists from before a backup is taken until the command has accepted it.
 //! - Files of other nodes and other programs in the directory are left alone.
 
 use std::fs::{self, File, OpenOptions};
@@ -10,6 +11,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::target::check_directory;
 use crate::auth::sealed_file::OpenSealedError;
 use crate::auth::{AmzDate, ClusterKey};
 use crate::clock::wall;
@@ -45,12 +47,35 @@ impl Files {
         Self { directory, prefix: format!("{node}-"), keep, seal }
     }
 
-    /// Returns when the newest backup was begun, since 1970; 0 = there is none.
-    pub(super) fn newest(&self) -> Result<Duration, String> {
-        let taken = self.list(FINISHED).map_err(|error| error.to_string())?;
-        Ok(taken
-            .last()
-            .map_or(Duration::ZERO, |(date, _)| Duration::from_secs(date.unix_seconds())))
+    /// Returns when the newest backup was begun, since 1970, and its path.
+    pub(super) fn newest(&self) -> Option<(Duration, PathBuf)> {
+        let (date, path) = self.list(FINISHED).ok()?.pop()?;
+        Some((Duration::from_secs(date.unix_seconds()), path))
+    }
+
+    /// Fails when the directory cannot take a backup.
+    pub(super) fn check(&self) -> Result<(), String> {
+        check_directory(&self.directory)
+    }
+
+    /// Returns the newest backup, if the command has not accepted it.
+    pub(super) fn pending(&self) -> Option<PathBuf> {
+        self.marker().exists().then(|| Some(self.newest()?.1))?
+    }
+
+    /// Records whether the command still has to accept the newest backup.
+    pub(super) fn set_pending(&self, is_pending: bool) -> Result<(), String> {
+        let marker = self.marker();
+        let done = match is_pending {
+            true => File::create(&marker).map(drop),
+            false if marker.exists() => fs::remove_file(&marker),
+            false => Ok(()),
+        };
+        done.map_err(|error| format!("{}: {error}", marker.display()))
+    }
+
+    fn marker(&self) -> PathBuf {
+        self.directory.join(format!(".{}pending", self.prefix))
     }
 
     /// Adds a backup, and removes those that are too many, and what a crash left unfinished.

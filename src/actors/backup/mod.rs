@@ -8,19 +8,29 @@
 //!
 //! The directory says how old the newest backup is. So a restart, of the node or of the actor,
 //! neither skips a backup nor takes one more.
+//!
+//! # On failure
+//! A directory or a command that cannot be used never stops the node, which the cluster may need for
+//! its quorum. Both are checked at the start and then every minute; the log, the metrics and `doctor`
+//! report what is wrong.
 
 mod files;
+mod record;
+mod target;
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::files::Files;
+pub(super) use self::record::BackupRecord;
+use self::target::check_command;
 use super::handles::NodeHandles;
 use super::myself::Myself;
 use crate::auth::ClusterKey;
@@ -65,6 +75,7 @@ pub struct Backups {
     config: BackupConfig,
     handles: NodeHandles,
     metrics: NodeMetrics,
+    record: Mutex<BackupRecord>,
     myself: Myself<BackupMessage>,
 }
 
@@ -83,6 +94,9 @@ impl Actor for BackupActor {
         BackupArgs { handles, config, cluster_key, metrics, tasks }: BackupArgs,
     ) -> Result<Self::State, ActorProcessingErr> {
         let Some(directory) = config.directory.clone().filter(|_| config.every_seconds > 0) else {
+            if config.directory.is_none() && (config.command.is_some() || config.seal) {
+                tracing::warn!("no backups are taken, because backup.directory is not set");
+            }
             return Ok(None);
         };
         // Without authentication there are no keys; the configuration is checked for it.
@@ -90,7 +104,10 @@ impl Actor for BackupActor {
         let keep = usize::try_from(config.keep).unwrap_or(usize::MAX);
         let files = Arc::new(Files::new(directory, &handles.raft.node().name, keep, seal));
         let myself = Myself::new(myself, tasks);
-        let backups = Arc::new(Backups { files, config, handles, metrics, myself });
+        let record = Mutex::default();
+        let backups = Arc::new(Backups { files, config, handles, metrics, record, myself });
+        let every_seconds = backups.config.every_seconds;
+        backups.update(|record| (record.every_seconds, record.started) = (every_seconds, wall()));
         backups.myself.run("schedule", backups.clone().await_due(Duration::ZERO, None));
         Ok(Some(backups))
     }
@@ -114,7 +131,7 @@ impl Actor for BackupActor {
                 myself.run("schedule", next.await_due(Duration::ZERO, Some(path)));
             }
             BackupMessage::Taken(Err(error)) => {
-                backups.failed("no backup was taken", &error);
+                backups.failed("no backup was taken", error);
                 myself.run("schedule", next.await_due(PAUSE_MAX, None));
             }
             #[cfg(test)]
@@ -133,17 +150,28 @@ impl Backups {
         mut waiting: Option<PathBuf>,
     ) -> BackupMessage {
         let every = Duration::from_secs(self.config.every_seconds);
+        // After a start, the command may still have to accept the newest backup.
+        let mut resumes = pause.is_zero() && waiting.is_none() && self.config.command.is_some();
         sleep(pause).await;
         loop {
-            if let Some(path) = waiting.take()
-                && let Err(error) = self.hand_on(&path).await
-            {
-                self.failed("a backup was not handed on", &error);
-                waiting = Some(path);
+            let Some(last) = self.inspect().await else {
+                self.metrics.backup_failed();
+                sleep(every.min(PAUSE_MAX)).await;
+                continue;
+            };
+            if std::mem::take(&mut resumes) {
+                waiting = self.on_disk(Files::pending).await;
             }
-            let last = self.on_disk(Files::newest).await.unwrap_or_default();
-            self.metrics.backups(self.config.every_seconds, last.as_secs());
-            let left = (last + every).saturating_sub(wall());
+            if let Some(path) = waiting.take() {
+                match self.hand_on(&path).await {
+                    Ok(()) => self.update(|record| record.attempt_error = None),
+                    Err(error) => {
+                        self.failed("a backup was not handed on", error);
+                        waiting = Some(path);
+                    }
+                }
+            }
+            let left = last.saturating_add(every).saturating_sub(wall());
             if !left.is_zero() {
                 sleep(left.min(PAUSE_MAX)).await;
             } else if self.handles.check_ready(Instant::now() + READY_TRY_MAX).await.is_err() {
@@ -154,22 +182,56 @@ impl Backups {
         }
     }
 
-    fn failed(&self, what: &str, error: &str) {
+    /// Checks the directory and the command. Returns when the newest backup was begun, since 1970 (0 =
+    /// there is none), unless the directory cannot be used.
+    async fn inspect(&self) -> Option<Duration> {
+        let command = self.config.command.clone();
+        let look = move |files: &Files| {
+            (files.check(), command.as_deref().map_or(Ok(()), check_command), files.newest())
+        };
+        let (directory, command, newest) = self.on_disk(look).await;
+        let (is_usable, last) = (directory.is_ok(), newest.map(|(begun, _)| begun));
+        let error = directory.and(command).err();
+        self.update(|record| {
+            if let Some(error) = error.as_ref().filter(|_| error != record.target_error) {
+                tracing::error!(%error, "scheduled backups fail until this is corrected");
+            }
+            (record.last, record.target_error) = (last, error);
+        });
+        is_usable.then(|| last.unwrap_or_default())
+    }
+
+    /// Changes the record, and publishes it.
+    fn update(&self, change: impl FnOnce(&mut BackupRecord)) {
+        let mut record = self.record.lock();
+        change(&mut record);
+        let last_seconds = record.last.unwrap_or_default().as_secs();
+        self.metrics.backups(record.every_seconds, last_seconds, record.error().is_some());
+        self.handles.health.set_backup(record.clone());
+    }
+
+    fn failed(&self, what: &str, error: String) {
         self.metrics.backup_failed();
         tracing::error!(%error, "{what}; it is tried again within a minute");
+        self.update(|record| record.attempt_error = Some(error));
     }
 
     async fn take(&self) -> Result<PathBuf, String> {
         let snapshot = self.handles.snapshot.export().await.map_err(|error| error.to_string())?;
-        self.on_disk(move |files| files.add(&snapshot)).await
+        let has_command = self.config.command.is_some();
+        let add = move |files: &Files| {
+            files.set_pending(has_command)?;
+            files.add(&snapshot)
+        };
+        self.on_disk(add).await
     }
 
     /// Does something with the files on a thread that may wait for the disk: a directory on the network
     /// can stand still for long.
     async fn on_disk<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Files) -> Result<T, String> + Send + 'static,
-    ) -> Result<T, String> {
+        work: impl FnOnce(&Files) -> T + Send + 'static,
+    ) -> T {
         let files = Arc::clone(&self.files);
         blocking(move || work(&files)).await
     }
@@ -183,7 +245,9 @@ impl Backups {
         let name = command.display();
         let time = Duration::from_secs(self.config.every_seconds);
         match timeout(time, process.status()).await {
-            Ok(Ok(status)) if status.success() => Ok(()),
+            Ok(Ok(status)) if status.success() => {
+                self.on_disk(|files| files.set_pending(false)).await
+            }
             Ok(Ok(status)) => Err(format!("{name} ended with {status}")),
             Ok(Err(error)) => Err(format!("{name} cannot be run: {error}")),
             Err(_) => Err(format!("{name} was still running after {} s", time.as_secs())),

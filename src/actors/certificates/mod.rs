@@ -13,6 +13,7 @@ use crate::clock;
 use crate::net::tls::{FileStamp, TlsClient, TlsFileError, TlsServer};
 use crate::runtime::{Tasks, blocking};
 use crate::telemetry::NodeMetrics;
+use crate::types::member_health::CertificateHealth;
 
 /// The pause between two checks of the files.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -141,6 +142,12 @@ impl TlsListener {
     /// `dialer` is the client that presents the same certificate, if there is one.
     pub fn new(listener: &'static str, server: TlsServer, dialer: Option<TlsClient>) -> Self {
         Self { listener, stamp: server.stamp(), server, dialer }
+    }
+
+    /// Returns when the certificate in use expires.
+    pub(super) fn health(&self) -> Option<CertificateHealth> {
+        let listener = self.listener.to_owned();
+        Some(CertificateHealth { listener, not_after_seconds: self.server.not_after()? })
     }
 
     fn look(&mut self, asked: bool, metrics: &NodeMetrics) {

@@ -9,6 +9,7 @@ use super::actor::MembershipMessage;
 use super::changes;
 use super::context::StepContext;
 use super::vouching::Vouching;
+use crate::actors::health::Health;
 use crate::actors::mailbox::Mailbox;
 use crate::actors::raft::{RaftHandle, RaftMembers};
 use crate::actors::snapshot::SnapshotHandle;
@@ -28,6 +29,7 @@ const LEADER_PAUSE: Duration = Duration::from_millis(50);
 pub struct MembershipHandle {
     pub(in crate::actors) mailbox: Mailbox<MembershipMessage>,
     pub(in crate::actors) context: StepContext,
+    pub(super) health: Health,
     vouching: Arc<Vouching>,
 }
 
@@ -38,10 +40,11 @@ impl MembershipHandle {
         snapshot: SnapshotHandle,
         tasks: Tasks,
         announced_joins_only: bool,
+        health: Health,
     ) -> Self {
         let live = Arc::default();
         let context = StepContext { raft, members, snapshot, tasks, live, announced_joins_only };
-        Self { mailbox: Mailbox::new(WAITING_MAX), context, vouching: Arc::default() }
+        Self { mailbox: Mailbox::new(WAITING_MAX), context, health, vouching: Arc::default() }
     }
 
     /// Asks about members or changes them, on any node: the leader does it.

@@ -7,6 +7,8 @@ use futures_util::future::join_all;
 
 use super::handle::MembershipHandle;
 use crate::rpc::peer::{Lane, PeerCallError, PeerConnection};
+use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use crate::types::member_health::NodeHealth;
 use crate::types::{Member, MemberRole, NodeId, NodeStatus, RateSample, RequestError};
 
 /// How long a member may take to answer.
@@ -19,6 +21,8 @@ pub struct NodeReport {
     pub member: Member,
     /// What it says; none when it does not answer.
     pub status: Option<NodeStatus>,
+    /// Its backups, certificates and cluster key; none also when its release does not report them.
+    pub health: Option<NodeHealth>,
     /// How long ago the leader heard of it, when this node is the leader.
     pub unheard: Option<Duration>,
 }
@@ -29,15 +33,20 @@ impl MembershipHandle {
         let followers = self.context.members.followers();
         let unheard: BTreeMap<_, _> = followers.iter().map(|it| (it.node_id, it.unheard)).collect();
         let asked = self.members().into_iter().map(|member| async {
-            let status = match self.peer(&member) {
-                None => Some(self.context.raft.status()),
+            let (status, health) = match self.peer(&member) {
+                None => (Some(self.context.raft.status()), Some(self.own_health())),
                 // A node that joins has no state to speak of yet.
-                Some(_) if member.role == MemberRole::Joining => None,
-                Some(peer) => peer.status(ANSWER_MAX).await.ok(),
+                Some(_) if member.role == MemberRole::Joining => (None, None),
+                Some(peer) => ask(&peer).await,
             };
-            NodeReport { unheard: unheard.get(&member.id).copied(), member, status }
+            NodeReport { unheard: unheard.get(&member.id).copied(), member, status, health }
         });
         join_all(asked).await
+    }
+
+    /// Returns this node's report of its backups, certificates and cluster key.
+    pub fn own_health(&self) -> NodeHealth {
+        self.health.node()
     }
 
     /// Asks another member what it did for clients in the last hour.
@@ -61,5 +70,17 @@ impl MembershipHandle {
         let is_other = member.id != self.context.raft.node().node_id;
         is_other
             .then(|| self.context.members.connection(member.id, &member.peer_addr, Lane::Control))
+    }
+}
+
+async fn ask(peer: &PeerConnection) -> (Option<NodeStatus>, Option<NodeHealth>) {
+    match peer.status(ANSWER_MAX).await {
+        // Older releases close the connection at a call that they do not know.
+        Ok(status) if status.reads_format == COMMAND_FORMAT_FIRST => (Some(status), None),
+        Ok(status) => match peer.health(ANSWER_MAX).await {
+            Ok(health) => (Some(status), Some(health)),
+            Err(_) => (None, None),
+        },
+        Err(_) => (None, None),
     }
 }

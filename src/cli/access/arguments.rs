@@ -151,6 +151,16 @@ pub(in crate::cli) enum KeyCommand {
     },
     /// Create a second access key for a user, and show how to retire the first
     Rotate(KeyCreateArguments),
+    /// Regain root's access with the cluster key
+    #[cfg(feature = "server")]
+    RecoverRoot {
+        /// The cluster key file of the nodes
+        #[arg(long, value_name = "FILE")]
+        cluster_key: PathBuf,
+        /// The credentials file to write (mode 0600)
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+    },
 }
 
 /// `key create` and `key rotate`.

@@ -1,9 +1,13 @@
 //! `user ...`, `role ...`, `key ...` and `whoami`.
 
 mod arguments;
+#[cfg(feature = "server")]
+mod recover;
 mod show;
 
 pub(super) use arguments::{KeyCommand, RoleCommand, UserCommand};
+
+use std::path::Path;
 
 use serde::Serialize;
 
@@ -14,8 +18,8 @@ use super::terminal::Terminal;
 use crate::auth::{Credentials, SecretKey};
 use crate::client::{Access, ChangeAccess};
 use crate::clock;
-use crate::types::Permission;
 use crate::types::access::ROOT;
+use crate::types::{CreatedKey, Permission};
 
 /// The answer to a change.
 #[derive(Debug, Serialize)]
@@ -118,6 +122,10 @@ pub(super) async fn key(
     let (call, done) = match command {
         KeyCommand::Create(arguments) => return create(global, arguments, false, terminal).await,
         KeyCommand::Rotate(arguments) => return create(global, arguments, true, terminal).await,
+        #[cfg(feature = "server")]
+        KeyCommand::RecoverRoot { cluster_key, out } => {
+            return recover::run(global, &cluster_key, &out, terminal).await;
+        }
         KeyCommand::List { user } => {
             let access = connect(global).await?;
             let keys = match user {
@@ -184,13 +192,7 @@ async fn create(
 ) -> Result<(), CommandError> {
     let limits = arguments.limits(clock::wall());
     let KeyCreateArguments { user, out, .. } = arguments;
-    // A secret that could not be written would be lost.
-    if let Some(path) = out.as_deref().filter(|path| path.exists()) {
-        return Err(CommandError::Usage(format!(
-            "{} already exists; choose another file for --out",
-            path.display()
-        )));
-    }
+    out.as_deref().map_or(Ok(()), refuse_existing)?;
     let access = connect(global).await?;
     let older = if rotate { Some(access.keys_of(&user).await?) } else { None };
     if older.as_ref().is_some_and(Vec::is_empty) {
@@ -200,13 +202,25 @@ async fn create(
     }
     let key = access.create_key(&user).limits(limits).await?;
     if let Some(path) = &out {
-        let credentials = Credentials {
-            access_key_id: key.access_key_id.clone(),
-            secret_access_key: SecretKey::new(&key.secret_access_key[..]),
-            cluster_name: key.cluster_name.clone(),
-        };
-        credentials.create(path)?;
+        credentials_of(&key).create(path)?;
     }
     show::created(&key, out.as_deref(), older.as_deref(), global.json(), terminal)?;
     Ok(terminal.flush()?)
+}
+
+/// Refuses before a key is made: a secret that could not be written would be lost.
+fn refuse_existing(out: &Path) -> Result<(), CommandError> {
+    if out.exists() {
+        let reason = format!("{} already exists; choose another file for --out", out.display());
+        return Err(CommandError::Usage(reason));
+    }
+    Ok(())
+}
+
+fn credentials_of(key: &CreatedKey) -> Credentials {
+    Credentials {
+        access_key_id: key.access_key_id.clone(),
+        secret_access_key: SecretKey::new(&key.secret_access_key[..]),
+        cluster_name: key.cluster_name.clone(),
+    }
 }

@@ -5,8 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::finding::Finding;
+use super::health;
 use crate::cli::failure::is_rejection;
 use crate::client::Error;
+use crate::types::member_health::MemberHealth;
 use crate::types::{
     ActorFailure, ActorHealth, Distrust, KeyRecord, Member, MemberRole, NodeStatus,
 };
@@ -31,6 +33,8 @@ pub(super) struct Asked {
     pub(super) each: Vec<(String, Result<NodeStatus, Error>)>,
     /// By client address, of the members that report them.
     pub(super) actors: Vec<(String, Vec<ActorHealth>)>,
+    /// Their backups and certificates.
+    pub(super) health: Result<Vec<MemberHealth>, Error>,
     /// The access keys, as far as the caller may see them.
     pub(super) keys: Vec<KeyRecord>,
     /// This machine's clock when the members were asked, since 1970.
@@ -53,6 +57,12 @@ pub(super) fn examine(asked: &Asked) -> Vec<Finding> {
         findings.push(clocks(&statuses, asked.now, asked.took));
     }
     findings.extend(actors(&asked.actors));
+    match &asked.health {
+        Ok(members) => findings.extend(health::examine(members, asked.now)),
+        Err(error) => {
+            findings.push(Finding::warning("backup", format!("unknown: {error}"), "try again"));
+        }
+    }
     findings.extend(keys(&asked.keys, asked.now));
     findings
 }
@@ -294,6 +304,7 @@ mod tests {
             members,
             each,
             actors: Vec::new(),
+            health: Ok(Vec::new()),
             keys: Vec::new(),
             now: NOW,
             took: Duration::from_millis(5),

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod finding;
+mod health;
 #[cfg(feature = "server")]
 mod machine;
 
@@ -76,14 +77,16 @@ async fn ask(global: &Global) -> Result<Asked, CommandError> {
     let is_current = |status: &NodeStatus| status.reads_format > COMMAND_FORMAT_FIRST;
     let current = each.iter().filter(|(_, status)| status.as_ref().is_ok_and(is_current));
     let current: Vec<_> = current.map(|(address, _)| address.clone()).collect();
-    let mut actors = Vec::new();
+    let (mut actors, mut health) = (Vec::new(), Ok(Vec::new()));
     if !current.is_empty() {
-        let asked = global.at(current).client_for_one()?.build()?.cluster().actors_of_each().await;
+        let cluster = global.at(current).client_for_one()?.build()?.cluster();
+        let asked = cluster.actors_of_each().await;
+        health = cluster.member_health().await;
         actors.extend(
             asked.into_iter().filter_map(|(address, actors)| Some((address, actors.ok()?))),
         );
     }
-    Ok(Asked { members, each, actors, keys, now: before, took })
+    Ok(Asked { members, each, actors, health, keys, now: before, took })
 }
 
 fn show(

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use super::Members;
 use crate::client::call::{Call, Request, unexpected};
 use crate::client::connection::Store;
-use crate::client::error::Error;
+use crate::client::error::{Error, Failure};
 use crate::client::handle::Client;
 use crate::types::{ClusterRequest, ClusterResponse, NodeId};
 
@@ -37,7 +38,12 @@ impl Request for MemberChange {
     type Response = NodeId;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<NodeId, Error> {
-        let request = by_id(client, self.request).await;
+        let mut request = self.request;
+        if request.may_be_ambiguous() {
+            let members = Members.send(client, timeout).await?;
+            request.resolve(&members).map_err(|reason| Failure::Refused { reason })?;
+        }
+        let request = by_id(client, request).await;
         let ask = |store: Store, context| {
             let request = request.clone();
             async move { store.cluster(context, request).await }

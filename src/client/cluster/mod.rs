@@ -1,6 +1,7 @@
 //! The cluster itself: its nodes, its members, and who joins and leaves.
 
 mod change;
+mod health;
 
 use std::time::Duration;
 
@@ -20,8 +21,9 @@ use crate::types::{
 
 /// Asks about the cluster's nodes and changes its members; made by [`Client::cluster`].
 ///
-/// A node is named by its id or by its name. Every change may be made again without harm: what is
-/// done already is answered the same.
+/// A node is named by its id or by its name. A word that could mean two members is refused: write
+/// `id:2` or `name:2`. Every change may be made again without harm: what is done already is answered
+/// the same.
 ///
 /// ```no_run
 /// # async fn example(client: chainfire::Client) -> Result<(), chainfire::client::Error> {

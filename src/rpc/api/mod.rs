@@ -16,6 +16,7 @@ pub use snapshot::{
 pub use watch::{WatchRequest, WatchResponse};
 
 use crate::rpc::message::service_table;
+use crate::types::member_health::MemberHealth;
 use crate::types::{
     AccessRequest, AccessResponse, ActorHealth, ClusterRequest, ClusterResponse, Defragmented,
     Member, NodeStatus, Operation, OperationResponse, RangeRequest, RangeResponse, RateSample,
@@ -48,6 +49,7 @@ service_table!(StoreRequest => StoreResponse {
     Ranges(requests)                "range"         Reads,
     Writes(requests)                "write"         Changes,
     Actors()                        "actors"        Reads,
+    Health()                        "health"        Reads,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -93,4 +95,6 @@ pub trait Store {
     ) -> Result<Vec<Result<OperationResponse, RequestError>>, RequestError>;
     /// Returns how the asked node's actors and their tasks are.
     async fn actors() -> Result<Vec<ActorHealth>, RequestError>;
+    /// Returns what each member reports of its backups, certificates and cluster key.
+    async fn health() -> Result<Vec<MemberHealth>, RequestError>;
 }

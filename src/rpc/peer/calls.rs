@@ -29,6 +29,7 @@ use crate::clock::monotonic;
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::rpc::transport::{call_context, is_refused};
+use crate::types::member_health::NodeHealth;
 use crate::types::{
     ClusterRequest, ClusterResponse, LogId, NodeId, NodeStatus, RateSample, RequestError, Vote,
 };
@@ -322,6 +323,12 @@ impl PeerConnection {
     pub async fn rates(&self, timeout: Duration) -> Result<Vec<RateSample>, PeerCallError> {
         let send = |peer: PeerClient, context| async move { peer.rates(context).await };
         self.call("rates", timeout, send).await
+    }
+
+    /// Returns the peer's report. Release 9167f3d closes the connection at this call.
+    pub async fn health(&self, timeout: Duration) -> Result<NodeHealth, PeerCallError> {
+        let send = |peer: PeerClient, context| async move { peer.health(context).await };
+        self.call("health", timeout, send).await
     }
 
     async fn call<T, E, Sent>(

@@ -11,6 +11,7 @@ use super::seed::{SeedReport, SeedRequest, SnapshotStatus};
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
 use crate::rpc::message::{CallError, service_table};
 use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, counts_nothing};
+use crate::types::member_health::NodeHealth;
 use crate::types::{
     ClusterRequest, ClusterResponse, LogEntry, LogEntryPayload, LogId, MembershipConfig, NodeId,
     NodeStatus, Operation, OperationResponse, Principal, RateSample, RequestError, RequestName,
@@ -235,6 +236,7 @@ service_table!(PeerRequest => PeerResponse {
     Knows(node_id)           "knows"            Reads,
     Rates()                  "rates"            Reads,
     LastVote()               "last_vote"        Sustains,
+    Health()                 "health"           Reads,
 });
 
 counts_nothing!(
@@ -367,4 +369,6 @@ pub trait Peer {
     /// Returns how the node voted last; none before its first vote. A leader that asks a quorum learns
     /// whether another one was elected.
     async fn last_vote() -> Result<Option<Vote>, PeerRefusal>;
+    /// Returns the node's report of its backups, certificates and cluster key.
+    async fn health() -> Result<NodeHealth, RequestError>;
 }

@@ -83,6 +83,7 @@ impl Service for StoreService {
                 Response::Writes(Box::pin(session.writes(requests, deadline)).await)
             }
             Request::Actors {} => Response::Actors(session.actors()),
+            Request::Health {} => Response::Health(Box::pin(session.health()).await),
             Request::Rates {} => Response::Rates(session.rates()),
             Request::Watch { request } => {
                 Response::Watch(Box::pin(self.watcher.watch(request, deadline)).await)

@@ -79,7 +79,7 @@ pub enum Refusal {
         skew_seconds: u64,
     },
     /// The credentials belong to a cluster with another name.
-    #[error("the credentials are for a cluster named {asked}, the node's is named {actual}")]
+    #[error("the credentials are for a cluster named {}, the node's is named {}", asked.escape_debug(), actual.escape_debug())]
     WrongClusterName {
         /// The name in the credentials.
         asked: String,

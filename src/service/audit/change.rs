@@ -91,6 +91,20 @@ pub(in crate::service) fn action_name(action: Action<'_>) -> &'static str {
     }
 }
 
+/// Returns whether an action, by its name, is routine work on keys or leases.
+pub(super) fn is_of_data(action: &str) -> bool {
+    matches!(action, "put" | "delete_range" | "txn" | "continue_delete" | "compact")
+        || action.starts_with("lease")
+}
+
+/// Quotes a name that would be taken for several words.
+fn word(name: &str) -> String {
+    match name.contains(|it: char| it.is_whitespace() || it == '"') {
+        true => format!("{name:?}"),
+        false => name.to_owned(),
+    }
+}
+
 fn access_action(operation: &AccessOperation) -> &'static str {
     match operation {
         AccessOperation::Bootstrap(_) => "bootstrap",
@@ -186,14 +200,14 @@ fn access_target(operation: &AccessOperation) -> String {
         | AccessOperation::AddRole { name }
         | AccessOperation::RemoveRole { name } => name.clone(),
         AccessOperation::GrantRole { user, role } | AccessOperation::RevokeRole { user, role } => {
-            format!("{user} {role}")
+            format!("{} {}", word(user), word(role))
         }
         AccessOperation::GrantPermission { role, permission } => {
             let keys = KeySpan::from(&permission.range);
-            format!("{role} {} {keys}", permission.kind.name())
+            format!("{} {} {keys}", word(role), permission.kind.name())
         }
         AccessOperation::RevokePermission { role, range } => {
-            format!("{role} {}", KeySpan::from(range))
+            format!("{} {}", word(role), KeySpan::from(range))
         }
         AccessOperation::SetKeyActive { id, .. } | AccessOperation::RemoveKey { id } => id.clone(),
         AccessOperation::SetPassword { user, .. } => user.clone(),

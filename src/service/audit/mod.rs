@@ -2,12 +2,14 @@
 //!
 //! ```text
 //!   request --record--+--> queue --a thread--> changes: chained lines, synced each second
+//!                     +--> queue --a thread--> administration: a copy of the changes that are not of data
 //!                     +--> queue --a thread--> refusals: summed up when there are many; also tracing
 //! ```
 //!
 //! # What must stay true
 //! - Refusals never displace changes: they have a queue, a thread and files of their own. Anybody can
 //!   be refused, so what they cost in lines and bytes is limited in time.
+//! - Writes never displace administrators' changes, which are copied to files with a chain of their own.
 //! - A request never waits for the log. When a queue is full, or the disk refuses a line, the line is
 //!   lost and counted (`chainfire_audit_lost_total`). An operator may have administrators' changes
 //!   refused for as long as that is so ([`AuditLog::check`]).
@@ -48,6 +50,19 @@ use crate::types::RequestError;
 
 /// What the name of the file of refusals has in addition to that of changes.
 const REFUSED: &str = "-refused";
+/// The same for the file of administrators' changes.
+const ADMIN: &str = "-admin";
+
+/// One of the logs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuditKind {
+    /// Every change.
+    Changes,
+    /// The changes of users, roles, access keys and members, and snapshots.
+    Administration,
+    /// Refusals.
+    Refusals,
+}
 
 /// The audit log of one node. It is cheap to clone. Dropping the last clone writes out the queues.
 #[derive(Clone)]
@@ -59,14 +74,16 @@ struct Inner {
     /// Where the changes go.
     file: PathBuf,
     changes: Queue,
+    /// None when its file cannot be opened.
+    administration: Option<Queue>,
     refusals: Queue,
     is_required: bool,
     metrics: NodeMetrics,
 }
 
 impl AuditLog {
-    /// Starts the log. Changes are written to `file`, and refusals beside it: those of `audit.log` to
-    /// `audit-refused.log`.
+    /// Starts the log. Changes are written to `file`, and the other kinds beside it: those of `audit.log`
+    /// to `audit-admin.log` and `audit-refused.log`.
     ///
     /// # Errors
     /// When a file cannot be opened or a thread cannot be started.
@@ -76,18 +93,37 @@ impl AuditLog {
         metrics: NodeMetrics,
         tasks: &Tasks,
     ) -> io::Result<Self> {
-        let refusals = Refusals::open(beside(&file), config)?;
+        let refusals = Refusals::open(beside(&file, REFUSED), config)?;
         let changes = Changes::open(file.clone(), config)?;
         let changes = Queue::start("audit", changes, metrics.clone(), tasks)?;
         let refusals = Queue::start("audit-refused", refusals, metrics.clone(), tasks)?;
-        let inner = Inner { file, changes, refusals, is_required: config.required, metrics };
+        // A collector gets each line once.
+        let (path, unsent) = (beside(&file, ADMIN), AuditConfig { socket: None, ..config.clone() });
+        let administration = match Changes::open(path.clone(), &unsent) {
+            Ok(sink) => Some(Queue::start("audit-admin", sink, metrics.clone(), tasks)?),
+            // A node that may write only the two files of earlier releases still starts.
+            Err(error) => {
+                let path = path.display();
+                tracing::error!(%path, %error, "administrators' changes are not kept separately");
+                None
+            }
+        };
+        let is_required = config.required;
+        let inner = Inner { file, changes, administration, refusals, is_required, metrics };
         Ok(Self { inner: Arc::new(inner) })
     }
 
     /// Adds a line, and counts refusals by their reason.
     pub fn record(&self, record: AuditRecord) {
         match record.decision {
-            Decision::Allowed => self.inner.changes.add(record),
+            Decision::Allowed => {
+                if !change::is_of_data(record.action)
+                    && let Some(administration) = &self.inner.administration
+                {
+                    administration.add(record.clone());
+                }
+                self.inner.changes.add(record);
+            }
             Decision::Refused(reason) => {
                 self.inner.metrics.auth_refused(reason);
                 self.inner.refusals.add(record);
@@ -103,14 +139,16 @@ impl AuditLog {
     pub fn read(
         &self,
         query: AuditQuery,
-        refusals: bool,
+        kind: AuditKind,
         lines_max: usize,
     ) -> io::Result<AuditLines> {
         let changes = &self.inner.file;
-        match refusals {
-            true => tail::read(&beside(changes), query, lines_max),
-            false => tail::read(changes, query, lines_max),
-        }
+        let file = match kind {
+            AuditKind::Changes => changes.clone(),
+            AuditKind::Administration => beside(changes, ADMIN),
+            AuditKind::Refusals => beside(changes, REFUSED),
+        };
+        tail::read(&file, query, lines_max)
     }
 
     /// Refuses when changes can be made only with their line, and lines cannot be written.
@@ -127,10 +165,10 @@ impl AuditLog {
     }
 }
 
-/// Returns where the refusals go when the changes go to `file`.
-fn beside(file: &Path) -> PathBuf {
+/// Returns where another kind of lines goes when the changes go to `file`.
+fn beside(file: &Path, kind: &str) -> PathBuf {
     let mut name = OsString::from(file.file_stem().unwrap_or_default());
-    name.push(REFUSED);
+    name.push(kind);
     if let Some(extension) = file.extension() {
         name.push(".");
         name.push(extension);
@@ -231,8 +269,9 @@ mod tests {
         assert!(read("audit.jsonl").contains("\"y\"") && !read("audit.jsonl").contains("unsigned"));
         assert!(read("audit-refused.jsonl").contains("unsigned"));
         // A file to which nothing can be written.
-        let full =
-            AuditLog::start("/dev/full".into(), &config, NodeMetrics::new(), &Default::default());
+        let path = directory.path().join("full.log");
+        std::os::unix::fs::symlink("/dev/full", &path).unwrap();
+        let full = AuditLog::start(path, &config, NodeMetrics::new(), &Default::default());
         let Ok(full) = full else { return };
         full.record(record("x"));
         while full.check().is_ok() {

@@ -12,8 +12,8 @@ use super::format::is_made;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::storage::names::{
-    AUDIT, AUDIT_BEFORE, CLAIM, DISTRUSTED, FAULT, FORMAT, IDENTITY, INCOMING, JOINING, LOCK, LOG,
-    PEERS, REFUSED, REFUSED_BEFORE, RESERVE, SNAPSHOTS, STATE, STOPPED,
+    ADMIN, ADMIN_BEFORE, AUDIT, AUDIT_BEFORE, CLAIM, DISTRUSTED, FAULT, FORMAT, IDENTITY, INCOMING,
+    JOINING, LOCK, LOG, PEERS, REFUSED, REFUSED_BEFORE, RESERVE, SNAPSHOTS, STATE, STOPPED,
 };
 use crate::storage::{StorageError, durable_file};
 
@@ -21,7 +21,7 @@ use crate::storage::{StorageError, durable_file};
 const SUBDIRECTORIES: [&str; 4] = [LOG, STATE, SNAPSHOTS, INCOMING];
 /// Everything a node makes in its directory; `FORMAT` goes first, so that what is half removed is
 /// no data directory.
-const REMOVED: [&str; 17] = [
+const REMOVED: [&str; 19] = [
     FORMAT,
     IDENTITY,
     CLAIM,
@@ -34,6 +34,8 @@ const REMOVED: [&str; 17] = [
     INCOMING,
     AUDIT,
     AUDIT_BEFORE,
+    ADMIN,
+    ADMIN_BEFORE,
     REFUSED,
     REFUSED_BEFORE,
     RESERVE,

@@ -81,6 +81,13 @@ pub const BACKUP_INTERVAL: Metric = gauge(
 );
 
 /// No label.
+pub const BACKUP_FAILING: Metric = gauge(
+    "chainfire_backup_failing",
+    Unit::Count,
+    "1 while the last scheduled backup has failed, or its directory or command cannot be used.",
+);
+
+/// No label.
 pub const BACKUPS_FAILED: Metric =
     counter("chainfire_backups_failed_total", "Backups that this node could not take or hand on.");
 
@@ -104,6 +111,7 @@ pub(super) const ALL: &[Metric] = &[
     HEALS,
     BACKUP_LAST,
     BACKUP_INTERVAL,
+    BACKUP_FAILING,
     BACKUPS_FAILED,
     LOG_LINES_DROPPED,
 ];

@@ -166,7 +166,7 @@ impl Principal {
     }
 
     /// The principal of a machine that holds the cluster's key file and is no member yet. It may
-    /// ask to join, and nothing else.
+    /// ask to join and to recover root's access, and nothing else.
     pub fn joining_node() -> Self {
         Self(JOINING_NODE.to_owned())
     }

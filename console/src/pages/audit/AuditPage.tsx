@@ -16,6 +16,7 @@ const REFRESH_MS = 5_000;
 
 const KINDS = [
   ["changes", "Changes"],
+  ["administration", "Administration"],
   ["refusals", "Refusals"],
 ] as const;
 
@@ -23,6 +24,7 @@ type Kind = (typeof KINDS)[number][0];
 
 const NOTHING: Record<Kind, string> = {
   changes: "Nothing was changed yet",
+  administration: "No user, role, access key or member was changed yet",
   refusals: "Nothing was refused",
 };
 
@@ -35,7 +37,7 @@ export function AuditPage() {
   const [pages, setPages] = useState(1);
   const [text, setText] = useState("");
   const { value, error } = useLoad(
-    (connection, signal) => readPages(connection, kind === "refusals", pages, signal),
+    (connection, signal) => readPages(connection, kind, pages, signal),
     [kind, pages],
     // Only its end is followed; who reads further back is not disturbed.
     pages === 1 ? REFRESH_MS : 0,
@@ -82,11 +84,11 @@ export function AuditPage() {
   );
 }
 
-async function readPages(connection: Connection, refusals: boolean, pages: number, signal: AbortSignal) {
+async function readPages(connection: Connection, kind: Kind, pages: number, signal: AbortSignal) {
   const lines: AuditLine[] = [];
   let before: number | null = null;
   for (let page = 0; page < pages; page += 1) {
-    const found = await audit(connection, { refusals, limit: LINES, before: before ?? undefined }, signal);
+    const found = await audit(connection, { kind, limit: LINES, before: before ?? undefined }, signal);
     lines.push(...found.lines);
     before = found.before;
     if (before === null) break;

@@ -10,7 +10,7 @@ import { Check, Choice, TextField } from "../../parts/fields";
 /** What somebody wants to do to the members. */
 export type Wish =
   | { kind: "lead" | "promote" | "demote" | "remove" | "replace"; node: ClusterNode }
-  | { kind: "add" | "cancel"; name: string }
+  | { kind: "add" | "cancel"; id: number; name: string }
   | { kind: "expect" };
 
 interface ChangeDialogProps {
@@ -92,7 +92,7 @@ export function ChangeDialog({ wish, nodes, onDone, onClose }: ChangeDialogProps
     address: "",
     isLearner: false,
     isForced: false,
-    successor: learners[0]?.name ?? "",
+    successor: learners.map(byId)[0] ?? "",
   });
   const answer = (given: Partial<Answers>) => setAnswers((known) => ({ ...known, ...given }));
   const words = wordsFor(wish);
@@ -141,7 +141,7 @@ function Questions({ wish, learners, answers, onAnswer }: QuestionsProps) {
       <Choice
         label="By"
         value={answers.successor}
-        options={learners.map(({ name }) => [name, name] as const)}
+        options={learners.map((learner) => [byId(learner), learner.name] as const)}
         onChange={(successor) => onAnswer({ successor })}
       />
     );
@@ -187,25 +187,30 @@ interface Answers {
   successor: string;
 }
 
+/** A bare name or number could be another member's ID or name. */
+function byId({ id }: { id: number }): string {
+  return `id:${id}`;
+}
+
 /** Null while something is missing. */
 function changeFor(wish: Wish, { address, isLearner, isForced, successor }: Answers): MemberChange | null {
   switch (wish.kind) {
     case "lead":
-      return { change: "move-leader", to: wish.node.name };
+      return { change: "move-leader", to: byId(wish.node) };
     case "replace":
       return successor === ""
         ? null
-        : { change: "replace", old: wish.node.name, new: successor, force: isForced };
+        : { change: "replace", old: byId(wish.node), new: successor, force: isForced };
     case "add":
-      return { change: "add", node: wish.name, learner: isLearner };
+      return { change: "add", node: byId(wish), learner: isLearner };
     case "cancel":
-      return { change: "cancel", node: wish.name };
+      return { change: "cancel", node: byId(wish) };
     case "expect":
       return /^.+:\d+$/.test(address.trim())
         ? { change: "expect", peer_addr: address.trim(), learner: isLearner }
         : null;
     default:
-      return { change: wish.kind, node: wish.node.name, force: isForced };
+      return { change: wish.kind, node: byId(wish.node), force: isForced };
   }
 }
 

@@ -71,11 +71,15 @@ function OpenJoin({ join, canChange, onWish }: { join: Join } & Omit<JoinsProps,
       {canChange && (
         <div class="value-bar">
           {join.phase === "waiting" && (
-            <button type="button" class="primary" onClick={() => onWish({ kind: "add", name: node })}>
+            <button
+              type="button"
+              class="primary"
+              onClick={() => onWish({ kind: "add", id: join.id, name: node })}
+            >
               Add it
             </button>
           )}
-          <button type="button" onClick={() => onWish({ kind: "cancel", name: node })}>
+          <button type="button" onClick={() => onWish({ kind: "cancel", id: join.id, name: node })}>
             Cancel the join
           </button>
         </div>

@@ -44,6 +44,9 @@ export function NodeTable({ nodes }: NodeTableProps) {
                 Log entry
               </th>
               <th scope="col" class="right">
+                Last backup
+              </th>
+              <th scope="col" class="right">
                 Last heard
               </th>
               <th scope="col" class="right">
@@ -118,6 +121,9 @@ function NodeRow({ node, nodes, syncUs }: NodeRowProps) {
       <td data-label="Log entry" class="right">
         {status === null ? "–" : number(status.last_log_index)}
       </td>
+      <td data-label="Last backup" class="right">
+        <LastBackup node={node} />
+      </td>
       <td data-label="Last heard" class="right">
         {unheard !== null
           ? unheard < 1_000
@@ -140,6 +146,17 @@ export function RoleBadge({ node }: { node: ClusterNode }) {
   if (node.status.untrusted.length > 0) return <Badge tone="bad">untrusted</Badge>;
   if (node.status.role === "leader") return <Badge tone="accent">leader</Badge>;
   return <Badge>{node.status.role}</Badge>;
+}
+
+function LastBackup({ node: { backup } }: { node: ClusterNode }) {
+  if (backup === null) return <>–</>;
+  const trouble = backup.error !== null ? "failing" : backup.overdue ? "overdue" : null;
+  return (
+    <>
+      {backup.age_seconds === null ? "none yet" : `${duration(backup.age_seconds)} ago`}{" "}
+      {trouble !== null && <Badge tone="bad">{trouble}</Badge>}
+    </>
+  );
 }
 
 function Room({ node: { status } }: { node: ClusterNode }) {

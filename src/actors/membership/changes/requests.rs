@@ -298,8 +298,9 @@ fn membership_status(
 
 fn open_join(node_registry: &NodeRegistry, name: &str) -> Result<JoinRecord, RequestError> {
     let by_id = name.parse::<NodeId>().ok();
-    let found = node_registry.open_joins().find(|join| {
-        Some(join.node_id) == by_id || join.request.name == name || join.request.peer_addr == name
+    let joins = || node_registry.open_joins();
+    let found = joins().find(|join| Some(join.node_id) == by_id).or_else(|| {
+        joins().find(|join| join.request.name == name || join.request.peer_addr == name)
     });
     found
         .cloned()

@@ -9,7 +9,7 @@ use crate::http::gateway::problem::Problem;
 use crate::http::gateway::request::Request;
 use crate::http::gateway::response::ApiResponse;
 use crate::http::gateway::shared::Shared;
-use crate::service::audit::AuditQuery;
+use crate::service::audit::{AuditKind, AuditQuery};
 
 /// Lines of a page, and the most there may be.
 const LINES: usize = 100;
@@ -26,10 +26,13 @@ struct AuditJson {
 /// `GET /v1/audit`
 pub(in crate::http::gateway) async fn audit(gateway: &Shared, request: &Request) -> Outcome {
     let parameters = Parameters::read(request, &["kind", "before", "revision", "limit"])?;
-    let refusals = match parameters.bytes("kind") {
-        None | Some(b"changes") => false,
-        Some(b"refusals") => true,
-        Some(_) => return Err(Problem::invalid("kind must be changes or refusals")),
+    let kind = match parameters.bytes("kind") {
+        None | Some(b"changes") => AuditKind::Changes,
+        Some(b"administration") => AuditKind::Administration,
+        Some(b"refusals") => AuditKind::Refusals,
+        Some(_) => {
+            return Err(Problem::invalid("kind must be changes, administration or refusals"));
+        }
     };
     let query = match (parameters.number("revision")?, parameters.number("before")?) {
         (Some(_), Some(_)) => {
@@ -40,7 +43,7 @@ pub(in crate::http::gateway) async fn audit(gateway: &Shared, request: &Request)
     };
     let limit = parameters.limit(LINES, LINES_MAX)?;
     let service = &gateway.service;
-    let read = service.audit(request.caller(), query, refusals, limit, gateway.timeout).await?;
+    let read = service.audit(request.caller(), query, kind, limit, gateway.timeout).await?;
     let lines = read.lines.into_iter().map(RawValue::from_string).collect::<Result<_, _>>();
     let lines = lines.map_err(|_| Problem::unexpected_response())?;
     ApiResponse::json(&AuditJson { lines, before: read.before })

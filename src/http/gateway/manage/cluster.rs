@@ -12,6 +12,7 @@ use crate::http::gateway::shared::Shared;
 use crate::json::{JoinJson, MemberJson, StatusJson};
 use crate::types::{
     ClusterRequest, ClusterResponse, JoinTarget, NodeId, RATE_STEP_SECONDS, RateSample,
+    RequestError,
 };
 
 /// A member, and what it says of itself.
@@ -23,16 +24,33 @@ struct NodeJson<'a> {
     status: Option<StatusJson<'a>>,
     /// How long ago the leader heard of it, in milliseconds; null when this node does not know.
     unheard_ms: Option<u64>,
+    /// Null when it takes no scheduled backups, or does not report them.
+    backup: Option<BackupJson<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+struct BackupJson<'a> {
+    every_seconds: u64,
+    /// Null when there is no backup yet.
+    age_seconds: Option<u64>,
+    overdue: bool,
+    error: Option<&'a str>,
 }
 
 impl<'a> From<&'a NodeReport> for NodeJson<'a> {
     fn from(report: &'a NodeReport) -> Self {
-        let NodeReport { member, status, unheard } = report;
+        let NodeReport { member, status, health, unheard } = report;
         let status = status.as_ref();
         Self {
             member: member.into(),
             status: status.map(|status| StatusJson::new(&member.client_addr, Some(status))),
             unheard_ms: unheard.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX)),
+            backup: health.as_ref().and_then(|it| it.backup.as_ref()).map(|backup| BackupJson {
+                every_seconds: backup.every_seconds,
+                age_seconds: backup.age_seconds,
+                overdue: backup.is_overdue,
+                error: backup.error.as_deref(),
+            }),
         }
     }
 }
@@ -180,7 +198,11 @@ pub(in crate::http::gateway) async fn change_member(
     gateway: &Shared,
     request: &Request,
 ) -> Outcome {
-    let change = read::<MemberChangeJson>(request)?.into();
+    let mut change: ClusterRequest = read::<MemberChangeJson>(request)?.into();
+    if change.may_be_ambiguous() {
+        let members = gateway.service.members(request.caller(), gateway.timeout).await?;
+        change.resolve(&members).map_err(|reason| RequestError::Refused { reason })?;
+    }
     match gateway.service.cluster(request.caller(), change, gateway.timeout).await? {
         ClusterResponse::Done { node_id } => ApiResponse::json(&DoneJson { node_id }),
         ClusterResponse::Ticket { ticket, .. } => {

@@ -12,7 +12,9 @@ use super::state_core::StateCore;
 use super::stats::stats;
 use crate::storage::budget::{self, Budget, Usage, margin};
 use crate::storage::environment::{DiskRoom, disk_room};
-use crate::storage::names::{AUDIT, AUDIT_BEFORE, DATABASE, REFUSED, REFUSED_BEFORE};
+use crate::storage::names::{
+    ADMIN, ADMIN_BEFORE, AUDIT, AUDIT_BEFORE, DATABASE, REFUSED, REFUSED_BEFORE,
+};
 use crate::storage::{StorageError, reserve};
 use crate::types::SpaceUse;
 
@@ -74,7 +76,7 @@ pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
     // What is reserved for history that is to follow is not free any more, and counts as used.
     let allocated_bytes = core.head().tables.environment().allocated_bytes()?;
     let on_disk = |path| fs::metadata(path).map_or(0, |file| file.blocks() * 512);
-    let audit = [AUDIT, AUDIT_BEFORE, REFUSED, REFUSED_BEFORE].into_iter();
+    let audit = [AUDIT, AUDIT_BEFORE, ADMIN, ADMIN_BEFORE, REFUSED, REFUSED_BEFORE].into_iter();
     let audit_bytes = || audit.map(|name| on_disk(directory.path().join(name))).sum();
     let usage = Usage {
         total: room.total_bytes,

@@ -1,10 +1,13 @@
 //! `keygen`: the keys of a new cluster, and new keys for a running one.
 
+mod members;
+
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 
 use super::failure::CommandError;
+use super::global::Global;
 use super::terminal::Terminal;
 use crate::auth::ClusterKey;
 use crate::auth::cluster_key::{CLUSTER_KEY_FILE, RotationStep, is_cluster_name};
@@ -28,19 +31,25 @@ pub(super) struct KeygenArguments {
 #[derive(Clone, Debug, Subcommand)]
 enum KeygenCommand {
     /// Perform the next of the three steps of a cluster key rotation
+    ///
+    /// It first checks through --endpoints that every member has taken the previous step.
     Rotate {
         /// The cluster key file
         file: PathBuf,
+        /// Proceed without checking the members
+        #[arg(long)]
+        force: bool,
     },
 }
 
 /// Makes keys, or replaces them.
 pub(super) fn run(
+    global: &Global,
     arguments: &KeygenArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     match (&arguments.command, &arguments.out) {
-        (Some(KeygenCommand::Rotate { file }), _) => rotate(file, terminal),
+        (Some(KeygenCommand::Rotate { file, force }), _) => rotate(global, file, *force, terminal),
         (None, Some(out)) => make(out, &arguments.cluster_name, terminal),
         (None, None) => Err(CommandError::Usage("--out DIR is required".to_owned())),
     }
@@ -59,7 +68,10 @@ fn make(out: &Path, cluster_name: &str, terminal: &mut Terminal) -> Result<(), C
     let (cluster, root) = (out.join(CLUSTER_KEY_FILE), out.join(ROOT_CREDENTIALS_FILE));
     // The credentials first: a cluster key without them would be a cluster nobody can enter.
     key.root_credentials().create(&root)?;
-    key.create(&cluster)?;
+    key.create(&cluster).inspect_err(|_| {
+        // They fit no cluster. The first error says more than this one would.
+        let _ = std::fs::remove_file(&root);
+    })?;
     for (path, whose) in [(&cluster, "every node"), (&root, "clients")] {
         terminal.line(format!("{}: for {whose}", path.display()))?;
     }
@@ -67,8 +79,18 @@ fn make(out: &Path, cluster_name: &str, terminal: &mut Terminal) -> Result<(), C
 }
 
 /// Takes the next step of replacing the keys, and says what to do before the one after it.
-fn rotate(file: &Path, terminal: &mut Terminal) -> Result<(), CommandError> {
-    let (key, step) = ClusterKey::load(file)?.rotated(&mut entropy::source());
+fn rotate(
+    global: &Global,
+    file: &Path,
+    force: bool,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    let key = ClusterKey::load(file)?;
+    let ids = key.ids();
+    let (key, step) = key.rotated(&mut entropy::source());
+    if !force && let Some(warning) = members::check(global, &ids, step)? {
+        terminal.warn(&warning);
+    }
     key.replace(file)?;
     let done = match step {
         RotationStep::Announced => "step 1 of 3: new keys are accepted, and not used yet",

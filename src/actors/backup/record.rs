@@ -1,0 +1,62 @@
+//! The state of a node's backups, as it is reported. Pure.
+
+use std::time::Duration;
+
+use crate::types::member_health::BackupHealth;
+
+/// A backup is overdue after this many intervals, as in the alert `ChainfireBackupOld`.
+const OVERDUE_INTERVALS: u64 = 2;
+
+/// What the actor knows. Times count from 1970.
+#[derive(Clone, Debug, Default)]
+pub(in crate::actors) struct BackupRecord {
+    pub(super) every_seconds: u64,
+    /// When the actor started.
+    pub(super) started: Duration,
+    /// When the newest backup was begun.
+    pub(super) last: Option<Duration>,
+    /// What is wrong with the directory or the command.
+    pub(super) target_error: Option<String>,
+    /// Why the last backup was not taken, or not handed on.
+    pub(super) attempt_error: Option<String>,
+}
+
+impl BackupRecord {
+    /// Returns the report at the time `now`. It ages also while the actor waits for a dead disk.
+    pub(in crate::actors) fn health(&self, now: Duration) -> BackupHealth {
+        let age = |since: Duration| now.saturating_sub(since).as_secs();
+        let age_max = self.every_seconds.saturating_mul(OVERDUE_INTERVALS);
+        BackupHealth {
+            every_seconds: self.every_seconds,
+            age_seconds: self.last.map(age),
+            is_overdue: age(self.last.unwrap_or(self.started)) > age_max,
+            error: self.error().cloned(),
+        }
+    }
+
+    pub(super) fn error(&self) -> Option<&String> {
+        self.target_error.as_ref().or(self.attempt_error.as_ref())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_is_overdue_two_intervals_after_the_last_one_or_the_start() {
+        let at = Duration::from_secs;
+        for (last, now, age_seconds, is_overdue) in [
+            (None, 1_020, None, false),
+            (None, 1_021, None, true),
+            (Some(990), 1_010, Some(20), false),
+            (Some(990), 1_011, Some(21), true),
+            (Some(2_000), 1_050, Some(0), false),
+        ] {
+            let (started, last) = (at(1_000), last.map(at));
+            let record = BackupRecord { every_seconds: 10, started, last, ..Default::default() };
+            let health = record.health(at(now));
+            assert_eq!((health.age_seconds, health.is_overdue), (age_seconds, is_overdue));
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Checks the directory and the command of backups before they are needed. Everything here blocks.
+
+use std::path::Path;
+use std::{env, fs, io};
+
+use rustix::fs::{Access, access};
+
+/// Fails unless files can be listed and created in `directory`. It is never created: a missing one
+/// usually means that a disk is not mounted.
+pub(super) fn check_directory(directory: &Path) -> Result<(), String> {
+    let writable = |_| Ok(access(directory, Access::WRITE_OK | Access::EXEC_OK)?);
+    fs::read_dir(directory).and_then(writable).map_err(|error| {
+        format!("backup.directory {} cannot be used: {error}", directory.display())
+    })
+}
+
+/// Fails unless `command` is an executable file. A bare name is looked up in `PATH`.
+pub(super) fn check_command(command: &Path) -> Result<(), String> {
+    let is_bare = !command.as_os_str().as_encoded_bytes().contains(&b'/');
+    let checked = match env::var_os("PATH") {
+        Some(path) if is_bare => env::split_paths(&path)
+            .find_map(|directory| check_executable(&directory.join(command)).ok())
+            .ok_or_else(|| io::Error::other("it is not in PATH")),
+        // The system has a search path of its own.
+        None if is_bare => Ok(()),
+        _ => check_executable(command),
+    };
+    checked.map_err(|error| {
+        let has_space = command.to_string_lossy().contains(' ');
+        let hint = if has_space { "; name a program, without arguments" } else { "" };
+        format!("backup.command {} cannot be run: {error}{hint}", command.display())
+    })
+}
+
+fn check_executable(path: &Path) -> io::Result<()> {
+    if fs::metadata(path)?.is_dir() {
+        return Err(io::ErrorKind::IsADirectory.into());
+    }
+    Ok(access(path, Access::EXEC_OK)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_cannot_take_a_backup_is_named_with_the_cause() {
+        let directory = tempfile::tempdir().unwrap();
+        let (directory, file) = (directory.path(), directory.path().join("file"));
+        fs::write(&file, "").unwrap();
+        assert_eq!((check_directory(directory), check_command("sh".as_ref())), (Ok(()), Ok(())));
+        for (checked, cause) in [
+            (check_directory(&directory.join("missing")), "No such file"),
+            (check_directory(&file), "Not a directory"),
+            (check_command(&file), "Permission denied"),
+            (check_command(directory), "is a directory"),
+            (check_command("sh -c true".as_ref()), "not in PATH; name a program"),
+        ] {
+            let error = checked.unwrap_err();
+            assert!(error.contains(cause), "{error}");
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! `key recover-root`: a new access key of root for the holder of the cluster key.
+
+use std::path::Path;
+
+use super::{credentials_of, refuse_existing, show};
+use crate::auth::{ClusterKey, Credentials};
+use crate::cli::failure::CommandError;
+use crate::cli::global::Global;
+use crate::cli::terminal::Terminal;
+use crate::client::{Access, Error, Failure};
+use crate::types::access::ROOT;
+
+/// Has the cluster issue the key, and writes it to `out`.
+pub(super) async fn run(
+    global: &Global,
+    cluster_key: &Path,
+    out: &Path,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    refuse_existing(out)?;
+    let directory = out.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let unwritable = |source| CommandError::File { path: out.to_owned(), source };
+    tempfile::tempfile_in(directory).map_err(unwritable)?;
+
+    let access = connect_as_node(global, ClusterKey::load(cluster_key)?).await?;
+    let key = access.create_key(ROOT).await.map_err(|error| match error {
+        Error::Failed(Failure::PermissionDenied { .. }) => {
+            let reason = "the node runs an older release; name an upgraded one in --endpoints";
+            Error::Failed(Failure::Refused { reason: reason.to_owned() })
+        }
+        other => other,
+    })?;
+    let credentials = credentials_of(&key);
+    credentials.create(out)?;
+    show::created(&key, Some(out), None, global.json(), terminal)?;
+    terminal.flush()?;
+
+    let keys = async { Ok(connect(global, &credentials).await?.keys_of(ROOT).await?) };
+    let keys: Result<_, CommandError> = keys.await;
+    if keys.iter().flatten().any(|it| it.id == key.access_key_id && it.limits.is_temporary) {
+        terminal.warn(
+            "root has two access keys, so this one expires in 24 hours; use it to remove the lost \
+             one ('chainfire key list root') and to create another",
+        );
+    }
+    Ok(())
+}
+
+/// Connects with the cluster key. During a rotation the node may use the file's second secret.
+async fn connect_as_node(global: &Global, key: ClusterKey) -> Result<Access, CommandError> {
+    match (connect(global, &key.node_credentials()).await, key.second.clone()) {
+        (Err(error), Some(second)) if error.is_rejection() => {
+            let key = ClusterKey { peer_secret: second.peer_secret, ..key };
+            connect(global, &key.node_credentials()).await
+        }
+        (connected, _) => connected,
+    }
+}
+
+/// Connects without looking for the usual credentials, which may be what is lost.
+async fn connect(global: &Global, credentials: &Credentials) -> Result<Access, CommandError> {
+    let global = Global { credentials: Some("none".into()), ..global.clone() };
+    Ok(global.client_for_one()?.credentials(credentials).connect().await?.access())
+}

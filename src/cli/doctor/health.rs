@@ -1,0 +1,92 @@
+//! What is wrong with the members' backups and certificates.
+
+use std::time::Duration;
+
+use super::finding::Finding;
+use crate::types::member_health::{BackupHealth, CertificateHealth, MemberHealth};
+
+const DAY_SECONDS: u64 = 86_400;
+/// A certificate that expires sooner must be replaced now, as in the alert
+/// `ChainfireCertificateExpires`.
+const CERTIFICATE_SECONDS_MIN: u64 = 7 * DAY_SECONDS;
+
+/// Examines the members that report. `now` counts from 1970.
+pub(super) fn examine(members: &[MemberHealth], now: Duration) -> Vec<Finding> {
+    let all = || members.iter().filter_map(|it| Some((&it.member.name, it.health.as_ref()?)));
+    let backups = all().filter_map(|(name, health)| Some(backup(name, health.backup.as_ref()?)));
+    let mut findings: Vec<_> = backups.collect();
+    if findings.is_empty() && !members.is_empty() && all().count() == members.len() {
+        findings.push(Finding::ok("backup", "none are scheduled; see docs/operations/backup.md"));
+    }
+    findings.extend(all().filter_map(|(name, health)| {
+        let first = health.certificates.iter().min_by_key(|it| it.not_after_seconds)?;
+        Some(certificate(name, first, now.as_secs()))
+    }));
+    findings
+}
+
+fn backup(name: &str, backup: &BackupHealth) -> Finding {
+    let found = match backup.age_seconds {
+        Some(age) => format!("{name} took its last backup {} ago", span(age)),
+        None => format!("{name} has no backup yet"),
+    };
+    match &backup.error {
+        Some(error) => {
+            let advice = "correct the cause; the node tries again within a minute";
+            Finding::failed(
+                "backup",
+                format!("{found}; {}", error.replace(char::is_control, " ")),
+                advice,
+            )
+        }
+        None if backup.is_overdue => {
+            let found = format!("{found}; one is due every {}", span(backup.every_seconds));
+            Finding::failed("backup", found, "check the node's log and the disk of its backups")
+        }
+        None if backup.age_seconds.is_none() => {
+            Finding::warning("backup", found, "it takes the first one as soon as it is ready")
+        }
+        None => Finding::ok("backup", found),
+    }
+}
+
+fn certificate(name: &str, certificate: &CertificateHealth, now_seconds: u64) -> Finding {
+    let CertificateHealth { listener, not_after_seconds } = certificate;
+    let left = not_after_seconds.saturating_sub(now_seconds);
+    let found = match left {
+        0 => format!("the {listener} certificate of {name} has expired"),
+        _ => format!("the {listener} certificate of {name} expires in {}", span(left)),
+    };
+    match left < CERTIFICATE_SECONDS_MIN {
+        true => Finding::failed("certificate", found, "replace its files; the node reloads them"),
+        false => Finding::ok("certificate", found),
+    }
+}
+
+/// Writes a time in the largest unit of which it has at least two.
+fn span(seconds: u64) -> String {
+    let units = [(DAY_SECONDS, "days"), (3_600, "h"), (60, "min")];
+    let (size, unit) = units.into_iter().find(|(size, _)| seconds >= 2 * size).unwrap_or((1, "s"));
+    format!("{} {unit}", seconds / size)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::finding::Level;
+    use super::*;
+
+    #[test]
+    fn an_overdue_backup_and_a_certificate_in_its_last_week_fail() {
+        let age_seconds = Some(3 * 3_600);
+        let old = BackupHealth { every_seconds: 3_600, age_seconds, is_overdue: true, error: None };
+        let Finding { level, found, .. } = backup("a", &old);
+        assert_eq!(level, Level::Failed);
+        assert_eq!(found, "a took its last backup 3 h ago; one is due every 60 min");
+        assert_eq!(backup("a", &BackupHealth::default()).level, Level::Warning);
+        for (day, expected) in [(9, Level::Failed), (16, Level::Failed), (17, Level::Ok)] {
+            let not_after_seconds = day * DAY_SECONDS;
+            let ending = CertificateHealth { listener: "peer".to_owned(), not_after_seconds };
+            assert_eq!(certificate("a", &ending, 10 * DAY_SECONDS).level, expected, "{day}");
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! Collects what the members report of their backups, certificates and cluster keys.
+
+use futures_util::future::join_all;
+
+use super::Cluster;
+use crate::client::connection::Store;
+use crate::client::error::{Error, Failure};
+use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use crate::types::member_health::MemberHealth;
+
+impl Cluster {
+    /// Asks each endpoint once, and returns the answer in which most members report. It is empty when
+    /// the endpoints that answer run release 9167f3d.
+    #[doc(hidden)]
+    pub async fn member_health(&self) -> Result<Vec<MemberHealth>, Error> {
+        let inner = &self.client.inner;
+        let asked = (0..inner.pool.len()).map(|endpoint| async move {
+            // Older releases close the connection at a call that they do not know.
+            if inner.status_of(endpoint).await?.reads_format == COMMAND_FORMAT_FIRST {
+                return Ok(Vec::new());
+            }
+            let ask = |store: Store, context| async move { store.health(context).await };
+            inner.ask(endpoint, inner.timeout, ask).await
+        });
+        let reporting =
+            |all: &Vec<MemberHealth>| all.iter().filter(|it| it.health.is_some()).count();
+        let answers = join_all(asked).await.into_iter();
+        let best = answers.max_by_key(|answer| answer.as_ref().ok().map(reporting));
+        best.unwrap_or(Err(Failure::NoEndpoint.into()))
+    }
+}

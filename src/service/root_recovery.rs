@@ -1,0 +1,118 @@
+//! Gives the holder of the cluster key a new access key of the user root.
+//!
+//! It is the one call that `@node` may make besides joining. It consists of ordinary changes, which
+//! the cluster proposes in its own name, so members of every release apply them.
+//!
+//! # What must stay true
+//! - Each change is in the audit log under `@node`; the last one as `root_recover`.
+//! - No access key that works is removed, except a temporary one when root has all it may have.
+//! - Enabling root revives none of its old access keys.
+//!
+//! # On failure
+//! The next step follows from the tables alone, so a repeated call continues.
+
+use tokio::time::Instant;
+
+use super::audit::change::Audited;
+use super::session::Session;
+use super::{AuditRecord, Decision};
+use crate::access::Action;
+use crate::actors::Keyring;
+use crate::auth::Credentials;
+use crate::rpc::peer::ForwardedWrite;
+use crate::types::access::{
+    CreatedKey, KEYS_PER_USER_MAX, KeyLimits, ROOT, TEMPORARY_KEYS_PER_USER_MAX,
+};
+use crate::types::{
+    AccessEdit, AccessKey, AccessOperation, AccessRequest, AccessTables, Operation,
+    OperationResponse, RequestError,
+};
+use crate::{clock, entropy};
+
+/// How long the key lasts that is issued when root has as many working ones as it may have.
+const TEMPORARY_SECONDS: u64 = 86_400;
+
+impl Session {
+    /// Returns whether `request` is the holder of the cluster key asking for root's access.
+    pub(super) fn is_root_recovery(&self, request: &AccessRequest) -> bool {
+        self.principal().is_joining_node()
+            && matches!(request, AccessRequest::CreateKey { user, limits, .. }
+                if user == ROOT && *limits == KeyLimits::default())
+    }
+
+    /// Makes root an enabled administrator, and creates an access key for it. It stops at the deadline
+    /// even if somebody keeps undoing its steps.
+    pub(super) async fn recover_root(
+        &self,
+        keyring: &Keyring,
+        deadline: Instant,
+    ) -> Result<CreatedKey, RequestError> {
+        self.backend.raft.trust().check_serves()?;
+        let credentials = Credentials::generate(keyring.cluster_name(), &mut entropy::source());
+        let key = keyring.seal(&credentials, ROOT, &mut entropy::source());
+        loop {
+            self.backend.raft.read_barrier(deadline).await?;
+            self.backend.audit.check()?;
+            let step = next_step(&self.backend.raft.access(), &key, clock::wall().as_secs());
+            let is_last = matches!(step, AccessOperation::CreateKey { .. });
+            let operation = Operation::Access(step);
+            let action = Action::Operation(&operation);
+            let record = self.asker.record(None, action, Decision::Allowed, "unknown");
+            let action = if is_last { "root_recover" } else { record.action };
+            let audited = Audited::begin(&self.backend.audit, AuditRecord { action, ..record });
+            let write = ForwardedWrite::of_cluster(operation);
+            let response = self.backend.auth.change(write, deadline).await;
+            audited.settle(response.as_ref().map(OperationResponse::made_revision));
+            let auth_revision = response?.made_revision();
+            if is_last {
+                let access_key_id = credentials.access_key_id;
+                tracing::warn!(access_key_id, "root's access was recovered with the cluster key");
+                return Ok(CreatedKey {
+                    auth_revision,
+                    user: ROOT.to_owned(),
+                    access_key_id,
+                    secret_access_key: credentials.secret_access_key.expose().to_owned(),
+                    cluster_name: credentials.cluster_name,
+                });
+            }
+        }
+    }
+}
+
+/// Returns the next change on the way to root having `key`.
+fn next_step(tables: &AccessTables, key: &AccessKey, now_seconds: u64) -> AccessOperation {
+    let name = ROOT.to_owned();
+    let Some(root) = tables.users.get(ROOT) else { return AccessOperation::AddUser { name } };
+    if !root.active {
+        return match tables.keys_of(ROOT).find(|key| key.active) {
+            Some(key) => AccessOperation::SetKeyActive { id: key.id.clone(), active: false },
+            None => AccessOperation::SetUserActive { name, active: true },
+        };
+    }
+    if !root.roles.contains(ROOT) {
+        return AccessOperation::GrantRole { user: name.clone(), role: name };
+    }
+    let create = |limits| AccessOperation::CreateKey {
+        key: AccessKey { limits, ..key.clone() }.into(),
+        now_seconds,
+    };
+    let (temporary, lasting): (Vec<_>, Vec<_>) =
+        tables.keys_of(ROOT).partition(|key| key.limits.is_temporary);
+    if lasting.len() < KEYS_PER_USER_MAX {
+        return create(KeyLimits::default());
+    }
+    let mut dead = lasting.iter().filter(|key| !key.active || key.limits.is_over(now_seconds));
+    let first_to_end = temporary.iter().min_by_key(|key| key.limits.ends_seconds);
+    let in_the_way = first_to_end.filter(|_| temporary.len() >= TEMPORARY_KEYS_PER_USER_MAX);
+    // The last administrator's key cannot be removed, even if it has expired.
+    let is_spare = |key: &AccessKey| {
+        tables.edited(0, &[AccessEdit::RemoveKey(key.id.clone())]).has_administrator()
+    };
+    match dead.find(|key| is_spare(key)).or(in_the_way) {
+        Some(key) => AccessOperation::RemoveKey { id: key.id.clone() },
+        None => {
+            let ends_seconds = now_seconds + TEMPORARY_SECONDS;
+            create(KeyLimits { ends_seconds, is_temporary: true, ..KeyLimits::default() })
+        }
+    }
+}
