@@ -32,7 +32,7 @@ pub struct AuthConfig {
 #[serde(default, deny_unknown_fields)]
 pub struct AuditConfig {
     /// The file that the lines of changes are appended to; none = `audit.log` in the data directory.
-    /// Those of refusals go beside it: `audit-refused.log`.
+    /// `audit-admin.log` and `audit-refused.log` go beside it.
     pub file: Option<PathBuf>,
     /// Above this size the file becomes `FILE.1`, in the place of the one before, and a new one is
     /// begun; 0 = never, for a file that something else rotates.

@@ -194,6 +194,34 @@ async fn an_operator_sees_nodes_leases_and_who_wrote_a_revision() {
     server.node.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_console_is_shown_backups_and_administration_and_names_members_by_id() {
+    let server = Server::start_with(|config| {
+        config.name = "2".to_owned();
+        config.backup.directory = Some(config.data_dir.with_file_name("missing"));
+        config.backup.every_seconds = 3_600;
+    })
+    .await;
+    let change = async |change: Value| ask(&server, "POST", "/v1/members", &change).await;
+    change(json!({"change": "expect", "peer_addr": "127.0.0.1:9"})).await.done();
+    let ambiguous = change(json!({"change": "cancel", "node": "2"})).await;
+    assert!(ambiguous.text().contains("2 is ambiguous"), "{}", ambiguous.text());
+    let cancelled = change(json!({"change": "cancel", "node": "id:2"})).await.done();
+    assert_eq!(cancelled.json()["node_id"], 2);
+    server.ask("PUT", "/v1/keys/a", "value").await.done();
+    loop {
+        let backup = get(&server, "/v1/nodes").await[0]["backup"].clone();
+        let audit = get(&server, "/v1/audit?kind=administration").await;
+        if backup["error"].is_string() && audit["lines"][0]["action"] == "member_cancel" {
+            assert_eq!(backup["every_seconds"], 3_600);
+            assert_eq!((&backup["age_seconds"], &backup["overdue"]), (&json!(null), &json!(false)));
+            break;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+    server.node.shutdown().await;
+}
+
 #[cfg(feature = "console")]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_console_is_open_to_everybody_and_knows_nothing() {

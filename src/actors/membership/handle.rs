@@ -29,7 +29,8 @@ const LEADER_PAUSE: Duration = Duration::from_millis(50);
 pub struct MembershipHandle {
     pub(in crate::actors) mailbox: Mailbox<MembershipMessage>,
     pub(in crate::actors) context: StepContext,
-    pub(super) health: Health,
+    /// Shared, because each call of a peer carries a copy of this handle.
+    pub(super) health: Arc<Health>,
     vouching: Arc<Vouching>,
 }
 
@@ -44,7 +45,12 @@ impl MembershipHandle {
     ) -> Self {
         let live = Arc::default();
         let context = StepContext { raft, members, snapshot, tasks, live, announced_joins_only };
-        Self { mailbox: Mailbox::new(WAITING_MAX), context, health, vouching: Arc::default() }
+        Self {
+            mailbox: Mailbox::new(WAITING_MAX),
+            context,
+            health: Arc::new(health),
+            vouching: Arc::default(),
+        }
     }
 
     /// Asks about members or changes them, on any node: the leader does it.
