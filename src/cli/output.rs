@@ -8,10 +8,14 @@
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io;
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::failure::CommandError;
+
+/// In place of a file name.
+const STANDARD_OUTPUT: &str = "-";
 
 /// For its owner alone.
 const MODE: u32 = 0o600;
@@ -40,6 +44,9 @@ impl Output {
     /// When there is a file that may not be replaced, a directory, or a link to nothing.
     pub(super) fn new(path: &Path, force: bool) -> Result<Self, CommandError> {
         let failed = |source| CommandError::File { path: path.to_owned(), source };
+        if path == STANDARD_OUTPUT {
+            return Ok(Self { path: path.to_owned(), place: Place::Stream });
+        }
         if path.file_name().is_none() {
             return Err(CommandError::Usage("the output path has no file name".to_owned()));
         }
@@ -74,11 +81,12 @@ impl Output {
         if !matches!(self.place, Place::Stream) {
             return Ok(None);
         }
-        OpenOptions::new()
-            .write(true)
-            .open(&self.path)
-            .map(Some)
-            .map_err(|error| self.failed(error))
+        let opened = if self.path.as_os_str() == STANDARD_OUTPUT {
+            io::stdout().as_fd().try_clone_to_owned().map(File::from)
+        } else {
+            OpenOptions::new().write(true).open(&self.path)
+        };
+        opened.map(Some).map_err(|error| self.failed(error))
     }
 
     /// Returns where the file is collected until it is complete: beside it, with `suffix`. What goes
@@ -154,6 +162,7 @@ pub(super) fn open_collected(path: &Path) -> io::Result<File> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::fd::AsFd as _;
     use std::os::unix::fs::{PermissionsExt as _, symlink};
 
     use super::*;

@@ -15,16 +15,19 @@ const CONNECTIONS_MAX: u64 = 12_288;
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct EtcdApiConfig {
-    /// Most bytes of keys and values in one request, up to 10 MiB. etcd's `--max-request-bytes`.
+    /// The maximum size of the keys and values in one request, up to 10 MiB. etcd's
+    /// `--max-request-bytes`.
     pub request_bytes_max: u64,
-    /// Most operations in one list of a transaction, up to 16,384. etcd's `--max-txn-ops`.
+    /// The maximum number of operations in one list of a transaction, up to 16,384. etcd's
+    /// `--max-txn-ops`.
     pub txn_operations_max: u64,
-    /// Most bytes of requests that are being received, wait or are being served.
+    /// The maximum total size of requests that are being received, waiting or being served.
     pub pending_bytes_max: u64,
-    /// Most connections at one time; none = 12,288, or `limits.client_connections_max` if that was
-    /// changed.
+    /// The maximum number of connections. Defaults to 12,288, or to `limits.client_connections_max`
+    /// if that was changed.
     pub connections_max: Option<u64>,
-    /// Most calls and streams at one time on one connection. etcd's `--max-concurrent-streams`.
+    /// The maximum number of concurrent calls and streams on one connection. etcd's
+    /// `--max-concurrent-streams`.
     pub streams_max: u32,
     /// After how many seconds without use a token expires. etcd's `--auth-token-ttl`.
     pub token_ttl_s: u64,

@@ -63,65 +63,61 @@ const CONFIG_FILE_BYTES_MAX: u64 = 1024 * 1024;
 pub struct NodeConfig {
     /// The node's name, unique in its cluster.
     pub name: String,
-    /// Where the node keeps its data. Created when it does not exist.
+    /// The data directory; created if it does not exist.
     pub data_dir: PathBuf,
-    /// Where clients connect.
+    /// The listen address for native clients.
     pub listen_client: SocketAddr,
-    /// Where peers connect.
+    /// The listen address for other members.
     pub listen_peer: SocketAddr,
-    /// Where the HTTP gateway, metrics and probes are served.
+    /// The listen address for the HTTP API, the console, metrics and probes.
     pub listen_http: SocketAddr,
-    /// Where etcd's clients connect: `HOST:PORT`, or `off`. Unless told, at etcd's own port of this
-    /// machine if nobody else has it.
+    /// The listen address for etcd clients, or `off`. `auto` means `127.0.0.1:2379`, if it is free.
     pub listen_etcd: ListenEtcd,
-    /// Where metrics and probes have a port of their own, without TLS: `HOST:PORT`, or `off`. They are
-    /// answered there whatever the other listeners have to do. Unless told, at port 4604 of this
-    /// machine if nobody else has it.
+    /// A separate listen address for metrics and probes, without TLS, or `off`. `auto` means
+    /// `127.0.0.1:4604`, if it is free.
     pub listen_metrics: ListenMetrics,
-    /// What clients are told to connect to, `HOST:PORT`; none = `listen_client`.
+    /// The `HOST:PORT` that clients connect to. Defaults to `listen_client`.
     pub advertise_client: Option<String>,
-    /// What peers are told to connect to, `HOST:PORT`; none = `listen_peer`.
+    /// The `HOST:PORT` that other members connect to. Defaults to `listen_peer`.
     pub advertise_peer: Option<String>,
-    /// What clients of the HTTP gateway connect to, `HOST:PORT`, and so sign as the `host` header;
-    /// none = `listen_http` alone. Nodes behind one name share it: wherever a signed mutation comes
-    /// again, it is applied once.
+    /// A `HOST:PORT` that HTTP clients connect to and sign as the `Host` header, in addition to
+    /// `listen_http`. Nodes behind a load balancer share it; a repeated signed write is still
+    /// applied once.
     pub advertise_http: Option<String>,
-    /// What etcd's clients are told to connect to, `HOST:PORT`; none = the address of their listener.
+    /// The `HOST:PORT` that etcd clients connect to. Defaults to `listen_etcd`.
     pub advertise_etcd: Option<String>,
-    /// The members a new cluster starts with, this node among them; none = this node alone.
-    /// Only a new data directory needs it; an existing one must be of the cluster it names.
+    /// The members of a new cluster, as `NAME=HOST:PORT,...` with peer addresses. Defaults to this
+    /// node alone. Together with `join`, the node bootstraps only if no node in `join` has data.
     pub initial_cluster: Option<InitialCluster>,
-    /// What is logged: a filter such as `info,openraft=warn`; none = the usual. `CHAINFIRE_LOG` takes
-    /// precedence. It is read again at SIGHUP.
+    /// The log filter, such as `info,openraft=warn`. `CHAINFIRE_LOG` overrides it. It is reloaded
+    /// on SIGHUP.
     pub log: Option<String>,
-    /// A collector of traces, `HOST:PORT`, that takes OTLP over HTTP: it is told of slow requests.
+    /// The `HOST:PORT` of a collector that receives traces of slow requests by OTLP over HTTP.
     pub otlp_endpoint: Option<String>,
-    /// Threads that serve connections and run consensus, beside those that wait for the disk;
-    /// none = half of the processors. A write is a chain of short steps: more threads wake each
-    /// other for them and answer later, not earlier.
+    /// The number of threads for connections and consensus; disk I/O has its own. Defaults to half
+    /// of the processors, because more threads increase the latency of a write.
     pub worker_threads: Option<NonZeroUsize>,
-    /// Members of a cluster to join, `HOST:PORT` of their clients' listeners. Only a new data
-    /// directory needs it.
+    /// Client addresses of the members of a cluster to join. Used only with a new data directory.
     pub join: Vec<String>,
-    /// Members to take a snapshot from, as `join`; the node then waits to be added.
+    /// Like `join`, but after fetching a snapshot the node waits for `chainfire member add`.
     pub bootstrap_from: Vec<String>,
     /// Whether the node joins as a learner, which receives the log and does not vote.
     pub learner: bool,
-    /// Who may do what.
+    /// Authentication.
     pub auth: AuthConfig,
-    /// Who did what.
+    /// The audit log.
     pub audit: AuditConfig,
-    /// Timings and batch sizes of consensus.
+    /// Timeouts and batch sizes of Raft.
     pub raft: RaftConfig,
-    /// Sizes of what lies on the disk.
+    /// The quota, memory maps and scrubbing.
     pub storage: StorageConfig,
-    /// How much history is kept.
+    /// Automatic compaction.
     pub history: HistoryConfig,
-    /// Giving snapshots to others.
+    /// Snapshot transfers.
     pub snapshot: SnapshotConfig,
-    /// Backups that the node takes by itself.
+    /// Scheduled backups.
     pub backup: BackupConfig,
-    /// What the listeners admit.
+    /// Limits of connections and requests.
     pub limits: LimitsConfig,
     /// The HTTP listener.
     pub http: HttpConfig,
@@ -133,7 +129,7 @@ pub struct NodeConfig {
     #[doc(hidden)]
     #[serde(skip)]
     pub etcd_mode: Option<EtcdMode>,
-    /// Which listeners speak TLS.
+    /// TLS for each listener.
     pub tls: TlsConfig,
     /// The newest format of commands that the node says it reads: for tests of clusters of two
     /// releases.

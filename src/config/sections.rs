@@ -17,13 +17,13 @@ const GIB: u64 = 1024 * MIB;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuthConfig {
-    /// The file with the cluster's keys, the same on every node (`chainfire keygen`); none = the
-    /// one in the data directory, which a node that founds its cluster alone makes itself.
+    /// The cluster key file from `chainfire keygen`, the same on every node. Defaults to the file
+    /// in the data directory, which a single node generates.
     pub cluster_key: Option<PathBuf>,
-    /// Serve whoever connects, without authentication. Only on loopback listeners.
+    /// Disables authentication. Allowed only on loopback addresses.
     pub insecure_no_auth: bool,
-    /// While this node leads, only nodes that an administrator announced (`chainfire member expect`)
-    /// may join. Otherwise the cluster's keys are enough.
+    /// While this node is the leader, only nodes announced with `chainfire member expect` may join.
+    /// Otherwise the cluster key is sufficient.
     pub announced_joins_only: bool,
 }
 
@@ -37,9 +37,9 @@ pub struct AuditConfig {
     /// Above this size the file becomes `FILE.1`, in the place of the one before, and a new one is
     /// begun; 0 = never, for a file that something else rotates.
     pub file_bytes_max: u64,
-    /// Refuse changes to users, roles, keys and members while the log of changes cannot be written.
+    /// Refuses changes to users, roles, keys and members while the audit log cannot be written.
     pub required: bool,
-    /// A Unix socket at which a collector takes every line besides; none = the files are all.
+    /// A Unix socket of a collector that also receives every record.
     pub socket: Option<PathBuf>,
 }
 
@@ -53,17 +53,16 @@ impl Default for AuditConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "BackupSection")]
 pub struct BackupConfig {
-    /// The time between two backups; 0 = none are taken. A configuration file that names a
-    /// directory and omits this gets an hour.
+    /// The interval between backups; 0 disables them. One hour if a file sets `directory` and omits
+    /// this.
     pub every_seconds: u64,
-    /// Where they are written, on another disk than the data.
+    /// The directory for backups. Use a different disk than for the data.
     pub directory: Option<PathBuf>,
-    /// How many of this node are kept; older ones are removed.
+    /// The number of this node's backups to keep; older ones are deleted.
     pub keep: u64,
-    /// A program that is run with the path of each new backup, to copy it elsewhere; none = the
-    /// directory is enough.
+    /// A program that is run with the path of each new backup, for example to upload it.
     pub command: Option<PathBuf>,
-    /// Whether they are encrypted and authenticated under the cluster's key file.
+    /// Encrypts and authenticates backups with the cluster key.
     pub seal: bool,
 }
 
@@ -99,33 +98,33 @@ impl From<BackupSection> for BackupConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RaftConfig {
-    /// How often the leader says that it lives. Over a longer round trip: once a round trip.
+    /// The leader's heartbeat interval. On a link with a longer round trip, one heartbeat is sent
+    /// per round trip.
     pub heartbeat_ms: u64,
-    /// The shortest silence of the leader after which a follower stands for election. On far links
-    /// the silence is longer: a few of the pauses that the leader usually makes.
+    /// The minimum time without a heartbeat before a follower starts an election. It is extended on
+    /// links with a long round trip.
     pub election_timeout_min_ms: u64,
-    /// The longest; each follower draws its own between the two.
+    /// The maximum of that time. Each follower picks a random value in between.
     pub election_timeout_max_ms: u64,
-    /// The longest round trip between two members that the cluster works with: how long the answer
-    /// to a heartbeat is waited for.
+    /// The longest supported round trip between two members, and the timeout of a heartbeat.
     pub round_trip_max_ms: u64,
-    /// How often a leader without a quorum looks for one.
+    /// How often a leader that has lost its quorum probes for it.
     pub quorum_loss_probe_interval_ms: u64,
     /// A snapshot is built after so many applied entries, or 16 MiB of them.
     pub snapshot_every_entries: u64,
-    /// Entries kept in the log below what could be purged, so that a follower that was away for a
-    /// moment is caught up from the log.
+    /// The number of entries kept before a snapshot, so that a follower catches up from the log
+    /// after a short outage.
     pub log_kept_entries: u64,
-    /// Bytes of log above which a follower that does not keep up is no longer waited for; it gets
-    /// a snapshot instead. On a small disk the limit is lower.
+    /// The log size above which entries are purged although a follower needs them; it then receives
+    /// a snapshot. On a small disk the limit is lower.
     pub log_bytes_max: u64,
-    /// Most entries in one append to a follower.
+    /// The maximum number of entries in one append to a follower.
     pub append_entries_max: u64,
-    /// Most bytes of entries in one append to a follower; one entry always goes.
+    /// The maximum size of one append to a follower. It always holds at least one entry.
     pub append_bytes_max: u64,
-    /// Most entries in one write to the own log.
+    /// The maximum number of entries in one write to the local log.
     pub log_write_entries_max: u64,
-    /// Most requests taken from the queue at once.
+    /// The maximum number of requests taken from the queue at once.
     pub request_batch_max: u64,
 }
 
@@ -179,20 +178,21 @@ impl RaftConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageConfig {
-    /// The most address space that the log's database may map.
+    /// The maximum size of the log's memory map.
     pub log_map_bytes: u64,
-    /// The most address space that the state's database may map.
+    /// The maximum size of the state's memory map.
     pub state_map_bytes: u64,
-    /// Bytes of the state in use from which on writes are refused (`NoSpace`), at any member: the
-    /// least counts. The limit is lower when half of the map, or the state's share of the disk, is.
+    /// The size of the state at which writes are refused (`NoSpace`). The lowest value among the
+    /// members applies. It is also limited by half of the map, and by the state's share of the
+    /// disk.
     pub quota_bytes: u64,
-    /// Bytes of the newest log entries kept in memory, for followers and for apply.
+    /// The size of the cache of recent log entries.
     pub log_tail_bytes_max: u64,
-    /// Bytes of applied changes that may wait in memory for the disk before apply waits.
+    /// The size of applied changes held in memory before applying waits for the disk.
     pub memory_table_bytes_max: u64,
-    /// How fast the scrub reads the state and the snapshots, in bytes a second; 0 = no scrub.
+    /// The read rate of the scrub, which verifies the state and snapshots; 0 disables it.
     pub scrub_bytes_per_second: u64,
-    /// How long the scrub rests before each pass, in seconds.
+    /// The pause before each pass of the scrub.
     pub scrub_rest_s: u64,
 }
 
@@ -214,11 +214,12 @@ impl Default for StorageConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct HistoryConfig {
-    /// Whether the cluster compacts by itself; false = only when it is told to.
+    /// Enables automatic compaction.
     pub compact: bool,
-    /// For how long a revision stays readable, in seconds, while there is room for it.
+    /// How long a revision stays readable, as long as there is space.
     pub keep_s: u64,
-    /// How many revisions stay readable, however old they are, unless writes would be refused.
+    /// The number of revisions that stay readable regardless of age, unless writes would be refused
+    /// for lack of space.
     pub keep_revisions: u64,
 }
 
@@ -232,10 +233,9 @@ impl Default for HistoryConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SnapshotConfig {
-    /// Bytes a second that this node sends of a snapshot, to all who get one together; 0 = as fast
-    /// as the disk and the network go.
+    /// The total rate at which this node sends snapshots; 0 means unlimited.
     pub transfer_bytes_per_second: u64,
-    /// A transfer that moves nothing for this long is given up, and the snapshot with it.
+    /// A transfer without progress for this long is aborted, and its snapshot discarded.
     pub transfer_stall_ms: u64,
 }
 
@@ -250,35 +250,35 @@ impl Default for SnapshotConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitsConfig {
-    /// Client connections at one time, over RPC. If changed, also the default of
+    /// The maximum number of native client connections. If changed, also the default of
     /// `etcd_api.connections_max`.
     pub client_connections_max: u64,
-    /// Peer connections at one time.
+    /// The maximum number of peer connections.
     pub peer_connections_max: u64,
-    /// Requests at one time on one connection.
+    /// The maximum number of concurrent requests on one connection.
     pub connection_requests_max: u64,
-    /// Requests at one time on the node.
+    /// The maximum number of concurrent requests on the node.
     pub node_requests_max: u64,
-    /// Bytes of requests at one time on one connection.
+    /// The maximum total size of concurrent requests on one connection.
     pub connection_bytes_max: u64,
-    /// Bytes of requests at one time on the node.
+    /// The maximum total size of concurrent requests on the node.
     pub node_bytes_max: u64,
-    /// Requests that one user may make in a second, over all of its connections; 0 = any number.
+    /// The request rate of one user, over all connections; 0 means unlimited.
     pub user_requests_per_second: u64,
-    /// Bytes of requests and responses of one user in a second; 0 = any number.
+    /// The bytes of requests and responses of one user per second; 0 means unlimited.
     pub user_bytes_per_second: u64,
-    /// A request that takes longer is logged as slow; 0 = none is.
+    /// Requests that take longer are logged; 0 disables this.
     pub slow_request_ms: u64,
-    /// How long a new connection may take to say who it is.
+    /// The time that a new connection has to authenticate.
     pub handshake_timeout_ms: u64,
-    /// How long a connection may be silent.
+    /// An idle connection is closed after this time.
     pub idle_timeout_ms: u64,
-    /// The longest deadline that is honoured; a longer one is cut to this.
+    /// The maximum deadline of a request; a longer one is shortened.
     pub deadline_max_ms: u64,
-    /// How long a node may be without a leader and still answer serializable reads, except those of
-    /// etcd's clients; 0 = forever. Its users and roles are as old as its data.
+    /// How long a node without a leader serves serializable reads, except to etcd clients; 0 means
+    /// indefinitely. Its users and roles are as stale as its data.
     pub stale_reads_max_ms: u64,
-    /// How long a node that stops waits for requests in flight.
+    /// How long a stopping node waits for requests in progress.
     pub shutdown_timeout_ms: u64,
 }
 
@@ -307,15 +307,14 @@ impl Default for LimitsConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TlsConfig {
-    /// For clients; none = in the clear.
+    /// TLS for native clients; plain text if absent.
     pub client: Option<TlsSection>,
-    /// Between nodes, either way: the certificate is shown to who connects and to whom is
-    /// connected to, and `ca` must have signed theirs.
+    /// Mutual TLS between members; requires `ca`.
     pub peer: Option<TlsSection>,
-    /// Whether another member must show a certificate for the host at which the cluster knows it. With the
-    /// certificate and key of one node, nobody can then speak as another.
+    /// Requires each member's certificate to name its registered host, so that one node's
+    /// certificate cannot impersonate another.
     pub bind_peers: bool,
-    /// For HTTP; none = in the clear.
+    /// TLS for HTTP and etcd clients; plain text if absent.
     pub http: Option<TlsSection>,
 }
 
@@ -323,12 +322,11 @@ pub struct TlsConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsSection {
-    /// The certificate, and after it those that lead to its CA.
+    /// The certificate in PEM format, followed by any intermediate certificates.
     pub certificate: PathBuf,
-    /// Its key; a file that only its owner can read.
+    /// The private key. Only its owner may be able to read the file.
     pub key: PathBuf,
-    /// The CA that must have signed the certificate of whoever connects; none = nobody is asked
-    /// for one.
+    /// If set, clients need a certificate signed by this CA.
     pub ca: Option<PathBuf>,
 }
 
@@ -336,8 +334,8 @@ pub struct TlsSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct EtcdConfig {
-    /// Most bytes in the response to one range. A larger range is refused. An eighth of it, and at
-    /// least 32 MiB, limits a sorted range, a transaction, and one revision of a watch.
+    /// The maximum size of the response to a range. An eighth of it, and at least 32 MiB, limits a
+    /// sorted range, a transaction, and one revision of a watch.
     pub range_bytes_max: u64,
 }
 
@@ -351,19 +349,17 @@ impl Default for EtcdConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpConfig {
-    /// Connections at one time.
+    /// The maximum number of connections.
     pub connections_max: u64,
-    /// How long a request's body may take to arrive, its answer to be made, and that answer to be
-    /// taken; each of them.
+    /// The timeout for each of: receiving a request's body, executing it, and sending the response.
     pub request_timeout_ms: u64,
-    /// How long a connection may take to say what it asks, and be silent between two requests.
+    /// The timeout for a request's headers, and for an idle connection.
     pub idle_timeout_ms: u64,
-    /// Bytes of the gateway's requests and answers in memory at one time. Beyond it a request is
-    /// refused at once.
+    /// The maximum total size of requests and responses in memory. Further requests are refused.
     pub bytes_max: u64,
-    /// How long the read round behind `/readyz` may take before the node counts as not ready.
+    /// The timeout of the linearizable read behind `/readyz`.
     pub ready_timeout_ms: u64,
-    /// How long the outcome of a read round answers further probes.
+    /// How long the result of that read is reused.
     pub ready_cache_ms: u64,
     /// Whether the console is served at `/ui`.
     pub console: bool,

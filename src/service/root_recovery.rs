@@ -1,6 +1,6 @@
 //! Gives the holder of the cluster key a new access key of the user root.
 //!
-//! It is the one call that `@node` may make besides joining. It consists of ordinary changes, which
+//! `@node` may call it, besides joining and replacing itself. It consists of ordinary changes, which
 //! the cluster proposes in its own name, so members of every release apply them.
 //!
 //! # What must stay true

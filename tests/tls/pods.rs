@@ -32,7 +32,8 @@ impl StatefulSet {
     fn new() -> Self {
         let manifest = include_str!("../../deploy/kubernetes.yaml");
         let objects = YamlLoader::load_from_str(manifest).expect("YAML");
-        let of_kind = |kind| objects.iter().find(|it| it["kind"].as_str() == Some(kind)).unwrap();
+        let of_kind =
+            |kind| objects.iter().find(|it| it["kind"].as_str() == Some(kind)).expect(kind);
         let pod = &of_kind("StatefulSet")["spec"]["template"]["spec"]["containers"][0];
         let arguments = pod["args"].as_vec().expect("a list").iter();
         let claim = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -210,7 +211,8 @@ fn a_scheduled_backup_is_restored_on_the_first_pod_and_the_others_join_it() {
     fs::remove_dir_all(set.volume(0, "backup")).expect("removed");
     set.start(&[0]);
     let backup = wait_for("a backup", || {
-        let mut files = fs::read_dir(set.volume(0, "backup")).ok()?.map(|it| it.unwrap().path());
+        let mut files =
+            fs::read_dir(set.volume(0, "backup")).ok()?.map(|it| it.expect("listed").path());
         files.find(|file| file.extension().is_some_and(|it| it == "snap"))
     });
     (0..3).for_each(|pod| set.lose_volume(pod));

@@ -39,8 +39,7 @@ pub(in crate::cli) async fn run(
     arguments: ExportArguments,
     _terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let file = arguments.file.filter(|path| path != "-");
-    let output = file.map(|path| Output::new(&path, arguments.force)).transpose()?;
+    let output = arguments.file.map(|path| Output::new(&path, arguments.force)).transpose()?;
     let client = global.client()?.connect().await?;
     let mut range = client.prefix(from_argument(arguments.prefix)).revision(arguments.rev);
     if arguments.serializable {
