@@ -13,6 +13,7 @@ use super::bench::BenchArguments;
 use super::cluster::CompactArguments;
 use super::delete::DeleteArguments;
 use super::doctor::DoctorArguments;
+use super::du::DuArguments;
 use super::endpoint::EndpointCommand;
 use super::get::GetArguments;
 use super::global::Global;
@@ -24,6 +25,7 @@ use super::members::{JoinCommand, MemberCommand, UpgradeCommand};
 use super::presign::PresignArguments;
 use super::put::PutArguments;
 use super::rollback::RollbackArguments;
+use super::search::SearchArguments;
 #[cfg(feature = "server")]
 use super::serve::ServeArguments;
 #[cfg(feature = "server")]
@@ -100,6 +102,10 @@ pub(super) enum ClusterCommand {
     Del(DeleteArguments),
     /// Restore keys to their values at an earlier revision
     Rollback(RollbackArguments),
+    /// Show the size and the number of keys by prefix
+    Du(DuArguments),
+    /// Search keys and values for a text
+    Search(SearchArguments),
     /// Run a transaction read from standard input
     Txn(TxnArguments),
     /// Watch a key or a range of keys for changes

@@ -22,7 +22,9 @@ mod completion;
 mod defragment;
 mod delete;
 mod doctor;
+mod du;
 mod endpoint;
+mod escape;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod failure;
@@ -46,6 +48,8 @@ mod output;
 mod presign;
 mod put;
 mod rollback;
+mod scan;
+mod search;
 #[cfg(feature = "server")]
 mod serve;
 mod signals;
@@ -139,6 +143,8 @@ fn dispatch<'a>(
         Command::Get(get) => get::run(global, get, terminal).boxed_local(),
         Command::Del(delete) => delete::run(global, delete, terminal).boxed_local(),
         Command::Rollback(rollback) => rollback::run(global, rollback, terminal).boxed_local(),
+        Command::Du(du) => du::run(global, du, terminal).boxed_local(),
+        Command::Search(search) => search::run(global, search, terminal).boxed_local(),
         Command::Txn(txn) => txn::run(global, txn, terminal).boxed_local(),
         Command::Watch(watch) => watch::run(global, watch, terminal).boxed_local(),
         Command::Lease { command } => lease::run(global, command, terminal).boxed_local(),

@@ -79,7 +79,7 @@ pub struct KeyJson<'a> {
     ends_seconds: u64,
     /// From where it is accepted; none = from everywhere.
     networks: Vec<String>,
-    /// The last day on which it was used, or made.
+    /// The last day on which it was used; 1970-01-01 = never.
     last_used: String,
     /// The keys that may be read with it, which is good for nothing else; null = all that its user may do.
     only_reads: Option<RangeJson>,

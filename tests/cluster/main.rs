@@ -18,6 +18,7 @@ mod bad_input;
 mod bounded;
 mod defragmenting;
 mod distances;
+mod du_and_search;
 mod etcd_clients;
 mod etcd_command;
 mod etcd_limits;

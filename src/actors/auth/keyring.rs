@@ -185,13 +185,15 @@ impl Keyring {
             active: true,
             sealed_secret: sealed.into(),
             limits: KeyLimits::default(),
-            used_day: today(),
+            used_day: 0,
         }
     }
 
     /// The first key of the user root, sealed anew each time.
     pub(super) fn root_key(&self, rng: &mut impl CryptoRng) -> AccessKey {
-        self.seal(&self.cluster.root_credentials(), crate::types::access::ROOT, rng)
+        let key = self.seal(&self.cluster.root_credentials(), crate::types::access::ROOT, rng);
+        // It counts as used: a new cluster is set up with it.
+        AccessKey { used_day: today(), ..key }
     }
 
     /// Whether there is a previous master key, under which secrets may still be sealed.

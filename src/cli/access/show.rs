@@ -120,7 +120,7 @@ pub(super) fn keys(
     }
     let mut table = table(&["id", "user", "state", "last used", "expires", "networks"]);
     for KeyRecord { id, user, active, limits, used_day } in keys {
-        let used = date(*used_day);
+        let used = if *used_day == 0 { "never".into() } else { date(*used_day) };
         let ends = if limits.ends_seconds == 0 { "never".into() } else { day(limits.ends_seconds) };
         let from: Vec<String> = limits.networks.iter().map(Network::to_string).collect();
         let from = if from.is_empty() { "any".into() } else { from.join(" ") };

@@ -8,34 +8,30 @@ use ratatui::text::Line;
 use ratatui::widgets::{Block, Row, Sparkline, Table};
 
 use super::picture::{NodePicture, Picture};
+use crate::cli::escape::columns;
 use crate::json::{member_role, node_role};
 use crate::types::{Distrust, RateSample};
 
-/// The columns of the table of nodes, with their widths.
-const COLUMNS: [(&str, u16); 11] = [
-    ("name", 14),
-    ("role", 9),
-    ("term", 5),
-    ("revision", 12),
-    ("lag", 8),
-    ("db size", 11),
-    ("used", 5),
-    ("writes/s", 9),
-    ("reads/s", 9),
-    ("p99 ms", 9),
-    ("sync ms", 8),
+/// The columns of the table of nodes.
+const COLUMNS: [&str; 11] = [
+    "name", "role", "term", "revision", "lag", "db size", "used", "writes/s", "reads/s", "p99 ms",
+    "sync ms",
 ];
+/// The columns that a narrow terminal goes without, in that order. No number is ever cut.
+const DISPENSABLE: [&str; 9] =
+    ["term", "sync ms", "revision", "db size", "p99 ms", "reads/s", "writes/s", "used", "lag"];
+/// Longer names lose their middle unless everything fits: those of a cluster differ at an end.
+const NAME_CHARS_MAX: usize = 17;
 
 const TROUBLE: Style = Style::new().fg(Color::Red).add_modifier(Modifier::BOLD);
 
 /// Draws the cluster: whether it can lose a node, what needs attention, every node, and the last hour.
 pub(super) fn draw(frame: &mut Frame<'_>, picture: &Picture) {
-    let troubles = troubles(picture);
-    let rows = |count: usize| Constraint::Length(u16::try_from(count).unwrap_or(u16::MAX));
+    let troubles = troubles(picture, usize::from(frame.area().width));
     let [head, alarms, nodes, requests, foot] = Layout::vertical([
         Constraint::Length(1),
-        rows(troubles.len()),
-        rows(picture.nodes.len() + 3),
+        length(troubles.len()),
+        length(picture.nodes.len() + 3),
         Constraint::Fill(1),
         Constraint::Length(1),
     ])
@@ -58,7 +54,7 @@ fn quorum(picture: &Picture) -> Line<'static> {
 }
 
 /// What an operator must act on, a line for each.
-fn troubles(picture: &Picture) -> Vec<Line<'static>> {
+fn troubles(picture: &Picture, width: usize) -> Vec<Line<'static>> {
     let of_node = |node: &NodePicture| {
         let name = node.member.name.clone();
         let Some(status) = &node.status else { return vec![format!("{name} is unreachable")] };
@@ -69,29 +65,84 @@ fn troubles(picture: &Picture) -> Vec<Line<'static>> {
         full.into_iter().chain(untrusted).collect()
     };
     let nodes = picture.nodes.iter().flat_map(of_node);
-    picture.trouble.iter().cloned().chain(nodes).map(Line::from).collect()
+    let troubles = picture.trouble.iter().cloned().chain(nodes);
+    troubles.flat_map(|trouble| wrapped(&trouble, width)).map(Line::from).collect()
 }
 
 fn draw_nodes(frame: &mut Frame<'_>, picture: &Picture, area: Rect) {
     let applied = picture.nodes.iter().filter_map(|node| node.status.as_ref());
     let newest = applied.map(|status| status.applied_index).max().unwrap_or(0);
-    let rows = picture.nodes.iter().map(|node| row(node, newest));
-    let table = Table::new(rows, COLUMNS.map(|(_, width)| Constraint::Length(width)))
-        .header(Row::new(COLUMNS.map(|(name, _)| name)).style(Modifier::DIM))
+    let mut rows = vec![COLUMNS.map(str::to_owned).to_vec()];
+    rows.extend(picture.nodes.iter().map(|node| row(node, newest)));
+    let widths = fit(&mut rows, usize::from(area.width.saturating_sub(2)));
+    let mut rows = rows.into_iter().map(|cells| match cells.last() {
+        Some(last) if last.is_empty() => Row::new(cells).style(Modifier::DIM),
+        _ => Row::new(cells),
+    });
+    let header = rows.next().unwrap_or_default().style(Modifier::DIM);
+    let table = Table::new(rows, widths.into_iter().map(length))
+        .header(header)
         .block(Block::bordered().title(" nodes "));
     frame.render_widget(table, area);
 }
 
-fn row(node: &NodePicture, newest: u64) -> Row<'static> {
+fn length(cells: usize) -> Constraint {
+    Constraint::Length(u16::try_from(cells).unwrap_or(u16::MAX))
+}
+
+/// Shortens names and removes columns until the rows fit, the header first among them. Returns the
+/// widths of the columns that are left.
+fn fit(rows: &mut [Vec<String>], width: usize) -> Vec<usize> {
+    let widths = |rows: &[Vec<String>]| -> Vec<usize> {
+        let widest = |at: usize| rows.iter().map(|row| columns(&row[at])).max().unwrap_or(0);
+        (0..rows[0].len()).map(widest).collect()
+    };
+    let fits = |rows: &[Vec<String>]| {
+        widths(rows).iter().map(|column| column + 1).sum::<usize>() <= width + 1
+    };
+    if !fits(rows) {
+        for row in rows.iter_mut() {
+            let (name, half) = (row[0].chars().collect::<Vec<_>>(), NAME_CHARS_MAX / 2);
+            if name.len() > NAME_CHARS_MAX {
+                row[0] =
+                    name[..half].iter().chain(&['…']).chain(&name[name.len() - half..]).collect();
+            }
+        }
+    }
+    for name in DISPENSABLE {
+        if let Some(at) = rows[0].iter().position(|it| it == name).filter(|_| !fits(rows)) {
+            for row in rows.iter_mut() {
+                row.remove(at);
+            }
+        }
+    }
+    widths(rows)
+}
+
+/// Breaks a text into lines between its words.
+fn wrapped(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match lines.last_mut() {
+            Some(line) if columns(line) + 1 + columns(word) <= width => line.extend([" ", word]),
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
+fn row(node: &NodePicture, newest: u64) -> Vec<String> {
     let name = node.member.name.clone();
     let Some(status) = &node.status else {
-        return Row::new([name, member_role(node.member.role).to_owned()]).style(Modifier::DIM);
+        let mut cells = vec![name, member_role(node.member.role).to_owned()];
+        cells.resize(COLUMNS.len(), String::new());
+        return cells;
     };
     let space = status.space;
     let used = space.used_bytes.saturating_mul(100).checked_div(space.limit_bytes);
     let last = node.rates.last().copied().unwrap_or_default();
     let a_second = |count: u64| HumanCount(count * 1_000 / last.length_ms.max(1)).to_string();
-    Row::new([
+    vec![
         name,
         node_role(status.role).to_owned(),
         status.term.to_string(),
@@ -103,7 +154,7 @@ fn row(node: &NodePicture, newest: u64) -> Row<'static> {
         a_second(last.reads),
         milliseconds(slowest(&last)),
         milliseconds(last.sync_p99_us),
-    ])
+    ]
 }
 
 fn slowest(sample: &RateSample) -> u32 {
@@ -173,10 +224,33 @@ mod tests {
 
     /// The screen as text, with one space between words.
     fn drawn(picture: &Picture) -> String {
-        let mut terminal = Terminal::new(TestBackend::new(110, 20)).expect("a screen of memory");
+        let mut terminal = Terminal::new(TestBackend::new(80, 24)).expect("a screen of memory");
         terminal.draw(|frame| draw(frame, picture)).expect("drawn");
         let text = terminal.backend().to_string();
         text.split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn long_names_and_large_numbers_are_right_in_80_columns() {
+        let large = |id| {
+            let name = format!("control-plane-eu-central-1-{id}");
+            let mut node = node(id, &name, Some(NodeRole::Follower));
+            let status = node.status.as_mut().expect("it answers");
+            (status.term, status.revision) = (123_456, 98_765_432_101);
+            (status.applied_index, status.db_size_bytes) = (id * 1_234_567, 123 << 30);
+            (node.rates[0].writes, node.rates[0].reads) = (30 * 123_456, 30 * 1_234_567);
+            node
+        };
+        let trouble = "a long reason ".repeat(8) + "and its advice";
+        let text = drawn(&Picture { nodes: vec![large(1), large(3)], trouble: Some(trouble) });
+        for expected in [
+            "name role lag db size used writes/s reads/s p99 ms",
+            "control-…tral-1-1 follower 2469134 123.00 GiB 25% 123,456 1,234,567 1.5",
+            "control-…tral-1-3 follower 0 ",
+            "and its advice",
+        ] {
+            assert!(text.contains(expected), "{expected:?} is not in\n{text}");
+        }
     }
 
     #[test]

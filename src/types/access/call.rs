@@ -115,7 +115,7 @@ pub struct KeyRecord {
     pub active: bool,
     /// Until when and from where they are.
     pub limits: KeyLimits,
-    /// The last day on which it was used, or made, counted from 1970-01-01.
+    /// The last day on which it was used, counted from 1970-01-01; 0 = never.
     pub used_day: u32,
 }
 

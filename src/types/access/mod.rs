@@ -131,7 +131,7 @@ pub struct AccessKey {
     pub sealed_secret: Bytes,
     /// Until when and from where it is accepted.
     pub limits: KeyLimits,
-    /// The last day on which it was used, or made, counted from 1970-01-01.
+    /// The last day on which it was used, counted from 1970-01-01; 0 = never.
     pub used_day: u32,
 }
 

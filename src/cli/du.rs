@@ -1,0 +1,149 @@
+//! `du`: the size and the number of keys by prefix.
+//!
+//! Keys come in order, so a prefix is complete when the first key outside it arrives. Only the prefixes
+//! of the last key are in memory, and with `--top` the largest ones so far.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::ffi::OsString;
+use std::io;
+
+use bytes::Bytes;
+use clap::Args;
+use indicatif::{BinaryBytes, HumanCount};
+use serde::Serialize;
+
+use super::bytes::from_argument;
+use super::escape::escaped;
+use super::failure::CommandError;
+use super::global::Global;
+use super::scan::Scan;
+use super::terminal::Terminal;
+use crate::json::Base64;
+
+/// `du`.
+#[derive(Clone, Debug, Args)]
+pub(super) struct DuArguments {
+    /// Only keys with this prefix [default: all keys]
+    prefix: Option<OsString>,
+    /// Levels of prefixes to list; 0 = only the total
+    #[arg(long, short, default_value_t = 1, value_name = "LEVELS")]
+    depth: u8,
+    /// What ends a level
+    #[arg(long, default_value = "/", value_name = "TEXT")]
+    separator: OsString,
+    /// List only the N largest prefixes, largest first
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    top: Option<u16>,
+    /// Read at this revision; 0 = the current one
+    #[arg(long, default_value_t = 0, value_name = "REVISION")]
+    rev: u64,
+}
+
+/// What the keys of a prefix take. Sorts the largest first.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Usage {
+    /// Of keys and values together.
+    bytes: Reverse<u64>,
+    prefix: Vec<u8>,
+    keys: u64,
+    key_bytes: u64,
+}
+
+impl Usage {
+    fn of(prefix: &[u8]) -> Self {
+        Self { prefix: prefix.to_vec(), ..Self::default() }
+    }
+}
+
+#[derive(Serialize)]
+struct UsageJson {
+    prefix: Base64,
+    keys: u64,
+    key_bytes: u64,
+    value_bytes: u64,
+    /// Whether this is the last line, with the sum of everything.
+    total: bool,
+    /// Whether keys that the user may not read are left out.
+    partial: bool,
+    revision: u64,
+}
+
+pub(super) async fn run(
+    global: &Global,
+    arguments: DuArguments,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    let separator = from_argument(arguments.separator);
+    if separator.is_empty() {
+        return Err(CommandError::Usage("--separator must not be empty".to_owned()));
+    }
+    let prefix = arguments.prefix.map(from_argument).unwrap_or_default();
+    let client = global.client_for_one()?.connect().await?;
+    let mut scan = Scan::open(client, prefix.clone(), arguments.rev, false).await?;
+    if !global.json() {
+        terminal.line(line("size", "keys", "prefix"))?;
+    }
+    let (mut total, mut open, mut largest) = (Usage::of(&prefix), Vec::new(), BinaryHeap::new());
+    loop {
+        let pair = scan.next().await?;
+        let key = pair.as_ref().map_or(&[][..], |pair| &pair.key[..]);
+        while let Some(done) = open.pop_if(|last: &mut Usage| !key.starts_with(&last.prefix)) {
+            match arguments.top {
+                None => print(global, terminal, &scan, done, false)?,
+                Some(top) => {
+                    largest.push(done);
+                    if largest.len() > usize::from(top) {
+                        largest.pop();
+                    }
+                }
+            }
+        }
+        let Some(pair) = &pair else { break };
+        while open.len() < usize::from(arguments.depth)
+            && let Some(level) = next_level(key, open.last().unwrap_or(&total), &separator)
+        {
+            open.push(Usage::of(level));
+        }
+        for usage in open.iter_mut().chain([&mut total]) {
+            usage.keys += 1;
+            usage.key_bytes += key.len() as u64;
+            usage.bytes.0 += (key.len() + pair.value.len()) as u64;
+        }
+    }
+    for usage in largest.into_sorted_vec() {
+        print(global, terminal, &scan, usage, false)?;
+    }
+    print(global, terminal, &scan, total, true)?;
+    Ok(terminal.flush()?)
+}
+
+/// Returns the prefix of `key` that is one level below `above`. A level has a name, so `/registry/` is one.
+fn next_level<'a>(key: &'a [u8], above: &Usage, separator: &[u8]) -> Option<&'a [u8]> {
+    let start = above.prefix.len() + 1;
+    let at = key.get(start..)?.windows(separator.len()).position(|part| part == separator)?;
+    Some(&key[..start + at + separator.len()])
+}
+
+fn print(
+    global: &Global,
+    terminal: &mut Terminal,
+    scan: &Scan,
+    usage: Usage,
+    total: bool,
+) -> io::Result<()> {
+    let Usage { bytes: Reverse(bytes), prefix, keys, key_bytes } = usage;
+    let (revision, partial) = (scan.revision, scan.is_partial);
+    if global.json() {
+        let (prefix, value_bytes) = (Base64(Bytes::from(prefix)), bytes - key_bytes);
+        let json = UsageJson { prefix, keys, key_bytes, value_bytes, total, partial, revision };
+        return terminal.json(&json);
+    }
+    let name = if total { format!("total at revision {revision}") } else { escaped(&prefix) };
+    terminal.line(line(&BinaryBytes(bytes).to_string(), &HumanCount(keys).to_string(), &name))
+}
+
+/// The prefix is last, so that a long one moves no number.
+fn line(size: &str, keys: &str, prefix: &str) -> String {
+    format!("{size:>11}  {keys:>13}  {prefix}")
+}
