@@ -85,18 +85,21 @@ pub struct SigningKey {
     keyed: Hmac<Sha256>,
 }
 
+/// Returns the bytes of the signing key for a scope.
+pub(crate) fn derive_bytes(secret: &SecretKey, scope: ScopeParts<'_>) -> Zeroizing<[u8; 32]> {
+    let mut first = Zeroizing::new(Vec::with_capacity(4 + secret.expose().len()));
+    first.extend_from_slice(b"AWS4");
+    first.extend_from_slice(secret.expose().as_bytes());
+    let day = hmac_sha256(&first, scope.day.as_bytes());
+    let region = hmac_sha256(&day[..], scope.region.as_bytes());
+    let service = hmac_sha256(&region[..], scope.service.as_bytes());
+    hmac_sha256(&service[..], TERMINATOR.as_bytes())
+}
+
 impl SigningKey {
     /// Derives the key for a scope.
     pub fn derive<'a>(secret: &SecretKey, scope: impl Into<ScopeParts<'a>>) -> Self {
-        let scope = scope.into();
-        let mut first = Zeroizing::new(Vec::with_capacity(4 + secret.expose().len()));
-        first.extend_from_slice(b"AWS4");
-        first.extend_from_slice(secret.expose().as_bytes());
-        let day = hmac_sha256(&first, scope.day.as_bytes());
-        let region = hmac_sha256(&day[..], scope.region.as_bytes());
-        let service = hmac_sha256(&region[..], scope.service.as_bytes());
-        let key = hmac_sha256(&service[..], TERMINATOR.as_bytes());
-        Self { keyed: keyed(&key[..]) }
+        Self { keyed: keyed(&derive_bytes(secret, scope.into())[..]) }
     }
 
     /// Derives a key for a single purpose. Both ends of a connection compute MACs with such keys.

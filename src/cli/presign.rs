@@ -54,12 +54,8 @@ pub(super) fn run(
     let as_parameter: (&[u8], &[u8]) = (b"key", &key);
     let (path, query): (&[u8], &[_]) =
         if is_path(&key) { (&path, &[]) } else { (b"/v1/keys", &[as_parameter]) };
-    let url = Presign {
-        authority: &arguments.place.http_endpoint,
-        path,
-        query,
-        expires_seconds: seconds,
-    };
+    let url =
+        Presign { authority: arguments.place.authority(), path, query, expires_seconds: seconds };
     let target =
         credentials.signer(CLIENT_SERVICE).presign(&url, AmzDate::from_unix(clock::wall()));
     terminal.line(arguments.place.link(&target))?;

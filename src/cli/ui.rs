@@ -1,9 +1,12 @@
 //! `ui`: opens the console in the browser, signed in.
 //!
-//! The key that the page signs with is made for it, and ends soon. It travels in the fragment of the link,
-//! which no browser sends anywhere. The link is not an argument of the browser, because everybody on a machine
-//! can read those: it is in a file that only its owner can read.
+//! The page never gets the user's secret. An administrator creates a temporary access key for it. Other users
+//! may not create keys, so the page gets the signing keys of their own for the days of the session.
+//!
+//! Either travels in the fragment of the link, which no browser sends anywhere. The link is not an argument of
+//! the browser, because everybody on a machine can read those: it is in a file that only its owner can read.
 
+use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -18,10 +21,13 @@ use serde::Serialize;
 use super::child;
 use super::failure::CommandError;
 use super::global::{Global, duration};
-use super::http_place::HttpPlace;
+use super::http_place::{HttpPlace, reached_through};
 use super::terminal::Terminal;
+use crate::auth::signing_key::derive_bytes;
+use crate::auth::{AmzDate, CLIENT_SERVICE, Credentials, Scope, hex};
+use crate::client::Client;
 use crate::clock;
-use crate::types::access::KeyLimits;
+use crate::types::access::{KeyLimits, ROOT};
 
 /// The longest session.
 const LASTS_MAX: Duration = Duration::from_secs(24 * 3_600);
@@ -48,7 +54,12 @@ pub(super) struct UiArguments {
 #[derive(Serialize)]
 struct SessionJson<'a> {
     id: &'a str,
-    secret: &'a str,
+    /// Of a temporary access key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret: Option<&'a str>,
+    /// Otherwise signing keys in hexadecimal, by their day in UTC, `YYYYMMDD`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    days: BTreeMap<String, String>,
     /// In seconds since 1970.
     ends: u64,
 }
@@ -68,32 +79,78 @@ pub(super) async fn run(
     if lasts > LASTS_MAX {
         return Err(CommandError::Usage("--for must be at most 24h".to_owned()));
     }
+    let client = global.client_for_one()?.build()?;
     // A node without authentication wants no key.
-    let target = match global.find_credentials()? {
-        Some(_) => format!("/ui/#key={}", session(global, lasts).await?),
-        None => "/ui/".to_owned(),
+    let fragment = match global.find_credentials()? {
+        Some(credentials) => format!("#key={}", session(&client, &credentials, lasts).await?),
+        None => String::new(),
     };
-    let link = place.link(&target);
+    let (origin, is_reachable) = locate(&client, &place).await?;
+    let link = format!("{origin}/ui/{fragment}");
     if global.json() {
         terminal.json(&LinkJson { url: &link })?;
-    } else if !print && open(&link).await {
-        terminal.line(format!("the console of {} is open in the browser", place.http_endpoint))?;
+    } else if !print && is_reachable && open(&link).await {
+        terminal.line(format!("the console at {origin} is open in the browser"))?;
     } else {
         terminal.line(link)?;
     }
     Ok(terminal.flush()?)
 }
 
+/// Returns the console's address, and whether a browser on this machine can be expected to reach it.
+async fn locate(client: &Client, place: &HttpPlace) -> Result<(String, bool), CommandError> {
+    if place.is_given() {
+        return Ok((place.link(""), true));
+    }
+    let note = match client.cluster().console().await {
+        Ok(Some((endpoint, origin))) => match reached_through(&origin, &endpoint) {
+            Some(origin) => return Ok((place.secured(origin), true)),
+            None => {
+                let note = "the console listens on the node's loopback address only; forward \
+                            its port, and name the local end with --http-endpoint";
+                writeln!(io::stderr(), "chainfire: {note}")?;
+                return Ok((origin, false));
+            }
+        },
+        Ok(None) => {
+            let reason = "no endpoint serves the console; set 'console = true' under [http]";
+            return Err(CommandError::Usage(reason.to_owned()));
+        }
+        Err(_) => {
+            "no endpoint reports its HTTP address; if the default is wrong, use --http-endpoint"
+        }
+    };
+    writeln!(io::stderr(), "chainfire: {note}")?;
+    Ok((place.link(""), true))
+}
+
 /// Returns what the page finds in its link.
-async fn session(global: &Global, lasts: Duration) -> Result<String, CommandError> {
-    let access = global.client_for_one()?.connect().await?.access();
-    let user = access.who_am_i().await?.user;
-    let ends = (clock::wall() + lasts).as_secs();
-    let limits = KeyLimits { ends_seconds: ends, is_temporary: true, ..KeyLimits::default() };
-    let key = access.create_key(user).limits(limits).await?;
-    let (id, secret) = (&key.access_key_id[..], &key.secret_access_key[..]);
-    let json = serde_json::to_vec(&SessionJson { id, secret, ends }).map_err(io::Error::other)?;
-    Ok(URL_SAFE_NO_PAD.encode(json))
+async fn session(
+    client: &Client,
+    credentials: &Credentials,
+    lasts: Duration,
+) -> Result<String, CommandError> {
+    let who = client.access().who_am_i().await?;
+    let now = clock::wall();
+    let ends = (now + lasts).as_secs();
+    let json = if who.roles.contains(ROOT) {
+        let limits = KeyLimits { ends_seconds: ends, is_temporary: true, ..KeyLimits::default() };
+        let key = client.access().create_key(who.user).limits(limits).await?;
+        let (id, secret) = (&key.access_key_id[..], Some(&key.secret_access_key[..]));
+        serde_json::to_vec(&SessionJson { id, secret, days: BTreeMap::new(), ends })
+    } else {
+        // A session is no longer than a day, so it touches at most two.
+        let days = [now, now + lasts].map(|time| signing_key(credentials, time)).into();
+        serde_json::to_vec(&SessionJson { id: &who.access_key_id, secret: None, days, ends })
+    };
+    Ok(URL_SAFE_NO_PAD.encode(json.map_err(io::Error::other)?))
+}
+
+/// Returns the day of a time, and the key that signs the requests of that day.
+fn signing_key(credentials: &Credentials, time: Duration) -> (String, String) {
+    let scope = Scope::new(AmzDate::from_unix(time), &credentials.cluster_name, CLIENT_SERVICE);
+    let key = derive_bytes(&credentials.secret_access_key, (&scope).into());
+    (scope.day, hex::encode(&key[..]))
 }
 
 /// Returns whether a browser was started. Without a desktop there is none.

@@ -336,6 +336,14 @@ impl NodeConfig {
         format!("{scheme}://{address}")
     }
 
+    /// Where browsers find the console; none when it is not served. `bound` is the HTTP listener's
+    /// address.
+    pub(crate) fn console_origin(&self, bound: SocketAddr) -> Option<String> {
+        let scheme = if self.tls.http.is_some() { "https" } else { "http" };
+        let address = self.advertise_http.clone().unwrap_or_else(|| bound.to_string());
+        (cfg!(feature = "console") && self.http.console).then(|| format!("{scheme}://{address}"))
+    }
+
     /// What the `host` header of a request to the gateway may be. `bound` is the HTTP listener's
     /// address.
     pub fn http_authorities(&self, bound: SocketAddr) -> Vec<String> {

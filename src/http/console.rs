@@ -55,6 +55,9 @@ static PAGES: LazyLock<[Page; 4]> = LazyLock::new(|| {
 pub(super) struct ClusterJson {
     pub(super) cluster_name: String,
     pub(super) authentication: bool,
+    /// The host to sign, when the page came through a forwarded port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) authority: Option<String>,
 }
 
 /// Returns whether a path belongs to the console.
@@ -76,7 +79,7 @@ pub(super) fn serve(
         return Some(Redirect::permanent("/ui/").into_response());
     }
     let mut response = if path == CLUSTER {
-        // A structure of a text and a flag can be written.
+        // A structure of texts and a flag can be written.
         let text = serde_json::to_vec(&cluster).unwrap_or_default();
         ([(header::CONTENT_TYPE, "application/json")], text).into_response()
     } else {

@@ -59,7 +59,7 @@ pub(super) fn router(
         match gateway {
             #[cfg(feature = "console")]
             Some(gateway) if console::is_at(path) && gateway.has_console() => {
-                let cluster = gateway.cluster();
+                let cluster = gateway.cluster(request.headers());
                 let page = console::serve(request.method(), path, request.headers(), cluster);
                 page.unwrap_or_else(nothing_here)
             }

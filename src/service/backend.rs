@@ -27,6 +27,8 @@ pub struct Backend {
     pub(super) leases: LeaseHandle,
     pub(super) watches: WatchHub,
     pub(super) health: Health,
+    /// Where the console is served, `SCHEME://HOST:PORT`.
+    pub(super) console: Option<String>,
     /// Owns what requests leave running.
     pub(super) tasks: Tasks,
     /// Limits how many reads over many keys are computed at the same time.
@@ -44,6 +46,7 @@ impl Backend {
         audit: AuditLog,
         metrics: NodeMetrics,
         stale_max: Option<Duration>,
+        console: Option<String>,
     ) -> Arc<Self> {
         let NodeHandles { raft, snapshot, auth, membership, leases, watches, .. } = handles.clone();
         Arc::new(Self {
@@ -56,6 +59,7 @@ impl Backend {
             leases,
             watches,
             health: handles.health.clone(),
+            console,
             tasks: handles.tasks.root(),
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
             long_read_bytes: Arc::new(Budget::new(LONG_READ_BYTES_MAX)),

@@ -22,6 +22,12 @@ impl WireSize for AuditLines {
 }
 
 impl Session {
+    /// Returns where this node serves the console. Every access key may ask, as for who it is.
+    pub fn console(&self) -> Result<Option<String>, RequestError> {
+        self.permit(None, Action::Access(&crate::types::AccessRequest::WhoAmI))?;
+        Ok(self.backend.console.clone())
+    }
+
     /// Returns how this node's actors and their tasks are.
     pub fn actors(&self) -> Result<Vec<ActorHealth>, RequestError> {
         self.permit(None, Action::Status)?;

@@ -77,6 +77,26 @@ impl Cluster {
         join_all(asked).await
     }
 
+    /// Returns an endpoint that serves the console, and where: `SCHEME://HOST:PORT`. The current
+    /// endpoint is asked first. Nodes of release 9167f3d do not report it.
+    #[doc(hidden)]
+    pub async fn console(&self) -> Result<Option<(String, String)>, Error> {
+        let inner = &self.client.inner;
+        let (first, count) = (inner.pool.preferred(), inner.pool.len());
+        let mut outcome = None;
+        for endpoint in (0..count).map(|step| (first + step) % count) {
+            let ask = |store: Store, context| async move { store.console(context).await };
+            match inner.ask(endpoint, inner.timeout, ask).await {
+                Ok(Some(origin)) => {
+                    return Ok(Some((inner.pool.address(endpoint).to_owned(), origin)));
+                }
+                Ok(None) => outcome = Some(Ok(None)),
+                Err(error) => outcome = outcome.or(Some(Err(error))),
+            }
+        }
+        outcome.unwrap_or(Ok(None))
+    }
+
     /// Gives free room of the state of the node behind the current endpoint back to its disk. The node
     /// serves meanwhile. It takes as long as copying the state does: give it a timeout to match.
     pub fn defragment(&self) -> Call<Defragment> {

@@ -24,6 +24,7 @@
 mod body;
 mod clause;
 mod etcd;
+mod forwarded;
 mod keys;
 mod manage;
 mod memory;
@@ -151,11 +152,12 @@ impl Gateway {
 
     /// Returns what the console has to know before anybody has signed in.
     #[cfg(feature = "console")]
-    pub(super) fn cluster(&self) -> ClusterJson {
+    pub(super) fn cluster(&self, headers: &HeaderMap) -> ClusterJson {
         let name = self.shared.verifier.cluster_name();
         ClusterJson {
             cluster_name: name.unwrap_or_default().to_owned(),
             authentication: name.is_some(),
+            authority: name.and(self.shared.verifier.authority_behind(headers)).map(str::to_owned),
         }
     }
 

@@ -15,6 +15,7 @@ use bytes::Bytes;
 
 use super::body::{self, BODY_BYTES_MAX};
 use super::clause::{self, Clauses};
+use super::forwarded;
 use super::memory::{BodyRoom, Held, Memory};
 use super::problem::Problem;
 use super::request::{Origin, Request};
@@ -44,6 +45,14 @@ impl Verifier {
     /// Returns the address that requests are best sent to.
     pub(super) fn authority(&self) -> &str {
         self.rules.authorities.last().map_or("", String::as_str)
+    }
+
+    /// Returns the address to sign for, when a request came through a forwarded port.
+    #[cfg(feature = "console")]
+    pub(super) fn authority_behind(&self, headers: &HeaderMap) -> Option<&str> {
+        let host = forwarded::literal_host(headers)?;
+        let is_ours = self.rules.authorities.iter().any(|own| own.eq_ignore_ascii_case(host));
+        (!is_ours).then(|| self.authority())
     }
 
     /// Returns the name of the cluster, which requests are signed for; none when they need not be signed.
@@ -147,7 +156,12 @@ fn origin_form(uri: &Uri) -> Result<&str, AuthError> {
 }
 
 fn header_lines(headers: &HeaderMap) -> Vec<Header<'_>> {
-    headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect()
+    let signed_host = forwarded::signed_host(headers);
+    let lines = headers.iter().map(|(name, value)| match signed_host {
+        Some(host) if name == header::HOST => (name.as_str(), host),
+        _ => (name.as_str(), value.as_bytes()),
+    });
+    lines.collect()
 }
 
 /// Reads the body within what is left of `memory`.

@@ -31,6 +31,7 @@ pub(super) struct Listeners {
 pub(super) struct BoundAddresses {
     pub(super) client: SocketAddr,
     pub(super) peer: SocketAddr,
+    pub(super) http: SocketAddr,
     /// None: etcd's clients are not served.
     pub(super) etcd: Option<SocketAddr>,
 }
@@ -94,6 +95,7 @@ impl Listeners {
         BoundAddresses {
             client: self.client.local_addr(),
             peer: self.peer.local_addr(),
+            http: self.http.local_addr(),
             etcd: self.etcd.first().map(Listener::local_addr),
         }
     }

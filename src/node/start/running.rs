@@ -168,6 +168,7 @@ impl Running {
             self.audit.clone(),
             self.prepared.metrics.clone(),
             stale_max,
+            self.prepared.config.console_origin(self.prepared.addresses.http),
         )
     }
 

@@ -48,6 +48,7 @@ service_table!(StoreRequest => StoreResponse {
     Ranges(requests)                "range"         Reads,
     Writes(requests)                "write"         Changes,
     Actors()                        "actors"        Reads,
+    Console()                       "console"       Reads,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -93,4 +94,6 @@ pub trait Store {
     ) -> Result<Vec<Result<OperationResponse, RequestError>>, RequestError>;
     /// Returns how the asked node's actors and their tasks are.
     async fn actors() -> Result<Vec<ActorHealth>, RequestError>;
+    /// Returns the asked node's HTTP address, `SCHEME://HOST:PORT`; none when it serves no console.
+    async fn console() -> Result<Option<String>, RequestError>;
 }

@@ -13,6 +13,13 @@ impl WireSize for SnapshotPiece {
     }
 }
 
+/// The address of a console.
+impl WireSize for Option<String> {
+    fn wire_bytes(&self) -> usize {
+        self.as_ref().map_or(0, String::len)
+    }
+}
+
 impl WireSize for WriteRequest {
     fn wire_bytes(&self) -> usize {
         self.operation.wire_bytes()

@@ -84,6 +84,7 @@ impl Service for StoreService {
             }
             Request::Actors {} => Response::Actors(session.actors()),
             Request::Rates {} => Response::Rates(session.rates()),
+            Request::Console {} => Response::Console(session.console()),
             Request::Watch { request } => {
                 Response::Watch(Box::pin(self.watcher.watch(request, deadline)).await)
             }
