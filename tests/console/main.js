@@ -1,8 +1,11 @@
 // Runs the walks one after the other, with a line for each check. The first failure ends them.
 import { Browser } from "./browser.js";
 import { Nodes } from "./nodes.js";
+import * as bytes from "./walks/bytes.js";
 import * as cluster from "./walks/cluster.js";
+import * as finding from "./walks/finding.js";
 import * as keys from "./walks/keys.js";
+import * as opening from "./walks/opening.js";
 import * as people from "./walks/people.js";
 import * as rights from "./walks/rights.js";
 
@@ -34,6 +37,9 @@ async function walk() {
   await cluster.walk({ ...place, page });
   await rights.walk({ ...place, page });
   await people.walk({ ...place, page });
+  await bytes.walk({ ...place, page });
+  await finding.walk({ ...place, page });
+  await opening.walk(place);
 }
 
 let failure = null;

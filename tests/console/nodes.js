@@ -1,6 +1,12 @@
 // Real nodes on free ports, in a directory that is removed with them.
 import { execFile, spawn } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import {
+  existsSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
@@ -13,6 +19,8 @@ const LAUNCHER = fileURLToPath(
 );
 
 export class Nodes {
+  /** The address of each node's console, by its name. */
+  pages = {};
   #binary;
   #directory = mkdtempSync(join(tmpdir(), "chainfire-console-"));
   /** Each process, with the signal that ends it at once. */
@@ -41,7 +49,8 @@ export class Nodes {
       throw new Error(child.log);
     }
     this.client ??= / client=(\S+)/.exec(ready)[1];
-    return { page: `http://${/ http=(\S+)/.exec(ready)[1]}/ui/` };
+    this.pages[name] = `http://${/ http=(\S+)/.exec(ready)[1]}/ui/`;
+    return { page: this.pages[name] };
   }
 
   /** Runs a command that lasts; it is ended with the nodes. */
@@ -70,6 +79,20 @@ export class Nodes {
       env: this.#environment(),
     });
     return stdout;
+  }
+
+  /** Writes a file that is removed with the nodes, and returns its path. */
+  write(name, content) {
+    writeFileSync(this.#file(name), content);
+    return this.#file(name);
+  }
+
+  /** Returns the path of a credentials file of a user. */
+  async credentialsOf(user) {
+    const file = this.#file(`${user}.toml`);
+    if (!existsSync(file))
+      await this.command("key", "create", user, "--out", file);
+    return file;
   }
 
   get rootKey() {

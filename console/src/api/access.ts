@@ -136,7 +136,7 @@ export async function accessKeys(connection: Connection, signal?: AbortSignal): 
     active: key.active,
     endsSeconds: key.ends_seconds,
     networks: key.networks,
-    lastUsed: key.last_used,
+    lastUsed: key.last_used === "1970-01-01" ? null : key.last_used,
     isTemporary: key.temporary,
     onlyReads: key.only_reads === null ? null : rangeFromWire(key.only_reads),
   }));

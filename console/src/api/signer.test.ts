@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 
 import { bytesFromText, type Bytes } from "../model/bytes";
-import { Signer, encodeQuery, type Unsigned } from "./signer";
+import { Signer, dayKeys, encodeQuery, type Unsigned } from "./signer";
 
 // AWS's documented examples for S3, whose paths are encoded once as ours are:
 // https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html
@@ -33,6 +33,20 @@ describe("a signature", () => {
     expect(await signatureOf({ query: [["lifecycle", "" as Bytes]] })).toBe(
       "fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543",
     );
+  });
+
+  it("is the same with the key of its day as with the secret", async () => {
+    const days = await dayKeys(CREDENTIALS.secret, "us-east-1", [AT.getTime()], "s3");
+    const derived = new Signer(
+      "examplebucket.s3.amazonaws.com",
+      "us-east-1",
+      { id: CREDENTIALS.id, days },
+      "s3",
+    );
+    const request = { method: "GET", path: "/", query: [], headers: {}, body: null };
+    expect(await derived.sign(request, AT)).toEqual(await signer.sign(request, AT));
+    const later = new Date("2013-05-25T00:00:00Z");
+    expect(await derived.sign(request, later)).not.toEqual(await signer.sign(request, later));
   });
 
   it("covers a body", async () => {

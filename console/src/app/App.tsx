@@ -63,7 +63,7 @@ async function open(invitation: Invitation | null, found: (cluster: Cluster) => 
   const cluster = await readCluster();
   try {
     if (!cluster.authentication) await signIn(cluster, null, false);
-    else if (invitation !== null) await signIn(cluster, invitation, false);
+    else if (invitation !== null) await signIn(cluster, invitation, true);
     else {
       const stored = storedEntry();
       if (stored !== null) await signIn(cluster, stored, true);

@@ -4,15 +4,17 @@ import { whoAmI, type WhoAmI } from "../api/access";
 import { nodes } from "../api/cluster";
 import { Connection } from "../api/connection";
 import { Problem, noAnswer, problemOf } from "../api/problem";
-import { Signer, type Credentials } from "../api/signer";
+import { Signer, dayKeys, type Credentials } from "../api/signer";
 import type { Bytes } from "../model/bytes";
-import { isAllowed, type Access, type KeyRange } from "../model/ranges";
+import { isAllowed, readableParts, type Access, type KeyRange } from "../model/ranges";
 import { duration } from "../model/words";
 import { preferences } from "./preferences";
 
 export interface Cluster {
   cluster_name: string;
   authentication: boolean;
+  /** The node's own address, when the page came through a forwarded port. */
+  authority?: string;
 }
 
 export interface Session {
@@ -26,12 +28,15 @@ export interface Session {
   prefix: Bytes | null;
 }
 
-export interface Entry extends Credentials {
+export type Entry = Credentials & {
   ends: number | null;
   prefix: Bytes | null;
-}
+};
 
 const STORED_AS = "chainfire-session";
+/** When the page was last used: a tab that is restored later must not begin to count anew. */
+const USED_AS = "chainfire-used";
+const DAY_MS = 86_400_000;
 
 /** Production pages come from the node whose address is signed; the development server is another. */
 const AUTHORITY = import.meta.env.VITE_AUTHORITY ?? location.host;
@@ -53,17 +58,30 @@ export async function signIn(cluster: Cluster, entry: Entry | null, isKept: bool
   if (entry?.ends != null && entry.ends * 1_000 <= Date.now()) {
     throw new Problem(403, "KeyEnded", "this link has ended; ask for a new one");
   }
-  const signer = entry === null ? null : new Signer(AUTHORITY, cluster.cluster_name, entry);
+  const signer =
+    entry === null ? null : new Signer(cluster.authority ?? AUTHORITY, cluster.cluster_name, entry);
   const connection = new Connection(signer, () => {
+    sessionStorage.removeItem(STORED_AS);
     if (session.peek() !== null)
       signOut("The node no longer accepts this key. It has ended, or somebody disabled it.");
   });
   const who = entry === null ? null : await identify(connection, entry.id);
-  if (isKept) sessionStorage.setItem(STORED_AS, JSON.stringify(entry));
+  if (isKept && entry !== null)
+    sessionStorage.setItem(STORED_AS, JSON.stringify(await storable(cluster, entry)));
   farewell.value = null;
   session.value = { connection, cluster, who, ends: entry?.ends ?? null, prefix: entry?.prefix ?? null };
   startTimers();
   if (who !== null && !who.isKnown) void learnWho(connection);
+}
+
+/** A secret that does not expire is never stored: the signing keys up to the end of tomorrow are. */
+async function storable(cluster: Cluster, entry: Entry): Promise<Entry> {
+  if (!("secret" in entry) || entry.ends !== null) return entry;
+  const now = Date.now();
+  // Yesterday's is for a node whose clock is behind.
+  const days = await dayKeys(entry.secret, cluster.cluster_name, [now - DAY_MS, now, now + DAY_MS]);
+  const ends = ((Math.floor(now / DAY_MS) + 2) * DAY_MS) / 1_000;
+  return { id: entry.id, days, ends, prefix: entry.prefix };
 }
 
 const IDENTIFY_MS = 2_000;
@@ -101,7 +119,11 @@ async function learnWho(connection: Connection): Promise<void> {
 
 export function storedEntry(): Entry | null {
   const text = sessionStorage.getItem(STORED_AS);
-  return text === null ? null : (JSON.parse(text) as Entry);
+  if (text === null) return null;
+  const entry = JSON.parse(text) as Entry;
+  const reason = whyOver(entry.ends, Number(sessionStorage.getItem(USED_AS)));
+  if (reason !== null) signOut(reason);
+  return reason === null ? entry : null;
 }
 
 export function signOut(reason: string | null): void {
@@ -117,6 +139,7 @@ let lastUse = Date.now();
 
 function startTimers(): void {
   lastUse = Date.now();
+  sessionStorage.setItem(USED_AS, String(lastUse));
   clearInterval(timer);
   timer = setInterval(closeWhenOver, CHECK_MS);
 }
@@ -124,13 +147,18 @@ function startTimers(): void {
 function closeWhenOver(): void {
   const current = session.peek();
   if (current === null || current.who === null) return;
-  const { idleMinutes } = preferences.peek();
-  if (current.ends !== null && Date.now() >= current.ends * 1_000) {
-    signOut("The session has ended, as it was made to.");
-  } else if (Date.now() - lastUse >= idleMinutes * 60_000) {
-    signOut(`The session was closed after ${duration(idleMinutes * 60)} without use.`);
-  }
+  const reason = whyOver(current.ends, lastUse);
+  if (reason !== null) signOut(reason);
 }
+
+function whyOver(ends: number | null, usedAt: number): string | null {
+  const { idleMinutes } = preferences.peek();
+  if (ends !== null && Date.now() >= ends * 1_000) return "The session has ended, as it was made to.";
+  if (Date.now() - usedAt < idleMinutes * 60_000) return null;
+  return `The session was closed after ${duration(idleMinutes * 60)} without use.`;
+}
+
+addEventListener("pagehide", () => sessionStorage.setItem(USED_AS, String(lastUse)));
 
 for (const used of ["pointerdown", "pointermove", "keydown", "wheel", "touchstart"]) {
   // A machine that slept wakes with an old session: that one closes first.
@@ -144,6 +172,16 @@ for (const used of ["pointerdown", "pointermove", "keydown", "wheel", "touchstar
 /** Whether the user may do everything: look after members, users and keys. */
 export function isRoot({ who }: Session): boolean {
   return who === null || (who.roles.includes("root") && who.onlyReads === null);
+}
+
+/** The parts of a range that the user may read. */
+export function partsToRead(current: Session, keys: KeyRange): KeyRange[] {
+  const { who } = current;
+  if (who === null || may(current, "read", keys)) return [keys];
+  return readableParts(
+    who.onlyReads === null ? who.permissions : [{ ...who.onlyReads, permission: "read" }],
+    keys,
+  );
 }
 
 /** Whether to offer it. The node decides, also when this is wrong. */

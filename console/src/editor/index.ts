@@ -1,5 +1,11 @@
 /** The editor, in a file of its own that is loaded when a value is first shown. */
-import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
+import {
+  defaultKeymap,
+  deleteCharBackwardStrict,
+  history,
+  historyKeymap,
+  insertNewline,
+} from "@codemirror/commands";
 import { json } from "@codemirror/lang-json";
 import { yaml } from "@codemirror/lang-yaml";
 import {
@@ -7,14 +13,25 @@ import {
   bracketMatching,
   foldGutter,
   foldKeymap,
-  indentOnInput,
   syntaxHighlighting,
 } from "@codemirror/language";
 import { unifiedMergeView } from "@codemirror/merge";
 import { highlightSelectionMatches, search, searchKeymap } from "@codemirror/search";
-import { EditorState, type Extension } from "@codemirror/state";
-import { EditorView, drawSelection, keymap, lineNumbers } from "@codemirror/view";
+import { EditorState, Prec, type Extension } from "@codemirror/state";
+import {
+  Decoration,
+  EditorView,
+  MatchDecorator,
+  ViewPlugin,
+  drawSelection,
+  highlightSpecialChars,
+  highlightTrailingWhitespace,
+  keymap,
+  lineNumbers,
+} from "@codemirror/view";
 import { tags } from "@lezer/highlight";
+
+import { INVISIBLE, nameOfInvisible, spelledOut } from "../model/bytes";
 
 export type Language = "text" | "json" | "yaml";
 
@@ -38,6 +55,14 @@ const THEME = EditorView.theme({
   ".cm-gutters": { backgroundColor: "var(--field)", color: "var(--faint)", border: "none" },
   "&.cm-focused > .cm-scroller > .cm-selectionLayer .cm-selectionBackground, .cm-selectionBackground": {
     backgroundColor: "var(--selection)",
+  },
+  ".cm-trailingSpace": { backgroundColor: "var(--warn-soft)", boxShadow: "inset 0 -1px var(--warn)" },
+  ".cm-specialChar": {
+    padding: "0 3px",
+    borderRadius: "3px",
+    backgroundColor: "var(--warn-soft)",
+    color: "var(--warn)",
+    fontSize: "11px",
   },
   ".cm-selectionMatch": { backgroundColor: "var(--selection)" },
   ".cm-panels": { backgroundColor: "var(--panel)", color: "var(--text)" },
@@ -81,22 +106,75 @@ function languageOf(language: Language): Extension {
 function difference(before: string | undefined): Extension {
   if (before === undefined) return [];
   return unifiedMergeView({
-    original: before,
+    original: spelledOut(before),
     mergeControls: false,
     gutter: true,
     collapseUnchanged: { margin: 3, minSize: 6 },
   });
 }
 
+/**
+ * What ends a line: CR LF where every line of an edited text does, so that new ones do too. Otherwise
+ * LF, and a CR is a character like any other. The default would turn them all into LF.
+ */
+function lineSeparator({ text, onChange }: EditorOptions): Extension {
+  const isCrLf = onChange !== undefined && text.includes("\r\n") && !/(?<!\r)\n/.test(text);
+  return EditorState.lineSeparator.of(isCrLf ? "\r\n" : "\n");
+}
+
+const TABS = new MatchDecorator({ regexp: /\t/g, decoration: Decoration.mark({ class: "cm-highlightTab" }) });
+
+/** The library's own marks every space too. */
+const MARK_TABS = ViewPlugin.define(
+  (view) => ({
+    marks: TABS.createDeco(view),
+    update(update) {
+      this.marks = TABS.updateDeco(update, this.marks);
+    },
+  }),
+  { decorations: ({ marks }) => marks },
+);
+
+function invisibles(): Extension {
+  const render = (code: number) => {
+    const mark = document.createElement("span");
+    mark.className = "cm-specialChar";
+    mark.textContent = nameOfInvisible(code);
+    return mark;
+  };
+  return [
+    highlightSpecialChars({ specialChars: INVISIBLE, render }),
+    MARK_TABS,
+    highlightTrailingWhitespace(),
+  ];
+}
+
+function typeTab(view: EditorView): boolean {
+  const { empty } = view.state.selection.main;
+  if (empty)
+    view.dispatch(view.state.replaceSelection("\t"), { userEvent: "input.type", scrollIntoView: true });
+  return empty;
+}
+
 function writing(onChange: EditorOptions["onChange"]): Extension {
   if (onChange === undefined) return [EditorState.readOnly.of(true)];
   return [
     history(),
-    indentOnInput(),
-    // Escape, then Tab leaves the editor: the help page says so.
-    keymap.of([...historyKeymap, indentWithTab]),
+    // Nothing is indented or trimmed: only what is typed changes.
+    Prec.high(
+      keymap.of([
+        { key: "Enter", run: insertNewline, shift: insertNewline },
+        { key: "Backspace", run: deleteCharBackwardStrict },
+        // Escape, then Tab leaves the editor: the help page says so.
+        { key: "Tab", run: typeTab },
+      ]),
+    ),
+    keymap.of(historyKeymap),
+    EditorView.clipboardInputFilter.of((text, { lineBreak }) =>
+      lineBreak === "\n" ? text : text.replace(/\r?\n/g, lineBreak),
+    ),
     EditorView.updateListener.of((update) => {
-      if (update.docChanged) onChange(update.state.doc.toString());
+      if (update.docChanged) onChange(update.state.sliceDoc());
     }),
   ];
 }
@@ -111,8 +189,11 @@ export function mount(host: HTMLElement, options: EditorOptions): () => void {
     root,
     parent: root,
     state: EditorState.create({
-      doc: options.text,
+      // Removed lines are drawn without marks, so a difference has them in its text.
+      doc: options.before === undefined ? options.text : spelledOut(options.text),
       extensions: [
+        lineSeparator(options),
+        options.before === undefined ? invisibles() : [],
         lineNumbers(),
         foldGutter(),
         drawSelection(),

@@ -43,11 +43,36 @@ export function textFromBytes(bytes: Bytes): string | null {
   }
 }
 
-/** Returns the bytes for people to read: as text where they are some, otherwise as `\x00`. */
+/** Characters that cannot be seen or told from a space, other than the space, the tab and the line feed. */
+export const INVISIBLE = /(?![ \t\n])[\p{Cc}\p{Cf}\p{Z}\p{Default_Ignorable_Code_Point}\u2800]/gu;
+
+/**
+ * Returns the bytes for people to read, on one line. What is no text or cannot be seen is `\x00` or
+ * `\u{200b}`, and so is a space at an end or beside another. A backslash is doubled.
+ */
 export function readable(bytes: Bytes): string {
-  const text = textFromBytes(bytes);
-  if (text === null) return bytes.replace(/[^ -~]/g, escapeByte);
-  return text.replace(/[\u0000-\u001f\u007f]/g, escapeByte);
+  const doubled = bytes.replaceAll("\\", "\\\\") as Bytes;
+  const text =
+    textFromBytes(doubled)?.replace(INVISIBLE, escapeCharacter) ?? doubled.replace(/[^ -~]/g, escapeByte);
+  return text.replace(/[\t\n]|^ | $| (?= )|(?<= ) /g, escapeByte);
+}
+
+function escapeCharacter(character: string): string {
+  const code = character.codePointAt(0) ?? 0;
+  return code < 128 ? escapeByte(character) : `\\u{${code.toString(16)}}`;
+}
+
+/** What a value shows in place of an invisible character. */
+export function nameOfInvisible(code: number): string {
+  return code === 13 ? "CR" : `U+${code.toString(16).toUpperCase().padStart(4, "0")}`;
+}
+
+/** Returns a text of many lines with its invisible characters, tabs and trailing spaces spelled out. */
+export function spelledOut(text: string): string {
+  return text
+    .replace(/(?<! ) +(?=\r?\n|$)/g, (spaces) => "·".repeat(spaces.length))
+    .replace(INVISIBLE, (character) => `⟨${nameOfInvisible(character.codePointAt(0) ?? 0)}⟩`)
+    .replaceAll("\t", "⇥\t");
 }
 
 function escapeByte(character: string): string {

@@ -34,6 +34,10 @@ describe("bytes", () => {
   it("are readable also when they are no text", () => {
     expect(readable(bytesFromBase64("AP9r"))).toBe("\\x00\\xffk");
     expect(readable(bytesFromText("é\n"))).toBe("é\\x0a");
+    const keys = ["a b", "a ", " a", "a  b", "a\u200b", "a\u00a0b", "a\\x20"];
+    expect(keys.map((key) => readable(bytesFromText(key))).join("|")).toBe(
+      String.raw`a b|a\x20|\x20a|a\x20\x20b|a\u{200b}|a\u{a0}b|a\\x20`,
+    );
   });
 });
 

@@ -61,6 +61,22 @@ export function isAllowed(permissions: Permission[], access: Access, range: KeyR
   return false;
 }
 
+/** Returns the parts of a range that the permissions allow to read, sorted and without overlap. */
+export function readableParts(permissions: Permission[], whole: KeyRange): KeyRange[] {
+  const granted = permissions.filter(({ permission }) => permission !== "write");
+  const parts: KeyRange[] = [];
+  let next: string = whole.key;
+  for (const range of granted.sort((one, other) => (one.key < other.key ? -1 : 1))) {
+    const key = (range.key > next ? range.key : next) as Bytes;
+    const [end] = [behind(range), behind(whole)].filter((it) => it !== null).sort();
+    if (end === undefined) return [...parts, { key, end: ZERO_BYTE }];
+    if (end <= key) continue;
+    parts.push(range.end === "" ? oneKey(key) : { key, end: end as Bytes });
+    next = end;
+  }
+  return parts;
+}
+
 export function contains(range: KeyRange, key: Bytes): boolean {
   const end = behind(range);
   return key >= range.key && (end === null || key < end);

@@ -43,6 +43,11 @@ export function Copy({ text, what }: CopyProps) {
     // Beside the button: a modal dialog lets nothing outside of it be selected.
     button.after(area);
     area.select();
+    // The field itself has turned every CR LF into LF.
+    area.addEventListener("copy", (event) => {
+      event.clipboardData?.setData("text/plain", text);
+      event.preventDefault();
+    });
     setCopied(document.execCommand("copy"));
     area.remove();
     button.focus();

@@ -1,7 +1,7 @@
 import { useMemo, useState } from "preact/hooks";
 
 import type { Pair } from "../../api/keys";
-import { NO_BYTES, textFromBytes } from "../../model/bytes";
+import { NO_BYTES, spelledOut, textFromBytes } from "../../model/bytes";
 import { merge, resolved, type Choice, type Region } from "../../model/merge";
 import { count, number } from "../../model/words";
 import { Segments } from "../../parts/fields";
@@ -66,7 +66,7 @@ function Conflict({ mine, base, theirs, onMerged, onClose }: ConflictProps) {
         </p>
       </div>
       {regions.map((region, at) => {
-        if (region.kind === "settled") return <Settled key={at} lines={region.lines} />;
+        if (region.kind === "settled") return <Settled key={at} lines={region.lines.map(spelledOut)} />;
         index += 1;
         const place = index;
         return (
@@ -153,7 +153,7 @@ function Place({ region, number: place, children }: PlaceProps) {
           <div key={title} class={`side ${title.toLowerCase()}`}>
             <h3>{title}</h3>
             <pre tabIndex={0} aria-label={`${title}, place ${place}`}>
-              {lines.length === 0 ? <span class="faint">nothing</span> : lines.join("\n")}
+              {lines.length === 0 ? <span class="faint">nothing</span> : spelledOut(lines.join("\n"))}
             </pre>
           </div>
         ))}

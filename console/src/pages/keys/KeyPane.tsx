@@ -5,7 +5,7 @@ import type { Change } from "../../api/watch";
 import { useAction, useLoad, useSession } from "../../app/hooks";
 import { may } from "../../app/session";
 import { useShortcuts } from "../../app/shortcuts";
-import { arrayFromBytes, readable, type Bytes } from "../../model/bytes";
+import { arrayFromBytes, readable, textFromBytes, type Bytes } from "../../model/bytes";
 import { oneKey } from "../../model/ranges";
 import { number, size } from "../../model/words";
 import { Confirm } from "../../parts/Dialog";
@@ -79,7 +79,7 @@ function Head({ place, name }: { place: Place; name: Bytes }) {
         <h2 id="key-name">
           <KeyName name={name} />
         </h2>
-        <Copy text={readable(name)} what="the key's name" />
+        <Copy text={textFromBytes(name) ?? readable(name)} what="the key's name" />
       </header>
       <nav class="tabs" aria-label="Parts of the key">
         {views.map(([view, title]) => (

@@ -13,7 +13,9 @@ import { DeletePrefix } from "./DeletePrefix";
 import { ExportDialog } from "./ExportDialog";
 import { ImportDialog } from "./ImportDialog";
 import { NewKey } from "./NewKey";
+import { SearchDialog } from "./SearchDialog";
 import { ShareDialog } from "./ShareDialog";
+import { SizeDialog } from "./SizeDialog";
 import { linkFrom, move, type Place } from "./place";
 
 interface ToolbarProps {
@@ -25,7 +27,7 @@ interface ToolbarProps {
   revision: number;
 }
 
-type Open = "new" | "delete" | "export" | "import" | "share" | "revisions";
+type Open = "new" | "delete" | "export" | "import" | "share" | "revisions" | "search" | "size";
 
 export function Toolbar({ place, typed, onType, onChanged, revision }: ToolbarProps) {
   const session = useSession();
@@ -60,6 +62,8 @@ export function Toolbar({ place, typed, onType, onChanged, revision }: ToolbarPr
       {open === "delete" && <DeletePrefix place={place} onDone={onChanged} onClose={close} />}
       {open === "export" && <ExportDialog place={place} onClose={close} />}
       {open === "import" && <ImportDialog onDone={onChanged} onClose={close} />}
+      {open === "search" && <SearchDialog place={place} onClose={close} />}
+      {open === "size" && <SizeDialog place={place} onClose={close} />}
       {open === "share" && <ShareDialog place={place} onClose={close} />}
       {open === "revisions" && (
         <ChooseRevisions
@@ -82,6 +86,12 @@ function More({ canWrite, onOpen }: MoreProps) {
   const session = useSession();
   return (
     <Menu label="More">
+      <button type="button" onClick={() => onOpen("search")}>
+        Search in keys and values…
+      </button>
+      <button type="button" onClick={() => onOpen("size")}>
+        Size by prefix…
+      </button>
       <button type="button" onClick={() => onOpen("revisions")}>
         Go back in time, compare revisions…
       </button>

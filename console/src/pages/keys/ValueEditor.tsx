@@ -88,7 +88,10 @@ function EditorBar({ isJson: wantsJson, text, onIndent, children }: EditorBarPro
       <span class="faint">{wantsJson && !isValid && "This is not valid JSON."}</span>
       <span class="grow" />
       {isValid && (
-        <button type="button" onClick={() => onIndent(indentJson(text))}>
+        <button
+          type="button"
+          onClick={() => onIndent(indentJson(text).replaceAll("\n", text.includes("\r\n") ? "\r\n" : "\n"))}
+        >
           Indent
         </button>
       )}

@@ -15,7 +15,7 @@ interface SignInPageProps {
 export function SignInPage({ cluster, refusal }: SignInPageProps) {
   const [id, setId] = useState("");
   const [secret, setSecret] = useState("");
-  const [isKept, setKept] = useState(false);
+  const [isKept, setKept] = useState(true);
   const action = useAction();
   const submit = (event: Event) => {
     event.preventDefault();
@@ -51,7 +51,7 @@ export function SignInPage({ cluster, refusal }: SignInPageProps) {
           autoComplete="current-password"
           hint="It stays in this browser, which signs every request with it."
         />
-        <Check label="Stay signed in until this tab is closed" isChecked={isKept} onChange={setKept} />
+        <Check label="Stay signed in when this tab is reloaded" isChecked={isKept} onChange={setKept} />
         <ErrorNotice error={action.error ?? refusal} />
         <button class="primary" disabled={action.isBusy}>
           {action.isBusy ? "Signing in…" : "Sign in"}
