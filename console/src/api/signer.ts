@@ -94,20 +94,21 @@ export class Signer {
   /** Returns the headers to send. `host` is signed, and set by the browser. */
   async sign(request: Unsigned, at: Date): Promise<Record<string, string>> {
     const query = encodeQuery(request.query);
+    // Through a forwarded port the browser's `host` is not the node's.
+    const isForwarded = this.#authority !== (globalThis.location?.host ?? this.#authority);
+    const forwarded = isForwarded ? { "x-chainfire-host": this.#authority } : {};
     const signed = await this.#signer.sign(
       {
         method: request.method,
         protocol: "http:",
         hostname: this.#authority,
         path: query === "" ? request.path : `${request.path}?${query}`,
-        headers: { ...request.headers, host: this.#authority },
+        headers: { ...request.headers, ...forwarded, host: this.#authority },
         body: request.body ?? "",
       },
       { signingDate: at },
     );
     const { host: _, ...headers } = signed.headers;
-    // Through a forwarded port the browser's `host` is not the node's.
-    const isForwarded = this.#authority !== globalThis.location?.host;
-    return isForwarded ? { ...headers, "x-chainfire-host": this.#authority } : headers;
+    return headers;
   }
 }
