@@ -50,6 +50,7 @@ service_table!(StoreRequest => StoreResponse {
     Writes(requests)                "write"         Changes,
     Actors()                        "actors"        Reads,
     Health()                        "health"        Reads,
+    Console()                       "console"       Reads,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -97,4 +98,6 @@ pub trait Store {
     async fn actors() -> Result<Vec<ActorHealth>, RequestError>;
     /// Returns what each member reports of its backups, certificates and cluster key.
     async fn health() -> Result<Vec<MemberHealth>, RequestError>;
+    /// Returns the asked node's HTTP address, `SCHEME://HOST:PORT`; none when it serves no console.
+    async fn console() -> Result<Option<String>, RequestError>;
 }
