@@ -40,6 +40,11 @@ async fn each_format_is_imported_as_the_same_pairs_however_it_was_saved() {
         }
     }
     assert_eq!(run(&cluster, &["export", "-"], "").stdout.split(|it| *it == b'\n').count(), 3);
+    let saved = cluster.directory().join("saved");
+    fs::write(&saved, run(&cluster, &["snapshot", "save", "-"], "").stdout).expect("written");
+    assert!(
+        run(&cluster, &["snapshot", "status", saved.to_str().expect("text")], "").status.success()
+    );
     let cut =
         run(&cluster, &["import"], "[\n{\"key\":\"c\",\"value\":\"\"},\n{\"key\":\"d\",\"val");
     assert!(!cut.status.success() && said(&cut).contains("line 3: EOF"), "{cut:?}");
