@@ -4,7 +4,13 @@ import contextlib
 import signal
 
 from harness import workload
-from harness.checks import NotApplicableError, expect, expect_equal, in_parallel, wait_for
+from harness.checks import (
+    NotApplicableError,
+    expect,
+    expect_equal,
+    in_parallel,
+    wait_for,
+)
 from harness.process import Server
 from harness.scenario import Scenario
 from harness.store import Store
