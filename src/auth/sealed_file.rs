@@ -32,8 +32,8 @@ pub enum OpenSealedError {
     Format,
     /// Another key, or a damaged file.
     #[error(
-        "the file does not open: it was sealed by another cluster or under keys that were rotated since, or it \
-         is damaged; give the cluster-key.toml of its time"
+        "the file does not open: it is truncated or damaged, or it was sealed by another cluster or with a \
+         key that this cluster key file no longer has"
     )]
     DoesNotOpen,
     /// It could not be read, or its content not be written.

@@ -66,8 +66,10 @@ pub(super) async fn run(
     if response.deleted > 0 {
         let before = response.revision - 1;
         // The delete succeeded, whether or not this is read.
-        let _ =
-            writeln!(io::stderr(), "to undo this, use 'chainfire rollback' with --rev {before}");
+        let _ = writeln!(
+            io::stderr(),
+            "to undo this, run 'chainfire rollback' on the same keys with --rev {before}"
+        );
     }
     Ok(())
 }

@@ -320,7 +320,9 @@ fn next_step(error: &Error) -> &'static str {
         }
         Failure::PermissionDenied { .. } => "; ask for the permission or use another user",
         Failure::Operation(error) => match error {
-            OperationError::FutureRevision { .. } => "; omit --rev to read the current revision",
+            OperationError::FutureRevision { .. } => {
+                "; 'chainfire status' shows the current revision"
+            }
             OperationError::Compacted { .. } => "; read at that revision or a later one",
             OperationError::KeyNotFound => "; put it with a value first",
             OperationError::LeaseNotFound { .. } => {

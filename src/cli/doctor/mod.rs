@@ -17,9 +17,11 @@ use self::finding::{Finding, Level};
 use super::failure::CommandError;
 use super::global::Global;
 use super::terminal::Terminal;
+use crate::client::Request as _;
 use crate::clock;
 use crate::types::NodeStatus;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use crate::types::import::{IN_PROGRESS, Mark, Step};
 
 /// `doctor`.
 #[derive(Clone, Debug, Args)]
@@ -36,7 +38,10 @@ pub(super) async fn run(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let mut findings = match ask(global).await {
-        Ok(asked) => examine(&asked),
+        Ok(asked) => {
+            let import = unfinished_import(global, &asked).await;
+            examine(&asked).into_iter().chain(import).collect()
+        }
         Err(error) => {
             let advice = match error.is_rejection() {
                 true => "check --credentials and the --tls-* options",
@@ -87,6 +92,17 @@ async fn ask(global: &Global) -> Result<Asked, CommandError> {
         );
     }
     Ok(Asked { members, each, actors, health, keys, now: before, took })
+}
+
+/// Only an administrator learns of one.
+async fn unfinished_import(global: &Global, asked: &Asked) -> Option<Finding> {
+    let mut statuses = asked.each.iter().filter_map(|(_, status)| status.as_ref().ok());
+    statuses.find(|it| it.written_format > COMMAND_FORMAT_FIRST && it.leader_id.is_some())?;
+    let client = global.client_for_one().ok()?.connect().await.ok()?;
+    let status = Step::Status.to_put().send(&client, global.timeout).await.ok()?;
+    Mark::decode(&status.prev_kv?.value)?
+        .is_importing
+        .then(|| Finding::failed("import", "the cluster serves no applications", IN_PROGRESS))
 }
 
 fn show(

@@ -38,8 +38,9 @@ enum FlagError {
     #[error("--{flag} is not supported: {instead}")]
     Refused { flag: String, instead: &'static str },
     #[error(
-        "{directory} holds etcd's data, which was left untouched. Start this node with \
-         --data-dir {directory}-chainfire, then import the data with `{command}`"
+        "{directory} holds etcd's data, which was left untouched. Stop etcd's clients, because \
+         they would find an empty store. Start this node with --data-dir {directory}-chainfire, then \
+         import the data, once for the cluster, with `{command}`"
     )]
     EtcdData { directory: String, command: String },
     #[error(

@@ -23,6 +23,8 @@ use crate::rpc::peer::{Incarnations, PeerConnections};
 use crate::rpc::server::{self, PeerAcceptor, PeerService, RpcProtocol, StoreAcceptor};
 use crate::rpc::transport::{self, Guard};
 use crate::service::{AuditLog, Backend, FrontEnd, FrontEndCalls, PeerCalls, RequestLog};
+use crate::types::RequestError;
+use crate::types::import::IN_PROGRESS;
 
 /// A node that takes part in its cluster.
 pub(super) struct Running {
@@ -237,7 +239,13 @@ impl Running {
         let (handles, raft) = (self.actors.handles.clone(), self.actors.handles.raft.clone());
         Readiness::new(&self.prepared.config.http, move |deadline| {
             let handles = handles.clone();
-            async move { handles.check_ready(deadline).await }
+            async move {
+                handles.check_ready(deadline).await?;
+                if handles.raft.access().is_importing() {
+                    return Err(RequestError::Unavailable { reason: IN_PROGRESS.to_owned() });
+                }
+                Ok(())
+            }
         })
         .with_condition(move || crate::service::Condition::of(&raft))
     }

@@ -100,6 +100,10 @@ async fn an_interrupted_import_serves_nobody_until_it_is_abandoned() {
     to.nodes[0].restart();
     let endpoints = to.endpoints();
     assert!(refused(&["--endpoints", &endpoints, "put", "k", "v"]).contains("import --abandon"));
+    let doctor = chainfire(&["--endpoints", &endpoints, "doctor"]);
+    assert!(!doctor.status.success(), "{doctor:?}");
+    assert!(String::from_utf8_lossy(&doctor.stdout).contains("serves no applications"));
+    assert!(crate::http::get(to.nodes[0].http, "/readyz").starts_with("HTTP/1.1 503"));
     let request = RangeRequest { key: "k000".into(), ..RangeRequest::default() };
     let etcd = Etcd::connect(&to.nodes[0]).await;
     let read = etcd.call::<_, RangeResponse>("/etcdserverpb.KV/Range", request).await;
@@ -117,7 +121,8 @@ async fn a_store_in_use_keeps_its_keys_and_is_told_what_is_lost() {
     let to = Cluster::of_one();
     let client = to.client();
     client.put("mine", "1").await.expect("the cluster serves");
-    let told = ["not exact: this store is in use", "imported 303 keys", "\"mine\", were kept"];
+    let told =
+        ["not exact: this store has keys of its own", "imported 303 keys", "\"mine\", were kept"];
     expect(import(&to, SNAPSHOT, &[]), 0, &told);
     assert_eq!(revisions(&client, "mine").await, [2, 2, 1]);
     expect(import(&to, SNAPSHOT, &["--prune"]), 0, &["\"mine\", were deleted"]);

@@ -61,7 +61,10 @@ impl Store {
         }
         let first = job.client.range(KeyRange::all()).limit(1).keys_only().skip_count().await?;
         if !first.kvs.is_empty() {
-            return inexact("this store is in use", false);
+            return inexact(
+                "this store has keys of its own; an exact import needs an empty one",
+                false,
+            );
         }
         let mark = Mark { next: Revision::new(status.revision, CLOSED), ..Mark::default() };
         Ok(Ok(Self { mark, is_imported: false }))
