@@ -111,6 +111,9 @@ impl Stage {
         let stands_for = self.stands_for.iter();
         let command = stands_for
             .fold(shown.command.clone(), |command, (written, real)| command.replace(written, real));
+        let named = command.split(' ').skip_while(|word| *word != "--endpoints").nth(1);
+        let mut endpoints = named.into_iter().flat_map(|list| list.split(','));
+        assert!(endpoints.all(|it| it.starts_with("127.")), "not on loopback: {command}");
         if command.starts_with("chainfire serve") {
             return self.serve(&command);
         }
@@ -234,7 +237,7 @@ fn a_cluster_is_installed_and_secured_as_the_guide_says() {
     assert_eq!(stage.play("install.md", true), 1);
     let mut stage = Stage::new(String::new());
     stage.credentials = stage.directory.path().join("keys/root-credentials.toml");
-    assert_eq!(stage.play("secure.md", false), 12);
+    assert_eq!(stage.play("secure.md", false), 13);
 }
 
 #[test]
