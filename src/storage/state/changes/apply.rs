@@ -31,6 +31,7 @@ use crate::failpoint::{crash_point, decides_otherwise};
 use crate::machine::{self, Change, StateView as _, StoredResponse};
 use crate::runtime::in_place;
 use crate::storage::StorageError;
+use crate::storage::layout::members::MemberRecord;
 use crate::storage::migrate::commands::OldCommand;
 use crate::storage::page_faults::pages_waited_for;
 use crate::storage::state::memory::change_hash::ChangeHasher;
@@ -399,10 +400,7 @@ fn take_changes(core: &StateCore, head: &mut Head, changes: Vec<Change>) -> usiz
             }
             Change::SetMember { node_id, address, client_addr } => {
                 let (address, client_addr) = (address.clone(), client_addr.clone());
-                head.members.insert(
-                    *node_id,
-                    crate::storage::layout::members::MemberRecord { address, client_addr },
-                );
+                head.members.insert(*node_id, MemberRecord { address, client_addr });
                 core.peer_addrs.send_replace(head.peer_addrs());
             }
             Change::SetAccess { revision, edits } => {
