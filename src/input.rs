@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use bytesize::ByteSize;
-
 /// Parses `500ms`, `2.5s`, `1m30s` or `7d`, in either letter case.
 ///
 /// # Errors
@@ -18,10 +16,11 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 ///
 /// # Errors
 /// What is expected instead.
+#[cfg(feature = "server")]
 pub fn size(text: &str) -> Result<u64, String> {
     match text.trim().parse() {
         // The parser saturates.
-        Ok(ByteSize(bytes)) if bytes < u64::MAX => Ok(bytes),
+        Ok(bytesize::ByteSize(bytes)) if bytes < u64::MAX => Ok(bytes),
         _ => Err("expected a size, such as 4096, 512KiB or 8GiB".to_owned()),
     }
 }
@@ -38,7 +37,7 @@ pub fn without_scheme<'a>(text: &'a str, scheme: &str) -> Option<&'a str> {
     start.eq_ignore_ascii_case(scheme).then(|| rest.strip_suffix('/').unwrap_or(rest))
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "server"))]
 mod tests {
     use super::*;
 
