@@ -77,6 +77,7 @@ async fn ask(mut stream: TlsStream<TcpStream>, request: &str) -> String {
     let mut response = String::new();
     // A connection that was closed gives no status.
     let _ = stream.write_all(request.as_bytes()).await;
+    let _ = stream.flush().await;
     let _ = soon(stream.read_to_string(&mut response)).await;
     response.lines().next().unwrap_or_default().to_owned()
 }

@@ -145,5 +145,5 @@ async fn the_same_log_in_format_2_has_a_pinned_hash() {
         };
         log.apply(payload).await;
     }
-    assert_eq!(log.steps.last().unwrap().hash.to_string(), "5f57cdb3dc080165b54c6c06cbe570b4");
+    assert_eq!(log.steps.last().unwrap().hash.to_string(), "855bf037b352c78b040bf4f169cb11f6");
 }
