@@ -45,8 +45,9 @@ use crate::runtime::Tasks;
 use acceptor::Acceptor;
 use stop::StopSender;
 
-/// Connections that may wait to be accepted. The system has a limit of its own (`somaxconn`).
-const BACKLOG: i32 = 16_384;
+/// Connections that may wait to be accepted during a burst, up to the system's `somaxconn`. Other
+/// listeners keep the default of 128, which slows a flood of connections down before it costs CPU time.
+const BURST_BACKLOG: i32 = 16_384;
 
 /// Why there is no listener.
 #[derive(Debug, thiserror::Error)]
@@ -84,10 +85,7 @@ impl Listener {
     /// [`ListenError`]: the port is in use, or this machine does not have the address.
     pub async fn bind(address: &str) -> Result<Self, ListenError> {
         let bound = TcpListener::bind(address).await;
-        let bound = bound.and_then(|socket| {
-            SockRef::from(&socket).listen(BACKLOG)?;
-            Ok((socket.local_addr()?, socket))
-        });
+        let bound = bound.and_then(|socket| Ok((socket.local_addr()?, socket)));
         match bound {
             Ok((local_addr, socket)) => {
                 Ok(Self { socket, local_addr, tls: None, owner: (Tasks::default(), "listener") })
@@ -129,6 +127,11 @@ impl Listener {
     /// Serves every connection with `protocol`, on the current tokio runtime.
     pub fn serve(self, protocol: impl Protocol, limits: ConnectionLimits) -> ListenerHandle {
         let Self { socket, local_addr, tls, owner: (tasks, name) } = self;
+        if limits.expects_bursts
+            && let Err(error) = SockRef::from(&socket).listen(BURST_BACKLOG)
+        {
+            tracing::warn!(%error, "cannot enlarge the listen queue; bursts will connect slowly");
+        }
         let (stop, stopped) = stop::channel();
         let acceptor = Acceptor::new(protocol, limits, tls, stopped);
         ListenerHandle { local_addr, stop, accepting: tasks.run_job(name, acceptor.run(socket)) }
