@@ -13,6 +13,7 @@ pub const REQUEST_BYTES_MAX: usize = 1_536 * 1_024;
 
 /// The highest value to which a node can raise [`REQUEST_BYTES_MAX`] for etcd's clients.
 /// *Replicated.*
+#[doc(hidden)]
 pub const REQUEST_BYTES_CEILING: usize = 10 * 1_024 * 1_024;
 
 /// Room for the envelope of a request (ids, principal, times) beyond [`REQUEST_BYTES_MAX`].
@@ -39,6 +40,7 @@ pub const TXN_OPERATIONS_MAX: usize = 128;
 
 /// The highest value to which a node can raise [`TXN_OPERATIONS_MAX`] for etcd's clients.
 /// *Replicated.*
+#[doc(hidden)]
 pub const TXN_OPERATIONS_CEILING: usize = 16_384;
 
 /// Deepest nesting of transactions; the outermost is depth 1.
@@ -133,6 +135,7 @@ pub const KEYS_VISITED_MAX: u64 = 65_536;
 
 /// How many times [`KEYS_VISITED_MAX`] a command of format 2 may visit. Deleted keys do not count in
 /// the current revision. *Replicated.*
+#[doc(hidden)]
 pub const KEYS_VISITED_FACTOR: u64 = 32;
 
 /// A value that must be read counts as one visit against [`KEYS_VISITED_MAX`] for each this many
