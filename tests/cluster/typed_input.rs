@@ -1,6 +1,7 @@
 //! Input as people type it, and as editors and other programs save it.
 
 use std::fs;
+use std::io::Write as _;
 use std::process::Output;
 
 use crate::harness::{Cluster, chainfire_with_input, command, dump};
@@ -69,6 +70,19 @@ async fn a_transaction_with_a_fourth_list_is_refused_and_one_from_an_editor_is_a
     assert_eq!(dump(&cluster.client()).await.expect("read"), []);
     let saved = "\u{feff}version(\"a\") = \"0\"\r\n\r\nput a 1\r\n\r\n\r\n\r\n";
     assert_eq!(run(&cluster, &["txn"], saved).stdout, b"SUCCESS\n\nOK\n");
+}
+
+#[test]
+fn a_transaction_is_applied_while_its_pipe_stays_open() {
+    let cluster = Cluster::of_one();
+    for (lists, code) in [("\nput a 1\n\n\n", 0), ("\nput a 1\n\n\nput b 2\n", 2)] {
+        let (input, mut pipe) = std::io::pipe().expect("a pipe");
+        pipe.write_all(lists.as_bytes()).expect("written");
+        let mut txn = command(&["--endpoints", &cluster.endpoints(), "txn"]);
+        let txn = Process::start(txn.stdin(input), &cluster.directory().join("txn.log"));
+        assert_eq!(txn.wait_exit().code(), Some(code), "{lists:?}");
+    }
+    assert_eq!(run(&cluster, &["get", "a"], "").stdout, b"a\n1\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 
 pub(super) mod syntax;
 
-use std::io::{BufRead, IsTerminal, Read, Write, stderr, stdin};
+use std::io::{BufRead, BufReader, IsTerminal, Read, Stdin, Write, stderr, stdin};
 
 use clap::Args;
 
@@ -45,7 +45,9 @@ pub(super) async fn run(
     arguments: TxnArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let mut lines = Lines { input: stdin().lock(), line: 0, interactive: arguments.interactive };
+    // Larger than the buffer inside `Stdin`, which therefore stays empty.
+    let input = BufReader::with_capacity(64 * 1_024, stdin());
+    let mut lines = Lines { input, line: 0, interactive: arguments.interactive };
     let request = TxnRequest {
         compares: lines.list(COMPARES, syntax::compare)?,
         success: lines.list(SUCCESS, syntax::request)?,
@@ -91,16 +93,6 @@ impl<R: BufRead> Lines<R> {
         Ok(list)
     }
 
-    /// Refuses input after the third list. A terminal has no end to wait for.
-    fn expect_end(mut self) -> Result<(), CommandError> {
-        while !self.interactive && !stdin().is_terminal() && !self.input.fill_buf()?.is_empty() {
-            if self.next()?.is_some() {
-                return Err(self.malformed("a transaction has three lists; remove an empty line"));
-            }
-        }
-        Ok(())
-    }
-
     /// The next line; none when it is empty or there is none.
     fn next(&mut self) -> Result<Option<String>, CommandError> {
         let mut line = Vec::new();
@@ -118,6 +110,37 @@ impl<R: BufRead> Lines<R> {
     fn malformed(&self, reason: &str) -> CommandError {
         CommandError::Usage(format!("line {}: {reason}", self.line))
     }
+}
+
+impl Lines<BufReader<Stdin>> {
+    /// Refuses input after the third list. A terminal has no end to wait for, and a program may keep
+    /// its pipe open until it has the response.
+    fn expect_end(mut self) -> Result<(), CommandError> {
+        if self.interactive || stdin().is_terminal() {
+            return Ok(());
+        }
+        while (!self.input.buffer().is_empty() || becomes_readable()?)
+            && !self.input.fill_buf()?.is_empty()
+        {
+            if self.next()?.is_some() {
+                return Err(self.malformed("a transaction has three lists; remove an empty line"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether standard input has data, or ends, within half a second.
+fn becomes_readable() -> std::io::Result<bool> {
+    #[cfg(unix)]
+    {
+        use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+        let (input, wait) = (stdin(), Timespec { tv_sec: 0, tv_nsec: 500_000_000 });
+        Ok(poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&wait))? > 0)
+    }
+    #[cfg(not(unix))]
+    Ok(false)
 }
 
 fn print(terminal: &mut Terminal, response: &TxnResponse) -> std::io::Result<()> {
