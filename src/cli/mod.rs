@@ -52,6 +52,8 @@ mod scan;
 mod search;
 #[cfg(feature = "server")]
 mod serve;
+#[cfg(feature = "server")]
+mod shell;
 mod signals;
 #[cfg(feature = "server")]
 mod snapshot;

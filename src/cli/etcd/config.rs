@@ -9,6 +9,7 @@ use super::FlagError;
 use super::sources::Given;
 use super::urls::{Url, listeners, urls};
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
+use crate::cli::shell::quoted;
 use crate::config::{
     DEFAULT_NAME, ETCD_PORT, EtcdMode, InitialCluster, NodeConfig, OptionalListener, TlsSection,
 };
@@ -276,12 +277,6 @@ fn refuse_etcd_data(config: &NodeConfig, is_alone: bool) -> Result<(), FlagError
     let words: Vec<_> = words.iter().map(|word| quoted(word)).collect();
     let command = format!("chainfire {}", words.join(" "));
     Err(FlagError::EtcdData { directory, command })
-}
-
-/// Quotes a word for a shell, if it needs that.
-fn quoted(word: &str) -> String {
-    let is_plain = word.chars().all(|it| it.is_ascii_alphanumeric() || "/._-=:,".contains(it));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// Returns the files of one side's TLS, which an https URL in `flag` needs.

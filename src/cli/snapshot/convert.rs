@@ -8,12 +8,12 @@ use clap::Args;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
-use super::file::quoted;
 use super::input::KeyArgument;
 use crate::auth::SecretKey;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::output::{Output, open_collected};
+use crate::cli::shell::quoted;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::etcd::database::{
     AccessOptions, AccessReport, Authentication, Database, DatabaseError, Omitted, Report,

@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::file::{quoted, verify};
+use super::file::verify;
 use crate::auth::sealed_file::{OpenSealedError, is_sealed};
 use crate::auth::{ClusterKey, stored_secrets};
 use crate::cli::failure::CommandError;
+use crate::cli::shell::quoted;
 use crate::cli::terminal::Terminal;
 use crate::storage::contents::access_tables;
 use crate::storage::{SnapshotError, SnapshotFile, StorageError};

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::Serialize;
 
-use super::file::quoted;
 use super::input::{self, KeyArgument};
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
+use crate::cli::shell::quoted;
 use crate::cli::terminal::Terminal;
 use crate::config::{DEFAULT_NAME, InitialCluster};
 use crate::node::{REVISION_STEP, Restored, detach_copy, new_cluster_from, new_member_from};
