@@ -21,19 +21,19 @@ use std::io::{self, Write};
 
 use crate::storage::snapshot::BOLT_MAGIC;
 
-const VERSION: u32 = 2;
+pub(crate) const VERSION: u32 = 2;
 const PAGE_BYTES: usize = 4_096;
-const PAGE_HEAD_BYTES: usize = 16;
-const ELEMENT_BYTES: usize = 16;
+pub(crate) const PAGE_HEAD_BYTES: usize = 16;
+pub(crate) const ELEMENT_BYTES: usize = 16;
 /// A node is written when it has this many bytes. With several pages to a node, little is padding.
 const NODE_BYTES: usize = 4 * PAGE_BYTES;
 const CHILDREN_MIN: usize = 2;
 
-const BRANCH: u16 = 0x01;
-const LEAF: u16 = 0x02;
+pub(crate) const BRANCH: u16 = 0x01;
+pub(crate) const LEAF: u16 = 0x02;
 const META: u16 = 0x04;
 const FREELIST: u16 = 0x10;
-const IS_BUCKET: u32 = 0x01;
+pub(crate) const IS_BUCKET: u32 = 0x01;
 const FREELIST_PAGE: u64 = 2;
 
 /// What the meta pages say.
@@ -187,7 +187,8 @@ fn meta(Layout { root, pages }: Layout, transaction: u64) -> Vec<u8> {
     meta
 }
 
-fn fnv_1a(bytes: &[u8]) -> u64 {
+/// The checksum of a meta page.
+pub(crate) fn fnv_1a(bytes: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
 }

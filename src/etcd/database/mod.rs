@@ -16,7 +16,7 @@
 //! 0046](../../../docs/adr/0046-snapshots-in-etcds-format.md)).
 
 mod access;
-mod bolt;
+pub(crate) mod bolt;
 #[cfg(test)]
 mod tests;
 

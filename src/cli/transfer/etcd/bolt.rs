@@ -19,13 +19,11 @@ use std::io::{self, Read, Seek, SeekFrom};
 
 use thiserror::Error;
 
-const MAGIC: u32 = 0xED0C_DAED;
-const VERSION: u32 = 2;
-const BRANCH: u16 = 0x01;
-const LEAF: u16 = 0x02;
-const IS_BUCKET: u32 = 0x01;
-const PAGE_HEAD_BYTES: usize = 16;
-const ELEMENT_BYTES: usize = 16;
+use crate::etcd::database::bolt::{
+    BRANCH, ELEMENT_BYTES, IS_BUCKET, LEAF, PAGE_HEAD_BYTES, VERSION, fnv_1a,
+};
+use crate::storage::snapshot::BOLT_MAGIC;
+
 const BUCKET_HEAD_BYTES: usize = 16;
 /// What of a meta page its checksum covers.
 const META_BYTES: usize = 56;
@@ -189,16 +187,11 @@ impl<F: Read + Seek> Bolt<F> {
 
 /// Returns page size, root page and transaction of a meta page that is valid.
 fn meta(meta: &[u8]) -> Option<(u64, u64, u64)> {
-    let is_ours = u32_at(meta, 0).ok()? == MAGIC && u32_at(meta, 4).ok()? == VERSION;
-    let is_whole = u64_at(meta, META_BYTES).ok()? == fnv1a(&meta[..META_BYTES]);
+    let is_ours = u32_at(meta, 0).ok()? == BOLT_MAGIC && u32_at(meta, 4).ok()? == VERSION;
+    let is_whole = u64_at(meta, META_BYTES).ok()? == fnv_1a(&meta[..META_BYTES]);
     let page_bytes = u64::from(u32_at(meta, 8).ok()?);
     let is_valid = is_ours && is_whole && PAGE_SIZES.contains(&page_bytes);
     is_valid.then_some((page_bytes, u64_at(meta, 16).ok()?, u64_at(meta, 48).ok()?))
-}
-
-fn fnv1a(bytes: &[u8]) -> u64 {
-    let begin = 0xcbf2_9ce4_8422_2325;
-    bytes.iter().fold(begin, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
 }
 
 fn leaves(page: &[u8]) -> Result<Elements<'_>, BoltError> {
