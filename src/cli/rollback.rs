@@ -18,7 +18,7 @@ use super::terminal::{Progress, Terminal, confirm};
 use crate::client::{Client, Condition, Error, Pages, Step, Txn};
 use crate::json::Base64;
 use crate::types::limits::TXN_OPERATIONS_MAX;
-use crate::types::{KeyRange, KeyValue, PutRequest, TxnOperation};
+use crate::types::{KeyRange, KeyValue};
 
 /// The most bytes of keys and values in one transaction, unless it has a single key.
 const BATCH_BYTES_MAX: usize = 512 * 1_024;
@@ -237,7 +237,7 @@ async fn write(client: &Client, batch: &[Change]) -> Result<(), CommandError> {
         let (key, value, lease) = (pair.key.clone(), pair.value.clone(), pair.lease);
         match action {
             Action::Delete => Step::delete(key),
-            _ => TxnOperation::Put(PutRequest { key, value, lease, ..PutRequest::default() }),
+            _ => Step::put_leased(key, value, lease),
         }
     };
     let txn = Txn::new().when(batch.iter().map(unchanged)).then(batch.iter().map(operation));
