@@ -306,12 +306,24 @@ mod tests {
         assert_eq!(contents.leases, [(4_660, 3_600)].into());
         assert!(contents.keys.contains_key(&pair::key_digest(b"changed")));
         assert!(!contents.keys.contains_key(&pair::key_digest(b"deleted")));
+        let (mut last, mut pairs) = (Selection::default(), Vec::new());
+        contents.keys.values().for_each(|it| last.set(it.number, true));
+        let take = |pair: KeyChange| {
+            pairs.push((pair.key, pair.value.len(), pair.lease));
+            true
+        };
+        visit_selected(Cursor::new(SNAPSHOT), &last, take).unwrap();
+        // 300 keys, so that there are branches, and a value longer than a page.
+        assert_eq!(pairs.len(), 303);
+        for (key, bytes, lease) in [("changed", 3, 0), ("large", 20_000, 0), ("leased", 5, 4_660)] {
+            assert!(pairs.contains(&(key.into(), bytes, lease)), "{key}");
+        }
     }
 
     #[test]
     fn a_damaged_snapshot_is_read_to_an_end() {
         let mut refused = 0;
-        for at in (0..SNAPSHOT.len()).step_by(61) {
+        for at in (0..SNAPSHOT.len()).step_by(7) {
             let mut bytes = SNAPSHOT.to_vec();
             bytes[at] ^= 0x41;
             refused += usize::from(Contents::read(Cursor::new(&bytes)).is_err());
