@@ -188,6 +188,18 @@ fn a_pod_with_a_new_volume_replaces_the_member_that_it_was() {
 }
 
 #[test]
+fn a_pod_with_the_name_and_address_of_a_running_member_does_not_replace_it() {
+    let mut set = StatefulSet::bootstrap();
+    set.expect_members();
+    let members = set.run(&["member", "list"]).expect("listed");
+    set.arguments.iter_mut().for_each(|it| *it = it.replace("$(POD)", "chainfire-0"));
+    assert_eq!(set.launch(3).wait_exit().code(), Some(1));
+    let log = fs::read_to_string(set.root.path().join("3.log")).expect("read");
+    assert!(log.contains("the cluster refused the join"), "{log}");
+    assert_eq!(set.run(&["member", "list"]), Ok(members));
+}
+
+#[test]
 fn initial_members_without_data_do_not_bootstrap_beside_a_member_that_has_it() {
     let mut set = StatefulSet::bootstrap();
     set.start(&[3]);

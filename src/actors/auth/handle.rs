@@ -252,6 +252,8 @@ mod tests {
         let membership_status = ClusterRequest::MembershipStatus { node_id: 1 };
         let (range, membership_status) = (Action::Range, Action::Cluster(&membership_status));
         let node = Principal::joining_node();
+        let [remove, force] =
+            [false, true].map(|force| ClusterRequest::Remove { node: "1".to_owned(), force });
         let (denied, gone) = (Err("not_permitted"), Err("key_not_in_force"));
         for (principal, key, action, decided) in [
             (&named(ROOT), Some("R"), range(&outside), Ok(3)),
@@ -265,6 +267,9 @@ mod tests {
             (&named("ann"), Some("unknown"), Action::Status, gone),
             (&named("bob"), None, range(&inside), denied),
             (&node, Some("@node"), membership_status, Ok(3)),
+            (&node, Some("@node"), Action::Cluster(&remove), Ok(3)),
+            (&node, Some("@node"), Action::Cluster(&force), denied),
+            (&node, Some("@node"), Action::Cluster(&ClusterRequest::FinishUpgrade), denied),
             (&node, Some("@node"), range(&inside), denied),
             (&node, Some("@node"), Action::Snapshot, denied),
             (&Principal::anyone(), None, Action::Snapshot, Ok(3)),

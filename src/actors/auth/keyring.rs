@@ -5,7 +5,8 @@
 //! actor publishes, so a key that is deactivated stops at the next frame or request.
 //!
 //! Beside the users' keys it knows one more, [`NODE_KEY_ID`]: that of machines which hold the
-//! cluster key and are no members yet. They may ask to join or to recover root's access.
+//! cluster key and are no members yet. They may join, read the status and the members, remove a
+//! member without force, and recover root's access.
 //!
 //! # What must stay true
 //! - Secrets leave this file only as derived keys.

@@ -166,7 +166,7 @@ impl Principal {
     }
 
     /// The principal of a machine that holds the cluster's key file and is no member yet. It may
-    /// ask to join and to recover root's access, and nothing else.
+    /// join, read the status and the members, remove a member without force, and recover root's access.
     pub fn joining_node() -> Self {
         Self(JOINING_NODE.to_owned())
     }
