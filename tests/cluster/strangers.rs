@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::harness::{Cluster, PATIENCE, eventually, root_credentials};
+use crate::harness::{Cluster, PATIENCE, eventually, free_address, root_credentials};
 
 /// What a node may grow by under attack.
 const GROWTH_KIB_MAX: u64 = 128 * 1_024;
@@ -105,7 +105,9 @@ async fn livez(address: SocketAddr) -> Option<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strangers_at_every_door_keep_nobody_out_and_hide_no_change() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::new(3);
+    cluster.nodes.iter_mut().for_each(|node| node.etcd = Some(free_address()));
+    cluster.start_all();
     let client = cluster.client();
     client.put("warm", "up").await.expect("put");
     let pids: Vec<u32> = cluster.nodes.iter().map(|node| node.pid()).collect();
@@ -114,7 +116,8 @@ async fn strangers_at_every_door_keep_nobody_out_and_hide_no_change() {
     let mut attack = Attack::new();
     for node in &cluster.nodes {
         let (clients, peers, http) = (node.client, node.peer, node.http);
-        for address in [clients, peers, http] {
+        let etcd = node.etcd.expect("it was set");
+        for address in [clients, peers, http, etcd] {
             attack.add(2, move || open(address));
         }
         attack.add(20, move || begin(http, b"GET /livez HTTP/1.1\r\nHost:"));
@@ -123,6 +126,7 @@ async fn strangers_at_every_door_keep_nobody_out_and_hide_no_change() {
         });
         attack.add(20, move || begin(clients, b"\x93CHFIRE\n\x00\x02\x00\xff"));
         attack.add(20, move || begin(peers, b"\x93CHFIRE\n\x00\x02\x00\xff"));
+        attack.add(20, move || begin(etcd, b"PRI * HTTP/2.0\r\n"));
         attack.add(1, move || lie(clients.to_string()));
     }
     attack.has_begun().await;
