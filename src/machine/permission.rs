@@ -5,8 +5,8 @@
 //! revision of those tables. When that is still the current revision, the check is skipped.
 //!
 //! Commands that the cluster proposes itself, and commands from a node without authentication,
-//! pass, unless `etcdctl auth enable` has come in between. A command does not name the key that signed it, so it passes when its user has any
-//! active key.
+//! pass, unless `etcdctl auth enable` has come in between. A command does not name the key that
+//! signed it, so it passes when its user has any active key.
 
 use crate::access::{Action, Grants};
 use crate::types::{Command, OperationError, Principal};

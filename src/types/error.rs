@@ -224,7 +224,7 @@ pub enum OperationError {
         /// The lease.
         lease: i64,
     },
-    /// A lease has a positive number.
+    /// The lease ID is reserved, or negative while an upgrade is unfinished.
     #[error("invalid lease ID {lease}; use another number, or 0 to have one assigned")]
     InvalidLeaseId {
         /// What was given.

@@ -13,7 +13,8 @@
 //! # What must stay true
 //! - A new connection always gets a place. Strangers can only close strangers' connections, and
 //!   those of the address that has most of them first.
-//! - No holder has more places than it leaves free, or eight times as many with bursts. So there is always room for another one.
+//! - No holder has more places than it leaves free, or eight times as many with bursts. So there is
+//!   always room for another one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
