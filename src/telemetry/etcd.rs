@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use metrics::Counter;
+use metrics::{Counter, Histogram, Label};
+use tokio::time::Instant;
 
 use super::NodeMetrics;
 use super::catalogue::{Kind, Metric, peers, raft, requests, storage};
@@ -13,7 +14,7 @@ use super::registry::static_labels;
 const NAMES: &[(&str, &Metric, &str)] = &[
     ("etcd_server_has_leader", &raft::HAS_LEADER, ""),
     ("etcd_server_is_leader", &raft::IS_LEADER, ""),
-    ("etcd_server_leader_changes_seen_total", &raft::LEADER_CHANGES, ""),
+    ("etcd_server_leader_changes_seen_total", &raft::LEADERS_SEEN, ""),
     ("etcd_server_proposals_committed_total", &raft::PROPOSALS_COMMITTED, ""),
     ("etcd_server_proposals_applied_total", &raft::PROPOSALS_APPLIED, ""),
     ("etcd_server_proposals_pending", &raft::PROPOSALS_PENDING, ""),
@@ -30,6 +31,7 @@ const NAMES: &[(&str, &Metric, &str)] = &[
     ("etcd_network_client_grpc_received_bytes_total", &requests::ETCD_RECEIVED_BYTES, ""),
     ("grpc_server_started_total", &requests::GRPC_STARTED, ""),
     ("grpc_server_handled_total", &requests::GRPC_HANDLED, ""),
+    ("grpc_server_handling_seconds", &requests::GRPC_SECONDS, ""),
 ];
 const STATE: &str = "{environment=\"state\"}";
 
@@ -74,11 +76,15 @@ fn failed_writes(scrape: &str) -> u64 {
 /// The counters of gRPC calls: by method those that began, and by method and code those that ended.
 pub(super) type GrpcCounters = Family<(&'static str, Option<&'static str>), Counter>;
 
+/// The durations of unary gRPC calls, by method.
+pub(super) type GrpcDurations = Family<&'static str, Histogram>;
+
 /// A gRPC call that is under way. Dropping it counts it as handled.
 pub struct GrpcCall {
     metrics: NodeMetrics,
     method: &'static str,
     is_unary: bool,
+    began: Instant,
     /// How it ended; `Canceled` until it is set.
     pub code: &'static str,
 }
@@ -106,26 +112,29 @@ impl NodeMetrics {
 
     /// Counts a gRPC call of `PACKAGE.SERVICE/METHOD` as started.
     pub fn grpc_call(&self, method: &'static str, is_unary: bool) -> GrpcCall {
-        let call = GrpcCall { metrics: self.clone(), method, is_unary, code: "Canceled" };
+        let began = Instant::now();
+        let call = GrpcCall { metrics: self.clone(), method, is_unary, began, code: "Canceled" };
         call.count(&requests::GRPC_STARTED, None);
         call
     }
 }
 
 impl GrpcCall {
-    fn count(&self, metric: &Metric, code: Option<&'static str>) {
-        let register = || {
-            let (service, method) = self.method.split_once('/').unwrap_or_default();
-            let kind = match method {
-                _ if self.is_unary => "unary",
-                "Snapshot" | "Observe" | "RangeStream" => "server_stream",
-                _ => "bidi_stream",
-            };
-            let mut labels = code.map_or_else(Vec::new, |it| static_labels([("grpc_code", it)]));
-            let names = [("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];
-            labels.extend(static_labels(names));
-            self.metrics.registry().counter(metric, labels)
+    fn labels(&self, code: Option<&'static str>) -> Vec<Label> {
+        let (service, method) = self.method.split_once('/').unwrap_or_default();
+        let kind = match method {
+            _ if self.is_unary => "unary",
+            "Snapshot" | "Observe" | "RangeStream" => "server_stream",
+            _ => "bidi_stream",
         };
+        let mut labels = code.map_or_else(Vec::new, |it| static_labels([("grpc_code", it)]));
+        let names = [("grpc_method", method), ("grpc_service", service), ("grpc_type", kind)];
+        labels.extend(static_labels(names));
+        labels
+    }
+
+    fn count(&self, metric: &Metric, code: Option<&'static str>) {
+        let register = || self.metrics.registry().counter(metric, self.labels(code));
         self.metrics.inner.grpc.get(&(self.method, code), register).increment(1);
     }
 }
@@ -133,5 +142,11 @@ impl GrpcCall {
 impl Drop for GrpcCall {
     fn drop(&mut self) {
         self.count(&requests::GRPC_HANDLED, Some(self.code));
+        if self.is_unary {
+            let registry = self.metrics.registry();
+            let register = || registry.histogram(&requests::GRPC_SECONDS, self.labels(None));
+            let durations = self.metrics.inner.grpc_durations.get(&self.method, register);
+            durations.record(self.began.elapsed());
+        }
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::catalogue::{Metric, node, peers, requests};
 use super::dropped_lines::dropped_log_lines;
-use super::etcd::{GrpcCounters, renamed};
+use super::etcd::{GrpcCounters, GrpcDurations, renamed};
 use super::peers::PeerMetrics;
 use super::raft::RaftMetrics;
 use super::rates::Rates;
@@ -44,6 +44,7 @@ pub(super) struct Inner {
     pub(super) requests: RequestMetrics,
     pub(super) rates: Rates,
     pub(super) grpc: GrpcCounters,
+    pub(super) grpc_durations: GrpcDurations,
 }
 
 /// Sets its figures when it is asked.
@@ -68,6 +69,7 @@ impl NodeMetrics {
             requests: RequestMetrics::new(&registry),
             rates: Rates::new(),
             grpc: GrpcCounters::new(),
+            grpc_durations: GrpcDurations::new(),
             registry,
         };
         let metrics = Self { inner: Arc::new(inner) };

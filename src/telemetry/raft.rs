@@ -13,6 +13,7 @@ pub(super) struct RaftMetrics {
     has_leader: Gauge,
     is_leader: Gauge,
     leader_changes: Counter,
+    leaders_seen: Counter,
     term: Gauge,
     committed: Counter,
     applied: Counter,
@@ -23,6 +24,8 @@ pub(super) struct RaftMetrics {
     purged_index: Gauge,
     /// The last leader this node knew.
     last_leader: Mutex<Option<NodeId>>,
+    /// The leader that it knew at the last reading, and the term.
+    leadership: Mutex<Option<(NodeId, u64)>>,
 }
 
 /// What consensus says of itself. Indexes are 0 when there is nothing yet.
@@ -63,6 +66,10 @@ impl NodeMetrics {
                 raft.leader_changes.increment(1);
             }
         }
+        let now = gauges.leader_id.map(|leader| (leader, gauges.term));
+        if std::mem::replace(&mut *raft.leadership.lock(), now) != now && now.is_some() {
+            raft.leaders_seen.increment(1);
+        }
     }
 
     /// Sets how many writes proposed by this node are not yet answered, and how many have ended
@@ -81,6 +88,7 @@ impl RaftMetrics {
             has_leader: gauge(&c::HAS_LEADER),
             is_leader: gauge(&c::IS_LEADER),
             leader_changes: counter(&c::LEADER_CHANGES),
+            leaders_seen: counter(&c::LEADERS_SEEN),
             term: gauge(&c::TERM),
             committed: counter(&c::PROPOSALS_COMMITTED),
             applied: counter(&c::PROPOSALS_APPLIED),
@@ -90,6 +98,7 @@ impl RaftMetrics {
             last_log_index: gauge(&c::LAST_LOG_INDEX),
             purged_index: gauge(&c::PURGED_LOG_INDEX),
             last_leader: Mutex::default(),
+            leadership: Mutex::default(),
         }
     }
 }

@@ -124,6 +124,16 @@ fn a_leader_counts_as_changed_only_when_it_is_another() {
 }
 
 #[test]
+fn the_same_leader_counts_as_seen_again_after_a_gap_or_an_election() {
+    let metrics = NodeMetrics::new();
+    let readings = [(None, 1, 0), (Some(1), 1, 1), (Some(1), 1, 1), (None, 1, 1), (Some(1), 1, 2)];
+    for (leader_id, term, seen) in readings.into_iter().chain([(Some(1), 2, 3), (Some(2), 3, 4)]) {
+        metrics.raft_changed(&RaftGauges { leader_id, term, ..Default::default() });
+        assert_eq!(sample(&metrics.render(), "chainfire_raft_leaders_seen_total"), f64::from(seen));
+    }
+}
+
+#[test]
 fn what_is_committed_and_not_applied_is_the_apply_lag() {
     let metrics = NodeMetrics::new();
     let gauges = RaftGauges { committed_index: 10, applied_index: 7, ..Default::default() };

@@ -21,6 +21,13 @@ pub const LEADER_CHANGES: Metric = counter(
     "How often the node saw a leader that was not the one before.",
 );
 
+/// Seen by this node since it started.
+pub const LEADERS_SEEN: Metric = counter(
+    "chainfire_raft_leaders_seen_total",
+    "How often the node found a leader, including the previous one after an election or a time \
+     without a leader.",
+);
+
 /// Raft's term.
 pub const TERM: Metric =
     gauge("chainfire_raft_term", Unit::Count, "The current term; it grows with every election.");
@@ -73,6 +80,7 @@ pub(super) const ALL: &[Metric] = &[
     HAS_LEADER,
     IS_LEADER,
     LEADER_CHANGES,
+    LEADERS_SEEN,
     TERM,
     PROPOSALS_COMMITTED,
     PROPOSALS_APPLIED,

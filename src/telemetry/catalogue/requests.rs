@@ -110,6 +110,10 @@ pub const GRPC_STARTED: Metric =
 pub const GRPC_HANDLED: Metric =
     counter("chainfire_grpc_handled_total", "gRPC calls that have ended.");
 
+/// Labels: `grpc_method`, `grpc_service`, `grpc_type`.
+pub const GRPC_SECONDS: Metric =
+    histogram("chainfire_grpc_seconds", Unit::Seconds, NETWORK_SECONDS, "One unary gRPC call.");
+
 /// Label: `limit`.
 pub const ETCD_LIMIT_REFUSALS: Metric = counter(
     "chainfire_etcd_limit_refusals_total",
@@ -143,6 +147,7 @@ pub(super) const ALL: &[Metric] = &[
     SIGNATURES,
     GRPC_STARTED,
     GRPC_HANDLED,
+    GRPC_SECONDS,
     ETCD_LIMIT_REFUSALS,
     ETCD_RECEIVED_BYTES,
     ETCD_SENT_BYTES,

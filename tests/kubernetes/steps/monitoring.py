@@ -49,11 +49,11 @@ def metrics(scenario: Scenario) -> str:
 
 def histograms(scenario: Scenario) -> str:
     """Each latency histogram has samples, in seconds."""
-    # One alert also reads grpc_server_handling_seconds, which etcd does not export by default.
     names = (
         "etcd_disk_backend_commit_duration",
         "etcd_disk_wal_fsync_duration",
         "etcd_network_peer_round_trip_time",
+        "grpc_server_handling",
     )
     for name in names:
         median = f"histogram_quantile(0.5, sum by (le) ({name}_seconds_bucket))"
