@@ -56,8 +56,9 @@ pub(super) enum LeaseCommand {
 
 /// Reads a lease's name.
 pub(super) fn lease_id(text: &str) -> Result<LeaseId, String> {
-    match LeaseId::from_str_radix(text, 16) {
-        Ok(lease) if lease > 0 => Ok(lease),
+    // A negative ID, which etcd's clients may choose, is printed as its two's complement.
+    match u64::from_str_radix(text, 16) {
+        Ok(lease @ 1..) => Ok(lease.cast_signed()),
         _ => Err("expected a hexadecimal lease ID, as printed by 'lease grant'".to_owned()),
     }
 }

@@ -133,6 +133,11 @@ async fn the_largest_value_and_the_longest_key_reach_every_member_and_outlive_a_
     cluster.start_all();
     let pair = cluster.client().get(key).await.expect("read").expect("a pair");
     assert_eq!((pair.value.len(), pair.lease), (bytes, -7));
+    let lease = |arguments: &[&str]| {
+        crate::backup::done(&[&["--endpoints", &cluster.endpoints(), "lease"], arguments].concat())
+    };
+    assert!(lease(&["list"]).contains("fffffffffffffff9"));
+    lease(&["revoke", "fffffffffffffff9"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
