@@ -51,6 +51,8 @@ mod rollback;
 mod scan;
 mod search;
 #[cfg(feature = "server")]
+mod seekable;
+#[cfg(feature = "server")]
 mod serve;
 #[cfg(feature = "server")]
 mod shell;

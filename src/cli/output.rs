@@ -9,8 +9,11 @@ use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io;
 use std::os::fd::AsFd as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use tempfile::{Builder, TempDir};
 
 use super::failure::CommandError;
 
@@ -26,6 +29,8 @@ pub(super) struct Output {
     /// Where links lead to.
     path: PathBuf,
     place: Place,
+    /// Where the contents of a stream are collected: other commands and users have no access.
+    private: OnceLock<io::Result<TempDir>>,
 }
 
 #[derive(Debug)]
@@ -45,14 +50,14 @@ impl Output {
     pub(super) fn new(path: &Path, force: bool) -> Result<Self, CommandError> {
         let failed = |source| CommandError::File { path: path.to_owned(), source };
         if path == STANDARD_OUTPUT {
-            return Ok(Self { path: path.to_owned(), place: Place::Stream });
+            return Ok(Self::at(path, Place::Stream));
         }
         if path.file_name().is_none() {
             return Err(CommandError::Usage("the output path has no file name".to_owned()));
         }
         match fs::symlink_metadata(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Self { path: path.to_owned(), place: Place::Free });
+                return Ok(Self::at(path, Place::Free));
             }
             seen => seen.map_err(failed)?,
         };
@@ -61,7 +66,7 @@ impl Output {
             return Err(failed(io::ErrorKind::IsADirectory.into()));
         } else if !found.is_file() {
             // As it was given: `/dev/stdout` may lead to a pipe, which has no path of its own.
-            return Ok(Self { path: path.to_owned(), place: Place::Stream });
+            return Ok(Self::at(path, Place::Stream));
         }
         let path = fs::canonicalize(path).map_err(failed)?;
         let place = if force {
@@ -69,7 +74,11 @@ impl Output {
         } else {
             return Err(CommandError::Exists { path });
         };
-        Ok(Self { path, place })
+        Ok(Self::at(&path, place))
+    }
+
+    fn at(path: &Path, place: Place) -> Self {
+        Self { path: path.to_owned(), place, private: OnceLock::new() }
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -90,7 +99,7 @@ impl Output {
     }
 
     /// Returns where the file is collected until it is complete: beside it, with `suffix`. What goes
-    /// to a stream is collected among the temporary files.
+    /// to a stream is collected in a temporary directory.
     pub(super) fn collected(&self, suffix: &str) -> PathBuf {
         let mut name = self.path.file_name().map(OsString::from).unwrap_or_default();
         name.push(suffix);
@@ -100,7 +109,12 @@ impl Output {
     /// The directory in which it is collected.
     pub(super) fn directory(&self) -> PathBuf {
         match self.path.parent() {
-            _ if matches!(self.place, Place::Stream) => std::env::temp_dir(),
+            _ if matches!(self.place, Place::Stream) => {
+                let create = || Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
+                // If it cannot be created, neither can a file, and that error is reported.
+                let private = self.private.get_or_init(create).as_ref();
+                private.map_or_else(|_| std::env::temp_dir(), |it| it.path().to_owned())
+            }
             Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
             _ => PathBuf::from("."),
         }

@@ -46,9 +46,35 @@ async fn each_format_is_imported_as_the_same_pairs_however_it_was_saved() {
     assert!(
         run(&cluster, &["snapshot", "status", saved.to_str().expect("text")], "").status.success()
     );
+    let (bytes, restored) =
+        (fs::read(&saved).expect("saved"), cluster.directory().join("restored"));
+    let restore = ["snapshot", "restore", "-", "--data-dir", restored.to_str().expect("text")];
+    for arguments in [&["snapshot", "status", "-"][..], &restore] {
+        let cut = chainfire_with_input(arguments, &bytes[..bytes.len() - 1]);
+        assert!(!cut.status.success() && !restored.exists(), "{cut:?}");
+        let whole = chainfire_with_input(arguments, &bytes);
+        assert!(whole.status.success(), "{whole:?}");
+    }
     let cut =
         run(&cluster, &["import"], "[\n{\"key\":\"c\",\"value\":\"\"},\n{\"key\":\"d\",\"val");
     assert!(!cut.status.success() && said(&cut).contains("line 3: EOF"), "{cut:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn incomplete_output_of_etcdctl_is_refused_and_erases_no_value() {
+    let cluster = Cluster::of_one();
+    cluster.client().put("a", "1").await.expect("put");
+    for keys in [1, 20_000] {
+        let keys_only = format!("{{\"kvs\":[{}]}}", vec!["{\"key\":\"YQ==\"}"; keys].join(","));
+        let refused = run(&cluster, &["import"], &keys_only);
+        assert!(!refused.status.success() && said(&refused).contains("--keys-only"), "{refused:?}");
+    }
+    let limited = r#"{"kvs":[{"key":"Yg=="},{"key":"Yw==","value":"Mg=="}],"more":true,"count":3}"#;
+    let refused = run(&cluster, &["import"], limited);
+    assert!(!refused.status.success() && said(&refused).contains("--limit"), "{refused:?}");
+    let pairs = dump(&cluster.client()).await.expect("read");
+    assert_eq!(pairs.iter().map(|it| &it.value[..]).collect::<Vec<_>>(), [&b"1"[..], b"", b"2"]);
+    assert!(said(&run(&cluster, &["import"], "")).contains("the input has no keys"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

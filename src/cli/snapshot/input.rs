@@ -10,6 +10,7 @@ use super::file::verify;
 use crate::auth::sealed_file::{OpenSealedError, is_sealed};
 use crate::auth::{ClusterKey, stored_secrets};
 use crate::cli::failure::CommandError;
+use crate::cli::seekable::open_seekable;
 use crate::cli::shell::quoted;
 use crate::cli::terminal::Terminal;
 use crate::storage::contents::access_tables;
@@ -41,7 +42,7 @@ pub(super) fn open(
         let source = SnapshotError::Io { action: "open", source };
         StorageError::Snapshot { path: path.to_owned(), source }
     };
-    let mut file = File::open(path).map_err(failed)?;
+    let mut file = open_seekable(path, scratch).map_err(failed)?;
     if path.join("member/snap/db").exists() {
         return Err(of_etcd(path, "is a data directory of etcd"));
     }

@@ -33,7 +33,7 @@ pub(super) enum SnapshotCommand {
     /// Convert a snapshot file or sealed backup to etcd's format, which Chainfire restores too
     #[cfg(feature = "etcd")]
     Convert {
-        /// The snapshot file or sealed backup
+        /// The snapshot file or sealed backup; - for standard input
         snapshot: PathBuf,
         /// The output file, created once it is complete
         file: PathBuf,
@@ -45,7 +45,7 @@ pub(super) enum SnapshotCommand {
     },
     /// Verify a snapshot file and show its metadata
     Status {
-        /// The snapshot file or sealed backup
+        /// The snapshot file or sealed backup; - for standard input
         file: PathBuf,
         #[command(flatten)]
         key: KeyArgument,
@@ -78,7 +78,8 @@ pub(super) enum SnapshotCommand {
 /// `snapshot save`.
 #[derive(Debug, Args)]
 pub(super) struct SaveArguments {
-    /// The output file, created once it is complete. An interrupted save resumes
+    /// The output file, created once it is complete; - for standard output. An interrupted save to
+    /// a file resumes
     file: PathBuf,
     /// Read the state and the whole log from this stopped node's data directory, to recover
     /// from permanent quorum loss. Needs as much disk space as the node uses; the directory is

@@ -33,7 +33,7 @@ pub(in crate::cli) struct DetachArguments {
 /// `snapshot restore`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct RestoreArguments {
-    /// The snapshot file or sealed backup
+    /// The snapshot file or sealed backup; - for standard input
     file: PathBuf,
     /// The data directory to create; must be absent or empty
     #[arg(long, value_name = "DIR")]
@@ -77,6 +77,10 @@ pub(super) fn restore(
         new_member_from(file, data_dir, name)?
     };
     let next = next_command(&made, data_dir, !*new_cluster, key.cluster_key.as_deref());
+    if let Some(peer) = arguments.initial_cluster.as_ref().and_then(|list| list.peer_addr(name)) {
+        let flags = "add the --config or the flags that set its addresses and TLS";
+        terminal.warn(&format!("the other members must reach this node at {peer}; {flags}"));
+    }
     tell(global, &made, data_dir, &next, terminal)
 }
 

@@ -1,6 +1,7 @@
 //! `snapshot unseal`: makes a snapshot file of a backup that a node has sealed.
 
-use std::fs::{self, File};
+use std::env::temp_dir;
+use std::fs;
 use std::io::BufReader;
 use std::path::Path;
 
@@ -10,6 +11,7 @@ use crate::auth::ClusterKey;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::output::{Output, open_collected};
+use crate::cli::seekable::open_seekable;
 use crate::cli::terminal::Terminal;
 use crate::storage::SnapshotFile;
 
@@ -33,7 +35,7 @@ pub(super) fn run(
 
 fn unseal(key: &ClusterKey, sealed: &Path, partial: &Path) -> Result<SnapshotFile, CommandError> {
     let failed = |path: &Path, source| CommandError::File { path: path.to_owned(), source };
-    let from = File::open(sealed).map_err(|source| failed(sealed, source))?;
+    let from = open_seekable(sealed, &temp_dir()).map_err(|source| failed(sealed, source))?;
     let to = open_collected(partial).map_err(|source| failed(partial, source))?;
     let opened = key.open_file(BufReader::new(from), &to);
     opened.map_err(|error| CommandError::Snapshot(format!("{}: {error}", sealed.display())))?;

@@ -13,6 +13,12 @@ use serde::{Deserialize, Deserializer};
 use super::line::{ImportedPair, LINE_BYTES_MAX};
 use crate::json::Base64;
 
+/// How many of etcdctl's pairs without a value are held back until one has a value. The output of
+/// `--keys-only` would replace every value by an empty one.
+const HELD_PAIRS_MAX: usize = 16_384;
+const NO_VALUES: &str = "no key has a value, as with --keys-only; to import empty values, pipe the \
+    file through: jq -c '.kvs[]'";
+
 /// Which program wrote a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Document {
@@ -69,7 +75,14 @@ impl Document {
         read.and_then(|()| json.end()).map_err(|error| {
             // It may quote the input.
             let text = error.to_string().replace(char::is_control, " ");
-            (position.line(), text.split(" at line ").next().unwrap_or(&text).to_owned())
+            let what = text.split(" at line ").next().unwrap_or(&text);
+            let is_other_format = self == Self::Consul && what.starts_with("unknown field");
+            let hint = if is_other_format {
+                "; an array is read as 'consul kv export' writes it"
+            } else {
+                ""
+            };
+            (position.line(), format!("{what}{hint}"))
         })
     }
 }
@@ -157,12 +170,26 @@ impl<'de> Visitor<'de> for Response<'_> {
         const FIELDS: &[&str] = &["header", "kvs", "more", "count"];
         while let Some(name) = fields.next_key::<String>()? {
             if name == "kvs" {
-                let (sink, position) = (&mut *self.sink, self.position);
-                fields.next_value_seed(Pairs::<ImportedPair> {
-                    sink,
-                    position,
-                    entry: PhantomData,
-                })?;
+                let (mut held, mut has_value) = (Vec::new(), false);
+                let sink = &mut |line, pair: ImportedPair| {
+                    has_value |= !pair.value.0.is_empty();
+                    held.push((line, pair));
+                    match has_value {
+                        true => held.drain(..).all(|(line, pair)| (self.sink)(line, pair)),
+                        false => held.len() < HELD_PAIRS_MAX,
+                    }
+                };
+                let (position, entry) = (self.position, PhantomData::<ImportedPair>);
+                let read = fields.next_value_seed(Pairs { sink, position, entry });
+                if !has_value && !held.is_empty() && (read.is_ok() || held.len() == HELD_PAIRS_MAX)
+                {
+                    return Err(de::Error::custom(NO_VALUES));
+                }
+                read?;
+            } else if name == "more" {
+                if fields.next_value()? {
+                    return Err(de::Error::custom("keys are missing; run etcdctl without --limit"));
+                }
             } else if FIELDS.contains(&name.as_str()) {
                 fields.next_value::<IgnoredAny>()?;
             } else {

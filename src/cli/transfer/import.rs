@@ -94,6 +94,9 @@ pub(in crate::cli) async fn run(
             terminal.line(format!("{leased} of them had a lease, which was not imported"))?;
         }
     }
+    if written == 0 {
+        terminal.warn("the input has no keys");
+    }
     if flagged > 0 {
         writeln!(io::stderr(), "{flagged} of them had flags in Consul, which were not imported")?;
     }

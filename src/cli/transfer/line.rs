@@ -63,7 +63,7 @@ impl ImportedPair {
 
 /// Reads a line; none when it is blank.
 pub(in crate::cli) fn parse(line: &[u8]) -> Result<Option<ImportedPair>, String> {
-    const EXAMPLE: &str = "write {\"key\": BASE64, \"value\": BASE64}";
+    const EXAMPLE: &str = "write {\"key\": BASE64, \"value\": BASE64} on one line";
     match line.iter().find(|byte| !byte.is_ascii_whitespace()) {
         None => return Ok(None),
         Some(b'{') => {}

@@ -11,6 +11,7 @@ use super::live::Etcd;
 use super::saved::Saved;
 use super::wal;
 use crate::cli::failure::CommandError;
+use crate::cli::seekable::open_seekable;
 use crate::cli::terminal::Progress;
 use crate::sha256::Sha256;
 use crate::storage::snapshot::format::MAGIC;
@@ -28,7 +29,7 @@ pub(super) async fn open(given: &Path) -> Result<Saved, CommandError> {
     if is_directory && !path.try_exists().unwrap_or(true) {
         return Err(refused("is not an etcd data directory: it has no member/snap/db"));
     }
-    let file = File::open(&path);
+    let file = open_seekable(&path, &std::env::temp_dir());
     let file = file.map_err(|source| CommandError::File { path: path.clone(), source })?;
     // etcd holds an exclusive lock. Ours keeps it from starting while the file is read.
     if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {

@@ -1,0 +1,22 @@
+//! Opens an input file that is read more than once, even if it arrives through a pipe.
+
+use std::fs::File;
+use std::io::{self, Seek as _};
+use std::os::fd::AsFd as _;
+use std::path::Path;
+
+/// Opens `path`, or standard input for `-`. A stream is first copied to a file in `scratch` that has
+/// no name.
+pub(super) fn open_seekable(path: &Path, scratch: &Path) -> io::Result<File> {
+    let mut input = match path == "-" {
+        true => File::from(io::stdin().as_fd().try_clone_to_owned()?),
+        false => File::open(path)?,
+    };
+    if input.stream_position().is_ok_and(|position| position == 0) {
+        return Ok(input);
+    }
+    let mut copy = tempfile::tempfile_in(scratch)?;
+    io::copy(&mut input, &mut copy)?;
+    copy.rewind()?;
+    Ok(copy)
+}
