@@ -141,7 +141,7 @@ async fn a_restricted_user_learns_beforehand_which_keys_it_may_not_write() {
     access.grant_role("ann", "k").await.expect("the cluster serves");
     done(&["--endpoints", &to.endpoints(), "key", "create", "ann", "--out", text(&file)]);
     let ann = ["--credentials", text(&file)];
-    expect(import(&to, SNAPSHOT, &ann), 1, &["key \"large\"", "3 listed items"]);
+    expect(import(&to, SNAPSHOT, &ann), 1, &["key \"large\"", "listed above: 3"]);
     assert_eq!(dump(&client).await.expect("the cluster serves"), []);
     let flags = [&ann[..], &["--prefix", "k"]].concat();
     expect(import(&to, SNAPSHOT, &flags), 0, &["role root", "imported 300 keys"]);

@@ -50,6 +50,11 @@ pub(super) fn plain_pair(
     Err(format!("key {}: {reason}", shown(&pair.key)))
 }
 
+/// Returns the least space that a pair takes in a store: its key is stored twice, and with metadata.
+pub(super) fn stored_bytes(key: &[u8], value: &[u8]) -> u32 {
+    u32::try_from(2 * key.len() + value.len() + 100).unwrap_or(u32::MAX)
+}
+
 /// Lists the leases that do not fit.
 pub(super) fn leases(leases: &BTreeMap<LeaseId, i64>, rules: Rules) -> Vec<String> {
     let refused = leases.iter().filter_map(|(&id, &ttl_seconds)| {

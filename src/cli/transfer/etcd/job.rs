@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytesize::ByteSize;
 use serde::Serialize;
 
 use crate::cli::failure::CommandError;
@@ -99,13 +100,32 @@ impl Job<'_> {
         Ok(())
     }
 
+    /// Checks that every node has space for pairs that take at least `bytes`. Warns if it may not.
+    pub(super) async fn check_space(&mut self, bytes: u64) -> Result<(), CommandError> {
+        let statuses = self.client.cluster().status_of_each().await;
+        // A user who may not read the status learns of a full store from a write.
+        let spaces = statuses.into_iter().filter_map(|(_, status)| Some(status.ok()?.space));
+        let Some(space) = spaces.min_by_key(|space| space.limit_bytes) else { return Ok(()) };
+        let [need, limit, used] = [bytes, space.limit_bytes, space.used_bytes].map(ByteSize);
+        let remedy = "raise storage.quota_bytes, or free space on the disk";
+        if need > limit {
+            let reason = format!("the keys need at least {need}, and the store's limit is {limit}");
+            self.list_unfit([format!("{reason}; {remedy}")])?;
+        } else if used + need + ByteSize(bytes / 2) > limit {
+            self.terminal.warn(&format!(
+                "the keys may not fit: they need at least {need}, and {used} of the store's \
+                 {limit} are in use; {remedy}"
+            ));
+        }
+        Ok(())
+    }
+
     /// Ends the check of what `planned` counts. Returns whether the import goes on.
     pub(super) fn end_check(&mut self, planned: Summary) -> Result<bool, CommandError> {
         self.terminal.flush()?;
         if self.unfit > 0 {
             return Err(CommandError::Etcd(format!(
-                "{} listed items do not fit, and nothing was written; change or delete them in \
-                 etcd, and import again",
+                "the data does not fit (problems listed above: {}), and nothing was written",
                 self.unfit
             )));
         }
@@ -115,7 +135,7 @@ impl Job<'_> {
             let how = if exact { "with their revisions" } else { "with new revisions" };
             self.say(&format!(
                 "would import {imported} keys {how}, {leases} leases, {users} users and {roles} \
-                 roles from revision {etcd_revision}; everything fits, and nothing was written"
+                 roles from revision {etcd_revision}; no limit is exceeded, and nothing was written"
             ))?;
         }
         Ok(!self.is_dry_run)

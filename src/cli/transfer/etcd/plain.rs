@@ -28,14 +28,16 @@ pub(super) async fn import_file(
 ) -> Result<(), CommandError> {
     job.summary.etcd_revision = saved.contents.revision;
     let (grants, leases) = (grants(job).await?, &saved.contents.leases);
-    let (mut pairs, mut records) = (0, saved.records(saved.pairs()));
+    let (mut pairs, mut bytes, mut records) = (0, 0, saved.records(saved.pairs()));
     while let Some(pair) = records.next().await? {
         if job.range.contains(&pair.key) {
             pairs += 1;
+            bytes += u64::from(fit::stored_bytes(&pair.key, &pair.value));
             let fits = fit::plain_pair(&pair, rules, grants.as_ref());
             job.list_unfit(fits.and_then(|()| fit::exact_pair(&pair, leases)).err())?;
         }
     }
+    job.check_space(bytes).await?;
     job.list_unfit(fit::leases(leases, rules))?;
     let accounts = Some(saved.contents.accounts.clone()).filter(|accounts| accounts.is_enabled);
     let counts = Summary { imported: pairs, leases: leases.len() as u64, ..job.summary };
@@ -61,12 +63,15 @@ pub(super) async fn import_live(
     rules: Rules,
 ) -> Result<(), CommandError> {
     let (grants, revision) = (grants(job).await?, etcd.revision().await?);
-    let (mut pairs, mut pages) = (0, Pages::new(&job.range, revision));
+    let (mut pairs, mut bytes, mut pages) = (0, 0, Pages::new(&job.range, revision));
     while let Some(page) = pages.next(etcd).await? {
         pairs += page.pairs.len() as u64;
+        let sizes = page.pairs.iter().map(|pair| fit::stored_bytes(&pair.key, &pair.value));
+        bytes += sizes.map(u64::from).sum::<u64>();
         let fits = |pair| fit::plain_pair(&pair::of_etcd(pair), rules, grants.as_ref()).err();
         job.list_unfit(page.pairs.into_iter().filter_map(fits))?;
     }
+    job.check_space(bytes).await?;
     let accounts = Accounts::ask(etcd).await?;
     if accounts.is_none() {
         job.terminal.warn("users and roles are not imported, which only etcd's root may read");

@@ -83,6 +83,8 @@ pub(super) struct LastRecord {
     pub(super) digest: PairDigest,
     /// The low half of its create revision.
     pub(super) created: u32,
+    /// The least space that it takes in a store.
+    pub(super) bytes: u32,
 }
 
 /// A set of records of the bucket `key`, by their numbers.
@@ -232,7 +234,8 @@ impl Contents {
             } else {
                 let (digest, created) =
                     (pair::pair_digest(&record, true), record.create_revision as u32);
-                self.keys.insert(key, LastRecord { number, digest, created });
+                let bytes = fit::stored_bytes(&record.key, &record.value);
+                self.keys.insert(key, LastRecord { number, digest, created, bytes });
                 self.has_unfit |= !fits;
             }
             number = number.checked_add(1).ok_or(BoltError::Damaged("it has too many records"))?;

@@ -48,6 +48,7 @@ pub(super) async fn import(
             job.list_unfit(fit::exact_pair(&pair, &contents.leases).err())?;
         }
     }
+    job.check_space(contents.keys.values().map(|last| u64::from(last.bytes)).sum()).await?;
     job.list_unfit(fit::leases(&contents.leases, Rules::DEFAULT))?;
     let are_wanted = access::are_wanted(job, &contents.accounts).await?;
     let accounts = are_wanted.then(|| contents.accounts.clone());
