@@ -117,7 +117,7 @@ impl Credentials {
         // The parser's message would quote the line, and so reveal the secret.
         let malformed = |reason| KeyFileError::Malformed { path: path.to_owned(), reason };
         let file: File = toml::from_str(&text).map_err(|error| {
-            let other = "not a credentials file: it needs access_key_id and secret_access_key";
+            let other = "not a credentials file: it needs access_key_id and secret_access_key, each with a value in quotes";
             malformed(private_file::parse_failure(&text, "access_key_id", &error, other))
         })?;
         if file.access_key_id.is_empty() || file.secret_access_key.is_empty() {

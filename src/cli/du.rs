@@ -26,6 +26,9 @@ use crate::json::Base64;
 pub(super) struct DuArguments {
     /// Only keys with this prefix [default: all keys]
     prefix: Option<OsString>,
+    /// The same as PREFIX
+    #[arg(long = "prefix", value_name = "PREFIX", conflicts_with = "prefix")]
+    prefix_flag: Option<OsString>,
     /// Levels of prefixes to list; 0 = only the total
     #[arg(long, short, default_value_t = 1, value_name = "LEVELS")]
     depth: u8,
@@ -78,7 +81,7 @@ pub(super) async fn run(
     if separator.is_empty() {
         return Err(CommandError::Usage("--separator must not be empty".to_owned()));
     }
-    let prefix = arguments.prefix.map(from_argument).unwrap_or_default();
+    let prefix = arguments.prefix.or(arguments.prefix_flag).map(from_argument).unwrap_or_default();
     let client = global.client_for_one()?.connect().await?;
     let mut scan = Scan::open(client, prefix.clone(), arguments.rev, false).await?;
     if !global.json() {

@@ -267,7 +267,7 @@ impl NodeConfig {
         Self::from_toml(&text).map_err(|reason| ConfigError::Malformed {
             path: path.to_owned(),
             line: reason.0,
-            reason: reason.1,
+            reason: reason.1.replace("invalid socket address syntax", "expected IP:PORT"),
         })
     }
 

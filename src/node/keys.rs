@@ -39,6 +39,9 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
     }
     create_directories(&config.data_dir)?;
     check_ours(&config.data_dir)?;
+    if config.data_dir.starts_with("~") {
+        tracing::warn!("data_dir is in a directory named ~; for your home, give the full path");
+    }
     let key = ClusterKey::generate(DEFAULT_CLUSTER_NAME, &mut entropy::source());
     key.create(&path)?;
     create_root_credentials(&key, &config.data_dir)?;

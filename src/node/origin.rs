@@ -8,6 +8,8 @@ use super::joining;
 use crate::config::{ConfigError, NodeConfig};
 use crate::rpc::transport::ConnectOptions;
 use crate::storage::Identity;
+use crate::storage::StorageError;
+use crate::storage::directory::check_ours;
 use crate::storage::directory::is_made;
 
 /// The source of the identity. A node whose data directory exists keeps the identity in it.
@@ -44,6 +46,9 @@ impl Origin {
 fn refuse_to_found_unasked(config: &NodeConfig) -> Result<(), StartError> {
     if config.learner && config.contacts().is_empty() && !is_made(&config.data_dir) {
         return Err(ConfigError::LearnerOfNothing.into());
+    }
+    if let Err(incomplete @ StorageError::Missing { .. }) = check_ours(&config.data_dir) {
+        return Err(incomplete.into());
     }
     let was_given_keys = config.auth.cluster_key.is_some();
     if was_given_keys && config.initial_cluster.is_none() && !is_made(&config.data_dir) {

@@ -128,6 +128,10 @@ impl Given {
             match key.as_str().ok_or("a key is not a string")? {
                 "client-transport-security" => self.read_mapping("", value)?,
                 "peer-transport-security" => self.read_mapping("peer-", value)?,
+                // It may be about security, or name the data directory.
+                key if key.contains('_') && treatment(plain(&key.replace('_', "-"))).is_some() => {
+                    return Err(format!("unknown key {key}; write {}", key.replace('_', "-")));
+                }
                 key => {
                     let value =
                         scalar(value).ok_or_else(|| format!("the value of {key} is a mapping"))?;
@@ -175,9 +179,10 @@ impl Given {
 
     /// Returns a number; none when it is missing or 0, which selects the default.
     pub(super) fn number(&self, name: &str) -> Result<Option<u64>, FlagError> {
-        let number = self.text(name).map(u64::from_str).transpose();
-        let number = number.map_err(|_| FlagError::invalid(name, "expected a whole number"))?;
-        Ok(number.filter(|number| *number > 0))
+        let Some(text) = self.text(name) else { return Ok(None) };
+        let invalid =
+            |_| FlagError::invalid(name, format!("expected a whole number, not {text:?}"));
+        Ok(Some(u64::from_str(text).map_err(invalid)?).filter(|number| *number > 0))
     }
 }
 

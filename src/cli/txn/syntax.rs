@@ -33,12 +33,16 @@ enum RequestLine {
 pub(in crate::cli) fn compare(line: &str) -> Result<Compare, String> {
     let example = "write for example mod(\"key\") > \"0\"";
     let malformed = |what: &str| format!("malformed compare: {what}; {example}");
-    let (field, rest) = line.trim().split_once('(').ok_or_else(|| malformed("no '('"))?;
+    let no_compare = || malformed("no '(' (requests come after an empty line)");
+    let (field, rest) = line.trim().split_once('(').ok_or_else(no_compare)?;
     let (key, rest) = quoted(rest.trim_start()).map_err(|what| malformed(&what))?;
     let rest =
         rest.trim_start().strip_prefix(')').ok_or_else(|| malformed("no ')' after the key"))?;
     let (operator, rest) =
         operator(rest.trim_start()).ok_or_else(|| malformed("no =, !=, < or >"))?;
+    if rest.starts_with('=') {
+        return Err(malformed("the operator must be =, !=, < or >"));
+    }
     let (given, rest) = quoted(rest.trim_start()).map_err(|what| malformed(&what))?;
     if !rest.trim().is_empty() {
         return Err(malformed("unexpected text after the value"));
@@ -256,6 +260,7 @@ mod tests {
     fn malformed_compares_say_what_is_wrong() {
         let table = [
             ("mod", "no '('"),
+            ("mod(\"key\") == \"0\"", "the operator must be"),
             ("mod(key) > \"0\"", "expected a quoted string"),
             ("mod(\"key) > 0", "not closed"),
             ("mod(\"key\" > \"0\"", "no ')'"),

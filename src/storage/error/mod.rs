@@ -62,7 +62,7 @@ pub enum StorageError {
     },
     /// Something is where a new data directory was to be made.
     #[error(
-        "directory {} is not empty ({found}); choose another, or move it aside if an interrupted restore left it",
+        "directory {} is not empty (it has {found}); choose another, or move it aside if an interrupted restore left it",
         path.display()
     )]
     NotEmpty {
@@ -73,7 +73,7 @@ pub enum StorageError {
     },
     /// A file without which the directory cannot be used is gone.
     #[error(
-        "{} is missing; restore the whole data directory, or {REPLACE}",
+        "{} is missing, through damage or an interrupted restore; {REPLACE}",
         path.display()
     )]
     Missing {
