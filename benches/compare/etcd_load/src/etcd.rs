@@ -1,5 +1,6 @@
 //! etcd, as far as a load needs it.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -10,13 +11,15 @@ use prost::Message;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::client::Grpc;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::messages::{
-    LeaseGrantRequest, LeaseGrantResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    StatusRequest, StatusResponse,
+    AuthenticateRequest, AuthenticateResponse, Compare, LeaseGrantRequest, LeaseGrantResponse,
+    PutRequest, PutResponse, RangeRequest, RangeResponse, RequestOp, StatusRequest, StatusResponse,
+    TxnRequest, TxnResponse,
 };
 
 /// How long one request may take, as chainfire's client has it.
@@ -38,6 +41,12 @@ pub struct Etcd {
     connections: Vec<Channel>,
     next: AtomicUsize,
 }
+
+/// The token that every request carries, once there was a login.
+static TOKEN: OnceLock<AsciiMetadataValue> = OnceLock::new();
+
+/// `Compare.CompareTarget.MOD`.
+const TARGET_MOD: i32 = 2;
 
 impl Etcd {
     /// Opens so many connections, dealt out to the endpoints.
@@ -90,14 +99,47 @@ impl Etcd {
         let codec = ProstCodec::<Q, A>::default();
         let path = PathAndQuery::from_static(path);
         let responses =
-            grpc.streaming(Request::new(requests), path, codec).await.map_err(describe)?;
+            grpc.streaming(with_token(requests), path, codec).await.map_err(describe)?;
         Ok((sender, responses.into_inner()))
     }
 
     /// Reads one key: whether it is there.
     pub async fn get(&self, request: RangeRequest) -> Result<bool, String> {
-        let response: RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
-        Ok(!response.kvs.is_empty())
+        Ok(!self.range(request).await?.kvs.is_empty())
+    }
+
+    pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, String> {
+        self.call("/etcdserverpb.KV/Range", request).await
+    }
+
+    /// Updates a key as Kubernetes does: puts if it has this mod revision, or else reads it. Returns
+    /// whether it put, and the key's mod revision.
+    pub async fn swap(&self, key: &Bytes, known: i64, value: Bytes) -> Result<(bool, i64), String> {
+        let put = Some(PutRequest { key: key.clone(), value, lease: 0 });
+        let range = Some(RangeRequest { key: key.clone(), ..RangeRequest::default() });
+        let compare = Compare { target: TARGET_MOD, key: key.clone(), mod_revision: Some(known) };
+        let request = TxnRequest {
+            compare: vec![compare],
+            success: vec![RequestOp { range: None, put }],
+            failure: vec![RequestOp { range, put: None }],
+        };
+        let response: TxnResponse = self.call("/etcdserverpb.KV/Txn", request).await?;
+        if response.succeeded {
+            return Ok((true, response.header.map_or(0, |header| header.revision)));
+        }
+        let mut pairs =
+            response.responses.into_iter().flat_map(|it| it.range).flat_map(|it| it.kvs);
+        Ok((false, pairs.next().map_or(0, |pair| pair.mod_revision)))
+    }
+
+    /// Logs in as `NAME:PASSWORD`, for all connections of the process.
+    pub async fn log_in(&self, user: &str) -> Result<(), String> {
+        let (name, password) = user.split_once(':').ok_or("expected NAME:PASSWORD")?;
+        let request = AuthenticateRequest { name: name.into(), password: password.into() };
+        let response: AuthenticateResponse =
+            self.call("/etcdserverpb.Auth/Authenticate", request).await?;
+        let token = response.token.parse().map_err(|_| "the token is not ASCII")?;
+        TOKEN.set(token).map_err(|_| "logged in twice".to_owned())
     }
 
     async fn status(&self) -> Result<StatusResponse, String> {
@@ -109,10 +151,10 @@ impl Etcd {
         Q: Message + Send + Sync + 'static,
         A: Message + Default + Send + Sync + 'static,
     {
-        let mut grpc = self.next_connection().await?;
+        let mut grpc = self.next_connection().await?.max_decoding_message_size(usize::MAX);
         let codec = ProstCodec::<Q, A>::default();
         let path = PathAndQuery::from_static(path);
-        Ok(grpc.unary(Request::new(request), path, codec).await.map_err(describe)?.into_inner())
+        Ok(grpc.unary(with_token(request), path, codec).await.map_err(describe)?.into_inner())
     }
 
     async fn next_connection(&self) -> Result<Grpc<Channel>, String> {
@@ -121,6 +163,14 @@ impl Etcd {
         grpc.ready().await.map_err(|error| format!("Unavailable: {error}"))?;
         Ok(grpc)
     }
+}
+
+fn with_token<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    if let Some(token) = TOKEN.get() {
+        request.metadata_mut().insert("token", token.clone());
+    }
+    request
 }
 
 /// A status without its metadata, so that equal failures are counted together.

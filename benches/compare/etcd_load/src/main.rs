@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use driver::{EtcdDriver, WORKLOADS};
+use driver::{EtcdDriver, Options, WORKLOADS};
 
 /// Loads etcd the way `chainfire bench` loads chainfire, and answers in the same JSON.
 #[derive(Debug, Parser)]
@@ -23,16 +23,15 @@ struct Arguments {
     #[arg(long, global = true, value_delimiter = ',', value_name = "A,B,C")]
     #[arg(default_value = "127.0.0.1:2379")]
     endpoints: Vec<String>,
-    /// Deal the connections out to all endpoints, instead of opening all to the leader
-    #[arg(long)]
-    spread: bool,
+    #[command(flatten)]
+    options: Options,
 }
 
 fn main() -> ExitCode {
-    let Arguments { task, endpoints, spread } = Arguments::parse();
+    let Arguments { task, endpoints, options } = Arguments::parse();
     task.run(
         WORKLOADS,
         async |at_most| etcd::wait_until_ready(&endpoints, at_most).await,
-        async |plan| EtcdDriver::connect(&endpoints, spread, plan).await,
+        async |plan| EtcdDriver::connect(&endpoints, options, plan).await,
     )
 }

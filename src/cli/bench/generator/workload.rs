@@ -14,11 +14,15 @@ const RANGE_PAIRS: u64 = 100;
 /// One put to so many operations of the mixed load.
 const MIXED_PUT_EVERY: u32 = 5;
 
+/// Far more than a compressor looks back, so that values do not compress against each other.
+const NOISE_BYTES: usize = 8 << 20;
+
 /// Performs operations by the plan.
 pub(super) struct Performer<D: Driver> {
     pub(super) driver: D,
     pub(super) plan: Plan,
-    value: Bytes,
+    /// Random bytes, of which each value is a part.
+    noise: Bytes,
     companions: Companions<D>,
 }
 
@@ -30,16 +34,26 @@ enum Companions<D: Driver> {
 }
 
 impl<D: Driver> Performer<D> {
-    /// Every put stores the same random value, which does not compress.
     pub(super) fn new(driver: D, plan: &Plan) -> Self {
-        let mut value = vec![0_u8; plan.value_bytes];
-        rand::fill(&mut value[..]);
-        Self { driver, plan: plan.clone(), value: value.into(), companions: Companions::None }
+        let mut noise = vec![0_u8; NOISE_BYTES + plan.value_bytes];
+        rand::fill(&mut noise[..]);
+        Self { driver, plan: plan.clone(), noise: noise.into(), companions: Companions::None }
+    }
+
+    fn random_value(&self) -> Bytes {
+        let start = rand::random_range(0..NOISE_BYTES);
+        self.noise.slice(start..start + self.plan.value_bytes)
+    }
+
+    /// The value by which the watches recognize the puts of this run.
+    fn watched_value(&self) -> Bytes {
+        self.noise.slice(..self.plan.value_bytes)
     }
 
     /// Makes what the operations need.
     pub(super) async fn prepare(&mut self) -> Result<(), D::Error> {
-        let Self { driver, plan, value, companions } = self;
+        let value = &self.watched_value();
+        let Self { driver, plan, companions, .. } = self;
         *companions = match plan.workload {
             Workload::Watch => {
                 let observer = Observer::new(value.clone());
@@ -62,11 +76,11 @@ impl<D: Driver> Performer<D> {
 
     /// The `number`th operation.
     pub(super) async fn perform(&self, number: u64) -> Result<(), D::Error> {
-        let Self { driver, plan, value, companions } = self;
+        let Self { driver, plan, companions, .. } = self;
         let keys = &plan.keys;
         match (plan.workload, companions) {
             (_, Companions::Watches(watches)) => {
-                let revision = driver.put(plan.watched_key(number), value.clone()).await?;
+                let revision = driver.put(plan.watched_key(number), self.watched_value()).await?;
                 let came = watches.wait(number, revision).await;
                 if came { Ok(()) } else { Err(D::error(Fault::NoEvent)) }
             }
@@ -75,13 +89,13 @@ impl<D: Driver> Performer<D> {
                 driver.get(keys.random(), plan.serializable).await
             }
             (Workload::Put | Workload::Mixed, _) => {
-                driver.put(keys.random(), value.clone()).await.map(|_| ())
+                driver.put(keys.random(), self.random_value()).await.map(|_| ())
             }
             (Workload::Get, _) => driver.get(keys.random(), plan.serializable).await,
             (Workload::Range, _) => {
                 driver.range(keys.random(), RANGE_PAIRS, plan.serializable).await
             }
-            (Workload::Txn, _) => driver.txn(keys.random(), value.clone()).await,
+            (Workload::Txn, _) => driver.txn(keys.random(), self.random_value()).await,
             (Workload::Load, _) => self.create(number).await,
             (Workload::Watch | Workload::Lease | Workload::Replay, Companions::None) => {
                 Err(D::error(Fault::Unsupported))
@@ -91,6 +105,6 @@ impl<D: Driver> Performer<D> {
 
     /// Stores the key of `number`.
     pub(super) async fn create(&self, number: u64) -> Result<(), D::Error> {
-        self.driver.create(self.plan.keys.key(number), self.value.clone()).await
+        self.driver.create(self.plan.keys.key(number), self.random_value()).await
     }
 }

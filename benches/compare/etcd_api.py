@@ -1,0 +1,125 @@
+"""Both systems through etcd's gRPC API, with the same client and the same requests."""
+
+import argparse
+import contextlib
+import os
+import statistics
+import time
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from measure import measure, run_load, say
+from report import conditions_line, table
+from servers import Chainfire, Cluster, Etcd, Node
+
+Figures = dict[str, Any]
+MIB = 1 << 20
+CONNECTIONS_MAX = 15
+
+# name: (clients, the load generator's arguments)
+GRPC_WORKLOADS = {
+    "get": (64, "get"),
+    "page": (4, "range --page 500"),
+    "count": (2, "range --page 0"),
+    "put": (64, "put --value-size 256"),
+    "swap": (64, "txn --value-size 4096"),
+    "put-64k": (8, "put --value-size 65536 --key-space 1000"),
+    "put-1m": (4, "put --value-size 1000000 --key-space 100"),
+}
+
+
+class ChainfireByGrpc(Chainfire):
+    """Its clients log in."""
+
+    def __init__(self, parent: str, node_count: int, tools: dict[str, str]) -> None:
+        super().__init__(parent, node_count, tools)
+        self.load = tools["etcd_load"]
+        key = tomllib.loads(Path(self.credentials).read_text(encoding="utf-8"))
+        self.user = f"{key['access_key_id']}:{key['secret_access_key']}"
+
+    def load_command(self, workload: str, options: list[str]) -> list[str]:
+        endpoints = ",".join(node.etcd for node in self.nodes)
+        return [self.load, workload, "--endpoints", endpoints, "--user", self.user, *options]
+
+
+class EtcdAsByKubeadm(Etcd):
+    """With the tuning flags that kubeadm gives it."""
+
+    def command(self, node: Node) -> list[str]:
+        return [
+            *super().command(node),
+            "--snapshot-count=10000",
+            "--experimental-initial-corrupt-check=true",
+            "--experimental-watch-progress-notify-interval=5s",
+        ]
+
+
+def written_bytes(cluster: Cluster) -> int:
+    """What the servers have sent to the disk so far."""
+    lines = (line for node in cluster.nodes for line in Path(f"/proc/{node.process.pid}/io").read_text().splitlines())
+    return sum(int(line.split()[1]) for line in lines if line.startswith("write_bytes"))
+
+
+@contextlib.contextmanager
+def loaded(system: type[Cluster], arguments: argparse.Namespace, directory: str, tools: dict[str, str]) -> Iterator[Cluster]:
+    with system(directory, arguments.nodes, tools) as cluster:
+        options = ["--total", arguments.key_space, "--value-size", arguments.value_size, "--clients", 256]
+        run_load(cluster, "load", options)
+        yield cluster
+
+
+def measure_one(cluster: Cluster, name: str, arguments: argparse.Namespace) -> Figures:
+    clients, text = GRPC_WORKLOADS[name]
+    workload = text.split()
+    options = ["--spread", "--clients", clients, "--conns", min(clients, CONNECTIONS_MAX)]
+    if "--key-space" not in workload:
+        options += ["--key-space", arguments.key_space]
+    # What the load before this one left to write is not charged to it.
+    time.sleep(1)
+    os.sync()
+    measure(cluster, workload, [*options, "--seconds", arguments.warmup])
+    before = written_bytes(cluster)
+    figures: Figures = measure(cluster, workload, [*options, "--seconds", arguments.seconds])
+    nodes, operations = len(cluster.nodes), figures["ops"]
+    return figures | {
+        "cpu_us": figures["server_cpu_seconds"] * 1e6 / operations,
+        "p99_ms": figures["p99_us"] / 1_000,
+        "written_kib": (written_bytes(cluster) - before) / 1_024 / nodes / operations,
+        "resident_mib": sum(figures["server_memory_bytes"]["resident"]) / MIB / nodes,
+    }
+
+
+def grpc(arguments: argparse.Namespace, directory: str, tools: dict[str, str]) -> dict[str, dict[str, list[Figures]]]:
+    """Return the figures of each round, by workload and system. Each round has new clusters."""
+    results: dict[str, dict[str, list[Figures]]] = {name: {"chainfire": [], "etcd": []} for name in arguments.grpc}
+    for number in range(1, arguments.rounds + 1):
+        for system in (ChainfireByGrpc, EtcdAsByKubeadm):
+            with loaded(system, arguments, directory, tools) as cluster:
+                for name, rounds in results.items():
+                    figures = measure_one(cluster, name, arguments)
+                    rounds[system.system].append(figures)
+                    say(f"round {number}: {name}: {system.system} {figures['ops_per_second']:.0f}/s")
+    return results
+
+
+def grpc_report(conditions: dict[str, object], results: dict[str, dict[str, list[Figures]]]) -> str:
+    columns = {
+        "ops/s": ("ops_per_second", ".0f"),
+        "p99 ms": ("p99_ms", ".1f"),
+        "server CPU us/op": ("cpu_us", ".0f"),
+        "KiB written a node/op": ("written_kib", ".1f"),
+        "resident MiB a node": ("resident_mib", ".0f"),
+    }
+    rows = []
+    for name, systems in results.items():
+        pairs = zip(*systems.values(), strict=True)
+        ratios = [ours["ops_per_second"] / theirs["ops_per_second"] for ours, theirs in pairs]
+        row = [name, f"{statistics.median(ratios):.2f}x ({min(ratios):.2f} to {max(ratios):.2f})"]
+        for figure, form in columns.values():
+            medians = (statistics.median(one[figure] for one in rounds) for rounds in systems.values())
+            row.append(" / ".join(format(median, form) for median in medians))
+        rows.append(row)
+    head = ["workload (chainfire / etcd)", "ratio of rates", *columns]
+    return f"{conditions_line(conditions)}\n\n{table(head, rows)}"
