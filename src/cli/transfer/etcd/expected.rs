@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -37,8 +37,9 @@ impl Expected {
         is_exact: bool,
     ) -> Result<Self, CommandError> {
         let (file, range) = (Arc::clone(&saved.file), range.clone());
+        let keys = if is_exact { saved.contents.keys.len() } else { 0 };
         let read = blocking(move || {
-            let mut pairs = HashMap::new();
+            let mut pairs = HashMap::with_capacity(keys);
             visit_records(&file, &mut |record| {
                 if record.version == 0 {
                     pairs.remove(&key_digest(&record.key));
@@ -112,7 +113,10 @@ impl<'a> Pages<'a> {
         let at = id.checked_mul(self.page_bytes)?;
         let mut page = read_at(self.file, at, self.page_bytes)?;
         let overflow_bytes = number::<4>(&page, 12)?.checked_mul(self.page_bytes)?;
-        self.file.take(overflow_bytes).read_to_end(&mut page).ok()?;
+        // Page by page, so that a damaged length ends at the end of the file.
+        for offset in (0..overflow_bytes).step_by(page.len()) {
+            page.extend(read_at(self.file, at + self.page_bytes + offset, self.page_bytes)?);
+        }
         Some(page)
     }
 
@@ -132,10 +136,10 @@ impl<'a> Pages<'a> {
     }
 }
 
-fn read_at(mut file: &File, at: u64, bytes: u64) -> Option<Vec<u8>> {
-    file.seek(SeekFrom::Start(at)).ok()?;
+/// Leaves the position of the file to the reader, which may be at work.
+fn read_at(file: &File, at: u64, bytes: u64) -> Option<Vec<u8>> {
     let mut read = vec![0; usize::try_from(bytes).ok().filter(|bytes| *bytes <= 1 << 16)?];
-    file.read_exact(&mut read).ok().map(|()| read)
+    file.read_exact_at(&mut read, at).ok().map(|()| read)
 }
 
 /// Reads a little-endian number of `N` bytes.

@@ -75,13 +75,18 @@ async fn write(
     accounts: Option<Accounts>,
     etcd: Option<&mut Etcd>,
 ) -> Result<u64, CommandError> {
-    load(job, &mut writer, &saved, plan).await?;
+    // The load mostly waits for the cluster, so the file is read for the comparison meanwhile.
+    let (all, is_file) = (KeyRange::all(), etcd.is_none());
+    let expected = async {
+        if is_file { Expected::read(&saved, &all, true).await.map(Some) } else { Ok(None) }
+    };
+    let ((), expected) = tokio::try_join!(load(job, &mut writer, &saved, plan), expected)?;
     drop(mem::take(&mut saved.contents));
     if let Some(accounts) = &accounts {
         access::copy(job, accounts).await?;
     }
     let Some(etcd) = etcd else {
-        let expected = Expected::read(&saved, &job.range, true).await?;
+        let expected = expected.expect("it was read, because the source is a file");
         let pairs = Comparison::new(job, None).with_file(job, expected).await?;
         writer.finish(job).await?;
         return job.say_copied(false).map(|()| pairs);
