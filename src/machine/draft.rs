@@ -18,6 +18,7 @@ use crate::types::{
     SignatureKey, StagedDelete, VersionMeta,
 };
 
+use super::view::count_by_scan;
 use super::{
     Change, Forgotten, KeptSignature, LeaseTotals, Session, SessionTotals, SignatureTotals,
     StateView, VersionVisitor, Visits,
@@ -163,6 +164,13 @@ impl<V: StateView> StateView for Draft<'_, V> {
         match self.newest.get(key) {
             Some(index) => Ok(self.put_of(*index).copied()),
             None => self.base.written(key),
+        }
+    }
+
+    fn count(&self, range: &KeyRange, at: u64, visits: &Visits<'_>) -> Result<u64, Self::Error> {
+        match self.writes.is_empty() {
+            true => self.base.count(range, at, visits),
+            false => count_by_scan(self, range, at, visits),
         }
     }
 

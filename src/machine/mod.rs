@@ -58,6 +58,7 @@ pub use txn::{evaluate_txn, read_txn};
 pub use validate::{validate, validate_range, validate_txn};
 pub use view::{
     Change, Forgotten, KeptResponse, KeptSignature, LeaseTotals, Recorded, Session, SessionLookup,
-    SessionTotals, SignatureTotals, StateView, StoredResponse, VersionVisitor, kept_bytes,
+    SessionTotals, SignatureTotals, StateView, StoredResponse, VersionVisitor, count_by_scan,
+    kept_bytes,
 };
 pub use visits::Visits;

@@ -1,7 +1,7 @@
 //! Reads of a key range at one revision.
 //!
 //! A response in key order is built while the keys are visited. It ends at the request's limit or
-//! at the budget, whichever comes first; after that, keys are only counted. The module `sorted`
+//! at the budget, whichever comes first; the view counts the keys after that. The module `sorted`
 //! handles every other order. Both stay within the memory budget however large the range is.
 
 use std::ops::ControlFlow;
@@ -76,7 +76,11 @@ pub(super) fn evaluate<V: StateView>(
 ) -> Outcome<RangeResponse, V::Error> {
     let at = readable_revision(view, request.revision)?;
     match request.sort {
-        _ if request.count_only => count(view, &request.range, at, &budget.visits),
+        // A request for the count overrides `skip_count`.
+        _ if request.count_only => {
+            let count = count(view, &request.range, at, &budget.visits)?;
+            Ok(RangeResponse { revision: view.revision(), count, ..RangeResponse::default() })
+        }
         None | Some(Sort { target: SortTarget::Key, order: SortOrder::Ascending }) => {
             in_key_order(view, request, at, budget)
         }
@@ -103,19 +107,23 @@ pub(super) fn readable_revision<V: StateView>(
     }
 }
 
-/// Returns only the number of keys. A request for the count overrides `skip_count`.
+/// Returns the number of keys.
 fn count<V: StateView>(
     view: &V,
     range: &KeyRange,
     at: u64,
     visits: &Visits<'_>,
-) -> Outcome<RangeResponse, V::Error> {
-    let mut response = RangeResponse { revision: view.revision(), ..RangeResponse::default() };
-    visit(view, range, at, visits, &mut |_, _| {
-        response.count += 1;
-        ControlFlow::Continue(())
-    })?;
-    Ok(response)
+) -> Outcome<u64, V::Error> {
+    let mut keys = 0;
+    if range.is_empty() || range.is_single() {
+        visit(view, range, at, visits, &mut |_, _| {
+            keys += 1;
+            ControlFlow::Continue(())
+        })?;
+    } else {
+        keys = view.count(range, at, visits).map_err(Failure::State)?;
+    }
+    visits.check().map(|()| keys)
 }
 
 fn in_key_order<V: StateView>(
@@ -126,12 +134,15 @@ fn in_key_order<V: StateView>(
 ) -> Outcome<RangeResponse, V::Error> {
     let response = RangeResponse { revision: view.revision(), ..RangeResponse::default() };
     let Budget { response: budget, visits } = budget;
-    let mut page = Page { view, request, budget, visits, response, failure: None };
+    let mut page = Page { view, request, budget, visits, response, rest: None, failure: None };
     visit(view, &request.range, at, visits, &mut |key, meta| page.visit(key, meta))?;
-    match page.failure {
-        Some(failure) => Err(failure),
-        None => Ok(page.response),
+    if let Some(failure) = page.failure {
+        return Err(failure);
     }
+    if let Some(rest) = &page.rest {
+        page.response.count += count(view, rest, at, visits)?;
+    }
+    Ok(page.response)
 }
 
 /// A response in key order while it is built.
@@ -143,6 +154,8 @@ struct Page<'a, V: StateView> {
     /// The response so far. `more` is set at the first pair that is left out, and no pair is added
     /// after it.
     response: RangeResponse,
+    /// The keys that are still to be counted.
+    rest: Option<KeyRange>,
     failure: Option<Failure<V::Error>>,
 }
 
@@ -157,6 +170,13 @@ impl<V: StateView> Page<'_, V> {
             return ControlFlow::Break(());
         }
         if self.response.more && self.request.skip_count {
+            return ControlFlow::Break(());
+        }
+        // A command is charged for one scan of the whole range.
+        if self.response.more && !self.visits.is_limited() && !self.request.range.is_single() {
+            self.response.count -= 1;
+            let range_end = self.request.range.range_end.clone();
+            self.rest = Some(KeyRange { key: Bytes::copy_from_slice(key), range_end });
             return ControlFlow::Break(());
         }
         ControlFlow::Continue(())

@@ -76,6 +76,12 @@ pub trait StateView {
         visit: &mut VersionVisitor<'_>,
     ) -> Result<(), Self::Error>;
 
+    /// Returns how many keys [`scan`](Self::scan) would visit. A view may override this to visit fewer,
+    /// unless `visits` is limited.
+    fn count(&self, range: &KeyRange, at: u64, visits: &Visits<'_>) -> Result<u64, Self::Error> {
+        count_by_scan(self, range, at, visits)
+    }
+
     /// Returns the value that the change `revision` stored. A version of this view must name that
     /// change.
     fn value(&self, revision: Revision) -> Result<Bytes, Self::Error>;
@@ -158,6 +164,24 @@ pub trait StateView {
 
     /// Returns the users, roles and keys.
     fn access(&self) -> Arc<AccessTables>;
+}
+
+/// Counts keys by visiting each.
+///
+/// # Errors
+/// The view's.
+pub fn count_by_scan<V: StateView + ?Sized>(
+    view: &V,
+    range: &KeyRange,
+    at: u64,
+    visits: &Visits<'_>,
+) -> Result<u64, V::Error> {
+    let mut keys = 0;
+    view.scan(range, at, visits, &mut |_, _| {
+        keys += 1;
+        ControlFlow::Continue(())
+    })?;
+    Ok(keys)
 }
 
 /// What is kept for one client, so that its retries are applied once.

@@ -69,9 +69,14 @@ impl<'a> Visits<'a> {
         Self { counts_deleted: rules.is_first_format(), ..Self::up_to(max) }
     }
 
+    /// Returns whether the visits are charged to a budget.
+    pub fn is_limited(&self) -> bool {
+        self.max != u64::MAX
+    }
+
     /// Returns whether a scan must report every deleted key. If not, it may skip them.
     pub fn counts_deleted(&self, is_current_revision: bool) -> bool {
-        self.max != u64::MAX && (self.counts_deleted || !is_current_revision)
+        self.is_limited() && (self.counts_deleted || !is_current_revision)
     }
 
     /// No limit, until `is_abandoned` returns true. It is called about every thousand keys.
@@ -120,7 +125,7 @@ impl<'a> Visits<'a> {
     }
 
     /// Returns `Break` when the scan must end.
-    pub(super) fn so_far(&self) -> ControlFlow<()> {
+    pub fn so_far(&self) -> ControlFlow<()> {
         match self.ended.get() {
             None => ControlFlow::Continue(()),
             Some(_) => ControlFlow::Break(()),

@@ -11,6 +11,7 @@ mod backfill;
 #[path = "../machine_properties/clients.rs"]
 mod clients;
 mod compaction;
+mod counts;
 #[cfg(debug_assertions)]
 mod crashes;
 mod damage;

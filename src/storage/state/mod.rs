@@ -1,7 +1,7 @@
 //! The state on the disk: a memory table in front of LMDB.
 //!
 //! ```text
-//! apply ──> memory table ──(flusher, every 500 ms or 8 MiB)─> LMDB, one synced transaction
+//! apply ──> memory table ──(flusher, every 5 s or 8 MiB)────> LMDB, one synced transaction
 //!   │           │                                               │
 //!   └ responses └──────────────── View, at one revision ────────┘
 //! ```

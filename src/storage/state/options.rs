@@ -17,7 +17,8 @@ pub struct StateOptions {
     pub log_bytes_max: u64,
     /// The bytes that the audit files in the data directory may take.
     pub audit_bytes_max: u64,
-    /// How long changes gather before they are written, at most.
+    /// How long changes gather before they are written, at most. A flush rewrites every page that it
+    /// touches, so fewer flushes write less.
     pub flush_interval: Duration,
     /// Changes are written sooner when they take this many bytes of memory.
     pub flush_bytes: usize,
@@ -50,7 +51,7 @@ impl Default for StateOptions {
             quota_bytes: 8 << 30,
             log_bytes_max: 2 << 30,
             audit_bytes_max: 0,
-            flush_interval: Duration::from_millis(500),
+            flush_interval: Duration::from_secs(5),
             flush_bytes: 8 << 20,
             unflushed_bytes_max: 32 << 20,
             install_history_bytes: 8 << 20,

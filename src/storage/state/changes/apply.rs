@@ -42,7 +42,7 @@ use crate::storage::state::shared::head::Head;
 use crate::storage::state::shared::state_core::StateCore;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::entry_commands::commands_of;
-use crate::types::{Command, LogId, MembershipConfig, Operation, StateHash};
+use crate::types::{Command, KeyRange, LogId, MembershipConfig, Operation, StateHash};
 
 /// Commands applied before what is applied is announced, about.
 const ANNOUNCED_COMMANDS: usize = 64;
@@ -349,6 +349,9 @@ impl<'a> Applier<'a> {
         self.core.unflushed_bytes.fetch_add(bytes, Ordering::AcqRel);
         drop(head);
 
+        if compact_revision > self.view.compact_revision {
+            self.core.control.hurry();
+        }
         self.core.control.changed(is_full);
         if rearranged {
             let recent_keys = std::mem::take(&mut self.view.recent_keys);
@@ -374,6 +377,7 @@ fn take_changes(core: &StateCore, head: &mut Head, changes: Vec<Change>) -> usiz
     let mut contents = active.write();
     let (mut bytes, mut deletes_changed, mut finished) = (0, false, None);
     for change in changes {
+        update_caches(head, &change);
         match &change {
             Change::SetRevision(revision) => head.position.revision = *revision,
             Change::Compact(revision) => head.position.compact_revision = *revision,
@@ -404,8 +408,6 @@ fn take_changes(core: &StateCore, head: &mut Head, changes: Vec<Change>) -> usiz
                 core.peer_addrs.send_replace(head.peer_addrs());
             }
             Change::SetAccess { revision, edits } => {
-                // Every step of an import ends with this change.
-                head.tables.deleted.leave_open(head.position.revision);
                 head.access = std::sync::Arc::new(head.access.edited(*revision, edits));
                 core.access.send_replace(std::sync::Arc::clone(&head.access));
             }
@@ -423,8 +425,7 @@ fn take_changes(core: &StateCore, head: &mut Head, changes: Vec<Change>) -> usiz
                 head.node_registry = std::sync::Arc::clone(node_registry);
                 core.node_registry.send_replace(std::sync::Arc::clone(node_registry));
             }
-            Change::Put { key, meta, .. } => head.tables.deleted.put(key, meta.mod_revision.main),
-            Change::Delete { .. } => {}
+            Change::Put { .. } | Change::Delete { .. } => {}
         }
         bytes += contents.push(change);
     }
@@ -437,4 +438,22 @@ fn take_changes(core: &StateCore, head: &mut Head, changes: Vec<Change>) -> usiz
         });
     }
     bytes
+}
+
+/// Tells the caches of readers about a change that is not visible yet.
+fn update_caches(head: &Head, change: &Change) {
+    match change {
+        Change::Put { key, meta, .. } if meta.version == 1 || head.access.is_importing() => {
+            head.tables.deleted.put(key, meta.mod_revision.main);
+            head.counts.note(key, meta.mod_revision.main, 1);
+        }
+        Change::Delete { key, revision } => head.counts.note(key, revision.main, -1),
+        Change::StageDelete(delete) => head.counts.forget(&delete.range, delete.revision),
+        // Every step of an import ends with this change.
+        Change::SetAccess { .. } if head.access.is_importing() => {
+            head.tables.deleted.leave_open(head.position.revision);
+            head.counts.forget(&KeyRange::all(), head.position.revision);
+        }
+        _ => {}
+    }
 }

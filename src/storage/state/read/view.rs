@@ -17,15 +17,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 
+use super::count::count;
 use super::scan::{Moment, scan};
 use crate::machine::{
     Forgotten, KeptResponse, KeptSignature, LeaseTotals, Session, SessionLookup, SessionTotals,
-    SignatureTotals, StateView, StoredResponse, VersionVisitor, Visits,
+    SignatureTotals, StateView, StoredResponse, VersionVisitor, Visits, count_by_scan,
 };
 use crate::storage::StorageError;
 use crate::storage::layout::Table;
 use crate::storage::layout::responses::{decode_response, encode_response_key};
 use crate::storage::layout::sessions::{ResponseRecord, ResponseSlot};
+use crate::storage::state::memory::key_counts::KeyCounts;
 use crate::storage::state::memory::memtable::Generation;
 use crate::storage::state::memory::recent_keys::RecentKeys;
 use crate::storage::state::memory::sessions::SharedSessions;
@@ -53,6 +55,7 @@ pub struct View {
     pub(crate) access: Arc<AccessTables>,
     pub(crate) deletes: Arc<Vec<StagedDelete>>,
     pub(crate) sessions: Arc<SharedSessions>,
+    pub(crate) counts: Arc<KeyCounts>,
     /// In the view of the one who applies; empty in every other.
     pub(crate) recent_keys: RecentKeys,
     pub(crate) _open: OpenView,
@@ -193,6 +196,14 @@ impl StateView for View {
         let moment =
             Moment { at, compact_revision: self.compact_revision, is_current: at == self.revision };
         scan(&self.generations, &self.reader, range, moment, visits, &mut visit)
+    }
+
+    fn count(&self, range: &KeyRange, at: u64, visits: &Visits<'_>) -> Result<u64, StorageError> {
+        // Every member must charge a command the same visits, and an import changes a revision in parts.
+        if visits.is_limited() || range.is_single() || self.access.is_importing() {
+            return count_by_scan(self, range, at, visits);
+        }
+        count(self, range, at, visits)
     }
 
     fn value(&self, revision: Revision) -> Result<Bytes, StorageError> {

@@ -15,15 +15,13 @@ use std::ops::Bound;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use crate::storage::state::memory::key_counts::AFTER_ALL;
 use crate::types::KeyRange;
-use crate::types::limits::KEY_BYTES_MAX;
 
 /// Most spans. Beyond it all are dropped, and scans find the useful ones again.
 const SPANS_MAX: usize = 1_024;
 /// A shorter run of deleted keys costs less to read than to skip.
 const RUN_KEYS_MIN: usize = 64;
-/// Sorts after every key.
-const AFTER_ALL: &[u8] = &[u8::MAX; KEY_BYTES_MAX + 1];
 
 /// The spans of one state.
 #[derive(Debug, Default)]

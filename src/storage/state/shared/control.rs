@@ -36,6 +36,8 @@ struct ControlState {
     dirty_since: Option<Instant>,
     full: bool,
     forced: bool,
+    /// Whether a compaction is among the changes.
+    hurried: bool,
     /// When the next part of the history may be moved; none when all of it was.
     backfill_at: Option<Instant>,
     compacting: bool,
@@ -73,6 +75,12 @@ impl FlushControl {
             state.full |= full;
             self.wake.notify_one();
         }
+    }
+
+    /// A compaction is among the changes. It frees space only once it is written.
+    pub(crate) fn hurry(&self) {
+        self.lock().hurried = true;
+        self.wake.notify_one();
     }
 
     /// Somebody waits for what is there to be written.
@@ -126,6 +134,9 @@ impl FlushControl {
             if rest.is_some_and(|rest| rest.is_zero()) {
                 return Work::Backfill;
             }
+            // Beside other changes, compaction takes one step with each flush.
+            let interval =
+                if state.hurried || state.compacting { interval / HURRY } else { interval };
             let wait = match state.dirty_since {
                 Some(since) => interval.checked_sub(now.duration_since(since)),
                 None if state.forced => None,
@@ -142,6 +153,7 @@ impl FlushControl {
                     self.dirty.store(false, Ordering::Release);
                     self.full.store(false, Ordering::Release);
                     (state.dirty_since, state.full, state.forced) = (None, false, false);
+                    state.hurried = false;
                     return Work::Flush;
                 }
             }
@@ -152,6 +164,9 @@ impl FlushControl {
         self.state.lock()
     }
 }
+
+/// How many times as often changes are written while history is to be removed.
+const HURRY: u32 = 10;
 
 /// A bound for systems that cannot add [`Duration::MAX`] to their clock; waking early is harmless.
 const LONGEST_WAIT: Duration = Duration::from_secs(3_600);
@@ -173,6 +188,16 @@ mod tests {
         control.changed(false);
         control.force();
         assert_eq!(control.wait(LONG), Work::Flush);
+    }
+
+    #[test]
+    fn a_compaction_is_written_after_a_part_of_the_interval() {
+        let control = FlushControl::default();
+        control.changed(false);
+        control.hurry();
+        control.lock().dirty_since = clock::monotonic().checked_sub(Duration::from_secs(1));
+        control.set_backfilling(Some(Duration::from_secs(2)));
+        assert_eq!(control.wait(Duration::from_secs(9)), Work::Flush);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use crate::storage::layout::meta::{
     BackfillMark, CompactionProgress, StateMeta, removable_revision,
 };
 use crate::storage::state::memory::change_hash::RecentHashes;
+use crate::storage::state::memory::key_counts::KeyCounts;
 use crate::storage::state::memory::memtable::Generation;
 use crate::storage::state::records::tables::Tables;
 use crate::types::{AccessTables, LogId, NodeId, NodeRegistry, StagedDelete, StateHash};
@@ -127,6 +128,8 @@ pub(crate) struct Head {
     pub(crate) arrangement: u64,
     /// The hashes after the last entries, `position`'s among them.
     pub(crate) hashes: RecentHashes,
+    /// How many keys there are in blocks of keys, as of `position`.
+    pub(crate) counts: Arc<KeyCounts>,
 }
 
 /// What a flush writes.

@@ -144,6 +144,7 @@ impl StateCore {
             access: Arc::clone(&head.access),
             deletes: Arc::clone(&head.position.deletes),
             sessions: Arc::clone(&self.sessions),
+            counts: Arc::clone(&head.counts),
             recent_keys: RecentKeys::default(),
             _open: OpenView::new(&self.open_views),
         };

@@ -13,6 +13,7 @@ use crate::storage::layout::sessions::{decode_client, decode_session};
 use crate::storage::layout::signatures::{decode_signature, decode_signature_key};
 use crate::storage::layout::{self, Table};
 use crate::storage::state::memory::change_hash::RecentHashes;
+use crate::storage::state::memory::key_counts::KeyCounts;
 use crate::storage::state::memory::leases::LeaseTable;
 use crate::storage::state::memory::sessions::SessionTable;
 use crate::storage::state::records::backfill::Backfill;
@@ -84,6 +85,7 @@ pub(crate) fn load(tables: Arc<Tables>, epoch: EpochDirectory) -> Result<Loaded,
         frozen: None,
         arrangement: 0,
         hashes,
+        counts: Arc::new(KeyCounts::new(meta.revision)),
     };
     let (compaction, backfill) = (meta.compaction, meta.backfill);
     let flush = FlushState { compaction, backfill, diverted_bytes: 0, epoch, missed: None };
