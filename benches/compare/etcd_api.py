@@ -17,6 +17,7 @@ from servers import Chainfire, Cluster, Etcd, Node
 Figures = dict[str, Any]
 MIB = 1 << 20
 CONNECTIONS_MAX = 15
+SETTLE_SECONDS_MAX = 120
 
 # name: (clients, the load generator's arguments)
 GRPC_WORKLOADS = {
@@ -62,6 +63,16 @@ def written_bytes(cluster: Cluster) -> int:
     return sum(int(line.split()[1]) for line in lines if line.startswith("write_bytes"))
 
 
+def settle(cluster: Cluster) -> None:
+    """Wait until the servers have written what an earlier load left, such as a snapshot."""
+    for _ in range(SETTLE_SECONDS_MAX):
+        before = written_bytes(cluster)
+        time.sleep(1)
+        if written_bytes(cluster) - before < MIB:
+            break
+    os.sync()
+
+
 @contextlib.contextmanager
 def loaded(system: type[Cluster], arguments: argparse.Namespace, directory: str, tools: dict[str, str]) -> Iterator[Cluster]:
     with system(directory, arguments.nodes, tools) as cluster:
@@ -76,9 +87,7 @@ def measure_one(cluster: Cluster, name: str, arguments: argparse.Namespace) -> F
     options = ["--spread", "--clients", clients, "--conns", min(clients, CONNECTIONS_MAX)]
     if "--key-space" not in workload:
         options += ["--key-space", arguments.key_space]
-    # What the load before this one left to write is not charged to it.
-    time.sleep(1)
-    os.sync()
+    settle(cluster)
     measure(cluster, workload, [*options, "--seconds", arguments.warmup])
     before = written_bytes(cluster)
     figures: Figures = measure(cluster, workload, [*options, "--seconds", arguments.seconds])
