@@ -74,7 +74,7 @@ def settle(cluster: Cluster) -> None:
 
 
 @contextlib.contextmanager
-def loaded(system: type[Cluster], arguments: argparse.Namespace, directory: str, tools: dict[str, str]) -> Iterator[Cluster]:
+def loaded(system: type[ChainfireByGrpc | EtcdAsByKubeadm], arguments: argparse.Namespace, directory: str, tools: dict[str, str]) -> Iterator[Cluster]:
     with system(directory, arguments.nodes, tools) as cluster:
         options = ["--total", arguments.key_space, "--value-size", arguments.value_size, "--clients", 256]
         run_load(cluster, "load", options)
