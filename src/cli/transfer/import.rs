@@ -95,7 +95,7 @@ pub(in crate::cli) async fn run(
         }
     }
     if written == 0 {
-        terminal.warn("the input has no keys");
+        writeln!(io::stderr(), "the input has no keys")?;
     }
     if flagged > 0 {
         writeln!(io::stderr(), "{flagged} of them had flags in Consul, which were not imported")?;
