@@ -124,5 +124,8 @@ class Generator:
         ]
         _, method, make = self.random.choices(choices, [weight for weight, *_ in choices])[0]
         caller = granter if granter and method == "LeaseGrant" else client
-        response = caller.call(method, **make())
+        request = make()
+        # An intended difference, which is known by this label.
+        case = "at 0" if method == "Compact" and request["revision"] == 0 else ""
+        response = caller.call(method, case, **request)
         self.revision = response.get("header", {}).get("revision", self.revision)
