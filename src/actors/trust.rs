@@ -101,7 +101,7 @@ impl Trust {
             reasons.len() != before
         });
         if changed {
-            tracing::info!(reason = name, "a reason for distrust is gone");
+            tracing::info!(reason = name, "a cause of untrusted state is resolved");
         }
     }
 

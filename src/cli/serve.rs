@@ -106,7 +106,7 @@ pub(super) fn run(arguments: ServeArguments) -> ExitCode {
     };
     node::run(config, || match read_again() {
         Ok(()) => tracing::info!("the log filter was read again"),
-        Err(error) => tracing::warn!(%error, "the log filter stays as it is"),
+        Err(error) => tracing::warn!(%error, "cannot reload the log filter"),
     })
 }
 

@@ -100,7 +100,7 @@ impl Instance {
         let deadline = Instant::now() + self.shutdown_max;
         let left = || deadline.saturating_duration_since(Instant::now());
         if timeout(left(), self.actors.hand_over()).await.is_err() {
-            tracing::warn!("leadership was not handed over in time");
+            tracing::warn!("leadership transfer timed out");
         }
         self.actors.handles.watches.close();
         #[cfg(feature = "etcd")]

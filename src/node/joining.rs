@@ -276,7 +276,7 @@ pub(super) async fn watch(
     loop {
         if raft.has_joined() {
             if let Err(error) = Joining::complete(&data_dir) {
-                tracing::warn!(%error, "the record of the join stays until the next start");
+                tracing::warn!(%error, "cannot remove the join record before the next start");
             }
             return;
         }

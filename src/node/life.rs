@@ -131,7 +131,7 @@ pub(super) async fn live(
         // Nobody may write there any more.
         wait_until_free(data_dir.clone()).await;
         if let Err(error) = blocking(move || joining::discard(&data_dir)).await {
-            tracing::error!(%error, "what the join left behind is removed at the next start");
+            tracing::error!(%error, "cannot remove the join's temporary files before the next start");
         }
     }
 }

@@ -48,6 +48,6 @@ pub(super) fn follow(
 /// Writes the file of addresses. A failure is only logged: the file is needed for repairs alone.
 async fn write_down(data_dir: PathBuf, addrs: Arc<BTreeMap<NodeId, String>>) {
     if let Err(error) = blocking(move || PeerBook::write(&data_dir, &addrs)).await {
-        tracing::warn!(%error, "the peers' addresses are not written down");
+        tracing::warn!(%error, "cannot save the peer addresses");
     }
 }

@@ -108,7 +108,7 @@ impl Session {
         }
         let nothing = Operation::Txn(TxnRequest::default());
         if let Err(error) = self.write_alone(signed, nothing, deadline).await {
-            tracing::warn!(%error, "a copy of a signed change could be made again for some minutes");
+            tracing::warn!(%error, "a signed request could be replayed for some minutes");
         }
     }
 }

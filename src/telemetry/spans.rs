@@ -112,7 +112,7 @@ pub(super) fn export(address: String, node: String, tasks: &Tasks) -> Spans {
                 Err(error) if !is_lost => {
                     tracing::warn!(address, %error, "the collector does not take traces; see otlp_endpoint");
                 }
-                Ok(()) if is_lost => tracing::info!(address, "the collector takes traces again"),
+                Ok(()) if is_lost => tracing::info!(address, "trace export has resumed"),
                 _ => {}
             }
             is_lost = sent.is_err();

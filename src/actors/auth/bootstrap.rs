@@ -29,7 +29,7 @@ pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, access: AccessW
                 key.into(),
             )));
             match raft.propose(&write, Instant::now() + PROPOSAL_MAX).await {
-                Ok(_) => tracing::info!("the cluster has its first user, root"),
+                Ok(_) => tracing::info!("created the root user"),
                 Err(error) => tracing::debug!(%error, "the first user is not there yet"),
             }
         }

@@ -291,7 +291,7 @@ impl KeyLookup for KeysInForce {
         match self.ring.open(key) {
             Ok(secret) => Some(secret),
             Err(error) => {
-                tracing::error!(access_key_id, %error, "a key cannot be used");
+                tracing::error!(access_key_id, %error, "cannot decrypt or use a key");
                 None
             }
         }

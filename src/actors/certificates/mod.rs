@@ -160,12 +160,12 @@ impl TlsListener {
         let listener = self.listener;
         match self.reload() {
             Ok(()) => {
-                tracing::info!(listener, "read the certificate again");
+                tracing::info!(listener, "reloaded the certificate");
                 metrics.tls_reloaded(listener, "ok");
                 self.tell_end(metrics);
             }
             Err(error) => {
-                tracing::error!(listener, %error, "the certificate read before stays in use");
+                tracing::error!(listener, %error, "certificate reload failed; keeping the previous one");
                 metrics.tls_reloaded(listener, "failed");
             }
         }

@@ -166,7 +166,7 @@ fn on_look(state: &mut CompactionState) {
     state.is_compacting = true;
     state.myself.run("compaction", async move {
         match compact(&raft, revision).await {
-            Ok(()) => tracing::info!(revision, "history before this revision is forgotten"),
+            Ok(()) => tracing::info!(revision, "compacted the history"),
             Err(error) => {
                 tracing::debug!(revision, %error, "history is compacted at the next look")
             }

@@ -74,9 +74,9 @@ impl Vouching {
             }
         };
         if belongs {
-            tracing::warn!(node, "a node calls that this one does not know; its calls are taken");
+            tracing::warn!(node, "accepting requests from an unknown peer");
         } else {
-            tracing::warn!(node, "a node calls that is no member; its calls are refused");
+            tracing::warn!(node, "refusing requests from a peer that is not a member");
         }
         self.keep(node, belongs, leader.map(|(id, _)| id));
         belongs

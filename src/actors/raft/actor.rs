@@ -111,6 +111,6 @@ async fn hand_over(parts: &Parts) {
     let Some(successor) = live.first().map(|follower| follower.node_id) else { return };
     tracing::info!(successor, "handing over leadership");
     if !parts.election.hand_over_to(successor, Instant::now() + HAND_OVER_MAX).await {
-        tracing::warn!(successor, "leadership was not taken over in time");
+        tracing::warn!(successor, "leadership transfer timed out");
     }
 }

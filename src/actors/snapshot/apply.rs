@@ -210,7 +210,7 @@ fn on_install(state: &mut Receiver, digest: [u8; 32], reply: Reply<Vote>) {
             // Before the next offer is taken: what another source has begun is of no use now.
             Ok(_) => {
                 if let Err(error) = remove_parts(incoming).await {
-                    tracing::warn!(%error, "pieces of another snapshot stay until the next offer");
+                    tracing::warn!(%error, "cannot remove an earlier partial snapshot");
                 }
             }
             Err(refusal) => tracing::warn!(%refusal, "a received snapshot was not installed"),

@@ -192,7 +192,7 @@ impl SnapshotHandle {
             let outcome = self.seed_from(&source, preseed).await;
             match outcome {
                 Err(PreseedError::Failed { ref failure, .. }) if !is_final(failure) => {
-                    tracing::warn!(source = source.node_id, %failure, "asking another source");
+                    tracing::warn!(source = source.node_id, %failure, "trying another snapshot source");
                     last = outcome.expect_err("it was just matched");
                 }
                 outcome => return outcome,
@@ -220,7 +220,7 @@ impl SnapshotHandle {
         match raft.continues(held).await {
             Ok(()) => Some(held),
             Err(gap) => {
-                tracing::info!(node = target.node_id, %gap, "the node is given a snapshot");
+                tracing::info!(node = target.node_id, %gap, "sending a snapshot to a node");
                 None
             }
         }

@@ -142,7 +142,7 @@ impl Work {
         let phase = match outcome {
             Ok(log_id) => SeedPhase::Done(log_id),
             Err(failure) => {
-                tracing::warn!(%failure, "a node was not given a snapshot");
+                tracing::warn!(%failure, "cannot send a snapshot to a node");
                 SeedPhase::Failed(failure)
             }
         };

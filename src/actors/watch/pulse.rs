@@ -57,7 +57,7 @@ pub(super) async fn check(raft: RaftHandle, hub: WatchHub) {
         let trouble = probe(&raft).await;
         if hub.report(trouble) {
             match trouble {
-                Some(trouble) => tracing::warn!(%trouble, "streams are sent to other nodes"),
+                Some(trouble) => tracing::warn!(%trouble, "redirecting streams to other nodes"),
                 None => tracing::info!("streams are served again"),
             }
         }

@@ -164,7 +164,7 @@ impl Gateway {
     /// Accepts no more requests, and waits for those that are under way.
     pub(super) async fn stop(&self, within: Duration) {
         if !self.shared.under_way.end(within).await {
-            tracing::warn!("requests over HTTP were under way for too long");
+            tracing::warn!("HTTP requests did not finish in time");
         }
     }
 }

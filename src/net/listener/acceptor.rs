@@ -66,7 +66,7 @@ impl<P: Protocol> Acceptor<P> {
                     Ok((socket, remote)) => acceptor.begin(&mut connections, socket, remote),
                     Err(error) => {
                         let listener = acceptor.protocol.name();
-                        tracing::warn!(listener, %error, "the system accepts no connection");
+                        tracing::warn!(listener, %error, "cannot accept a connection");
                         sleep(ACCEPT_PAUSE).await;
                     }
                 }},

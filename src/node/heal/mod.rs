@@ -168,7 +168,7 @@ async fn answer_probes(
                     HttpServer::start(name, listener, &config.http, metrics, readiness, None);
                 servers.push(server);
             }
-            Err(error) => tracing::warn!(%error, "no metrics there during the repair"),
+            Err(error) => tracing::warn!(%error, "cannot serve metrics during the repair"),
         }
     }
     servers

@@ -123,7 +123,7 @@ async fn bind_optional<const PORT: u16>(
     match Listener::bind(&address.to_string()).await {
         Ok(listener) => Ok(Some(listener)),
         Err(error) if listen == OptionalListener::Auto => {
-            tracing::warn!(%error, "the node does without; give {flag} another address, or off");
+            tracing::warn!(%error, "cannot listen; give {flag} another address, or off");
             Ok(None)
         }
         Err(error) => Err(error),

@@ -146,7 +146,7 @@ impl LaneLink {
         match result {
             Ok(link) => {
                 if last.is_some() {
-                    tracing::info!(peer, address, lane, "the peer is reached again");
+                    tracing::info!(peer, address, lane, "peer is reachable again");
                 }
                 State::Linked(link.clone())
             }

@@ -38,7 +38,7 @@ impl AuditSocket {
                 let is_first = self.failed_at.replace(monotonic()).is_none();
                 if is_first {
                     let path = self.path.display();
-                    tracing::warn!(%path, %error, "nobody takes audit lines at this socket");
+                    tracing::warn!(%path, %error, "no reader on the audit socket");
                 }
             }
         }

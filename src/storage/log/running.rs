@@ -43,7 +43,7 @@ impl RunningLog {
     ) -> Result<Self, StorageError> {
         let path = directory.log_path();
         if directory.is_suspect() {
-            tracing::warn!("the last run died by a fault: verifying the log before it is used");
+            tracing::warn!("the last run crashed; verifying the log");
             if let Err(error) = verify_pages(&path) {
                 // The next start does not suspect it any more.
                 if error.is_damage() {

@@ -93,7 +93,7 @@ impl VoteSlots {
         for (path, found) in paths.iter().zip(&found) {
             if found.map(|found| found.number) != Ok(slot.number) {
                 if !new {
-                    tracing::warn!(path = %path.display(), "made good from the other copy of the vote");
+                    tracing::warn!(path = %path.display(), "restored the vote from its second copy");
                 }
                 durable_file::replace(path, &encode(&slot))?;
             }

@@ -116,7 +116,7 @@ async fn cut_what_contradicts(
         let purged = log.get_log_state().await.map_err(failed)?.last_purged_log_id;
         let before = around.iter().find(|entry| entry.log_id.index < applied.index);
         let keep = before.map(|entry| entry.log_id).or(purged);
-        tracing::warn!(?keep, "cutting off log entries that were never committed");
+        tracing::warn!(?keep, "truncating uncommitted log entries");
         log.truncate_after(keep).await.map_err(failed)?;
     }
     close(log).await;

@@ -64,7 +64,7 @@ impl StateStore {
     ) -> Result<Self, StorageError> {
         let epoch = EpochDirectory::open(&directory.state_path())?;
         if directory.is_suspect() && epoch.is_named() {
-            tracing::warn!("the last run died by a fault: verifying the state before it is used");
+            tracing::warn!("the last run crashed; verifying the state");
             verify(&epoch.path())?;
         }
         directory.clear_suspicion()?;

@@ -169,7 +169,7 @@ pub(super) async fn complete_changes(context: &StepContext) {
         tracing::info!("completing a change of the membership that was left half done");
         let change = MembershipChange::SetVoters(view.voters());
         if let Err(error) = context.members.change(&view, change, deadline).await {
-            tracing::info!(%error, "it was not completed yet");
+            tracing::info!(%error, "the membership change is still pending");
             return sleep(RETRY_PAUSE).await;
         }
     }
@@ -180,12 +180,12 @@ pub(super) async fn complete_changes(context: &StepContext) {
         && let Err(error) = hand_over_if_leader(context, me, deadline).await
     {
         // Nobody else would complete it while this node leads.
-        tracing::info!(%error, "this node is to leave, and leads still");
+        tracing::info!(%error, "this node is being removed but is still the leader");
         return sleep(RETRY_PAUSE).await;
     }
     for (node, force) in node_registry.leaving.iter().filter(|(node, _)| **node != me) {
         if let Err(error) = finish_leaving(context, *node, *force, deadline).await {
-            tracing::info!(node, %error, "a removal was not completed yet");
+            tracing::info!(node, %error, "a member removal is still pending");
             sleep(RETRY_PAUSE).await;
         }
     }

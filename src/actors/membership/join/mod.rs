@@ -260,12 +260,12 @@ async fn record(
     crash_point("join.recorded");
     match written {
         Ok(_) if phase.is_over() => {
-            tracing::info!(join = join_id, node, outcome = phase.name(), "a join ended");
+            tracing::info!(join = join_id, node, outcome = phase.name(), "join finished");
             metrics.join_ended(phase.name());
         }
-        Ok(_) => tracing::info!(join = join_id, node, phase = phase.name(), "a join goes on"),
+        Ok(_) => tracing::info!(join = join_id, node, phase = phase.name(), "join in progress"),
         Err(error) => {
-            tracing::info!(join = join_id, %error, "a join's phase was not written");
+            tracing::info!(join = join_id, %error, "cannot record the join's phase");
             sleep(RETRY_PAUSE).await;
         }
     }

@@ -201,7 +201,7 @@ impl Integrity {
         let peer = self.engine.peers().peer(node, &address.peer_addr, Lane::Control);
         // One that is not told now is told in the next round.
         if let Err(error) = peer.state_differs(index, ANSWER_MAX).await {
-            tracing::warn!(node, %error, "a member could not be told that its state differs");
+            tracing::warn!(node, %error, "cannot notify a member of its state hash mismatch");
         }
     }
 }

@@ -54,8 +54,7 @@ impl Replication {
                             peer,
                             %round_trip_ms,
                             %allowed_ms,
-                            "the round trip to a member comes near the longest allowed for; set \
-                             raft.round_trip_max_ms higher on every node"
+                            "peer latency is near the limit; raise raft.round_trip_max_ms on every node"
                         );
                         warned.push(peer);
                     }

@@ -90,7 +90,7 @@ pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentErr
     }
     measure(core)?;
     core.resume();
-    tracing::info!(before_bytes, after_bytes, "gave free room back to the disk");
+    tracing::info!(before_bytes, after_bytes, "defragmented the database");
     Ok(Defragmented { before_bytes, after_bytes })
 }
 

@@ -55,14 +55,16 @@ fn run(core: &StateCore) {
     match files(core) {
         Ok(Pass::Complete) => {}
         Ok(Pass::Stopped) => return,
-        Err(error) => tracing::error!(%error, "the first look at snapshots and log was cut short"),
+        Err(error) => {
+            tracing::error!(%error, "the initial scrub of snapshots and log was interrupted")
+        }
     }
     while core.scrub.rest(core.options.scrub_rest) {
         let started = clock::monotonic();
         match pass(core) {
             Ok(Pass::Complete) => core.hooks.scrub_completed(started.elapsed().as_secs_f64()),
             Ok(Pass::Stopped) => return,
-            Err(error) => tracing::error!(%error, "a scrub of the state was cut short"),
+            Err(error) => tracing::error!(%error, "a scrub of the state was interrupted"),
         }
     }
 }
