@@ -11,6 +11,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::error::StartError;
 use super::instance::{Endpoints, Instance, wait_until_free};
+use super::joining;
 use super::life::{Life, live};
 use crate::actors::raft::NodeDescription;
 use crate::actors::{ExitReason, NodeHandles};
@@ -171,6 +172,8 @@ impl Node {
             while !is_ready().await {
                 sleep(READY_PAUSE).await;
             }
+            // With the record, a later removal would count as a failed join and delete the data.
+            joining::complete(self.data_dir.clone()).await;
         };
         tokio::select! {
             biased;

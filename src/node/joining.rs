@@ -275,10 +275,7 @@ pub(super) async fn watch(
     let mut told = false;
     loop {
         if raft.has_joined() {
-            if let Err(error) = Joining::complete(&data_dir) {
-                tracing::warn!(%error, "cannot remove the join record before the next start");
-            }
-            return;
+            return complete(data_dir).await;
         }
         match membership_status(&joining.contacts, &options, node.node_id).await {
             Some(MembershipStatus::JoinFailed { reason }) => {
@@ -300,6 +297,17 @@ pub(super) async fn watch(
                 sleep(PAUSE).await;
             }
         }
+    }
+}
+
+/// Removes the record of the join, if there is one. The node must be a member.
+pub(super) async fn complete(data_dir: PathBuf) {
+    let removed = crate::runtime::blocking(move || match Joining::read(&data_dir)? {
+        Some(_) => Joining::complete(&data_dir),
+        None => Ok(()),
+    });
+    if let Err(error) = removed.await {
+        tracing::warn!(%error, "cannot remove the join record before the next start");
     }
 }
 

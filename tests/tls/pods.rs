@@ -156,6 +156,9 @@ impl StatefulSet {
 fn pods_scale_from_three_to_five_and_back_and_rejoin_with_old_volumes() {
     let mut set = StatefulSet::bootstrap();
     assert_eq!(set.start(&[3, 4]), 0);
+    for pod in [3, 4] {
+        assert!(!set.volume(pod, "data/node/JOINING").exists(), "pod {pod} is ready, and joining");
+    }
     set.expect_members();
     set.running.retain(|pod, _| *pod < 3);
     for name in ["chainfire-4", "chainfire-3"] {
