@@ -188,7 +188,8 @@ pub struct StorageConfig {
     pub quota_bytes: u64,
     /// The size of the cache of recent log entries.
     pub log_tail_bytes_max: u64,
-    /// The size of applied changes held in memory before applying waits for the disk.
+    /// The size of applied changes held in memory before applying waits for the disk. An exact
+    /// import from etcd may hold four times as much.
     pub memory_table_bytes_max: u64,
     /// The read rate of the scrub, which verifies the state and snapshots; 0 disables it.
     pub scrub_bytes_per_second: u64,

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use futures_util::stream::{BoxStream, StreamExt as _, TryStreamExt as _, select_all};
 
 use super::expected::Expected;
 use super::job::Job;
@@ -15,11 +16,12 @@ use super::target::Target;
 use crate::cli::failure::CommandError;
 use crate::cli::terminal::Progress;
 use crate::client;
+use crate::types::RangeResponse;
 use crate::types::import::KeyChange;
 
 /// A comparison under way.
 pub(super) struct Comparison<'a> {
-    ours: client::Pages,
+    ours: BoxStream<'static, Result<RangeResponse, client::Error>>,
     read: VecDeque<KeyChange>,
     /// None in an exact import.
     target: Option<&'a mut Target>,
@@ -31,13 +33,13 @@ pub(super) struct Comparison<'a> {
     progress: Progress,
 }
 
-/// How many keys there are of a kind, and the first.
+/// How many keys there are of a kind, and the lowest.
 #[derive(Default)]
 struct Keys(u64, Bytes);
 
 impl Keys {
     fn add(&mut self, key: Bytes) {
-        if self.0 == 0 {
+        if self.0 == 0 || key < self.1 {
             self.1 = key;
         }
         self.0 += 1;
@@ -47,7 +49,7 @@ impl Keys {
 impl<'a> Comparison<'a> {
     pub(super) fn new(job: &Job<'_>, target: Option<&'a mut Target>) -> Self {
         Self {
-            ours: job.client.range(job.range.clone()).pages(),
+            ours: job.client.range(job.range.clone()).pages().into_stream().boxed(),
             read: VecDeque::new(),
             target,
             prunes: job.prunes,
@@ -102,6 +104,9 @@ impl<'a> Comparison<'a> {
     ) -> Result<u64, CommandError> {
         self.pairs = expected.pairs.len() as u64;
         self.progress.set_total(self.pairs);
+        let parts = expected.split(&job.range).into_iter();
+        let parts = parts.map(|part| job.client.range(part).pages().into_stream().boxed());
+        self.ours = select_all(parts).boxed();
         while let Some(mine) = self.next().await? {
             match expected.pairs.remove(&key_digest(&mine.key)) {
                 None => self.note_only_here(mine.key).await?,
@@ -116,13 +121,13 @@ impl<'a> Comparison<'a> {
         self.conclude(job).await
     }
 
-    /// Returns the next pair here, in key order.
+    /// Returns the next pair here: in key order, unless the range was split.
     async fn next(&mut self) -> Result<Option<KeyChange>, client::Error> {
         while self.read.is_empty() {
             if let Some(target) = &mut self.target {
                 target.renew_when_due().await?;
             }
-            let Some(page) = self.ours.next().await? else { return Ok(None) };
+            let Some(page) = self.ours.try_next().await? else { return Ok(None) };
             self.progress.advance(page.kvs.len() as u64);
             self.read.extend(page.kvs.into_iter().map(of_ours));
         }

@@ -3,8 +3,9 @@
 //! This walks the file's pages and decodes its records by itself, so that a mistake of the reader
 //! (`bolt`, `saved`) shows as a difference. It knows a delete by its version, not by its mark.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
+use std::mem;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
@@ -20,6 +21,8 @@ use crate::types::import::KeyChange;
 
 /// Deeper trees do not fit into any file.
 const DEPTH_MAX: usize = 32;
+/// The store is read in one more range than this at a time, to keep the node and this process busy.
+const SAMPLES: usize = 3;
 const MAGIC: u64 = 0xED0C_DAED;
 
 type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Option<()> + 'a;
@@ -28,6 +31,8 @@ type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Option<()> + 'a;
 pub(super) struct Expected {
     file: Arc<File>,
     pub(super) pairs: HashMap<KeyDigest, PairDigest>,
+    /// The keys with the lowest digests, which are a random sample.
+    samples: BTreeMap<KeyDigest, Bytes>,
 }
 
 impl Expected {
@@ -39,18 +44,35 @@ impl Expected {
         let (file, range) = (Arc::clone(&saved.file), range.clone());
         let keys = if is_exact { saved.contents.keys.len() } else { 0 };
         let read = blocking(move || {
-            let mut pairs = HashMap::with_capacity(keys);
+            let (mut pairs, mut samples) = (HashMap::with_capacity(keys), BTreeMap::new());
             visit_records(&file, &mut |record| {
+                let digest = key_digest(&record.key);
                 if record.version == 0 {
-                    pairs.remove(&key_digest(&record.key));
+                    pairs.remove(&digest);
                 } else if range.contains(&record.key) {
-                    pairs.insert(key_digest(&record.key), pair_digest(&record, is_exact));
+                    pairs.insert(digest, pair_digest(&record, is_exact));
+                    samples.insert(digest, record.key);
+                    if samples.len() > SAMPLES {
+                        samples.pop_last();
+                    }
                 }
             })?;
-            Some(Self { file, pairs })
+            Some(Self { file, pairs, samples })
         });
         let failed = || format!("{} cannot be read a second time", saved.path.display());
         read.await.ok_or_else(|| CommandError::Etcd(failed()))
+    }
+
+    /// Splits the range that was read into adjacent ranges.
+    pub(super) fn split(&self, range: &KeyRange) -> Vec<KeyRange> {
+        let mut keys: Vec<_> = self.samples.values().filter(|key| **key > range.key).collect();
+        keys.sort();
+        let (mut rest, mut parts) = (range.clone(), Vec::new());
+        for key in keys {
+            parts.push(KeyRange::between(mem::replace(&mut rest.key, key.clone()), key.clone()));
+        }
+        parts.push(rest);
+        parts
     }
 
     /// Returns one of the keys that are still in `pairs`.

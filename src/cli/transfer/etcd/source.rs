@@ -2,7 +2,8 @@
 //! The source is only read.
 
 use std::fs::{File, TryLockError};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read, Seek, Write};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use tonic::Code;
@@ -13,6 +14,7 @@ use super::wal;
 use crate::cli::failure::CommandError;
 use crate::cli::seekable::open_seekable;
 use crate::cli::terminal::Progress;
+use crate::runtime::blocking;
 use crate::sha256::Sha256;
 use crate::storage::snapshot::format::MAGIC;
 
@@ -88,39 +90,49 @@ pub(super) async fn download(etcd: &mut Etcd) -> Result<Result<Saved, String>, C
     read(PathBuf::from("the downloaded snapshot"), file).await.map(Ok)
 }
 
-async fn read(path: PathBuf, mut file: File) -> Result<Saved, CommandError> {
-    crate::runtime::blocking(move || match objection(&mut file) {
-        Ok(None) => Saved::read(path, file),
-        Ok(Some(reason)) => Err(CommandError::Etcd(format!("{} {reason}", path.display()))),
-        Err(source) => Err(CommandError::File { path, source }),
-    })
-    .await
+async fn read(path: PathBuf, file: File) -> Result<Saved, CommandError> {
+    let failed = |source| CommandError::File { path: path.clone(), source };
+    let refused = |reason| CommandError::Etcd(format!("{} {reason}", path.display()));
+    if let Some(reason) = objection(&file).map_err(failed)? {
+        return Err(refused(reason));
+    }
+    let (same, name) = (file.try_clone().map_err(failed)?, path.clone());
+    let (is_intact, saved) =
+        tokio::join!(blocking(move || is_intact(&same)), blocking(move || Saved::read(name, file)));
+    match is_intact.map_err(failed)? {
+        true => saved,
+        false => Err(refused("is damaged: its checksum is wrong; save it again")),
+    }
 }
 
-/// Returns why a file cannot be imported, judging by its type, length and checksum. A copy of the
-/// database has no checksum.
-fn objection(file: &mut File) -> io::Result<Option<&'static str>> {
+/// Returns why a file cannot be imported, judging by its type and length.
+fn objection(mut file: &File) -> io::Result<Option<&'static str>> {
     let mut magic = Vec::new();
     file.rewind()?;
-    (&mut *file).take(MAGIC.len() as u64).read_to_end(&mut magic)?;
-    if magic == MAGIC {
-        return Ok(Some(
-            "was saved from Chainfire, not from etcd; use 'chainfire snapshot restore'",
-        ));
+    file.take(MAGIC.len() as u64).read_to_end(&mut magic)?;
+    Ok(match file.metadata()?.len() % BLOCK_BYTES {
+        _ if magic == MAGIC => {
+            Some("was saved from Chainfire, not from etcd; use 'chainfire snapshot restore'")
+        }
+        0 | CHECKSUM_BYTES => None,
+        _ => Some("is not an etcd database, or is truncated; save it again"),
+    })
+}
+
+/// Verifies the checksum, without moving the file's position. A copy of the database has none.
+fn is_intact(file: &File) -> io::Result<bool> {
+    let bytes = file.metadata()?.len();
+    if bytes.is_multiple_of(BLOCK_BYTES) {
+        return Ok(true);
     }
-    let bytes = file.seek(SeekFrom::End(0))?;
-    file.rewind()?;
-    match bytes % BLOCK_BYTES {
-        0 => return Ok(None),
-        CHECKSUM_BYTES => {}
-        _ => return Ok(Some("is not an etcd database, or is truncated; save it again")),
-    }
+    let end = bytes.saturating_sub(CHECKSUM_BYTES);
     let (mut hash, mut buffer) = (Sha256::new(), vec![0; READ_BYTES]);
-    let mut database = (&mut *file).take(bytes - CHECKSUM_BYTES);
-    while let read @ 1.. = database.read(&mut buffer)? {
-        hash.update(&buffer[..read]);
+    for at in (0..end).step_by(READ_BYTES) {
+        let part = &mut buffer[..(end - at).min(READ_BYTES as u64) as usize];
+        file.read_exact_at(part, at)?;
+        hash.update(part);
     }
     let mut known = [0; CHECKSUM_BYTES as usize];
-    file.read_exact(&mut known)?;
-    Ok((hash.finish() != known).then_some("is damaged: its checksum is wrong; save it again"))
+    file.read_exact_at(&mut known, end)?;
+    Ok(hash.finish() == known)
 }

@@ -1,7 +1,13 @@
-//! Writes the steps of an exact import, one at a time and in the order of the history.
+//! Writes the steps of an exact import in the order of the history.
+//!
+//! Several steps are in flight, so that the node syncs one while it applies another. A step that
+//! overtakes an earlier one is refused without effect, and sent again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
 
 use super::super::job::Job;
 use super::super::pair::shown;
@@ -12,6 +18,7 @@ use crate::types::{LeaseId, Revision};
 
 /// A step is sent when it has so many bytes of keys and values.
 const STEP_BYTES: usize = 1 << 20;
+const STEPS_IN_FLIGHT: usize = 8;
 
 /// See the module.
 pub(super) struct Writer {
@@ -21,7 +28,9 @@ pub(super) struct Writer {
     pub(super) has_gaps: bool,
     /// The leases that were imported, with their TTL in seconds.
     pub(super) leases: BTreeMap<LeaseId, i64>,
-    changes: Vec<KeyChange>,
+    /// The changes of each step that was not sent.
+    steps: Vec<Vec<KeyChange>>,
+    /// The bytes in the last of them.
     bytes: usize,
 }
 
@@ -32,7 +41,7 @@ impl Writer {
         source: Vec<u64>,
     ) -> Result<Self, CommandError> {
         job.send(&Step::Begin { revision: next.main, source }).await?;
-        Ok(Self { next, has_gaps: true, leases: BTreeMap::new(), changes: Vec::new(), bytes: 0 })
+        Ok(Self { next, has_gaps: true, leases: BTreeMap::new(), steps: Vec::new(), bytes: 0 })
     }
 
     pub(super) async fn grant(
@@ -74,42 +83,47 @@ impl Writer {
         change: KeyChange,
     ) -> Result<(), CommandError> {
         let bytes = change.key.len() + change.value.len();
-        if self.bytes + bytes > STEP_BYTES || self.changes.len() == STEP_ITEMS_MAX {
+        let has_room =
+            |step: &&mut Vec<_>| self.bytes + bytes <= STEP_BYTES && step.len() < STEP_ITEMS_MAX;
+        if let Some(step) = self.steps.last_mut().filter(has_room) {
+            step.push(change);
+            self.bytes += bytes;
+            return Ok(());
+        }
+        // A longer step may travel in pieces, and a connection collects those of one step only.
+        if self.steps.len() == STEPS_IN_FLIGHT || self.bytes.max(bytes) > STEP_BYTES {
             self.flush(job).await?;
         }
-        self.bytes += bytes;
-        self.changes.push(change);
+        self.steps.push(vec![change]);
+        self.bytes = bytes;
         Ok(())
     }
 
     pub(super) fn has_unwritten(&self) -> bool {
-        !self.changes.is_empty()
+        !self.steps.is_empty()
     }
 
     /// Writes what was pushed.
     pub(super) async fn flush(&mut self, job: &mut Job<'_>) -> Result<(), CommandError> {
-        let Some(first) = self.changes.first().map(|first| first.key.clone()) else {
-            return Ok(());
-        };
-        let (mut next, count) = (self.next, self.changes.len() as u64);
-        let pairs = self.changes.iter().filter(|change| change.version > 0).count() as u64;
-        for change in &self.changes {
-            let is_same = change.mod_revision == next.main;
-            let sub = if is_same { next.sub.saturating_add(1) } else { 1 };
-            next = Revision::new(change.mod_revision, sub);
-        }
-        let changes = mem::take(&mut self.changes);
-        match job.send(&Step::Changes { next: self.next, has_gaps: self.has_gaps, changes }).await {
-            Err(Error::Failed(failure @ (Failure::Operation(_) | Failure::NoSpace(_)))) => {
-                let first = shown(&first);
-                return Err(CommandError::Etcd(format!("{count} keys from {first} on: {failure}")));
+        let mut next = self.next;
+        let steps = mem::take(&mut self.steps).into_iter();
+        let steps: Vec<_> = steps.map(|it| Changes::new(&mut next, self.has_gaps, it)).collect();
+        let outcomes = join_all(steps.iter().map(|changes| job.send(&changes.step))).await;
+        // A step that was applied proves that all before it were.
+        let applied = outcomes.iter().rposition(Result::is_ok).map_or(0, |last| last + 1);
+        for (place, (changes, mut sent)) in steps.into_iter().zip(outcomes).enumerate() {
+            let is_refused = matches!(sent, Err(Error::Failed(_)));
+            if place >= applied {
+                if place > 0 && is_refused {
+                    sent = job.send(&changes.step).await;
+                }
+                sent.map_err(|error| changes.failure(error))?;
             }
-            sent => sent?,
-        };
-        (self.next, self.bytes) = (next, 0);
-        match self.has_gaps {
-            true => job.summary.imported += pairs,
-            false => job.summary.changes += count,
+            self.next = changes.next;
+            match self.has_gaps {
+                true => job.summary.imported += changes.pairs,
+                false => job.summary.changes += changes.count,
+            }
         }
         Ok(())
     }
@@ -134,5 +148,42 @@ impl Writer {
         leases.extend(job.client.leases().list().await?);
         job.send(&Step::Finish { next: self.next, leases: leases.into_iter().collect() }).await?;
         Ok(())
+    }
+}
+
+/// A step with changes, and what it amounts to.
+struct Changes {
+    step: Step,
+    first_key: Bytes,
+    count: u64,
+    /// How many are not deletes.
+    pairs: u64,
+    /// The store's position after the step.
+    next: Revision,
+}
+
+impl Changes {
+    /// Makes the step for the position `next`, and moves `next` past it.
+    fn new(next: &mut Revision, has_gaps: bool, changes: Vec<KeyChange>) -> Self {
+        let (before, count) = (*next, changes.len() as u64);
+        let first_key = changes.first().map(|first| first.key.clone()).unwrap_or_default();
+        let pairs = changes.iter().filter(|change| change.version > 0).count() as u64;
+        for change in &changes {
+            let is_same = change.mod_revision == next.main;
+            let sub = if is_same { next.sub.saturating_add(1) } else { 1 };
+            *next = Revision::new(change.mod_revision, sub);
+        }
+        let step = Step::Changes { next: before, has_gaps, changes };
+        Self { step, first_key, count, pairs, next: *next }
+    }
+
+    fn failure(&self, error: Error) -> CommandError {
+        match error {
+            Error::Failed(failure @ (Failure::Operation(_) | Failure::NoSpace(_))) => {
+                let (count, first) = (self.count, shown(&self.first_key));
+                CommandError::Etcd(format!("{count} keys from {first} on: {failure}"))
+            }
+            error => error.into(),
+        }
     }
 }
