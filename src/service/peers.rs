@@ -136,6 +136,9 @@ impl PeerCalls {
             Request::SnapshotInstall { digest } => {
                 Response::SnapshotInstall(Box::pin(snapshots.install(digest)).await)
             }
+            Request::SnapshotRename { request } => {
+                Response::SnapshotRename(Box::pin(snapshots.rename(request)).await)
+            }
             Request::Status {} => Response::Status(Ok(raft.status())),
             Request::SnapshotStatus {} => {
                 Response::SnapshotStatus(Box::pin(snapshots.status()).await)

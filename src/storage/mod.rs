@@ -59,6 +59,7 @@ pub mod salvage;
 pub mod snapshot;
 pub mod state;
 pub mod stopped;
+pub(crate) mod writeback;
 
 pub use directory::{DataDir, Identity, Joining, StartedClaim};
 pub use error::{SnapshotError, StorageError};

@@ -19,6 +19,7 @@ mod bounded;
 mod defragmenting;
 mod distances;
 mod du_and_search;
+mod early_transfer;
 mod etcd_clients;
 mod etcd_command;
 mod etcd_limits;

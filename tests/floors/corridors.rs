@@ -25,6 +25,7 @@ const CORRIDORS: &[(&str, &[&str])] = &[(
         "hooks",
         "page_faults",
         "read_ahead",
+        "writeback",
         // How records and pages lie, and LMDB itself.
         "layout",
         "pages",

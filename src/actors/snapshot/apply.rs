@@ -24,8 +24,10 @@ use super::ahead::BuildAhead;
 use super::parts;
 use crate::actors::myself::Myself;
 use crate::actors::raft::RaftSnapshots;
-use crate::rpc::peer::{PeerRefusal, SnapshotChunk, SnapshotOffer, SnapshotProgress};
-use crate::runtime::blocking;
+use crate::rpc::peer::{
+    DRAFT_SIZE, PeerRefusal, SnapshotChunk, SnapshotOffer, SnapshotProgress, SnapshotRename,
+};
+use crate::runtime::{blocking, in_place};
 use crate::storage::snapshot::SnapshotFile;
 use crate::telemetry::NodeMetrics;
 use crate::types::Vote;
@@ -38,6 +40,8 @@ pub enum ApplyMessage {
     Offer(Box<SnapshotOffer>, Reply<SnapshotProgress>),
     /// A peer sends a piece; replies where to go on.
     Chunk(SnapshotChunk, Reply<SnapshotProgress>),
+    /// A peer names the snapshot that its draft has become.
+    Rename(SnapshotRename, Reply<()>),
     /// A peer says that all was sent; replies the node's vote once it is installed.
     Install([u8; 32], Reply<Vote>),
     /// No snapshot will come: remove what was received. Replies when that is done.
@@ -92,6 +96,7 @@ impl Receiver {
         match message {
             ApplyMessage::Offer(offer, reply) => on_offer(self, *offer, reply),
             ApplyMessage::Chunk(chunk, reply) => on_chunk(self, chunk, reply),
+            ApplyMessage::Rename(request, reply) => on_rename(self, request, reply),
             ApplyMessage::Install(digest, reply) => on_install(self, digest, reply),
             ApplyMessage::Abandon(reply) => on_abandon(self, reply),
             ApplyMessage::Written(digest, outcome, reply) => {
@@ -176,7 +181,9 @@ fn on_written(
             let (raft, tasks, stall_max) = (&state.raft, state.myself.tasks(), state.stall_max);
             let begin =
                 || BuildAhead::begin(raft, tasks, &transfer.offer, &transfer.path, stall_max);
-            transfer.ahead.get_or_insert_with(begin).reached(received_bytes);
+            if transfer.offer.size_bytes != DRAFT_SIZE {
+                transfer.ahead.get_or_insert_with(begin).reached(received_bytes);
+            }
             response(reply, Ok(SnapshotProgress { offset_bytes: received_bytes }));
         }
         Err(refusal) => {
@@ -184,6 +191,19 @@ fn on_written(
             response(reply, Err(refusal));
         }
     }
+}
+
+/// Ends the transfer of a draft. The offer of the finished snapshot then resumes with its pieces.
+fn on_rename(state: &mut Receiver, request: SnapshotRename, reply: Reply<()>) {
+    let draft = match ready(state, &request.draft) {
+        Ok(transfer) if transfer.offer.size_bytes == DRAFT_SIZE => transfer.path.clone(),
+        Ok(_) => return response(reply, Err(invalid("only a draft can be renamed"))),
+        Err(refusal) => return response(reply, Err(refusal)),
+    };
+    state.transfer = None;
+    // On the mailbox, so that no other offer comes between.
+    let renamed = in_place(|| fs::rename(draft, parts::path(&state.incoming, &request.digest)));
+    response(reply, renamed.map_err(unwritable));
 }
 
 fn on_install(state: &mut Receiver, digest: [u8; 32], reply: Reply<Vote>) {

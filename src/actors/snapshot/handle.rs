@@ -16,7 +16,7 @@ use crate::actors::raft::RaftSnapshots;
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece};
 use crate::rpc::peer::{
     PeerRefusal, SeedReport, SeedRequest, SnapshotChunk, SnapshotOffer, SnapshotProgress,
-    SnapshotStatus,
+    SnapshotRename, SnapshotStatus,
 };
 use crate::runtime::blocking;
 use crate::storage::{DefragmentError, SnapshotFile};
@@ -53,6 +53,11 @@ impl SnapshotHandle {
     /// A peer sends a piece and is told where to go on.
     pub async fn chunk(&self, chunk: SnapshotChunk) -> Result<SnapshotProgress, PeerRefusal> {
         self.apply(|reply| ApplyMessage::Chunk(chunk, reply)).await
+    }
+
+    /// A peer names the snapshot that its draft has become.
+    pub(crate) async fn rename(&self, request: SnapshotRename) -> Result<(), PeerRefusal> {
+        self.apply(|reply| ApplyMessage::Rename(request, reply)).await
     }
 
     /// A peer says that all was sent. Returns this node's vote once the snapshot is installed.

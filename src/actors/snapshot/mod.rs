@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Reading order: `actor` (its messages), `preseed` (the leader's side: choosing a source and
-//! following it), `transfer` (the source's side, which sends with `actors/transfer`), `apply`, `parts`
+//! following it), `transfer` (the source's side, which sends with `actors/transfer` and `early`), `apply`, `parts`
 //! and `ahead` (the target's side), `export` (snapshots for clients and backups).
 //!
 //! # What must stay true
@@ -22,6 +22,7 @@
 mod actor;
 mod ahead;
 mod apply;
+mod early;
 mod export;
 mod handle;
 pub(crate) mod parts;

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use crate::failpoint::crash_point;
 use crate::rpc::peer::SnapshotPart;
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
+use crate::storage::writeback;
 
 /// Incomplete files kept: the one under way and the one before it.
 const PARTS_KEPT: usize = 2;
@@ -44,6 +45,7 @@ pub(crate) fn write(part: &Path, offset_bytes: u64, bytes: &[u8]) -> io::Result<
     let mut file = OpenOptions::new().write(true).open(part)?;
     file.seek(SeekFrom::Start(offset_bytes))?;
     file.write_all(bytes)?;
+    writeback::after_append(&file, offset_bytes, bytes.len());
     Ok(offset_bytes + bytes.len() as u64)
 }
 

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::early::EarlySender;
 use super::sources::{begun, is_good_enough, is_newer_than, name_of};
 use crate::actors::raft::RaftSnapshots;
 use crate::actors::transfer::{INSTALL_MAX, PIECE_MAX, RateLimiter, SendError, send};
@@ -183,7 +184,7 @@ impl Work {
         if let Some(held) = self.usable(&status, request.purged_index).await {
             return Ok(held);
         }
-        let file = self.file(&status, &request).await?;
+        let file = self.file(&target, &status, &request).await?;
         // After it was written: so the others confirm everything that is in it. When they do not,
         // another source may hold a state that they confirm.
         let agrees = self.raft.check_agrees().await;
@@ -245,6 +246,7 @@ impl Work {
     /// The snapshot to give: the one begun, the one there is, or a new one.
     async fn file(
         &mut self,
+        target: &PeerConnection,
         status: &SnapshotStatus,
         request: &SeedRequest,
     ) -> Result<SnapshotFile, TryError> {
@@ -262,10 +264,14 @@ impl Work {
             self.pinned = Some(file.clone());
             return Ok(file);
         }
-        self.export(purged).await
+        self.export(target, purged).await
     }
 
-    async fn export(&mut self, purged: Option<u64>) -> Result<SnapshotFile, TryError> {
+    async fn export(
+        &mut self,
+        target: &PeerConnection,
+        purged: Option<u64>,
+    ) -> Result<SnapshotFile, TryError> {
         self.report.send_modify(|report| report.phase = SeedPhase::Exporting);
         let applied = self.raft.applied_log_id().map_or(0, |log_id| log_id.index);
         if let Some(purged) = purged.filter(|purged| applied < *purged) {
@@ -282,7 +288,8 @@ impl Work {
             let since = revision.saturating_sub(file.header().revision);
             is_good_enough(&name_of(file), applied, since, purged)
         };
-        let exported = self.raft.state().export(good_enough).await;
+        let early = EarlySender::new(&self.raft, target, self.request().vote);
+        let exported = Box::pin(early.beside(self.raft.state().export(good_enough))).await;
         let file = exported
             .map_err(|error| TryError::Final(SeedFailure::Export { reason: error.to_string() }))?;
         self.pinned = Some(file.clone());

@@ -4,4 +4,4 @@ mod rate_limiter;
 mod send;
 
 pub use rate_limiter::RateLimiter;
-pub(super) use send::{INSTALL_MAX, PIECE_MAX, SendError, read_piece, send};
+pub(super) use send::{INSTALL_MAX, PIECE_MAX, SendError, offer, read_piece, send};

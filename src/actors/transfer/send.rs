@@ -13,7 +13,7 @@ use super::rate_limiter::RateLimiter;
 use crate::rpc::peer::{PeerCallError, PeerConnection, SnapshotChunk, SnapshotOffer};
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::runtime::blocking;
-use crate::storage::snapshot::SnapshotFile;
+use crate::storage::snapshot::{SnapshotFile, SnapshotHeader};
 use crate::types::Vote;
 
 /// A receiver that takes longer for one piece has stalled.
@@ -46,7 +46,8 @@ pub(in crate::actors) async fn send(
     mut sent: impl FnMut(u64),
 ) -> Result<(), SendError> {
     let size_bytes = file.size_bytes();
-    let progress = connection.snapshot_offer(offer(file, vote), PIECE_MAX).await?;
+    let offer = offer(file.header(), vote, size_bytes, file.digest());
+    let progress = connection.snapshot_offer(offer, PIECE_MAX).await?;
     let mut offset_bytes = progress.offset_bytes;
     sent(offset_bytes);
     let mut ahead: Option<(u64, Bytes)> = None;
@@ -74,15 +75,20 @@ pub(in crate::actors) async fn send(
     Ok(())
 }
 
-fn offer(file: &SnapshotFile, vote: Vote) -> SnapshotOffer {
-    let header = file.header();
+/// Returns the offer of a file with this header, size and name.
+pub(in crate::actors) fn offer(
+    header: &SnapshotHeader,
+    vote: Vote,
+    size_bytes: u64,
+    digest: [u8; 32],
+) -> SnapshotOffer {
     SnapshotOffer {
         vote,
         last_log_id: header.last_log_id,
         membership_log_id: header.membership_log_id,
         membership: header.membership.clone(),
-        size_bytes: file.size_bytes(),
-        digest: file.digest(),
+        size_bytes,
+        digest,
     }
 }
 

@@ -17,6 +17,7 @@ use crate::cli::terminal::{Progress, Terminal};
 use crate::client::{Client, SnapshotInfo, SnapshotOpened};
 use crate::node::save_from_data_dir;
 use crate::storage::SnapshotFile;
+use crate::storage::writeback;
 
 const SUFFIX: &str = ".part";
 /// The pause before asking again for a snapshot that is being written.
@@ -139,6 +140,7 @@ async fn receive(client: &Client, info: &SnapshotInfo, part: &Path) -> Result<()
         }
         damaged = 0;
         file.write_all(&piece.bytes).map_err(failed)?;
+        writeback::after_append(&file, offset_bytes, piece.bytes.len());
         offset_bytes += piece.bytes.len() as u64;
         progress.set(offset_bytes);
     }

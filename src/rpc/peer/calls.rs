@@ -21,8 +21,8 @@ use super::dialer::Link;
 use super::lane_link::LaneLink;
 use super::messages::{
     AppendRequest, AppendResponse, AppliedWrite, ForwardedWrite, HashReport, PeerClient,
-    PeerRefusal, SnapshotChunk, SnapshotOffer, SnapshotProgress, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    PeerRefusal, SnapshotChunk, SnapshotOffer, SnapshotProgress, SnapshotRename,
+    TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use super::seed::{SeedReport, SeedRequest, SnapshotStatus};
 use crate::clock::monotonic;
@@ -323,6 +323,17 @@ impl PeerConnection {
     pub async fn rates(&self, timeout: Duration) -> Result<Vec<RateSample>, PeerCallError> {
         let send = |peer: PeerClient, context| async move { peer.rates(context).await };
         self.call("rates", timeout, send).await
+    }
+
+    /// Names the snapshot that a draft has become. Release 9167f3d closes the connection at this call.
+    pub(crate) async fn snapshot_rename(
+        &self,
+        request: SnapshotRename,
+        timeout: Duration,
+    ) -> Result<(), PeerCallError> {
+        let send =
+            |peer: PeerClient, context| async move { peer.snapshot_rename(context, request).await };
+        self.call("snapshot_rename", timeout, send).await
     }
 
     /// Returns the peer's report. Release 9167f3d closes the connection at this call.

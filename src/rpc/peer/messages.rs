@@ -131,6 +131,19 @@ pub struct SnapshotOffer {
     pub digest: [u8; 32],
 }
 
+/// The size in the offer of a draft: a snapshot that is still being written. Its digest is a random name.
+pub(crate) const DRAFT_SIZE: u64 = u64::MAX;
+
+/// Tells the receiver of a draft which snapshot it is the beginning of.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotRename {
+    /// The name under which the draft was offered.
+    pub draft: [u8; 32],
+    /// The digest of the finished file.
+    pub digest: [u8; 32],
+}
+
 /// Where to resume a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotProgress {
@@ -237,12 +250,14 @@ service_table!(PeerRequest => PeerResponse {
     Rates()                  "rates"            Reads,
     LastVote()               "last_vote"        Sustains,
     Health()                 "health"           Reads,
+    SnapshotRename(request)  "snapshot_rename"  Sustains,
 });
 
 counts_nothing!(
     (),
     u64,
     [u8; 32],
+    SnapshotRename,
     Option<LogId>,
     Vote,
     Option<Vote>,
@@ -371,4 +386,6 @@ pub trait Peer {
     async fn last_vote() -> Result<Option<Vote>, PeerRefusal>;
     /// Returns the node's report of its backups, certificates and cluster key.
     async fn health() -> Result<NodeHealth, RequestError>;
+    /// Makes what was received of a draft the beginning of the finished snapshot.
+    async fn snapshot_rename(request: SnapshotRename) -> Result<(), PeerRefusal>;
 }

@@ -19,6 +19,9 @@ pub use calls::{PeerCallError, PeerConnection};
 pub use connections::PeerConnections;
 pub use dialer::{NoPeerObserver, PeerDialer, PeerObserver};
 pub use incarnations::{Caller, Incarnations};
+pub(crate) use messages::DRAFT_SIZE;
+#[doc(hidden)]
+pub use messages::SnapshotRename;
 pub use messages::{
     AppendRequest, AppendResponse, AppliedWrite, ForwardedWrite, HashReport, Peer, PeerClient,
     PeerRefusal, PeerRequest, PeerResponse, ServePeer, SnapshotChunk, SnapshotOffer,

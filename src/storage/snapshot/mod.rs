@@ -22,10 +22,11 @@
 //!
 //! `header`, `format` (limits and chunk headers), `chunk`, `stored`, `writer` and `reader` are pure over bytes;
 //! `file` is one file on the disk, which may still be `arriving` or be `embedded` in one of etcd's format;
-//! `snapshot_store` is the directory that keeps the newest ones.
+//! `draft` is one that is being written; `snapshot_store` is the directory that keeps the newest ones.
 
 mod arriving;
 mod chunk;
+mod draft;
 mod embedded;
 mod file;
 pub(crate) mod format;
@@ -38,6 +39,7 @@ mod writer;
 
 pub use arriving::{Arrival, Arrived, arrival};
 pub(crate) use chunk::Chunk;
+pub(crate) use draft::Draft;
 #[cfg(feature = "etcd")]
 pub(crate) use embedded::BOLT_MAGIC;
 pub use file::SnapshotFile;

@@ -29,7 +29,7 @@ use super::snapshots::load::{Loaded, load};
 use crate::runtime::blocking;
 use crate::storage::environment::Durability;
 use crate::storage::log::LogReader;
-use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
+use crate::storage::snapshot::{Draft, SnapshotFile, SnapshotStore};
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
 use crate::types::{
     AccessTables, Defragmented, LeaseId, LogId, NodeId, NodeRegistry, PeerAddress, StateHash,
@@ -106,6 +106,7 @@ impl StateStore {
             scrub: Default::default(),
             snapshots,
             exporting: Default::default(),
+            draft: Default::default(),
             prepared: Default::default(),
             applying: Default::default(),
             whole_entries: Default::default(),
@@ -328,6 +329,11 @@ impl StateStore {
             self.note_damage(error);
         }
         exported
+    }
+
+    /// Follows the snapshot file that is being written.
+    pub(crate) fn drafts(&self) -> watch::Receiver<Option<Arc<Draft>>> {
+        self.core.draft.subscribe()
     }
 
     /// Whether a snapshot is wanted and intact. One of the newest state is checked anyway, because

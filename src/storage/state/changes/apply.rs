@@ -39,7 +39,7 @@ use crate::storage::state::memory::deletes;
 use crate::storage::state::memory::recent_keys::RecentKeys;
 use crate::storage::state::read::view::View;
 use crate::storage::state::shared::head::Head;
-use crate::storage::state::shared::state_core::StateCore;
+use crate::storage::state::shared::state_core::{StateCore, exceeds};
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::entry_commands::commands_of;
 use crate::types::{Command, KeyRange, LogId, MembershipConfig, Operation, StateHash};
@@ -333,7 +333,9 @@ impl<'a> Applier<'a> {
         if let Some(membership) = effect.membership {
             position.membership = membership;
         }
-        let is_full = head.active_bytes >= self.core.options.flush_bytes;
+        let is_full = exceeds(head.active_bytes, self.core.options.flush_bytes, || {
+            head.access.is_importing()
+        });
         let (revision, compact_revision) = (head.position.revision, head.position.compact_revision);
         let (leader_time_ms, forgotten) = (head.position.leader_time_ms, head.position.forgotten);
         if head.access.revision != self.view.access.revision {

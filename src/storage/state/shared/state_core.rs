@@ -19,7 +19,7 @@ use super::scrub_control::ScrubControl;
 use super::space::{Measured, Space};
 use super::whole_entries::WholeEntries;
 use crate::storage::layout::meta::{BackfillMark, CompactionProgress};
-use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
+use crate::storage::snapshot::{Draft, SnapshotFile, SnapshotStore};
 use crate::storage::state::memory::deletes::StagedDeletes;
 use crate::storage::state::memory::memtable::Generation;
 use crate::storage::state::memory::recent_keys::RecentKeys;
@@ -30,6 +30,15 @@ use crate::storage::state::records::epoch::EpochDirectory;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
 use crate::types::{AccessTables, LogId, NodeRegistry};
+
+/// An exact import gathers this many times as much for each flush. Its keys come in no order, so
+/// every flush rewrites most pages of the key table, and the node serves nobody else meanwhile.
+const IMPORT_FLUSH_FACTOR: usize = 4;
+
+/// Returns whether unflushed changes exceed a limit, which is higher during an exact import.
+pub(crate) fn exceeds(bytes: usize, limit: usize, is_importing: impl FnOnce() -> bool) -> bool {
+    bytes > limit && (bytes / IMPORT_FLUSH_FACTOR > limit || !is_importing())
+}
 
 /// See the module's head.
 pub(crate) struct StateCore {
@@ -66,6 +75,8 @@ pub(crate) struct StateCore {
     pub(crate) snapshots: SnapshotStore,
     /// Held by whoever writes a snapshot file: one at a time, and those who wait share it.
     pub(crate) exporting: tokio::sync::Mutex<()>,
+    /// The snapshot file that is being written.
+    pub(crate) draft: watch::Sender<Option<Arc<Draft>>>,
     /// A received state that was built and waits to be made the current one.
     pub(crate) prepared: Mutex<Option<PreparedEpoch>>,
     pub(crate) applying: tokio::sync::Mutex<RecentKeys>,
@@ -203,7 +214,8 @@ impl StateCore {
 
     /// Whether changes that are not on the disk take as much memory as they may.
     pub(crate) fn is_full(&self) -> bool {
-        self.unflushed_bytes.load(Ordering::Acquire) > self.options.unflushed_bytes_max
+        let bytes = self.unflushed_bytes.load(Ordering::Acquire);
+        exceeds(bytes, self.options.unflushed_bytes_max, || self.access.borrow().is_importing())
     }
 
     /// Tells the flusher what is unfinished in the tables.

@@ -16,6 +16,7 @@ use std::io::{self, BufWriter, Write};
 use std::ops::Bound;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use crate::clock;
 use crate::failpoint::crash_point;
@@ -27,12 +28,13 @@ use crate::storage::layout::meta::{
 };
 use crate::storage::layout::version::encode_revision;
 use crate::storage::snapshot::{
-    RecordCounts, SnapshotFile, SnapshotHeader, SnapshotWriter, data_format,
+    Draft, RecordCounts, SnapshotFile, SnapshotHeader, SnapshotWriter, data_format,
 };
 use crate::storage::state::records::checked::Records;
 use crate::storage::state::records::tables::TableReader;
 use crate::storage::state::shared::space::has_room_for;
 use crate::storage::state::shared::state_core::StateCore;
+use crate::storage::writeback;
 use crate::types::Revision;
 
 /// Bytes written at a time.
@@ -61,14 +63,15 @@ pub(crate) fn export(core: &StateCore) -> Result<SnapshotFile, StorageError> {
     let mut base = base(core, &reader, &meta)?;
     let header = header(core, &reader, &meta, base.as_ref())?;
     let path = core.snapshots.unfinished_path(header.last_log_id);
-    let mut written = write(&reader, base.as_ref(), &header, &path);
+    let mut written = write(core, &reader, base.as_ref(), &header, &path);
     if let (Err(error @ StorageError::Snapshot { .. }), None) = (&written, &meta.backfill) {
         // What it should hold, the tables hold as well.
         tracing::warn!(%error, "an earlier snapshot is damaged; one is built without it");
         base = None;
-        written = write(&reader, None, &header, &path);
+        written = write(core, &reader, None, &header, &path);
     }
     drop(reader);
+    core.draft.send_replace(None);
     let size_bytes = written.inspect_err(|_| {
         // A full disk is given its room back; what cannot be removed goes at the next start.
         let _removed = std::fs::remove_file(&path);
@@ -174,6 +177,7 @@ fn header(
 }
 
 fn write(
+    core: &StateCore,
     reader: &TableReader,
     base: Option<&Base>,
     header: &SnapshotHeader,
@@ -181,8 +185,10 @@ fn write(
 ) -> Result<u64, StorageError> {
     let failed = |source: io::Error| StorageError::io("write", path, source);
     let tables = reader.tables();
-    let output =
-        BufWriter::with_capacity(WRITE_BUFFER_BYTES, Output::create(path).map_err(failed)?);
+    let output = Output::create(path).map_err(failed)?;
+    let draft = Arc::new(Draft::new(File::open(path).map_err(failed)?, header.clone()));
+    core.draft.send_replace(Some(Arc::clone(&draft)));
+    let output = BufWriter::with_capacity(WRITE_BUFFER_BYTES, output);
     let mut writer = SnapshotWriter::new(output, header).map_err(failed)?;
     for table in Table::ALL {
         if let Some(base) = base.filter(|_| table == Table::History) {
@@ -198,9 +204,11 @@ fn write(
         }
         crash_point("snapshot.in_export");
     }
-    let (output, size_bytes, _digest) = writer.finish().map_err(failed)?;
+    let (output, size_bytes, digest) = writer.finish().map_err(failed)?;
     let output = output.into_inner().map_err(|error| failed(error.into_error()))?;
+    crash_point("snapshot.before_sync");
     output.file.sync_all().map_err(failed)?;
+    draft.digest.get_or_init(|| digest);
     Ok(size_bytes)
 }
 
@@ -232,6 +240,7 @@ impl Write for Output<'_> {
             self.look_at_bytes = self.written_bytes + LOOK_EVERY_BYTES;
         }
         let written = self.file.write(bytes)?;
+        writeback::after_append(&self.file, self.written_bytes, written);
         self.written_bytes += written as u64;
         Ok(written)
     }
