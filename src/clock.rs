@@ -21,7 +21,7 @@ pub fn wall() -> Duration {
 /// Time since the machine booted, to 10 ms (`CLOCK_BOOTTIME`). Unlike [`monotonic`] it counts a
 /// suspend. None on other systems than Linux, and without `/proc`.
 pub(crate) fn since_boot() -> Option<Duration> {
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(simulation)))]
     {
         use std::fs::File;
         use std::os::unix::fs::FileExt as _;
@@ -35,6 +35,6 @@ pub(crate) fn since_boot() -> Option<Duration> {
         let seconds = str::from_utf8(&text[..length]).ok()?.split(' ').next()?;
         Duration::try_from_secs_f64(seconds.parse().ok()?).ok()
     }
-    #[cfg(not(target_os = "linux"))]
+    #[cfg(any(not(target_os = "linux"), simulation))]
     None
 }

@@ -1,5 +1,5 @@
-//! Faults that were mended, brought back on purpose, so that the torture tests can show that they
-//! would have found each.
+//! Faults that were mended, brought back on purpose, so that the torture tests and the
+//! simulation can show that they would have found each.
 //!
 //! A build with the feature `planted-faults` has them; `CHAINFIRE_PLANTED_FAULT` names the one that
 //! is at work, none by default. No release has the feature: without it [`planted`] is `false` at
@@ -23,17 +23,32 @@ pub(crate) enum Fault {
     /// A lease ends as soon as the clock reads its deadline, although the clock may have lagged when the
     /// lease was renewed.
     LeaseEndsEarly,
+    /// A leader whose disk hangs keeps leading.
+    HungLeaderStays,
+    /// Elections do not allow for the time that a slow disk takes to save a vote.
+    ElectionIgnoresDisk,
+    /// A member without a leader refuses callers that it does not know.
+    StaleMemberRefuses,
+    /// A member that is cut off keeps its watches.
+    SilentWatch,
+    /// A joining node becomes a learner without a snapshot.
+    UnseededLearner,
 }
 
 #[cfg(feature = "planted-faults")]
 impl Fault {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 11] = [
         Self::StaleReadIndex,
         Self::DroppedJournalTail,
         Self::NoChecksum,
         Self::SessionEvicted,
         Self::ClockRunsOn,
         Self::LeaseEndsEarly,
+        Self::HungLeaderStays,
+        Self::ElectionIgnoresDisk,
+        Self::StaleMemberRefuses,
+        Self::SilentWatch,
+        Self::UnseededLearner,
     ];
 
     fn name(self) -> &'static str {
@@ -44,6 +59,11 @@ impl Fault {
             Self::SessionEvicted => "session-evicted",
             Self::ClockRunsOn => "clock-runs-on",
             Self::LeaseEndsEarly => "lease-ends-early",
+            Self::HungLeaderStays => "hung-leader-stays",
+            Self::ElectionIgnoresDisk => "election-ignores-disk",
+            Self::StaleMemberRefuses => "stale-member-refuses",
+            Self::SilentWatch => "silent-watch",
+            Self::UnseededLearner => "unseeded-learner",
         }
     }
 

@@ -3,8 +3,9 @@
 use std::io;
 
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
+
+use crate::net::socket::TcpStream;
 
 /// A response in plain HTTP, which such a client understands.
 const PLAIN_REFUSED: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n\

@@ -13,7 +13,8 @@
 mod gather;
 #[cfg(feature = "server")]
 pub mod listener;
-mod socket;
+#[cfg_attr(simulation, path = "simulated_socket.rs")]
+pub(crate) mod socket;
 mod stream;
 #[cfg(feature = "tls")]
 pub mod tls;

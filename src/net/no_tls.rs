@@ -6,9 +6,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 
 use super::tls_error::TlsError;
+use crate::net::socket::TcpStream;
 
 /// Connects to nodes that speak TLS; impossible in this build.
 #[derive(Clone, Debug)]

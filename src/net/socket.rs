@@ -1,10 +1,12 @@
-//! The options that every TCP connection has.
+//! TCP sockets, and the options that every connection has. The simulation replaces this file.
 
 use std::io;
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::TcpStream;
+#[cfg(feature = "server")]
+pub(crate) use tokio::net::TcpListener;
+pub(crate) use tokio::net::{TcpStream, lookup_host};
 
 /// An idle TCP connection is probed after this long...
 pub const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
@@ -34,4 +36,10 @@ pub fn configure(stream: &TcpStream, unacknowledged_max: Option<Duration>) -> io
     #[cfg(any(target_os = "linux", target_os = "macos", target_os = "freebsd", windows))]
     let keepalive = keepalive.with_retries(KEEPALIVE_PROBES);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
+}
+
+/// Sets the length of a listener's queue.
+#[cfg(feature = "server")]
+pub(crate) fn set_backlog(listener: &TcpListener, connections: i32) -> io::Result<()> {
+    SockRef::from(listener).listen(connections)
 }

@@ -9,9 +9,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 
 use super::tls::TlsStream;
+use crate::net::socket::TcpStream;
 
 /// The bytes of a connection.
 #[derive(Debug)]

@@ -1,11 +1,11 @@
-//! Lets the crate's tests make a task panic. Other builds contain none of it.
+//! Lets the crate's tests and the simulation make a task panic. Other builds contain none of it.
 
-#[cfg(test)]
+#[cfg(any(test, simulation))]
 pub(super) use enabled::Injection;
 
 /// Marks the place at which a test can make the current thread panic.
 pub fn panic_point() {
-    #[cfg(test)]
+    #[cfg(any(test, simulation))]
     enabled::THREAD.with_borrow(|thread| {
         if let Some((injection, name)) = thread {
             injection.fire(name);
@@ -13,11 +13,11 @@ pub fn panic_point() {
     });
 }
 
-#[cfg(not(test))]
+#[cfg(not(any(test, simulation)))]
 #[derive(Clone, Default)]
 pub(super) struct Injection(());
 
-#[cfg(not(test))]
+#[cfg(not(any(test, simulation)))]
 impl Injection {
     pub(super) fn around<F>(&self, _name: &'static str, work: F) -> F {
         work
@@ -26,7 +26,7 @@ impl Injection {
     pub(super) fn enter_thread(self, _name: &'static str) {}
 }
 
-#[cfg(test)]
+#[cfg(any(test, simulation))]
 mod enabled {
     use std::cell::RefCell;
 

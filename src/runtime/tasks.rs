@@ -148,8 +148,8 @@ impl Tasks {
     }
 
     /// Makes one task of this name panic: one that runs, or else the next that starts.
-    #[cfg(test)]
-    pub(crate) fn inject_panic(&self, name: &'static str) {
+    #[cfg(any(test, simulation))]
+    pub fn inject_panic(&self, name: &'static str) {
         self.injection.arm(name);
     }
 

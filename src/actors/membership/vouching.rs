@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::actors::raft::RaftMembers;
+use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::Lane;
 use crate::types::NodeId;
 
@@ -88,7 +89,7 @@ impl Vouching {
             return Some(true);
         }
         if !members.is_led() {
-            return Some(!members.was_removed(node));
+            return Some(!members.was_removed(node) && !planted(Fault::StaleMemberRefuses));
         }
         let said = *self.said.lock().get(&node)?;
         let counts = said.belongs || said.leader == members.leader_elsewhere().map(|(id, _)| id);

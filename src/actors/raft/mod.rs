@@ -27,6 +27,8 @@ mod integrity;
 mod log;
 mod machine;
 mod members;
+#[cfg(simulation)]
+mod observed;
 mod peers;
 mod read;
 mod replication;

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::handle::SnapshotHandle;
 use super::sources::{Candidate, name_of, order};
 use super::transfer::{UNASKED_MAX, is_over};
-use crate::failpoint::crash_point;
+use crate::failpoint::{Fault, crash_point, planted};
 use crate::rpc::peer::{
     Lane, PeerCallError, PeerRefusal, SeedFailure, SeedPhase, SeedReport, SeedRequest,
 };
@@ -185,6 +185,9 @@ impl SnapshotHandle {
         let target = &preseed.target.clone();
         if let Some(held) = self.held_by(target).await {
             return Ok(held);
+        }
+        if planted(Fault::UnseededLearner) {
+            return self.shared.raft.applied_log_id().ok_or(PreseedError::NotLeader);
         }
         let mut last = PreseedError::NotLeader;
         for source in self.sources(target).await {

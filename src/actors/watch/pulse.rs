@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::hub::WatchHub;
 use crate::actors::raft::RaftHandle;
+use crate::failpoint::{Fault, planted};
 use crate::types::RequestError;
 
 /// The pause between two barriers.
@@ -51,7 +52,7 @@ impl From<Trouble> for RequestError {
 pub(super) async fn check(raft: RaftHandle, hub: WatchHub) {
     loop {
         sleep(PAUSE).await;
-        if !hub.needs_pulse() {
+        if !hub.needs_pulse() || planted(Fault::SilentWatch) {
             continue;
         }
         let trouble = probe(&raft).await;

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -12,6 +11,7 @@ use super::places::Places;
 use super::{
     Connection, ConnectionLimits, Place, PlainConnection, Protocol, SetupError, StopSignal,
 };
+use crate::net::socket::{TcpListener, TcpStream};
 use crate::net::tls::{Opened, TlsServer};
 use crate::net::{Stream, configure_socket};
 

@@ -31,8 +31,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use socket2::SockRef;
-use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 pub use limits::ConnectionLimits;
@@ -40,6 +38,7 @@ pub use places::{Place, ShareTaken, UNKNOWN_MAX};
 pub use protocol::{Connection, PlainConnection, Protocol, SetupError};
 pub use stop::StopSignal;
 
+use super::socket::{TcpListener, set_backlog};
 use super::tls::TlsServer;
 use crate::runtime::Tasks;
 use acceptor::Acceptor;
@@ -128,7 +127,7 @@ impl Listener {
     pub fn serve(self, protocol: impl Protocol, limits: ConnectionLimits) -> ListenerHandle {
         let Self { socket, local_addr, tls, owner: (tasks, name) } = self;
         if limits.expects_bursts
-            && let Err(error) = SockRef::from(&socket).listen(BURST_BACKLOG)
+            && let Err(error) = set_backlog(&socket, BURST_BACKLOG)
         {
             tracing::warn!(%error, "cannot enlarge the listen queue; bursts will connect slowly");
         }

@@ -5,10 +5,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::{Place, StopSignal};
+use crate::net::socket::TcpStream;
 use crate::net::{Stream, TlsError};
 
 /// An accepted connection, with TLS if the listener speaks it.

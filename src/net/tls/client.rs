@@ -6,11 +6,11 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use rustls::client::Resumption;
 use rustls::{ClientConfig, SupportedProtocolVersion};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::files::{TlsClientFiles, TlsFileError, authorities};
 use super::{TlsStream, for_versions, name_at, provider, reason, tls_error};
+use crate::net::socket::TcpStream;
 use crate::net::tls_error::TlsError;
 
 /// The way to nodes that speak TLS. Clones share what was loaded last.

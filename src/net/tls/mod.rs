@@ -28,7 +28,6 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 use rustls::{AlertDescription, CertificateError, Error, SupportedProtocolVersion};
-use tokio::net::TcpStream;
 
 pub use client::TlsClient;
 #[cfg(feature = "server")]
@@ -38,6 +37,7 @@ pub use files::{IdentityFiles, TlsClientFiles, TlsFileError};
 pub use server::{FileStamp, Opened, TlsServer, is_for_host_of};
 
 use super::tls_error::TlsError;
+use crate::net::socket::TcpStream;
 
 /// TLS over a socket, either end.
 pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;

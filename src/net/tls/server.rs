@@ -14,12 +14,12 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::files::{TlsFileError, TlsServerFiles, authorities, unfit};
 use super::{TlsStream, for_versions, name_at, provider, reason, tls_error, validity};
+use crate::net::socket::TcpStream;
 use crate::net::tls_error::TlsError;
 
 /// The first byte of TLS: a record of its handshake.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tarpc::client::Config;
-use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -22,6 +21,7 @@ use super::messages::ClientTransport;
 use super::refusal::Refusal;
 use crate::auth::Signer;
 use crate::entropy;
+use crate::net::socket::{TcpStream, lookup_host};
 use crate::net::{Stream, TlsClient, configure_socket, tls};
 use crate::rpc::api::{StoreClient, StoreRequest, StoreResponse};
 use crate::types::ClusterId;

@@ -1,46 +1,13 @@
-//! A torture harness: real nodes, real clients, faults, and checks of what the clients saw.
-//!
-//! - `arguments`, `system`, `random`: the command line, the system's calls, the seed
-//! - `cluster`, `network`: nodes as processes; their disks, clocks and links
-//! - `workload`, `history`, `world`: the clients and what they note
-//! - `nemesis`: the faults
-//! - `check`: what must be true of what was noted; `mutate`: that the checks can fail
-//! - `flips`: single-bit flips, counted by what became of them
-//! - `run`: one run from start to verdict; `mix`: many in turn
-//! - `lasting`: faults that never heal; `small_disks`, `soak`: long runs; `etcd`: their gRPC client
-//! - `planted`: faults that a binary was built with are found; `replicated_clock`: watched
-//! - `sessions`, `rival`: two questions asked apart
-//!
-//! A run that panics is a failed run: `unwrap` and `expect` are welcome here.
-
-mod arguments;
-mod check;
-mod cluster;
-mod etcd;
-mod flips;
-mod history;
-mod lasting;
-mod mix;
-mod mutate;
-mod nemesis;
-mod network;
-mod planted;
-mod random;
-mod replicated_clock;
-mod rival;
-mod run;
-mod sessions;
-mod small_disks;
-mod soak;
-mod system;
-mod workload;
-mod world;
+//! The command line of the torture harness.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
-use arguments::Arguments;
-use nemesis::Nemesis;
+use chainfire_torture::arguments::Arguments;
+use chainfire_torture::nemesis::{self, Nemesis};
+use chainfire_torture::{
+    flips, lasting, mix, planted, rival, run, sessions, small_disks, soak, system,
+};
 
 /// Something was found.
 const FOUND: u8 = 1;

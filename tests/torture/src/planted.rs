@@ -26,7 +26,7 @@ struct Hunt {
     runs_max: u64,
 }
 
-/// Every fault of `src/failpoint.rs` in the crate.
+/// Faults of `src/failpoint/planted.rs` in the crate. `tests/simulation` finds the others.
 const ALL: [Hunt; 6] = [
     Hunt { fault: "stale-read-index", how: How::Nemesis("none", 4), runs_max: 2 },
     Hunt { fault: "dropped-journal-tail", how: How::Nemesis("tail", 8), runs_max: 4 },

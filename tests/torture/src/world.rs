@@ -1,8 +1,8 @@
 //! What the tasks of one run share.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
 
 use crate::arguments::ClientFault;
 use crate::history::{Leases, Names, Op};
@@ -23,6 +23,8 @@ pub struct World {
     pub no_history_reads: bool,
     /// Keys `p/N` that were there before, with large values.
     pub preloaded: AtomicU64,
+    /// Set by the simulation: pauses the caller's machine once the caller yields.
+    pub pause_machine: OnceLock<fn(Duration)>,
 }
 
 pub type Shared = Arc<World>;
@@ -41,6 +43,7 @@ impl World {
             last_revision: AtomicU64::new(0),
             no_history_reads,
             preloaded: AtomicU64::new(0),
+            pause_machine: OnceLock::new(),
         })
     }
 

@@ -40,6 +40,7 @@ use crate::actors::trust::Duty;
 use crate::clock::monotonic;
 use crate::consensus::{RaftVote, log_id_from_openraft, vote_from_openraft};
 use crate::entropy;
+use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{Lane, VoteRequest};
 use crate::types::{NodeId, Vote};
 
@@ -107,14 +108,15 @@ impl Election {
             if *seen.vote.leader_id() != voted.0 {
                 voted = (*seen.vote.leader_id(), monotonic());
             }
-            if saving.borrow_and_update().is_some() {
+            let heeds_disk = !planted(Fault::ElectionIgnoresDisk);
+            if saving.borrow_and_update().is_some() && heeds_disk {
                 // An election is under way, and openraft's metrics do not show it yet.
                 let _ = saving.wait_for(Option::is_none).await;
                 voted.1 = monotonic();
                 continue;
             }
             // The other side of that election needs as long for its vote, and may have to finish a write.
-            let earliest = voted.1 + self.engine.log().write_time() * 2;
+            let earliest = voted.1 + self.engine.log().write_time() * 2 * heeds_disk.into();
             let due = self.due(&seen, drawn, voted.1).map(|due| due.max(earliest));
             if due.is_some_and(|due| due <= monotonic()) {
                 self.stand(&seen).await;
@@ -149,6 +151,7 @@ impl Election {
         let (mut reasons, mut saving) = (trust.watch(), log.saving_vote());
         loop {
             let is_slow = saving.borrow_and_update().is_some() || log.write_time() > SLOW_WRITE;
+            let is_slow = is_slow && !planted(Fault::ElectionIgnoresDisk);
             self.engine.raft().runtime_config().elect(trust.may(Duty::Votes) && !is_slow);
             tokio::select! {
                 changed = reasons.changed() => if changed.is_err() { return },
@@ -167,7 +170,10 @@ impl Election {
         let (me, mut saving) = (self.engine.node().node_id, self.engine.log().saving_vote());
         while saving.changed().await.is_ok() {
             let Some((vote, last)) = *saving.borrow_and_update() else { continue };
-            if vote.is_committed() || vote.leader_id().voted_for != me {
+            if vote.is_committed()
+                || vote.leader_id().voted_for != me
+                || planted(Fault::ElectionIgnoresDisk)
+            {
                 continue;
             }
             if timeout(EARLY_AFTER, saving.clone().changed()).await.is_ok() {

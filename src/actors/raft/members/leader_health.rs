@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::RaftMembers;
+use crate::failpoint::{Fault, planted};
 use crate::types::{NodeId, NodeRole};
 
 /// How often a leader looks at itself.
@@ -28,7 +29,7 @@ impl RaftMembers {
             if self.done_as_leader().is_none_or(|done| done >= mark.1) {
                 mark = (Instant::now(), committed);
             }
-            let is_stalled = mark.0.elapsed() >= STALL_MAX;
+            let is_stalled = mark.0.elapsed() >= STALL_MAX && !planted(Fault::HungLeaderStays);
             let space = self.engine.state().space(0);
             // A quota is reached on every member alike.
             let is_short = space.is_short && !space.is_at_capacity;

@@ -12,12 +12,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Arc;
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use chainfire::Client;
 use chainfire::auth::Credentials;
 
 use crate::arguments::Arguments;
+use crate::endpoints::Endpoints;
 use crate::network::{self, Network};
 use crate::random::{Rng, Stream};
 use crate::run;
@@ -280,6 +281,15 @@ impl Cluster {
         self.endings.push(what.into());
     }
 
+    /// Returns what clients need to reach the slots.
+    pub fn endpoints(&self) -> Endpoints {
+        Endpoints {
+            world: self.world.clone(),
+            addresses: (0..self.slots.len()).map(|slot| self.client_addr(slot)).collect(),
+            credentials: self.credentials.clone(),
+        }
+    }
+
     pub fn client(
         &self,
         slots: &[usize],
@@ -287,21 +297,12 @@ impl Cluster {
         attempt_ms: u64,
         follow: bool,
     ) -> Client {
-        Client::builder()
-            .endpoints(slots.iter().map(|slot| self.client_addr(*slot)))
-            .credentials(&self.credentials)
-            .timeout(Duration::from_millis(timeout_ms))
-            .attempt_timeout(Duration::from_millis(attempt_ms))
-            .connect_timeout(Duration::from_millis(1_000))
-            .follow_leader(follow)
-            .build()
-            .expect("a client")
+        self.endpoints().client(slots, timeout_ms, attempt_ms, follow)
     }
 
     /// A client of every slot.
     pub fn client_of_all(&self, timeout_ms: u64, attempt_ms: u64, follow: bool) -> Client {
-        let all: Vec<usize> = (0..self.slots.len()).collect();
-        self.client(&all, timeout_ms, attempt_ms, follow)
+        self.endpoints().client_of_all(timeout_ms, attempt_ms, follow)
     }
 
     /// Starts the initial members and waits until each answers a linearizable read.

@@ -2,13 +2,13 @@
 
 use chainfire::types::{KeyRange, KeyValue};
 
-use crate::cluster::Cluster;
+use crate::endpoints::Endpoints;
 
 /// Histories shorter than this are compared at their end only.
 const REVISIONS_MIN: u64 = 40;
 
 /// Compares the nodes that live, now and at `times` revisions spread over the history.
-pub async fn nodes(c: &Cluster, last: u64, times: u64) -> Vec<String> {
+pub async fn nodes(c: &Endpoints, live: &[usize], last: u64, times: u64) -> Vec<String> {
     let mut differences = vec![];
     let mut revisions = vec![0];
     if last > REVISIONS_MIN {
@@ -16,7 +16,7 @@ pub async fn nodes(c: &Cluster, last: u64, times: u64) -> Vec<String> {
     }
     for at in revisions {
         let mut first: Option<(usize, u64, Vec<KeyValue>)> = None;
-        for slot in c.live() {
+        for &slot in live {
             let (revision, pairs) = match read(c, slot, at).await {
                 Ok(read) => read,
                 Err(error) => {
@@ -41,7 +41,7 @@ pub async fn nodes(c: &Cluster, last: u64, times: u64) -> Vec<String> {
 }
 
 /// All that one node holds at a revision (0 = now).
-pub async fn read(c: &Cluster, slot: usize, at: u64) -> Result<(u64, Vec<KeyValue>), String> {
+async fn read(c: &Endpoints, slot: usize, at: u64) -> Result<(u64, Vec<KeyValue>), String> {
     let client = c.client(&[slot], 8_000, 4_000, false);
     let mut range = client.range(KeyRange::all()).serializable();
     if at > 0 {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use chainfire::Client;
 use chainfire::client::{Step, Txn};
 
-use crate::cluster::Cluster;
+use crate::endpoints::Endpoints;
 use crate::history::{Kind, Op, Outcome, Workload};
 use crate::random::{Rng, Stream};
 use crate::workload::{ACCOUNTS, ACCOUNTS_TOTAL};
@@ -18,8 +18,13 @@ const PRELOADED_WORDS: u64 = 250;
 const KEYS_A_TRANSACTION: u64 = 100;
 
 /// Writes the accounts, and with `preload` the large values.
-pub async fn write(c: &Cluster, preload: bool, seed: u64) -> Result<(), String> {
-    let initial_members: Vec<usize> = (0..c.initial_members).collect();
+pub async fn write(
+    c: &Endpoints,
+    initial_members: usize,
+    preload: bool,
+    seed: u64,
+) -> Result<(), String> {
+    let initial_members: Vec<usize> = (0..initial_members).collect();
     let client = c.client(&initial_members, 3_000, 1_000, true);
     let balance = (ACCOUNTS_TOTAL / i64::from(ACCOUNTS)).to_string();
     let accounts = (0..ACCOUNTS).map(|i| (format!("b/{i}"), balance.clone())).collect();
@@ -41,7 +46,7 @@ pub async fn write(c: &Cluster, preload: bool, seed: u64) -> Result<(), String> 
 
 /// Puts pairs in one transaction, as soon as the cluster takes it.
 async fn put_all(
-    c: &Cluster,
+    c: &Endpoints,
     client: &Client,
     workload: Workload,
     pairs: Vec<(String, String)>,

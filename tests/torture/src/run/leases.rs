@@ -2,19 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cluster::Cluster;
+use crate::endpoints::Endpoints;
 
 const END_MAX: Duration = Duration::from_secs(45);
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-/// Ends every lease. That it cannot be done is a surprise.
-pub async fn end_all(c: &mut Cluster) {
+/// Ends every lease.
+pub async fn end_all(c: &Endpoints) -> Result<(), String> {
     let client = c.client_of_all(5_000, 700, false);
     let begun = Instant::now();
     while begun.elapsed() < END_MAX {
-        c.look();
         match client.leases().list().await {
-            Ok(left) if left.is_empty() => return,
+            Ok(left) if left.is_empty() => return Ok(()),
             Ok(left) => {
                 for id in left {
                     // It may end by itself just now; the next look tells.
@@ -24,5 +23,5 @@ pub async fn end_all(c: &mut Cluster) {
             Err(_) => tokio::time::sleep(ASK_AGAIN).await,
         }
     }
-    c.surprise(format!("there are leases still, {END_MAX:?} after their clients ended"));
+    Err(format!("there are leases still, {END_MAX:?} after their clients ended"))
 }

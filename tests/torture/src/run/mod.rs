@@ -1,10 +1,10 @@
 //! One run: nodes start, clients work, a nemesis strikes, all is healed, and what happened is
 //! read back and checked.
 
-mod compare;
-mod first;
-mod leases;
-mod read_back;
+pub mod compare;
+pub mod first;
+pub mod leases;
+pub mod read_back;
 mod rollback;
 mod settle;
 mod silent_deletes;
@@ -92,10 +92,10 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
         c.start(slot);
     }
     let begun = Instant::now();
-    first::write(&c, nemesis.preloads, seed).await?;
+    first::write(&c.endpoints(), c.initial_members, nemesis.preloads, seed).await?;
     let first_write = begun.elapsed();
     c.admin = Some(c.client_of_all(800, 400, false));
-    let watchers = workload::Watchers::start(&c);
+    let watchers = workload::Watchers::start(&c.endpoints());
     let tasks = workload::hire(arguments, &c).into_iter().map(Worker::start).collect();
     let watch = machines.own_clocks.then(|| replicated_clock::watch(&c));
     c.rest(1_000).await;
@@ -113,7 +113,17 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
     if let Some(watch) = watch {
         watch.end(&mut c).await;
     }
-    leases::end_all(&mut c).await;
+    let endpoints = c.endpoints();
+    let mut ending = std::pin::pin!(leases::end_all(&endpoints));
+    let ended = loop {
+        tokio::select! {
+            ended = &mut ending => break ended,
+            () = c.rest(1_000) => {}
+        }
+    };
+    if let Err(error) = ended {
+        c.surprise(error);
+    }
     let settled = settle(&mut c).await;
 
     let mut history = std::mem::take(&mut *world.history.lock().unwrap());
@@ -128,7 +138,7 @@ pub async fn run(arguments: &Arguments, nemesis: &Nemesis) -> Result<Verdict, St
     }
     let revisions = if nemesis.preloads { 3 } else { 20 };
     let revisions = if nemesis.compacts { 0 } else { revisions };
-    let differences = compare::nodes(&c, replay.last, revisions).await;
+    let differences = compare::nodes(&c.endpoints(), &c.live(), replay.last, revisions).await;
     let begun = Instant::now();
     let mut report = check(&world.names, &history, &leases, &replay);
     check_watches(&world.names, &replay, &told, &mut report);

@@ -33,7 +33,7 @@ impl Worker {
         for _ in 0..self.rng.between(1, 4) {
             if self.rng.chance(25) {
                 let ms = self.rng.between(500, 6_000);
-                self.freeze(ms);
+                self.freeze(ms).await;
             } else {
                 let ms = self.rng.between(5, 100);
                 self.pause(ms).await;
@@ -93,7 +93,11 @@ impl Worker {
     }
 
     /// Stops this worker, and whatever its client does in the background, as a process that is frozen.
-    fn freeze(&self, ms: u64) {
+    async fn freeze(&self, ms: u64) {
+        if let Some(pause_machine) = self.world.pause_machine.get() {
+            pause_machine(Duration::from_millis(ms));
+            return tokio::time::sleep(Duration::from_millis(1)).await;
+        }
         let until = Instant::now() + Duration::from_millis(ms);
         while !self.world.stopped() && Instant::now() < until {
             thread::sleep(LOOK_EVERY);

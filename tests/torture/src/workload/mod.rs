@@ -63,7 +63,8 @@ impl Worker {
         })
     }
 
-    async fn run(mut self) {
+    /// Works until the run stops, and then adds what it noted to the history.
+    pub async fn run(mut self) {
         // Spread the starts.
         let first = self.rng.below(200);
         tokio::time::sleep(Duration::from_millis(first)).await;

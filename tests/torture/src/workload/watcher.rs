@@ -8,7 +8,7 @@ use chainfire::types::{KeyRange, WatchEnd, WatchEvent};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::cluster::Cluster;
+use crate::endpoints::Endpoints;
 use crate::history::{Key, Seen};
 use crate::world::Shared;
 
@@ -41,7 +41,7 @@ pub struct Watchers {
 }
 
 impl Watchers {
-    pub fn start(c: &Cluster) -> Self {
+    pub fn start(c: &Endpoints) -> Self {
         let (last, until) = watch::channel(0);
         let follow = |_| {
             let client = c.client_of_all(5_000, 700, false);

@@ -1,0 +1,16 @@
+//! What `tests/simulation` observes in a running node. Other builds contain none of it.
+
+use super::RaftHandle;
+use crate::types::NodeId;
+
+impl RaftHandle {
+    /// Returns the voters and learners in the newest membership of this node's log.
+    pub fn member_ids(&self) -> Vec<NodeId> {
+        self.parts.members.view().nodes.into_keys().collect()
+    }
+
+    /// Returns the hash of the state after an entry, if it is recent enough.
+    pub fn hash_after(&self, index: u64) -> Option<String> {
+        self.parts.integrity.hash_report(index).hash.map(|hash| format!("{hash:?}"))
+    }
+}

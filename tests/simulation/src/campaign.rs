@@ -1,0 +1,171 @@
+//! Runs seeds, each in a process of its own, and reads what they print.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use crate::command::{Case, Tuning};
+use crate::system::isolation;
+use crate::timeline::{COUNT, FINDING, SECONDS};
+
+/// The planted faults that the simulation covers, and the first seeds within which each is found.
+pub const PLANTED: [(&str, u64); 7] = [
+    ("stale-read-index", 100),
+    ("lease-ends-early", 300),
+    ("unseeded-learner", 100),
+    ("hung-leader-stays", 300),
+    ("election-ignores-disk", 300),
+    ("stale-member-refuses", 300),
+    ("silent-watch", 300),
+];
+
+/// What one run printed.
+pub struct Outcome {
+    pub timeline: String,
+    pub took: Duration,
+}
+
+impl Outcome {
+    pub fn findings(&self) -> impl Iterator<Item = &str> {
+        self.timeline.lines().filter_map(|line| line.strip_prefix(FINDING))
+    }
+
+    /// Returns the kind of the first finding.
+    pub fn failure(&self) -> Option<&str> {
+        self.findings().next()?.split(':').next()
+    }
+
+    pub fn counts(&self) -> impl Iterator<Item = (&str, u64)> {
+        let counts =
+            self.timeline.lines().filter_map(|line| line.strip_prefix(COUNT)?.split_once(' '));
+        counts.filter_map(|(times, name)| Some((name, times.parse().ok()?)))
+    }
+
+    pub fn simulated_seconds(&self) -> u64 {
+        self.counts().find(|(name, _)| *name == SECONDS).map_or(0, |(_, seconds)| seconds)
+    }
+}
+
+pub fn run_case(case: &Case, tuning: &Tuning, processor: usize) -> io::Result<Outcome> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.env_clear().args(["one", &case.seed.to_string(), "--log", &tuning.log]);
+    command.args(case.without.iter().map(|number| format!("--without={number}")));
+    command.args(case.calm.then_some("--calm"));
+    command.envs(tuning.plant.as_ref().map(|fault| ("CHAINFIRE_PLANTED_FAULT", fault)));
+    isolation::confine(&mut command, processor);
+    let begun = Instant::now();
+    let output = command.output()?;
+    let mut timeline = String::from_utf8_lossy(&output.stdout).into_owned();
+    if !output.status.success() {
+        let errors = String::from_utf8_lossy(&output.stderr).replace('\n', " ");
+        timeline += &format!("{FINDING}process: {}: {errors}\n", output.status);
+    }
+    Ok(Outcome { timeline, took: begun.elapsed() })
+}
+
+/// Calls `work` with each seed and a processor, on all processors, until it returns false.
+fn for_each(
+    seeds: impl Iterator<Item = u64> + Send,
+    work: impl Fn(u64, usize) -> io::Result<bool> + Sync,
+) -> io::Result<()> {
+    let (seeds, goes_on) = (Mutex::new(seeds), AtomicBool::new(true));
+    let next =
+        || seeds.lock().expect("not poisoned").next().filter(|_| goes_on.load(Ordering::Relaxed));
+    let worker = |processor| {
+        while let Some(seed) = next() {
+            goes_on.fetch_and(work(seed, processor)?, Ordering::Relaxed);
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let workers: Vec<_> = isolation::processors()?
+            .into_iter()
+            .map(|it| scope.spawn(move || worker(it)))
+            .collect();
+        workers.into_iter().try_for_each(|worker| worker.join().expect("it does not panic"))
+    })
+}
+
+/// Runs seeds, and every `twice_every`-th a second time. Returns whether all passed.
+pub fn search(
+    seeds: impl Iterator<Item = u64> + Send,
+    twice_every: u64,
+    tuning: &Tuning,
+) -> io::Result<bool> {
+    let (totals, failed) =
+        (Mutex::new(BTreeMap::<String, (u64, u64)>::new()), Mutex::new(Vec::new()));
+    let begun = Instant::now();
+    for_each(seeds, |seed, processor| {
+        let outcome = run_case(&Case::of(seed), tuning, processor)?;
+        let mut problem = outcome.findings().next().map(str::to_owned);
+        if seed.is_multiple_of(twice_every) {
+            let again = run_case(&Case::of(seed), tuning, processor)?;
+            let differs =
+                outcome.timeline.lines().zip(again.timeline.lines()).find(|(a, b)| a != b);
+            problem = differs.map(|lines| format!("two runs differ: {lines:?}")).or(problem);
+        }
+        if let Some(problem) = problem {
+            println!("seed {seed}: {problem:.600}");
+            failed.lock().expect("not poisoned").push(seed);
+        }
+        let mut totals = totals.lock().expect("not poisoned");
+        for (name, times) in outcome.counts().filter(|(_, times)| *times > 0) {
+            let total = totals.entry(name.to_owned()).or_default();
+            *total = (total.0 + 1, total.1 + times);
+        }
+        Ok(true)
+    })?;
+    let (totals, failed) =
+        (totals.into_inner().expect("not poisoned"), failed.into_inner().expect("not poisoned"));
+    println!("{:>6} {:>9}", "seeds", "times");
+    for (name, (seeds, times)) in &totals {
+        println!("{seeds:6} {times:9} {name:.110}");
+    }
+    let seeds = totals.get(SECONDS).map_or(0, |total| total.0);
+    println!("{seeds} seeds in {:.0?}; failed: {failed:?}", begun.elapsed());
+    if let Some(seed) = failed.first() {
+        println!("to see why: tests/simulation/run replay {seed} --shrink");
+    }
+    Ok(failed.is_empty())
+}
+
+/// Returns the first seed that fails with a planted fault and passes without it, and its finding.
+pub fn find_planted(
+    fault: &str,
+    seeds: Range<u64>,
+    tuning: &Tuning,
+) -> io::Result<Option<(u64, String)>> {
+    let (planted, found) =
+        (Tuning { plant: Some(fault.to_owned()), ..tuning.clone() }, Mutex::new(Vec::new()));
+    for_each(seeds, |seed, processor| {
+        let outcome = run_case(&Case::of(seed), &planted, processor)?;
+        let Some(kind) = outcome.failure() else { return Ok(true) };
+        let is_cause = run_case(&Case::of(seed), tuning, processor)?.failure().is_none();
+        found.lock().expect("not poisoned").extend(is_cause.then(|| (seed, kind.to_owned())));
+        Ok(!is_cause)
+    })?;
+    Ok(found.into_inner().expect("not poisoned").into_iter().min())
+}
+
+/// Leaves out every fault without which the run still fails in the same way.
+pub fn shrink(mut case: Case, tuning: &Tuning, processor: usize) -> io::Result<Case> {
+    let outcome = run_case(&case, tuning, processor)?;
+    let Some(failure) = outcome.failure() else { return Ok(case) };
+    let mut size = case.plan().0.faults.len().div_ceil(2);
+    while size > 0 {
+        let numbers: Vec<_> = case.plan().0.faults.iter().map(|fault| fault.number).collect();
+        for group in numbers.rchunks(size) {
+            let smaller = Case { without: [&case.without[..], group].concat(), ..case.clone() };
+            if run_case(&smaller, tuning, processor)?.failure() == Some(failure) {
+                case = smaller;
+            }
+        }
+        size /= 2;
+    }
+    case.without.sort_unstable();
+    Ok(case)
+}

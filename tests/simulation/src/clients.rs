@@ -1,0 +1,171 @@
+//! The clients of a run: the torture tests' workloads, and probes for the check of liveness.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use chainfire::Client;
+use chainfire::types::KeyRange;
+use chainfire_torture::endpoints::Endpoints;
+use chainfire_torture::history::{Outcome, Workload};
+use chainfire_torture::random::Rng;
+use chainfire_torture::workload::Worker;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+use crate::cluster::Cluster;
+use crate::system::executor::Executor;
+use crate::system::{Nanos, scheduler};
+use crate::timeline::count;
+
+/// Those who take locks have a machine each, which is paused while they hold one.
+pub const LOCKERS: usize = 3;
+/// A counter of the torture tests: its version must be the number of its puts.
+const PROBED: &str = "c/probe";
+const PROBE_EVERY: Duration = Duration::from_millis(180);
+const BULK_EVERY: Duration = Duration::from_millis(200);
+const BULK_KEYS: u64 = 20;
+
+/// When the probes last succeeded.
+#[derive(Default)]
+pub struct Probes {
+    /// When the last put was sent that was acknowledged.
+    pub written: AtomicU64,
+    /// The same, but a refusal for lack of space counts too.
+    pub answered: AtomicU64,
+    /// When each watch had its last event.
+    pub events: Vec<AtomicU64>,
+}
+
+/// Starts the clients. Each receiver tells when one has added its operations to the history.
+pub fn start(cluster: &mut Cluster, rng: &mut Rng) -> (Arc<Probes>, Vec<oneshot::Receiver<()>>) {
+    let (plan, endpoints, executor) = (&cluster.plan, &cluster.endpoints, &mut cluster.executor);
+    let _ = endpoints.world.pause_machine.set(pause_machine);
+    let mut hired = 0;
+    let mut hire = |executor: &Executor, workload, pin, timeout_ms, attempt_ms, rng: &mut Rng| {
+        let client = executor.enter(|| match pin {
+            Some(slot) => endpoints.client(&[slot], timeout_ms, attempt_ms, false),
+            None => roaming(
+                endpoints,
+                rng.index(plan.members),
+                timeout_ms,
+                attempt_ms,
+                rng.chance(50) && workload != Workload::Lock,
+            ),
+        });
+        hired += 1;
+        Worker {
+            world: endpoints.world.clone(),
+            client,
+            id: hired,
+            pin,
+            workload,
+            rng: Rng::new(rng.next()),
+            timeout: Duration::from_millis(timeout_ms),
+            think_us: plan.think_ms * 1_000,
+            others: Vec::new(),
+            log: Vec::new(),
+            next_element: 0,
+            fresh: None,
+            cancels: false,
+        }
+    };
+    let mut running = Vec::new();
+    for &workload in &plan.workloads {
+        for place in 0..LOCKERS {
+            // One client stays with one node, and one retries long before its request can have ended.
+            let (pin, attempt_ms) = match (workload, place) {
+                (Workload::Register | Workload::Bank, 0) => (Some(rng.index(plan.members)), 700),
+                (Workload::Set, 0) => (None, *rng.one_of(&[5, 50])),
+                _ => (None, 600),
+            };
+            let mut worker = hire(executor, workload, pin, 3_000, attempt_ms, rng);
+            worker.cancels = workload == Workload::Set && place == 1;
+            let machine = if workload == Workload::Lock { plan.slots + 1 + place } else { 0 };
+            running.push(executor.spawn(machine, worker.run()));
+        }
+    }
+    if plan.bulk_bytes > 0 {
+        running.push(executor.spawn(
+            0,
+            fill(hire(executor, Workload::Set, None, 3_000, 1_000, rng), plan.bulk_bytes),
+        ));
+    }
+    let events = (0..plan.members.min(3)).map(|_| AtomicU64::new(0)).collect();
+    let probes = Arc::new(Probes { events, ..Probes::default() });
+    running.push(
+        executor.spawn(
+            0,
+            write(hire(executor, Workload::Set, None, 10_000, 2_000, rng), probes.clone()),
+        ),
+    );
+    for first in 0..probes.events.len() {
+        let client = roaming(endpoints, first, 10_000, 2_000, false);
+        drop(executor.spawn(0, watch(client, probes.clone(), first)));
+    }
+    (probes, running)
+}
+
+/// Returns a client of every slot that begins with `first`.
+fn roaming(
+    endpoints: &Endpoints,
+    first: usize,
+    timeout_ms: u64,
+    attempt_ms: u64,
+    follows: bool,
+) -> Client {
+    let mut order: Vec<_> = (0..endpoints.addresses.len()).collect();
+    order.rotate_left(first);
+    endpoints.client(&order, timeout_ms, attempt_ms, follows)
+}
+
+fn pause_machine(time: Duration) {
+    let machine = scheduler::current_machine().expect("a client");
+    scheduler::with(|state| {
+        state.machines[machine].busy_until = state.now + time.as_nanos() as Nanos
+    });
+}
+
+async fn write(mut worker: Worker, probes: Arc<Probes>) {
+    let key = worker.world.names.key(PROBED);
+    while !worker.world.stopped() {
+        let sent = scheduler::now();
+        if worker.put(key, "", false).await == Outcome::Ok {
+            probes.written.store(sent, Ordering::Relaxed);
+            probes.answered.store(sent, Ordering::Relaxed);
+        } else if worker
+            .log
+            .last()
+            .and_then(|op| op.note.as_ref())
+            .is_some_and(|it| it.contains("quota"))
+        {
+            count("write refused at the quota", 1);
+            probes.answered.store(sent, Ordering::Relaxed);
+        }
+        sleep(PROBE_EVERY).await;
+    }
+    worker.world.history.lock().expect("not poisoned").append(&mut worker.log);
+}
+
+async fn watch(client: Client, probes: Arc<Probes>, place: usize) {
+    loop {
+        if let Ok(mut watch) = client.watch(KeyRange::single(PROBED)).await {
+            while watch.next().await.is_ok() {
+                probes.events[place].store(scheduler::now(), Ordering::Relaxed);
+            }
+        }
+        sleep(PROBE_EVERY).await;
+    }
+}
+
+/// Overwrites keys with large values.
+async fn fill(mut worker: Worker, bytes: usize) {
+    while !worker.world.stopped() {
+        let key = worker.world.names.key(&format!("p/{}", worker.rng.below(BULK_KEYS)));
+        let payload: String =
+            worker.rng.bytes(bytes).iter().map(|it| char::from(b'0' + it % 64)).collect();
+        worker.put(key, &payload, false).await;
+        sleep(BULK_EVERY).await;
+    }
+    worker.world.history.lock().expect("not poisoned").append(&mut worker.log);
+}

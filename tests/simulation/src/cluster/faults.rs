@@ -1,0 +1,230 @@
+//! Beginning and ending faults. The state of machines and links follows from those that are active.
+
+use std::fs;
+
+use chainfire_torture::random::Rng;
+
+use super::Cluster;
+use super::node::{Node, Role, disk_of, machine_of};
+use crate::plan::{Fault, Kind, Target};
+use crate::system::machine::Disk;
+use crate::system::network::Link;
+use crate::system::{MILLISECOND, NEVER, Nanos, SECOND, isolation, scheduler};
+use crate::timeline::{count, say};
+
+/// The exit codes of a node that cannot start, whose storage fails, and whose tasks fail.
+const CANNOT_START: u8 = 1;
+const STORAGE_FAILED: u8 = 10;
+const TASKS_FAILED: [u8; 2] = [11, 12];
+
+pub(super) struct Active {
+    number: usize,
+    kind: Kind,
+    slots: Vec<usize>,
+    /// The other end of [`Kind::CutLink`].
+    other: usize,
+    /// The time of a slow sync or a delayed packet.
+    slowness: Nanos,
+    until: Nanos,
+}
+
+impl Active {
+    fn cuts(&self, from: usize, to: usize, nodes: usize) -> bool {
+        let affects = |machine| self.slots.iter().any(|slot| machine_of(*slot) == machine);
+        let are_nodes = [from, to].iter().all(|machine| (1..=nodes).contains(machine));
+        let (leaves, enters) = (affects(from), affects(to));
+        match self.kind {
+            Kind::Unplug | Kind::PowerOff => leaves || enters,
+            Kind::Isolate => are_nodes && (leaves || enters),
+            Kind::Split => are_nodes && leaves != enters,
+            Kind::CutInbound => are_nodes && enters,
+            Kind::CutOutbound => are_nodes && leaves,
+            Kind::CutLink => {
+                leaves && to == machine_of(self.other) || enters && from == machine_of(self.other)
+            }
+            _ => false,
+        }
+    }
+
+    fn delay(&self, from: usize, to: usize) -> Nanos {
+        let affects = self.slots.iter().any(|slot| [from, to].contains(&machine_of(*slot)));
+        if self.kind == Kind::Delay && affects { self.slowness } else { 0 }
+    }
+}
+
+impl Cluster {
+    pub fn begin_fault(&mut self, fault: &Fault) {
+        let (rng, now) = (&mut Rng::new(fault.choices), scheduler::now());
+        let mut slots = self.victims(fault.target, rng);
+        let other = rng.one_of(&self.nodes).slot;
+        if fault.kind == Kind::Split {
+            slots.push(other);
+        }
+        let names = self.nodes.iter().filter(|it| slots.contains(&it.slot)).map(|it| &*it.name);
+        let lasts = match fault.lasts {
+            _ if !fault.kind.has_duration() => String::new(),
+            Some(lasts) => format!(" for {:.3} s", lasts as f64 / SECOND as f64),
+            None => " for ever".to_owned(),
+        };
+        let (number, kind, names) = (fault.number, fault.kind, names.collect::<Vec<_>>().join(","));
+        say("FAULT", format_args!("#{number} {kind:?} {names} ({:?}){lasts}", fault.target));
+        count(&format!("fault: {kind:?}"), 1);
+        self.last_disturbed = now;
+        // The replicated clock may stand for a moment, which the check of leases allows for.
+        self.endpoints.world.leadership_moves();
+        if !kind.has_duration() {
+            return self.strike(kind, &slots, rng);
+        }
+        if kind == Kind::FullDisk {
+            for slot in &slots {
+                let left_bytes = *rng.one_of(&[0, 0, 1 << 20, 8 << 20]);
+                isolation::fill_disk(&disk_of(*slot).join(format!("filler-{number}")), left_bytes)
+                    .expect("filled");
+            }
+        }
+        let slowness = *rng.one_of(&[30, 150, 500, 1_500]) * MILLISECOND;
+        let until = fault.lasts.map_or(NEVER, |lasts| now + lasts);
+        self.active.push(Active { number, kind, slots, other, slowness, until });
+        self.apply_faults();
+    }
+
+    /// Returns slots, at least one.
+    fn victims(&self, target: Target, rng: &mut Rng) -> Vec<usize> {
+        let newest = self.nodes.iter().max_by_key(|node| node.born).map(|node| node.slot);
+        let fits = |node: &&Node| match target {
+            Target::Leader => node.slot == self.leadership.1,
+            Target::Follower => node.slot != self.leadership.1 && node.role != Role::Removed,
+            Target::Newest => Some(node.slot) == newest,
+            Target::Faulty => self.is_faulty(node.slot),
+            Target::Any | Target::All => true,
+        };
+        let slots: Vec<_> = self.nodes.iter().filter(fits).map(|node| node.slot).collect();
+        match target {
+            Target::All => slots,
+            _ if slots.is_empty() => vec![rng.one_of(&self.nodes).slot],
+            _ => vec![*rng.one_of(&slots)],
+        }
+    }
+
+    /// Injects a fault that has no duration.
+    fn strike(&mut self, kind: Kind, slots: &[usize], rng: &mut Rng) {
+        for &slot in slots {
+            match kind {
+                Kind::ResetConnections => self.executor.network.reset_connections(machine_of(slot)),
+                Kind::WallClockJump => {
+                    let offset =
+                        rng.below(240 * SECOND).cast_signed() - (120 * SECOND).cast_signed();
+                    scheduler::with(|state| state.machines[machine_of(slot)].wall_offset = offset);
+                }
+                Kind::Panic => self
+                    .nodes
+                    .iter_mut()
+                    .filter(|it| it.slot == slot)
+                    .for_each(|it| panic_in(it, rng)),
+                _ => return self.operate(kind, *rng.one_of(slots)),
+            }
+        }
+    }
+
+    pub(super) fn end_faults(&mut self) {
+        let now = scheduler::now();
+        let ended: Vec<_> = self.active.extract_if(.., |fault| fault.until <= now).collect();
+        for fault in &ended {
+            say("HEAL", format_args!("#{} {:?}", fault.number, fault.kind));
+            for slot in fault.slots.iter().filter(|_| fault.kind == Kind::FullDisk) {
+                fs::remove_file(disk_of(*slot).join(format!("filler-{}", fault.number)))
+                    .expect("removed");
+            }
+            self.last_disturbed = now;
+        }
+        if !ended.is_empty() {
+            self.apply_faults();
+        }
+    }
+
+    pub fn heal_all(&mut self) {
+        self.active.iter_mut().for_each(|fault| fault.until = 0);
+    }
+
+    /// Returns whether a fault is active that will heal.
+    pub fn has_passing_faults(&self) -> bool {
+        self.active.iter().any(|fault| fault.until != NEVER)
+    }
+
+    pub fn has_faults(&self) -> bool {
+        !self.active.is_empty()
+    }
+
+    fn faults_of(&self, slot: usize) -> impl Iterator<Item = &Active> {
+        self.active.iter().filter(move |fault| fault.slots.contains(&slot))
+    }
+
+    pub(super) fn is_faulty(&self, slot: usize) -> bool {
+        self.faults_of(slot).next().is_some()
+    }
+
+    fn has(&self, slot: usize, kinds: &[Kind]) -> bool {
+        self.faults_of(slot).any(|fault| kinds.contains(&fault.kind))
+    }
+
+    pub(super) fn is_kept_down(&self, slot: usize) -> bool {
+        self.has(slot, &[Kind::Crash, Kind::PowerOff, Kind::Stop])
+    }
+
+    pub(super) fn apply_faults(&mut self) {
+        let (active, plan) = (&self.active, &self.plan);
+        self.executor.network.set_links(|from, to| Link {
+            is_cut: active.iter().any(|fault| fault.cuts(from, to, plan.slots)),
+            delay: active
+                .iter()
+                .map(|fault| fault.delay(from, to))
+                .fold(plan.link_delay, Nanos::max),
+        });
+        for slot in 0..plan.slots {
+            let slow = self.faults_of(slot).filter(|fault| fault.kind == Kind::SlowDisk);
+            let disk = Disk {
+                sync_time: slow.map(|fault| fault.slowness).fold(plan.sync_time, Nanos::max),
+                hangs: self.has(slot, &[Kind::HungDisk]),
+                fails: self.has(slot, &[Kind::FailingDisk]),
+            };
+            let is_paused = self.has(slot, &[Kind::Pause]);
+            scheduler::with(|state| {
+                let machine = &mut state.machines[machine_of(slot)];
+                (machine.disk, machine.is_paused) = (Some(disk), is_paused);
+            });
+        }
+        for place in 0..self.nodes.len() {
+            let slot = self.nodes[place].slot;
+            if self.has(slot, &[Kind::Crash, Kind::PowerOff]) {
+                self.kill(place);
+            } else if self.has(slot, &[Kind::Stop]) {
+                self.nodes[place].ask_to_stop();
+            }
+        }
+        self.excuse_exits();
+    }
+
+    /// Lets the processes whose disk is full or fails exit for that reason.
+    pub(super) fn excuse_exits(&mut self) {
+        for place in 0..self.nodes.len() {
+            if self.has(self.nodes[place].slot, &[Kind::FullDisk, Kind::FailingDisk]) {
+                self.nodes[place].excused.extend([CANNOT_START, STORAGE_FAILED]);
+            }
+        }
+    }
+}
+
+/// Makes one of the tasks that run in a node panic.
+fn panic_in(node: &mut Node, rng: &mut Rng) {
+    let Some(handles) = node.handles() else { return };
+    let mut running = Vec::new();
+    for (owner, tasks) in handles.tasks.owners() {
+        let statuses = tasks.statuses().into_iter().filter(|status| status.running > 0);
+        running.extend(statuses.map(|status| (owner, status.name, tasks.clone())));
+    }
+    let Some((owner, name, tasks)) = running.get(rng.index(running.len())) else { return };
+    say(&node.name, format_args!("task {name} of {owner} will panic"));
+    tasks.inject_panic(name);
+    node.excused.extend(TASKS_FAILED);
+    node.excused.push(STORAGE_FAILED);
+}

@@ -1,0 +1,60 @@
+//! What is checked inside the running nodes, and counted there.
+
+use std::sync::Arc;
+
+use chainfire::actors::NodeHandles;
+use chainfire::types::NodeRole;
+
+use super::Cluster;
+use crate::timeline::{abort, count, say};
+
+impl Cluster {
+    pub(super) fn observe(&mut self) {
+        let mut members = Vec::new();
+        for node in &mut self.nodes {
+            let Some(handles) = node.handles() else { continue };
+            let (progress, id) = (handles.raft.progress(), handles.raft.node().node_id);
+            if node.id.replace(id).is_some_and(|before| before != id) {
+                node.is_seeded = false;
+            }
+            node.is_seeded |= progress.applied_index > 0;
+            if progress.role == NodeRole::Leader && progress.term > self.leadership.0 {
+                self.leadership = (progress.term, node.slot);
+                say(&node.name, format_args!("leads in term {}", progress.term));
+                count("new leader", 1);
+                for join in handles.raft.node_registry().borrow().open_joins() {
+                    count(&format!("new leader in join phase {:?}", join.progress.phase), 1);
+                }
+            }
+            members.push(handles);
+        }
+        // One that does not run may have applied its seed just before it died.
+        for node in self.nodes.iter().filter(|node| !node.is_seeded && node.handles().is_some()) {
+            let is_listed =
+                |it: &Arc<NodeHandles>| it.raft.member_ids().iter().any(|id| node.id == Some(*id));
+            if members.iter().any(is_listed) {
+                abort("unseeded-learner", &format!("{} is a member and has no state", node.name));
+            }
+        }
+    }
+
+    /// Ends the run if two nodes have different states after the same entry.
+    pub fn compare_hashes(&self) {
+        let running: Vec<_> =
+            self.nodes.iter().filter_map(|it| Some((&it.name, it.handles()?))).collect();
+        for (name, handles) in &running {
+            let index = handles.raft.progress().applied_index;
+            let Some(hash) = handles.raft.hash_after(index) else { continue };
+            for (other, theirs) in running.iter().filter(|(other, _)| other != name) {
+                match theirs.raft.hash_after(index) {
+                    Some(theirs) if theirs == hash => count("equal state hashes", 1),
+                    Some(_) => abort(
+                        "state-hash",
+                        &format!("{name} and {other} differ after entry {index}"),
+                    ),
+                    None => {}
+                }
+            }
+        }
+    }
+}

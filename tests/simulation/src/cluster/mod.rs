@@ -1,0 +1,163 @@
+//! The nodes of a run, and what keeps them running.
+
+mod faults;
+mod invariants;
+pub mod node;
+mod operator;
+
+use std::fs;
+
+use chainfire_torture::endpoints::Endpoints;
+
+use crate::plan::Plan;
+use crate::system::executor::Executor;
+use crate::system::{MILLISECOND, Nanos, isolation, scheduler};
+use crate::timeline::{count, finding, say};
+use faults::Active;
+use node::{Node, Role, disk_of, peer_address};
+use operator::Change;
+
+/// The service manager restarts a node this long after it exits.
+const RESTART_AFTER: Nanos = 500 * MILLISECOND;
+const REMOVED: u8 = 13;
+
+pub struct Cluster {
+    pub executor: Executor,
+    pub endpoints: Endpoints,
+    pub plan: Plan,
+    /// Ordered by slot.
+    pub nodes: Vec<Node>,
+    /// When a fault began or ended, or the members or their processes changed.
+    pub last_disturbed: Nanos,
+    active: Vec<Active>,
+    changes: Vec<Change>,
+    /// The highest term that had a leader, and that leader's slot.
+    leadership: (u64, usize),
+    /// Counts the nodes, for their names.
+    named: usize,
+}
+
+impl Cluster {
+    pub fn new(executor: Executor, endpoints: Endpoints, plan: Plan) -> Self {
+        for slot in 0..plan.slots {
+            isolation::mount_disk(&disk_of(slot), plan.disk_mib).expect("mounted");
+        }
+        let founders: Vec<_> =
+            (0..plan.members).map(|slot| format!("n{}={}", slot + 1, peer_address(slot))).collect();
+        let (nodes, active, changes) = (Vec::new(), Vec::new(), Vec::new());
+        let (last_disturbed, leadership, named) = (0, (0, 0), 0);
+        let mut cluster = Self {
+            executor,
+            endpoints,
+            plan,
+            nodes,
+            last_disturbed,
+            active,
+            changes,
+            leadership,
+            named,
+        };
+        for slot in 0..cluster.plan.members {
+            cluster.add_node(
+                slot,
+                Role::Voter,
+                &format!("initial_cluster = '{}'", founders.join(",")),
+            );
+        }
+        cluster.apply_faults();
+        cluster
+    }
+
+    /// Returns the name of the new node.
+    fn add_node(&mut self, slot: usize, role: Role, settings: &str) -> String {
+        self.named += 1;
+        let (name, settings) =
+            (format!("n{}", self.named), format!("{settings}\n{}", self.plan.settings));
+        say("", format_args!("{name} is a new node on m{}", node::machine_of(slot)));
+        self.nodes.push(Node::new(slot, name.clone(), role, &settings, scheduler::now()));
+        self.nodes.sort_by_key(|node| node.slot);
+        name
+    }
+
+    /// Lets time pass, and then looks after the nodes.
+    pub fn run_until(&mut self, end: Nanos) {
+        self.executor.run_until(end);
+        self.observe();
+        self.end_faults();
+        self.follow_changes();
+        for place in (0..self.nodes.len()).rev() {
+            self.supervise(place);
+        }
+    }
+
+    fn supervise(&mut self, place: usize) {
+        let (now, slot) = (scheduler::now(), self.nodes[place].slot);
+        let is_kept_down = self.is_kept_down(slot);
+        let node = &mut self.nodes[place];
+        if !node.is_running() && !is_kept_down && now >= node.start_at {
+            say(&node.name, "starts");
+            node.start(&mut self.executor);
+            self.endpoints.world.process_changed(slot);
+            self.last_disturbed = now;
+            return self.excuse_exits();
+        }
+        let Some((code, message)) = node.exit() else { return };
+        say(&node.name, format_args!("exits with code {code}: {message}"));
+        count(&format!("exit code {code}"), 1);
+        let is_leaving = matches!(node.role, Role::Changing | Role::Removed);
+        // A join may fail or time out, and is then tried again.
+        let has_not_joined = matches!(node.role, Role::Joining { .. }) && matches!(code, 1 | 15);
+        let has_left = is_leaving && code == REMOVED;
+        if code != 0 && !has_left && !has_not_joined && !node.excused.contains(&code) {
+            finding("exit", format_args!("{} exits with code {code}: {message}", node.name));
+        }
+        self.kill(place);
+        self.nodes[place].start_at = now + RESTART_AFTER;
+        if has_left {
+            fs::remove_dir_all(self.nodes.remove(place).directory()).expect("removed");
+        }
+    }
+
+    fn kill(&mut self, place: usize) {
+        let node = &mut self.nodes[place];
+        node.kill(&mut self.executor);
+        self.endpoints.world.process_changed(node.slot);
+        // A node that keeps failing must not keep the others from being judged.
+        if node.excused.is_empty() {
+            self.last_disturbed = scheduler::now();
+        }
+    }
+
+    /// Returns the nodes that run and that no fault affects.
+    pub fn healthy(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| node.is_serving() && !self.is_faulty(node.slot))
+    }
+
+    /// Returns whether healthy voters are a majority, whichever pending changes have taken effect.
+    pub fn has_healthy_majority(&self) -> bool {
+        let is_changing = |node: &&Node| {
+            matches!(node.role, Role::Changing | Role::Joining { as_learner: false })
+        };
+        let is_voter = |node: &&Node| node.role == Role::Voter;
+        let doubtful = self.nodes.iter().filter(is_changing).count()
+            - self.healthy().filter(is_changing).count();
+        2 * self.healthy().filter(is_voter).count()
+            > self.nodes.iter().filter(is_voter).count() + doubtful
+    }
+
+    /// Describes each node, for a finding.
+    pub fn describe(&self) -> String {
+        let one = |node: &Node| {
+            let progress = node.handles().map(|handles| handles.raft.progress());
+            let progress = progress.map_or("down".to_owned(), |it| {
+                format!(
+                    "{:?} term {} log {} applied {}",
+                    it.role, it.term, it.last_log_index, it.applied_index
+                )
+            });
+            let fault = if self.is_faulty(node.slot) { " faulty" } else { "" };
+            format!("{} ({:?}{fault}) {progress}", node.name, node.role)
+        };
+        self.nodes.iter().map(one).collect::<Vec<_>>().join("; ")
+    }
+}

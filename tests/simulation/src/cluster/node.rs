@@ -1,0 +1,185 @@
+//! One node on one machine: its directory, its process and its service manager.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use chainfire::actors::NodeHandles;
+use chainfire::config::NodeConfig;
+use chainfire::types::NodeId;
+use tokio::sync::oneshot;
+
+use crate::system::Nanos;
+use crate::system::executor::Executor;
+use crate::system::isolation::{ROOT, release_files};
+use crate::system::network::address;
+
+pub const KEY_FILE: &str = "/mnt/cluster-key.toml";
+
+/// What the operator knows of a node's place in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Voter,
+    Learner,
+    Joining {
+        as_learner: bool,
+    },
+    /// It is being promoted or removed.
+    Changing,
+    Removed,
+}
+
+pub struct Node {
+    pub slot: usize,
+    pub name: String,
+    pub role: Role,
+    /// When it was first started.
+    pub born: Nanos,
+    /// When its service manager starts it, if it does not run.
+    pub start_at: Nanos,
+    /// Exit codes that the faults of this process explain.
+    pub excused: Vec<u8>,
+    /// The ID that it had last.
+    pub id: Option<NodeId>,
+    /// Whether it is a founder or has applied a snapshot under that ID.
+    pub is_seeded: bool,
+    /// Its own settings, in TOML.
+    settings: String,
+    /// Each start has the directory under a new name, which the threads of earlier ones do not know.
+    starts: u32,
+    process: Option<Process>,
+}
+
+struct Process {
+    seen: Arc<Mutex<Seen>>,
+    stop: Option<oneshot::Sender<()>>,
+    exit: oneshot::Receiver<(u8, String)>,
+}
+
+#[derive(Default)]
+struct Seen {
+    handles: Option<Arc<NodeHandles>>,
+    is_ready: bool,
+}
+
+/// Machine 0 runs the operator and most clients, and the nodes follow.
+pub fn machine_of(slot: usize) -> usize {
+    slot + 1
+}
+
+pub fn client_address(slot: usize) -> String {
+    format!("{}:4601", address(machine_of(slot)))
+}
+
+pub fn peer_address(slot: usize) -> String {
+    format!("{}:4602", address(machine_of(slot)))
+}
+
+pub fn disk_of(slot: usize) -> PathBuf {
+    PathBuf::from(format!("{ROOT}/m{}", machine_of(slot)))
+}
+
+impl Node {
+    pub fn new(slot: usize, name: String, role: Role, settings: &str, now: Nanos) -> Self {
+        let settings = format!(
+            "name = '{name}'\nlisten_client = '{}'\nlisten_peer = '{}'\n\
+             listen_http = '127.0.0.1:4603'\nlisten_metrics = 'off'\nlisten_etcd = 'off'\n\
+             auth.cluster_key = '{KEY_FILE}'\n{settings}",
+            client_address(slot),
+            peer_address(slot),
+        );
+        Self {
+            slot,
+            name,
+            role,
+            born: now,
+            start_at: now,
+            excused: Vec::new(),
+            id: None,
+            is_seeded: role == Role::Voter,
+            settings,
+            starts: 0,
+            process: None,
+        }
+    }
+
+    pub fn directory(&self) -> PathBuf {
+        disk_of(self.slot).join(format!("{}-{}", self.name, self.starts))
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.process.is_some()
+    }
+
+    /// Returns whether it runs and was not asked to stop.
+    pub fn is_serving(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.stop.is_some())
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.process.as_ref().is_some_and(|it| it.seen.lock().expect("not poisoned").is_ready)
+    }
+
+    pub fn handles(&self) -> Option<Arc<NodeHandles>> {
+        self.process.as_ref()?.seen.lock().expect("not poisoned").handles.clone()
+    }
+
+    pub fn start(&mut self, executor: &mut Executor) {
+        let mut config = NodeConfig::from_toml(&self.settings).expect("valid settings");
+        config.data_dir = self.directory();
+        let (seen, (stop, stopped)) = (Arc::<Mutex<Seen>>::default(), oneshot::channel());
+        let exit = executor.spawn(machine_of(self.slot), serve(config, Arc::clone(&seen), stopped));
+        self.process = Some(Process { seen, stop: Some(stop), exit });
+        self.excused.clear();
+    }
+
+    pub fn ask_to_stop(&mut self) {
+        drop(self.process.as_mut().and_then(|process| process.stop.take()));
+    }
+
+    /// Returns the exit code and the message of a process that has just ended by itself.
+    pub fn exit(&mut self) -> Option<(u8, String)> {
+        self.process.as_mut()?.exit.try_recv().ok()
+    }
+
+    pub fn kill(&mut self, executor: &mut Executor) {
+        let Some(process) = self.process.take() else { return };
+        let before = self.directory();
+        self.starts += 1;
+        if before.exists() {
+            fs::rename(before, self.directory()).expect("renamed");
+        }
+        executor.kill(machine_of(self.slot), process);
+        release_files(&disk_of(self.slot)).expect("released");
+    }
+}
+
+/// Does what `chainfire serve` does, and returns its exit code and message.
+async fn serve(
+    config: NodeConfig,
+    seen: Arc<Mutex<Seen>>,
+    mut stop: oneshot::Receiver<()>,
+) -> (u8, String) {
+    let stopped = (0, "stopped".to_owned());
+    let node = tokio::select! {
+        node = chainfire::node::Node::start(config) => match node {
+            Ok(node) => node,
+            Err(error) => return (error.code(), error.to_string()),
+        },
+        _ = &mut stop => return stopped,
+    };
+    seen.lock().expect("not poisoned").handles = Some(Arc::new(node.handles().clone()));
+    let failed = async {
+        let is_ready = node.ready().await.is_ok();
+        seen.lock().expect("not poisoned").is_ready = is_ready;
+        node.failed().await
+    };
+    let exit = tokio::select! {
+        reason = failed => (reason.code(), reason.to_string()),
+        _ = stop => stopped,
+    };
+    let last = std::mem::take(&mut *seen.lock().expect("not poisoned"));
+    drop(last);
+    node.shutdown().await;
+    exit
+}

@@ -1,0 +1,135 @@
+//! What an operator asks of the cluster: joins, removals, replacements and maintenance.
+
+use std::time::Duration;
+
+use chainfire::Client;
+use chainfire::client::ChangeMember;
+use tokio::sync::oneshot;
+
+use super::Cluster;
+use super::node::{Node, Role, client_address};
+use crate::plan::Kind;
+use crate::system::scheduler;
+use crate::timeline::{count, say};
+
+const MEMBERS_MAX: usize = 7;
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// A removal, or a replacement.
+pub(super) struct Change {
+    old: String,
+    /// The learner that takes its place.
+    new: Option<String>,
+    /// None until the learner has joined.
+    done: Option<oneshot::Receiver<()>>,
+}
+
+impl Cluster {
+    pub(super) fn operate(&mut self, kind: Kind, slot: usize) {
+        let Some(node) = self.nodes.iter().find(|node| node.slot == slot) else { return };
+        let (name, role) = (node.name.clone(), node.role);
+        let stays = |node: &&Node| self.changes.iter().all(|change| change.old != node.name);
+        let voters =
+            self.nodes.iter().filter(stays).filter(|node| node.role == Role::Voter).count();
+        let is_taken = |change: &Change| change.old == name || change.new.as_ref() == Some(&name);
+        let is_free = !self.changes.iter().any(is_taken);
+        match kind {
+            Kind::Join | Kind::JoinAsLearner => drop(self.join(kind == Kind::JoinAsLearner)),
+            Kind::Remove
+                if is_free && (role == Role::Learner || role == Role::Voter && voters > 1) =>
+            {
+                self.changes.push(Change { old: name, new: None, done: None });
+            }
+            Kind::Replace if is_free && role == Role::Voter && voters > 1 => {
+                if let Some(new) = self.join(true) {
+                    self.changes.push(Change { old: name, new: Some(new), done: None });
+                }
+            }
+            Kind::MoveLeader => {
+                let request = self.client().cluster().move_leader(None);
+                drop(self.executor.spawn(0, request.into_future()));
+            }
+            Kind::Defragment => {
+                let request =
+                    self.endpoints.client(&[slot], 20_000, 20_000, false).cluster().defragment();
+                drop(self.executor.spawn(0, request.into_future()));
+            }
+            _ => say("", "nothing is done: that node cannot leave now"),
+        }
+    }
+
+    fn client(&self) -> Client {
+        self.executor.enter(|| self.endpoints.client_of_all(10_000, 3_000, true))
+    }
+
+    /// Starts a node on a free machine, and returns its name.
+    fn join(&mut self, as_learner: bool) -> Option<String> {
+        let is_free = |slot: &usize| self.nodes.iter().all(|node| node.slot != *slot);
+        let slot = (0..self.plan.slots).find(is_free)?;
+        if !as_learner && self.nodes.len() >= MEMBERS_MAX {
+            return None;
+        }
+        let contacts: Vec<_> =
+            (0..self.plan.slots).filter(|it| *it != slot).map(client_address).collect();
+        let settings = format!("join = {contacts:?}\nlearner = {as_learner}");
+        Some(self.add_node(slot, Role::Joining { as_learner }, &settings))
+    }
+
+    /// Notes the joins and changes that have ended, and begins the changes that can.
+    pub(super) fn follow_changes(&mut self) {
+        for node in self.nodes.iter_mut().filter(|node| node.is_ready()) {
+            if let Role::Joining { as_learner } = node.role {
+                node.role = if as_learner { Role::Learner } else { Role::Voter };
+                say(&node.name, "has joined");
+                count("join", 1);
+            }
+        }
+        for mut change in std::mem::take(&mut self.changes) {
+            let is_learner = |new: &String| {
+                self.nodes.iter().any(|it| it.name == *new && it.role == Role::Learner)
+            };
+            match change.done.as_mut().map(oneshot::Receiver::try_recv) {
+                None if change.new.iter().all(is_learner) => {
+                    self.set_roles(&change, Role::Changing, Role::Changing);
+                    let client = self.client();
+                    let request = match &change.new {
+                        Some(new) => client.cluster().replace(&change.old, new),
+                        None => client.cluster().remove(&change.old),
+                    };
+                    change.done =
+                        Some(self.executor.spawn(0, insist(client, request, change.old.clone())));
+                }
+                Some(Ok(())) => {
+                    say(&change.old, "has left");
+                    count(if change.new.is_some() { "replacement" } else { "removal" }, 1);
+                    self.set_roles(&change, Role::Removed, Role::Voter);
+                    continue;
+                }
+                _ => {}
+            }
+            self.changes.push(change);
+        }
+    }
+
+    fn set_roles(&mut self, change: &Change, old: Role, new: Role) {
+        self.last_disturbed = scheduler::now();
+        for node in &mut self.nodes {
+            if node.name == change.old {
+                node.role = old;
+            } else if change.new.as_ref() == Some(&node.name) {
+                node.role = new;
+            }
+        }
+    }
+}
+
+/// Repeats a request until `old` is no member.
+async fn insist(client: Client, request: ChangeMember, old: String) {
+    while let Err(error) = request.clone().await {
+        say(&old, format_args!("has not left: {error}"));
+        if client.cluster().members().await.is_ok_and(|all| all.iter().all(|it| it.name != old)) {
+            return;
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+}

@@ -1,0 +1,31 @@
+//! Runs real nodes and clients under faults in simulated time. A seed decides everything.
+//!
+//! - `plan`: what a seed decides in advance; `run`: one run, from start to verdict
+//! - `cluster`, `clients`: the nodes with their faults and their operator, and the clients
+//! - `system`: time, threads, network and disks
+//! - `command`, `campaign`: many runs; `timeline`: what a run prints
+
+#[cfg(simulation)]
+mod campaign;
+#[cfg(simulation)]
+mod clients;
+#[cfg(simulation)]
+mod cluster;
+#[cfg(simulation)]
+mod command;
+#[cfg(simulation)]
+mod plan;
+#[cfg(simulation)]
+mod run;
+#[cfg(simulation)]
+mod system;
+#[cfg(simulation)]
+mod timeline;
+
+#[cfg(simulation)]
+use command::main;
+
+#[cfg(not(simulation))]
+fn main() -> Result<(), &'static str> {
+    Err("build this with tests/simulation/run, which sets --cfg simulation")
+}

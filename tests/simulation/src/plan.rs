@@ -1,0 +1,230 @@
+//! Everything that a seed decides before the run begins. Pure.
+
+use chainfire_torture::history::Workload;
+use chainfire_torture::random::Rng;
+
+use crate::system::{MICROSECOND, MILLISECOND, Nanos, SECOND};
+
+/// Faults begin between these times.
+const FAULTS_FROM: Nanos = 3 * SECOND;
+pub const FAULTS_UNTIL: Nanos = 50 * SECOND;
+
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub members: usize,
+    /// Machines for nodes: the members, and room for joins.
+    pub slots: usize,
+    pub workloads: Vec<Workload>,
+    /// The mean pause between two operations of a client.
+    pub think_ms: u64,
+    /// The size of the values of a client that fills the store; 0 = there is none.
+    pub bulk_bytes: usize,
+    /// Whether history is compacted, so that it cannot be read back.
+    pub compacts: bool,
+    pub disk_mib: u64,
+    pub sync_time: Nanos,
+    pub link_delay: Nanos,
+    /// By slot.
+    pub drift_ppm: Vec<i64>,
+    /// Configuration of every node, in TOML.
+    pub settings: String,
+    /// In the order in which they begin.
+    pub faults: Vec<Fault>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Fault {
+    /// Its place in the complete plan, by which a replay leaves it out.
+    pub number: usize,
+    pub at: Nanos,
+    /// None = it never heals.
+    pub lasts: Option<Nanos>,
+    pub kind: Kind,
+    pub target: Target,
+    /// Seeds the choices that depend on the state of the run.
+    pub choices: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// SIGKILL. Its connections are closed at once.
+    Crash,
+    /// A crash that nobody hears of until the machine returns.
+    PowerOff,
+    /// SIGTERM.
+    Stop,
+    Pause,
+    /// Cut off from the other nodes, but not from clients.
+    Isolate,
+    /// Cut off from everybody.
+    Unplug,
+    /// Receives nothing from other nodes.
+    CutInbound,
+    /// Sends nothing to other nodes.
+    CutOutbound,
+    /// Cut off from one other node.
+    CutLink,
+    /// Cut off from the other nodes together with one of them.
+    Split,
+    Delay,
+    ResetConnections,
+    SlowDisk,
+    HungDisk,
+    FullDisk,
+    /// Writes and syncs return `EIO`.
+    FailingDisk,
+    Panic,
+    WallClockJump,
+    Join,
+    JoinAsLearner,
+    Remove,
+    Replace,
+    MoveLeader,
+    Defragment,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    Leader,
+    Follower,
+    Any,
+    /// The node that was started last in a new directory.
+    Newest,
+    /// One that another fault affects.
+    Faulty,
+    All,
+}
+
+impl Kind {
+    const ALL: [Self; 24] = [
+        Self::Crash,
+        Self::PowerOff,
+        Self::Stop,
+        Self::Pause,
+        Self::Isolate,
+        Self::Unplug,
+        Self::CutInbound,
+        Self::CutOutbound,
+        Self::CutLink,
+        Self::Split,
+        Self::Delay,
+        Self::ResetConnections,
+        Self::SlowDisk,
+        Self::HungDisk,
+        Self::FullDisk,
+        Self::FailingDisk,
+        Self::Panic,
+        Self::WallClockJump,
+        Self::Join,
+        Self::JoinAsLearner,
+        Self::Remove,
+        Self::Replace,
+        Self::MoveLeader,
+        Self::Defragment,
+    ];
+
+    fn changes_members(self) -> bool {
+        matches!(self, Self::Join | Self::JoinAsLearner | Self::Remove | Self::Replace)
+    }
+
+    /// Returns whether it is a state of a machine, as opposed to an event.
+    pub fn has_duration(self) -> bool {
+        use Kind::{Defragment, MoveLeader, Panic, ResetConnections, WallClockJump};
+        let is_event =
+            matches!(self, ResetConnections | Panic | WallClockJump | MoveLeader | Defragment);
+        !is_event && !self.changes_members()
+    }
+}
+
+impl Plan {
+    /// Three lightly loaded nodes with default settings and no faults, to measure the speed.
+    pub fn calm() -> Self {
+        Self {
+            members: 3,
+            slots: 3,
+            workloads: vec![Workload::Register],
+            think_ms: 400,
+            bulk_bytes: 0,
+            compacts: false,
+            disk_mib: 256,
+            sync_time: MILLISECOND,
+            link_delay: 300 * MICROSECOND,
+            drift_ppm: vec![0; 3],
+            settings: String::new(),
+            faults: Vec::new(),
+        }
+    }
+
+    pub fn draw(rng: &mut Rng) -> Self {
+        let members = *rng.one_of(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7]);
+        let slots = members + 2;
+        let bulk_bytes = *rng.one_of(&[0, 0, 0, 0, 0, 0, 4_000, 40_000]);
+        let compacts = bulk_bytes > 0 || rng.chance(10);
+        let drift = *rng.one_of(&[0, 0, 500, 50_000]);
+        Self {
+            members,
+            slots,
+            workloads: Workload::ALL.into_iter().filter(|_| rng.chance(40)).collect(),
+            think_ms: *rng.one_of(&[200, 500, 1_000, 1_000]),
+            bulk_bytes,
+            compacts,
+            disk_mib: *rng.one_of(&[96, 128]),
+            sync_time: *rng.one_of(&[1, 1, 2, 2, 5, 5, 10, 20, 80, 500]) * MILLISECOND,
+            link_delay: *rng.one_of(&[200, 200, 500, 2_000, 10_000, 40_000]) * MICROSECOND,
+            drift_ppm: (0..slots).map(|_| rng.below(2 * drift + 1) as i64 - drift as i64).collect(),
+            settings: settings(rng, compacts),
+            faults: faults(rng),
+        }
+    }
+}
+
+/// Returns small limits, so that purges, snapshots, compactions and the quota occur within a minute.
+fn settings(rng: &mut Rng, compacts: bool) -> String {
+    let mut one_of = |name: &str, values: &[u64]| format!("{name} = {}\n", rng.one_of(values));
+    let mut lines = vec![
+        one_of("raft.snapshot_every_entries", &[30, 100, 400, 20_000]),
+        one_of("raft.log_kept_entries", &[1, 10, 200]),
+        one_of("raft.log_bytes_max", &[16 << 10, 256 << 10, 2 << 30]),
+        one_of("raft.append_entries_max", &[8, 512]),
+        one_of("storage.memory_table_bytes_max", &[2 << 20, 32 << 20]),
+        one_of("storage.scrub_rest_s", &[10, 3_600]),
+        one_of("snapshot.transfer_bytes_per_second", &[0, 0, 256 << 10]),
+    ];
+    lines.push(format!("history.compact = {compacts}\n"));
+    if compacts {
+        lines.push(one_of("storage.quota_bytes", &[QUOTA_BYTES_MIN, 8 << 30]));
+        lines.push(one_of("history.keep_s", &[5, 3_600]));
+        lines.push(one_of("history.keep_revisions", &[20, 200]));
+    }
+    lines.concat()
+}
+
+const QUOTA_BYTES_MIN: u64 = 3 << 20;
+
+/// Each seed uses a few kinds of faults, so that each kind meets itself and the others often.
+fn faults(rng: &mut Rng) -> Vec<Fault> {
+    let mut kinds: Vec<_> = (0..rng.between(1, 6)).map(|_| *rng.one_of(&Kind::ALL)).collect();
+    if rng.chance(40) {
+        kinds.push(*rng.one_of(&[Kind::Join, Kind::Replace]));
+    }
+    let (gap, lasting_percent) = (*rng.one_of(&[2, 5, 12]) * SECOND, *rng.one_of(&[0, 0, 10, 30]));
+    let (mut faults, mut at) = (Vec::new(), FAULTS_FROM + rng.below(gap));
+    while at < FAULTS_UNTIL {
+        let kind = *rng.one_of(&kinds);
+        let longest = *rng.one_of(&[200 * MILLISECOND, 3 * SECOND, 10 * SECOND, 20 * SECOND]);
+        let lasts = (!rng.chance(lasting_percent)).then(|| 1 + rng.below(longest));
+        use Target::{All, Any, Faulty, Follower, Leader, Newest};
+        let target = match kind {
+            Kind::Remove | Kind::Replace => *rng.one_of(&[Leader, Follower, Any, Faulty]),
+            _ => *rng.one_of(&[
+                Leader, Leader, Leader, Leader, Follower, Follower, Any, Any, Newest, All,
+            ]),
+        };
+        faults.push(Fault { number: faults.len(), at, lasts, kind, target, choices: rng.next() });
+        // The next one often strikes while the cluster still handles this one.
+        let is_close = rng.chance(if kind.changes_members() { 60 } else { 25 });
+        let soon = *rng.one_of(&[30, 150, 1_000]) * MILLISECOND;
+        at += rng.below(if is_close { soon } else { 2 * gap });
+    }
+    faults
+}

@@ -1,0 +1,248 @@
+//! One run, in a process of its own: the cluster starts, clients work, faults strike, and the history
+//! is checked.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use chainfire::auth::ClusterKey;
+use chainfire_torture::check::{Replay, check, check_watches};
+use chainfire_torture::endpoints::Endpoints;
+use chainfire_torture::history::Outcome;
+use chainfire_torture::random::Rng;
+use chainfire_torture::run::{compare, first, leases, read_back};
+use chainfire_torture::workload::Watchers;
+use chainfire_torture::world::World;
+use tokio::sync::oneshot;
+
+use crate::clients::{self, LOCKERS, Probes};
+use crate::cluster::Cluster;
+use crate::cluster::node::{KEY_FILE, Node, Role, client_address, machine_of};
+use crate::plan::Plan;
+use crate::system::executor::Executor;
+use crate::system::machine::Machine;
+use crate::system::{MILLISECOND, Nanos, SECOND, scheduler};
+use crate::timeline::{self, abort, count, finding, say};
+
+/// How often the nodes are looked at.
+const STEP: Nanos = 10 * MILLISECOND;
+/// Clients work for at least this long.
+const DURATION: Nanos = 60 * SECOND;
+/// A healthy majority serves within this time, plus so many syncs and round trips.
+const PAUSE_MAX: Nanos = 10 * SECOND;
+const PAUSE_STEPS: u64 = 20;
+
+struct Run {
+    cluster: Cluster,
+    /// None while no client is expected to succeed.
+    probes: Option<Arc<Probes>>,
+    /// Since when there has been a healthy majority.
+    healthy_since: Nanos,
+    compare_at: Nanos,
+}
+
+/// Simulates `plan`, prints its timeline and ends the process.
+pub fn run(plan: Plan, mut rng: Rng) -> ! {
+    let mut machines = vec![Machine::default(); 1 + plan.slots + LOCKERS];
+    for (slot, drift_ppm) in plan.drift_ppm.iter().enumerate() {
+        machines[machine_of(slot)].drift_ppm = *drift_ppm;
+    }
+    let count = machines.len();
+    scheduler::begin(Rng::new(rng.next()), machines);
+    say("PLAN", format_args!("{:?}", Plan { faults: Vec::new(), ..plan.clone() }));
+    let (endpoints, members) = (endpoints(&plan), plan.members);
+    let cluster = Cluster::new(Executor::new(count), endpoints.clone(), plan);
+    let mut run = Run { cluster, probes: None, healthy_since: 0, compare_at: 0 };
+    let started = run.complete("the first write", async move {
+        first::write(&endpoints, members, false, 0).await.map(|()| Watchers::start(&endpoints))
+    });
+    let watchers = started.unwrap_or_else(|error| abort("start", &error));
+    let (probes, clients) = clients::start(&mut run.cluster, &mut rng);
+    (run.probes, run.healthy_since) = (Some(Arc::clone(&probes)), scheduler::now());
+    run.inject_faults();
+    run.recover(&probes);
+    run.probes = None;
+    run.cluster.endpoints.world.stop.store(true, Ordering::Relaxed);
+    for client in clients {
+        run.wait_for("a client's end", client);
+    }
+    run.judge(watchers);
+    say("END", format_args!("packets {:016x}", run.cluster.executor.network.digest));
+    timeline::end()
+}
+
+fn endpoints(plan: &Plan) -> Endpoints {
+    let key = ClusterKey::generate("simulated", &mut chainfire::entropy::source());
+    key.create(Path::new(KEY_FILE)).expect("written");
+    let world = World::new(plan.slots, None, plan.compacts);
+    for drift_ppm in &plan.drift_ppm {
+        let (clocks, rate) =
+            (&mut world.leases.lock().expect("not poisoned").clocks, 1.0 + *drift_ppm as f64 / 1e6);
+        (clocks.slowest, clocks.fastest) = (clocks.slowest.min(rate), clocks.fastest.max(rate));
+    }
+    let addresses = (0..plan.slots).map(client_address).collect();
+    Endpoints { world, addresses, credentials: key.root_credentials() }
+}
+
+impl Run {
+    fn pause_max(&self) -> Nanos {
+        PAUSE_MAX + PAUSE_STEPS * (self.cluster.plan.sync_time + 2 * self.cluster.plan.link_delay)
+    }
+
+    fn step(&mut self, limit: Nanos) {
+        self.cluster.run_until(limit.min(scheduler::now() + STEP));
+        let now = scheduler::now();
+        if now >= self.compare_at {
+            self.cluster.compare_hashes();
+            self.compare_at = now + SECOND;
+        }
+        if !self.cluster.has_healthy_majority() {
+            self.healthy_since = now;
+        }
+        let Some(probes) = &self.probes else { return };
+        let since = self.healthy_since.max(self.cluster.last_disturbed);
+        let is_late = |last: Nanos, now: Nanos| now > last.max(since) + self.pause_max();
+        if is_late(probes.answered.load(Ordering::Relaxed), now) {
+            abort(
+                "no-progress",
+                &format!("a healthy majority takes no write: {}", self.cluster.describe()),
+            );
+        }
+        let written = probes.written.load(Ordering::Relaxed);
+        if probes.events.iter().any(|event| is_late(event.load(Ordering::Relaxed), written)) {
+            abort("silent-watch", &format!("a watch has no events: {}", self.cluster.describe()));
+        }
+    }
+
+    fn run_until(&mut self, end: Nanos) {
+        while scheduler::now() < end {
+            self.step(end);
+        }
+    }
+
+    /// Runs until `outcome` returns something, and ends the run if that takes too long.
+    fn until<T>(&mut self, what: &str, mut outcome: impl FnMut(&mut Cluster) -> Option<T>) -> T {
+        let give_up = scheduler::now() + 10 * self.pause_max();
+        loop {
+            if let Some(outcome) = outcome(&mut self.cluster) {
+                return outcome;
+            }
+            if scheduler::now() >= give_up {
+                abort("stuck", &format!("{what} does not come: {}", self.cluster.describe()));
+            }
+            self.step(give_up);
+        }
+    }
+
+    fn wait_for<T>(&mut self, what: &str, mut task: oneshot::Receiver<T>) -> T {
+        self.until(what, |_| task.try_recv().ok())
+    }
+
+    fn complete<T: Send + 'static>(
+        &mut self,
+        what: &str,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        let task = self.cluster.executor.spawn(0, task);
+        self.wait_for(what, task)
+    }
+
+    fn inject_faults(&mut self) {
+        let begun = scheduler::now();
+        for fault in self.cluster.plan.faults.clone() {
+            self.run_until(begun + fault.at);
+            self.cluster.begin_fault(&fault);
+        }
+        self.run_until(begun + DURATION);
+        self.until("the end of the faults", |cluster| {
+            (!cluster.has_passing_faults()).then_some(())
+        });
+    }
+
+    /// Waits until the cluster serves beside the faults that never heal. They heal after all if they
+    /// leave no healthy majority.
+    fn recover(&mut self, probes: &Probes) {
+        let mut since = scheduler::now();
+        self.until("a write and its events", |cluster| {
+            if !cluster.has_healthy_majority() {
+                cluster.heal_all();
+                since = scheduler::now();
+            }
+            let seen =
+                probes.events.iter().chain([&probes.written]).map(|it| it.load(Ordering::Relaxed));
+            (seen.min() > Some(since.max(cluster.last_disturbed))).then_some(())
+        });
+        if self.cluster.has_faults() {
+            count("served beside a fault that never heals", 1);
+            say("HEAL", "all");
+            self.cluster.heal_all();
+        }
+    }
+
+    fn judge(&mut self, watchers: Watchers) {
+        self.until("the end of every join and removal", |cluster| {
+            let is_settled =
+                |node: &Node| node.is_ready() && matches!(node.role, Role::Voter | Role::Learner);
+            (!cluster.has_faults() && cluster.nodes.iter().all(is_settled)).then_some(())
+        });
+        let endpoints = self.cluster.endpoints.clone();
+        let (world, same) = (endpoints.world.clone(), endpoints.clone());
+        let mut history = std::mem::take(&mut *world.history.lock().expect("not poisoned"));
+        history.sort_by_key(|op| op.call);
+        if let Err(error) =
+            self.complete("the end of the leases", async move { leases::end_all(&same).await })
+        {
+            finding("leases", error);
+        }
+        self.until("equal progress of all nodes", |cluster| {
+            let progress = |node: &Node| {
+                Some(node.handles()?.raft.progress())
+                    .map(|it| (it.applied_index, it.last_log_index))
+            };
+            let (applied, _) = progress(&cluster.nodes[0])?;
+            cluster
+                .nodes
+                .iter()
+                .all(|node| progress(node) == Some((applied, applied)))
+                .then_some(())
+        });
+        self.cluster.compare_hashes();
+        let live: Vec<_> = self.cluster.nodes.iter().map(|node| node.slot).collect();
+        let (history, replay, told, differences) = self.complete("the history", async move {
+            let reader = endpoints.client(&live, 10_000, 3_000, true);
+            let replay = match endpoints.world.no_history_reads {
+                true => Replay::from_seen(&history),
+                false => read_back::all(&endpoints.world, &reader, &history)
+                    .await
+                    .unwrap_or_else(|error| abort("read-back", &error)),
+            };
+            let told = watchers.end(replay.last).await;
+            let differences = compare::nodes(&endpoints, &live, replay.last, 0).await;
+            (history, replay, told, differences)
+        });
+        let mut report =
+            check(&world.names, &history, &world.leases.lock().expect("not poisoned"), &replay);
+        check_watches(&world.names, &replay, &told, &mut report);
+        for (kind, (_, texts)) in &report.violations {
+            finding(kind, texts[0].replace('\n', " "));
+        }
+        told.iter()
+            .filter_map(|told| told.ended.as_ref())
+            .for_each(|it| finding("watch-ended", it));
+        differences.iter().for_each(|text| finding("different-states", text));
+        world
+            .broken
+            .lock()
+            .expect("not poisoned")
+            .iter()
+            .for_each(|text| finding("impossible", text));
+        count("operations", history.len() as u64);
+        count(
+            "operations with an unknown outcome",
+            history.iter().filter(|op| op.outcome == Outcome::Unknown).count() as u64,
+        );
+        count("registers whose search gave up", report.undecided);
+        count("leases that expired", report.leases_ended);
+        count("writes that a lost lock refused", report.stale_writes_refused);
+    }
+}

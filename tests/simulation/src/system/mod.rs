@@ -1,0 +1,21 @@
+//! What the simulation provides in place of an operating system.
+//!
+//! Tasks and sockets all live on the main thread, in one tokio runtime for each process (`executor`).
+//! The threads that a node starts for its disk are real, but only one thread runs at a time, and the
+//! seed chooses which (`scheduler`). `c_library` redirects the calls by which they would wait, read a
+//! clock, draw random bytes or write to a disk. Time passes only when nothing can run.
+
+mod c_library;
+pub mod executor;
+pub mod isolation;
+pub mod machine;
+pub mod network;
+pub mod scheduler;
+
+/// Simulated time, in nanoseconds since the run began.
+pub type Nanos = u64;
+
+pub const MICROSECOND: Nanos = 1_000;
+pub const MILLISECOND: Nanos = 1_000 * MICROSECOND;
+pub const SECOND: Nanos = 1_000 * MILLISECOND;
+pub const NEVER: Nanos = Nanos::MAX;

@@ -1,0 +1,87 @@
+//! What a run prints: its faults, the nodes' log lines, its findings and its counters.
+
+use std::collections::BTreeMap;
+use std::fmt::{Debug, Display, Write as _};
+use std::sync::Mutex;
+
+use tokio::runtime::Handle;
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+
+use crate::system::{SECOND, scheduler};
+
+/// Begins a line with a finding: `FINDING kind: text`.
+pub const FINDING: &str = "FINDING ";
+/// Begins a line with a counter: `COUNT number name`.
+pub const COUNT: &str = "COUNT ";
+/// The counter of simulated time.
+pub const SECONDS: &str = "simulated seconds";
+
+static COUNTS: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
+
+pub fn say(who: impl Display, text: impl Display) {
+    println!("{:9.4} {who:>5} {text}", scheduler::now() as f64 / SECOND as f64);
+}
+
+pub fn finding(kind: &str, text: impl Display) {
+    let seconds = scheduler::now() as f64 / SECOND as f64;
+    println!("{FINDING}{kind}: at {seconds:.3} s: {text}");
+}
+
+pub fn count(name: &str, times: u64) {
+    *COUNTS.lock().expect("not poisoned").entry(name.to_owned()).or_default() += times;
+}
+
+/// Ends the run with a finding.
+pub fn abort(kind: &str, text: &str) -> ! {
+    finding(kind, text);
+    end()
+}
+
+/// Ends the run without dropping anything.
+pub fn end() -> ! {
+    count(SECONDS, scheduler::now() / SECOND);
+    for (name, times) in COUNTS.lock().expect("not poisoned").iter() {
+        println!("{COUNT}{times} {name}");
+    }
+    std::process::exit(0)
+}
+
+/// Records log lines and panics from now on. `filter` is a list like `chainfire=info,openraft=warn`.
+pub fn begin(filter: Targets) {
+    let subscriber = tracing_subscriber::registry().with(Lines).with(filter);
+    tracing::subscriber::set_global_default(subscriber).expect("the first subscriber");
+    std::panic::set_hook(Box::new(|panic| {
+        if scheduler::current_machine().is_some() && panic.payload_as_str() != Some("injected") {
+            finding("panic", panic.to_string().replace('\n', " "));
+            if std::thread::current().name() == Some("main") && Handle::try_current().is_err() {
+                // The simulation itself has failed.
+                end();
+            }
+        }
+    }));
+}
+
+struct Lines;
+
+impl<S: Subscriber> Layer<S> for Lines {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let Some(machine) = scheduler::current_machine() else { return };
+        let (mut message, mut fields) = (String::new(), String::new());
+        event.record(&mut |field: &Field, value: &dyn Debug| {
+            let written = match field.name() {
+                "message" => write!(message, "{value:?}"),
+                name => write!(fields, " {name}={value:?}"),
+            };
+            written.expect("a string takes everything");
+        });
+        let (level, target) = (*event.metadata().level(), event.metadata().target());
+        if level <= Level::INFO && target.starts_with("chainfire") {
+            // Some messages go on with values.
+            count(&format!("log: {}", message.split([':', '{']).next().unwrap_or_default()), 1);
+        }
+        say(format!("m{machine}"), format_args!("{level:5} {message}{fields}"));
+    }
+}
