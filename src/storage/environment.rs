@@ -20,6 +20,8 @@
     reason = "LMDB maps a file; room is reserved and faults are marked by system calls"
 )]
 
+mod reader_table;
+
 use std::fs;
 use std::io::{self, Seek as _, Write as _};
 use std::os::fd::RawFd;
@@ -120,6 +122,7 @@ impl Environment {
             .max_readers(options.readers_max)
             .max_dbs(options.databases_max);
         check_length(&directory.join(DATABASE))?;
+        reader_table::allocate(directory, options.readers_max)?;
         // SAFETY: the module's head says why these flags and this file are sound.
         let env = unsafe { open_options.flags(flags).open(directory) }.map_err(failed)?;
         durable_file::sync_directory(directory)?;
