@@ -61,7 +61,7 @@ impl Writes {
             let others =
                 if self.engine.leads() { self.members.statuses().await } else { Vec::new() };
             let voters = self.members.view().voters().len();
-            let other = stops_writes(&others, voters);
+            let other = stops_writes(&others, voters, self.space().used_bytes);
             let is_tight = |space: &SpaceUse| is_critical(space.used_bytes, space.limit_bytes);
             self.shortage.is_near.store(needed(&others, voters, is_tight).is_some(), Relaxed);
             let before = std::mem::replace(&mut self.shortage.known.lock().other, other);
@@ -137,11 +137,24 @@ impl Writes {
     }
 }
 
-/// Returns which of the other members stops writes, if one does. `voters` includes the leader.
-fn stops_writes(others: &[NodeStatus], voters: usize) -> Option<(NodeId, SpaceUse)> {
+/// Returns which of the other members stops writes, if one does. `voters` includes the leader,
+/// which uses `used_bytes`.
+fn stops_writes(
+    others: &[NodeStatus],
+    voters: usize,
+    used_bytes: u64,
+) -> Option<(NodeId, SpaceUse)> {
     let short = needed(others, voters, SpaceUse::is_short);
-    let member = others.iter().find(|status| status.space.is_full).or(short)?;
+    let is_full = |status: &&NodeStatus| is_full_as_well(status.role, &status.space, used_bytes);
+    let member = others.iter().find(is_full).or(short)?;
     Some((member.node_id, member.space))
+}
+
+/// Returns whether another member is full, and the leader's state of `used_bytes` confirms it.
+///
+/// A member whose disk hangs cannot remove compacted history or step down, so it would stay full.
+fn is_full_as_well(role: NodeRole, space: &SpaceUse, used_bytes: u64) -> bool {
+    space.is_full && role != NodeRole::Leader && used_bytes >= space.limit_bytes / 8 * 7
 }
 
 /// Returns a voter that `lacks` space, if the leader and those that do not are no majority.
@@ -177,6 +190,16 @@ fn txn_adds(request: &TxnRequest) -> bool {
 mod tests {
     use super::*;
     use crate::types::{CompactRequest, DeleteRangeRequest, KeyRange, PutRequest};
+
+    #[test]
+    fn a_member_that_stays_full_after_the_leader_has_made_space_stops_no_write() {
+        let full = SpaceUse { used_bytes: 8_100, limit_bytes: 8_000, is_full: true };
+        assert!(is_full_as_well(NodeRole::Follower, &full, 7_600));
+        assert!(is_full_as_well(NodeRole::Learner, &full, 9_000));
+        assert!(!is_full_as_well(NodeRole::Follower, &full, 6_000));
+        // A former leader calls itself full when other programs have filled its disk.
+        assert!(!is_full_as_well(NodeRole::Leader, &SpaceUse { limit_bytes: 0, ..full }, 6_000));
+    }
 
     #[test]
     fn what_frees_room_does_not_add() {
