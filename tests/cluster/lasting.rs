@@ -170,3 +170,62 @@ async fn a_node_joins_and_defragments_within_16_gib_of_address_space() {
     eventually("a defragmentation", async || joined.cluster().defragment().await.ok()).await;
     assert!(dump(&joined).await.expect("read") == dump(&client).await.expect("read"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_was_removed_while_it_heard_nothing_exits() {
+    let (mut cluster, proxies) = behind_proxies(Link::Open).await;
+    let old = cluster.leader().await;
+    cluster.nodes[old].pause();
+    proxies[old].set(Link::Cut);
+    let (client, name) = (cluster.client_of((old + 1) % 3), cluster.nodes[old].name.clone());
+    eventually("it is removed", async || {
+        let _unknown = client.cluster().remove(&name).await;
+        (client.cluster().members().await.ok()?.len() == 2).then_some(())
+    })
+    .await;
+    // Both others must have applied the removal, and so refuse its appends.
+    for other in [(old + 1) % 3, (old + 2) % 3] {
+        cluster.client_of(other).put("after", "x").await.expect("acknowledged");
+    }
+    cluster.nodes[old].resume();
+    assert_eq!(cluster.nodes[old].wait_exit().code(), Some(13));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_node_that_does_not_know_the_leader_exits() {
+    let mut cluster = Cluster::start(3);
+    cluster.nodes[0].kill();
+    let new = cluster.join("n4");
+    let client = cluster.client_of(new);
+    eventually("n1 is removed and n4 leads", async || {
+        let _unknown = client.cluster().remove("n1").await;
+        client.cluster().members().await.ok().filter(|members| members.len() == 3)?;
+        client.cluster().move_leader(Some("n4".into())).await.ok()
+    })
+    .await;
+    cluster.nodes[0].start();
+    assert_eq!(cluster.nodes[0].wait_exit().code(), Some(13));
+}
+
+#[cfg(debug_assertions)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_log_hangs_hands_over_when_nothing_commits_without_it() {
+    let mut cluster = Cluster::new(3);
+    let holds = Holds::new(cluster.directory());
+    holds.govern(&mut cluster.nodes[0]);
+    cluster.start_all();
+    let client = cluster.client();
+    eventually("n1 leads", async || client.cluster().move_leader(Some("n1".into())).await.ok())
+        .await;
+    cluster.wait_converged().await;
+    cluster.nodes[2].kill();
+    holds.hold("log.before_commit");
+    let follower = cluster.client_of(1);
+    let put = follower.put("during", "x").timeout(Duration::from_secs(60));
+    let handed_over = async {
+        // With n3 down no election can succeed either, so the attempt is what shows.
+        cluster.nodes[0].wait_logged("storage is stalled").await;
+        holds.release("log.before_commit");
+    };
+    tokio::join!(put.into_future(), handed_over).0.expect("put");
+}

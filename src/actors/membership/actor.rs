@@ -159,7 +159,7 @@ fn on_tick(state: &mut MembershipState) {
     state.joins.drive(&mut state.changes);
     let members = &state.args.context.members;
     let view = members.view();
-    if !view.leads {
+    if !view.leads_a_quorum() {
         return check_membership(state);
     }
     state.asks_at = None;
@@ -168,14 +168,15 @@ fn on_tick(state: &mut MembershipState) {
     }
 }
 
-/// A node that hears no leader, or is not in the membership that it knows, asks whether it is still
-/// a member: the leader stops talking to a node that was removed.
+/// A node that hears no leader or no quorum, or is not in the membership that it knows, asks whether
+/// it is still a member: the leader stops talking to a node that was removed.
 fn check_membership(state: &mut MembershipState) {
     let StepContext { raft, members, .. } = &state.args.context;
     let view = members.view();
     // A learner that was removed still names the leader it had; only the silence shows it.
     let is_member = view.contains(raft.node().node_id);
-    let belongs = is_member && members.unheard() < SILENCE_MAX;
+    // A leader that was removed while it was away never hears of the next term.
+    let belongs = is_member && !view.leads && members.unheard() < SILENCE_MAX;
     state.was_member |= is_member;
     if belongs || view.nodes.is_empty() {
         state.asks_at = None;
@@ -191,9 +192,9 @@ fn check_membership(state: &mut MembershipState) {
 }
 
 /// Asks the cluster whether this node is still a member, unless the question is under way or this
-/// node leads.
+/// node leads a quorum.
 fn ask(state: &mut MembershipState) {
-    if state.asking || state.args.context.members.view().leads {
+    if state.asking || state.args.context.members.view().leads_a_quorum() {
         return;
     }
     state.asking = true;

@@ -9,7 +9,7 @@ use crate::types::{ClusterRequest, ClusterResponse, MembershipStatus};
 /// How long one member may take to answer, and the pause before they are asked again.
 pub(super) const STATUS_PAUSE: Duration = Duration::from_secs(2);
 
-/// Asks every other member that this node knows; only one that leads answers.
+/// Asks every other member that this node knows; one answers if it leads, or knows of a removal.
 pub(super) async fn ask(context: &StepContext) -> Option<MembershipStatus> {
     let node_id = context.raft.node().node_id;
     for member in context.members.list().into_iter().filter(|member| member.id != node_id) {

@@ -25,7 +25,11 @@ pub(super) async fn execute(
     request: ClusterRequest,
     deadline: Instant,
 ) -> Result<ClusterResponse, RequestError> {
-    context.raft.confirm_leadership(deadline).await?;
+    // Any member may report a removal, which is final. The removed node may not know the leader.
+    let is_final = matches!(request, ClusterRequest::MembershipStatus { node_id } if context.members.was_removed(node_id));
+    if !is_final {
+        context.raft.confirm_leadership(deadline).await?;
+    }
     match request {
         ClusterRequest::Join { request, held } => join(context, request, held, deadline).await,
         ClusterRequest::AddWaiting { node, target } => {

@@ -13,7 +13,7 @@ use crate::actors::membership::changes::check_quorum;
 use crate::actors::membership::context::{CHANGE_MAX, StepContext, has_caught_up};
 use crate::actors::raft::{ChangeError, MembershipChange, MembershipView};
 use crate::actors::snapshot::PreseedTarget;
-use crate::failpoint::crash_point;
+use crate::failpoint::{Fault, crash_point, planted};
 use crate::rpc::peer::Lane;
 use crate::types::{JoinRecord, LogId, NodeId, PeerAddress};
 
@@ -49,7 +49,9 @@ impl StepContext {
         if view.purged_index.is_some_and(|purged| purged > snapshot.index) {
             return useless("the log was purged past the snapshot");
         }
-        if let Err(outcome) = self.check_held(join, snapshot).await {
+        if let Err(outcome) = self.check_held(join, snapshot).await
+            && !planted(Fault::UnseededLearner)
+        {
             return outcome;
         }
         crash_point("join.before_add");

@@ -62,6 +62,13 @@ impl MembershipView {
         self.voter_sets.last().cloned().unwrap_or_default()
     }
 
+    /// Returns whether this node leads, and has lately heard a majority of each set of voters.
+    pub(in crate::actors) fn leads_a_quorum(&self) -> bool {
+        let is_heard =
+            |voters: &BTreeSet<_>| 2 * voters.intersection(&self.alive).count() > voters.len();
+        self.leads && self.voter_sets.iter().all(is_heard)
+    }
+
     /// Whether a change is under way.
     pub(in crate::actors) fn is_joint(&self) -> bool {
         self.voter_sets.len() > 1
