@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
 use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,17 +10,6 @@ use std::time::{Duration, Instant};
 use crate::command::{Case, Tuning};
 use crate::system::isolation;
 use crate::timeline::{COUNT, FINDING, SECONDS};
-
-/// The planted faults that the simulation covers, and the first seeds within which each is found.
-pub const PLANTED: [(&str, u64); 7] = [
-    ("stale-read-index", 100),
-    ("lease-ends-early", 300),
-    ("unseeded-learner", 100),
-    ("hung-leader-stays", 300),
-    ("election-ignores-disk", 300),
-    ("stale-member-refuses", 300),
-    ("silent-watch", 300),
-];
 
 /// What one run printed.
 pub struct Outcome {
@@ -68,7 +56,7 @@ pub fn run_case(case: &Case, tuning: &Tuning, processor: usize) -> io::Result<Ou
 }
 
 /// Calls `work` with each seed and a processor, on all processors, until it returns false.
-fn for_each(
+pub fn for_each(
     seeds: impl Iterator<Item = u64> + Send,
     work: impl Fn(u64, usize) -> io::Result<bool> + Sync,
 ) -> io::Result<()> {
@@ -131,24 +119,6 @@ pub fn search(
         println!("to see why: tests/simulation/run replay {seed} --shrink");
     }
     Ok(failed.is_empty())
-}
-
-/// Returns the first seed that fails with a planted fault and passes without it, and its finding.
-pub fn find_planted(
-    fault: &str,
-    seeds: Range<u64>,
-    tuning: &Tuning,
-) -> io::Result<Option<(u64, String)>> {
-    let (planted, found) =
-        (Tuning { plant: Some(fault.to_owned()), ..tuning.clone() }, Mutex::new(Vec::new()));
-    for_each(seeds, |seed, processor| {
-        let outcome = run_case(&Case::of(seed), &planted, processor)?;
-        let Some(kind) = outcome.failure() else { return Ok(true) };
-        let is_cause = run_case(&Case::of(seed), tuning, processor)?.failure().is_none();
-        found.lock().expect("not poisoned").extend(is_cause.then(|| (seed, kind.to_owned())));
-        Ok(!is_cause)
-    })?;
-    Ok(found.into_inner().expect("not poisoned").into_iter().min())
 }
 
 /// Leaves out every fault without which the run still fails in the same way.

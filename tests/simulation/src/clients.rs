@@ -24,7 +24,8 @@ pub const LOCKERS: usize = 3;
 const PROBED: &str = "c/probe";
 const PROBE_EVERY: Duration = Duration::from_millis(180);
 const BULK_EVERY: Duration = Duration::from_millis(200);
-const BULK_KEYS: u64 = 20;
+/// What the large values take together, which is below the smallest quota.
+const BULK_BYTES: usize = 800_000;
 
 /// When the probes last succeeded.
 #[derive(Default)]
@@ -161,7 +162,7 @@ async fn watch(client: Client, probes: Arc<Probes>, place: usize) {
 /// Overwrites keys with large values.
 async fn fill(mut worker: Worker, bytes: usize) {
     while !worker.world.stopped() {
-        let key = worker.world.names.key(&format!("p/{}", worker.rng.below(BULK_KEYS)));
+        let key = worker.world.names.key(&format!("p/{}", worker.rng.index(BULK_BYTES / bytes)));
         let payload: String =
             worker.rng.bytes(bytes).iter().map(|it| char::from(b'0' + it % 64)).collect();
         worker.put(key, &payload, false).await;

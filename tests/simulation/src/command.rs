@@ -1,6 +1,6 @@
 //! The command line.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use clap::{Args, Parser};
 
 use crate::plan::Plan;
 use crate::system::isolation;
-use crate::{campaign, run, timeline};
+use crate::{campaign, planted, run, timeline};
 
 /// Seeds that have found a fault, with its description.
 const REGRESSIONS: &str = include_str!("../regressions.txt");
@@ -118,28 +118,7 @@ fn execute(command: Command) -> io::Result<bool> {
             campaign::search(known.chain(others), twice_every, &tuning)
         }
         Command::Replay { case, shrink, tuning } => replay(case, shrink, &tuning),
-        Command::Planted(mut tuning) => {
-            let (only, mut are_found) = (tuning.plant.take(), true);
-            let mut faults = campaign::PLANTED.to_vec();
-            faults.retain(|(fault, _)| only.as_ref().is_none_or(|only| only == fault));
-            if faults.is_empty() {
-                return Err(io::Error::other(format!(
-                    "--plant takes one of {:?}",
-                    campaign::PLANTED.map(|it| it.0)
-                )));
-            }
-            for (fault, seeds) in faults {
-                let found = campaign::find_planted(fault, 0..seeds, &tuning)?;
-                match &found {
-                    Some((seed, kind)) => {
-                        println!("{fault}: found by seed {seed} of {seeds} ({kind})")
-                    }
-                    None => println!("{fault}: NOT FOUND in {seeds} seeds"),
-                }
-                are_found &= found.is_some();
-            }
-            Ok(are_found)
-        }
+        Command::Planted(tuning) => planted::find_all(tuning),
         Command::One { case, tuning } => {
             let no_mounts =
                 |error| io::Error::other(format!("cannot create a mount namespace: {error}"));
@@ -157,8 +136,9 @@ fn replay(mut case: Case, shrinks: bool, tuning: &Tuning) -> io::Result<bool> {
         case = campaign::shrink(case, tuning, processor)?;
     }
     let outcome = campaign::run_case(&case, tuning, processor)?;
-    let lines = outcome.timeline.lines().filter(|line| !line.starts_with(timeline::COUNT));
-    lines.for_each(|line| println!("{line}"));
+    let mut lines = outcome.timeline.lines().filter(|line| !line.starts_with(timeline::COUNT));
+    let mut out = io::stdout().lock();
+    lines.try_for_each(|line| writeln!(out, "{line}"))?;
     let speed = outcome.simulated_seconds() as f64 / outcome.took.as_secs_f64();
     println!(
         "seed {}: {} faults, {speed:.0} times real time",

@@ -3,7 +3,7 @@
 //! - `plan`: what a seed decides in advance; `run`: one run, from start to verdict
 //! - `cluster`, `clients`: the nodes with their faults and their operator, and the clients
 //! - `system`: time, threads, network and disks
-//! - `command`, `campaign`: many runs; `timeline`: what a run prints
+//! - `command`, `campaign`, `planted`: many runs; `timeline`: what a run prints
 
 #[cfg(simulation)]
 mod campaign;
@@ -15,6 +15,8 @@ mod cluster;
 mod command;
 #[cfg(simulation)]
 mod plan;
+#[cfg(simulation)]
+mod planted;
 #[cfg(simulation)]
 mod run;
 #[cfg(simulation)]

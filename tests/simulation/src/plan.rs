@@ -5,9 +5,9 @@ use chainfire_torture::random::Rng;
 
 use crate::system::{MICROSECOND, MILLISECOND, Nanos, SECOND};
 
-/// Faults begin between these times.
+/// Faults begin between these times, except the last few.
 const FAULTS_FROM: Nanos = 3 * SECOND;
-pub const FAULTS_UNTIL: Nanos = 50 * SECOND;
+const FAULTS_UNTIL: Nanos = 45 * SECOND;
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -155,10 +155,20 @@ impl Plan {
         }
     }
 
+    /// Returns whether it has a fault of one of these kinds that lasts for longer than `time`.
+    pub fn has(&self, kinds: &[Kind], time: Nanos) -> bool {
+        self.faults.iter().any(|it| kinds.contains(&it.kind) && it.lasts.is_none_or(|it| it > time))
+    }
+
     pub fn draw(rng: &mut Rng) -> Self {
         let members = *rng.one_of(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7]);
         let slots = members + 2;
-        let bulk_bytes = *rng.one_of(&[0, 0, 0, 0, 0, 0, 4_000, 40_000]);
+        let faults = faults(rng);
+        // A node gets by with a disk that hangs until its memory for changes is full.
+        let bulk_bytes = match faults.iter().any(|fault| fault.kind == Kind::HungDisk) {
+            true => *rng.one_of(&[0, 40_000, 120_000]),
+            false => *rng.one_of(&[0, 0, 0, 0, 0, 0, 4_000, 40_000]),
+        };
         let compacts = bulk_bytes > 0 || rng.chance(10);
         let drift = *rng.one_of(&[0, 0, 500, 50_000]);
         Self {
@@ -172,14 +182,16 @@ impl Plan {
             sync_time: *rng.one_of(&[1, 1, 2, 2, 5, 5, 10, 20, 80, 500]) * MILLISECOND,
             link_delay: *rng.one_of(&[200, 200, 500, 2_000, 10_000, 40_000]) * MICROSECOND,
             drift_ppm: (0..slots).map(|_| rng.below(2 * drift + 1) as i64 - drift as i64).collect(),
-            settings: settings(rng, compacts),
-            faults: faults(rng),
+            settings: settings(rng, compacts, bulk_bytes),
+            faults,
         }
     }
 }
 
 /// Returns small limits, so that purges, snapshots, compactions and the quota occur within a minute.
-fn settings(rng: &mut Rng, compacts: bool) -> String {
+fn settings(rng: &mut Rng, compacts: bool, bulk_bytes: usize) -> String {
+    // A large snapshot at a low rate would take longer than a pause may last.
+    let slow_transfer = if bulk_bytes == 0 { 256 << 10 } else { 64 << 20 };
     let mut one_of = |name: &str, values: &[u64]| format!("{name} = {}\n", rng.one_of(values));
     let mut lines = vec![
         one_of("raft.snapshot_every_entries", &[30, 100, 400, 20_000]),
@@ -188,7 +200,7 @@ fn settings(rng: &mut Rng, compacts: bool) -> String {
         one_of("raft.append_entries_max", &[8, 512]),
         one_of("storage.memory_table_bytes_max", &[2 << 20, 32 << 20]),
         one_of("storage.scrub_rest_s", &[10, 3_600]),
-        one_of("snapshot.transfer_bytes_per_second", &[0, 0, 256 << 10]),
+        one_of("snapshot.transfer_bytes_per_second", &[0, 0, slow_transfer]),
     ];
     lines.push(format!("history.compact = {compacts}\n"));
     if compacts {
@@ -220,11 +232,36 @@ fn faults(rng: &mut Rng) -> Vec<Fault> {
                 Leader, Leader, Leader, Leader, Follower, Follower, Any, Any, Newest, All,
             ]),
         };
-        faults.push(Fault { number: faults.len(), at, lasts, kind, target, choices: rng.next() });
+        add(&mut faults, rng, at, lasts, kind, target);
         // The next one often strikes while the cluster still handles this one.
         let is_close = rng.chance(if kind.changes_members() { 60 } else { 25 });
         let soon = *rng.one_of(&[30, 150, 1_000]) * MILLISECOND;
         at += rng.below(if is_close { soon } else { 2 * gap });
     }
+    let kind = *rng.one_of(&kinds);
+    match rng.below(10) {
+        0..3 => add(&mut faults, rng, FAULTS_UNTIL, None, kind, Target::Leader),
+        3 => {
+            // A member misses a change of the membership, and is needed afterwards.
+            let (absence, from) =
+                (*rng.one_of(&[Kind::Crash, Kind::Pause, Kind::Isolate]), FAULTS_UNTIL);
+            let change = *rng.one_of(&[Kind::Replace, Kind::Replace, Kind::Join, Kind::Remove]);
+            add(&mut faults, rng, from, Some(9 * SECOND), absence, Target::Follower);
+            add(&mut faults, rng, from + SECOND, None, change, Target::Any);
+            add(&mut faults, rng, from + 8 * SECOND, None, Kind::Crash, Target::Leader);
+        }
+        _ => {}
+    }
     faults
+}
+
+fn add(
+    faults: &mut Vec<Fault>,
+    rng: &mut Rng,
+    at: Nanos,
+    lasts: Option<Nanos>,
+    kind: Kind,
+    target: Target,
+) {
+    faults.push(Fault { number: faults.len(), at, lasts, kind, target, choices: rng.next() });
 }

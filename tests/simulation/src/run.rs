@@ -181,6 +181,7 @@ impl Run {
 
     fn judge(&mut self, watchers: Watchers) {
         self.until("the end of every join and removal", |cluster| {
+            cluster.retire_orphans();
             let is_settled =
                 |node: &Node| node.is_ready() && matches!(node.role, Role::Voter | Role::Learner);
             (!cluster.has_faults() && cluster.nodes.iter().all(is_settled)).then_some(())

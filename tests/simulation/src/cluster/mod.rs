@@ -82,6 +82,7 @@ impl Cluster {
     /// Lets time pass, and then looks after the nodes.
     pub fn run_until(&mut self, end: Nanos) {
         self.executor.run_until(end);
+        self.executor.network.time_out_connections();
         self.observe();
         self.end_faults();
         self.follow_changes();
@@ -125,6 +126,24 @@ impl Cluster {
         // A node that keeps failing must not keep the others from being judged.
         if node.excused.is_empty() {
             self.last_disturbed = scheduler::now();
+        }
+    }
+
+    /// Ends the removed nodes that cannot learn of it, because every member that they know has left.
+    pub fn retire_orphans(&mut self) {
+        let members = self.nodes.iter().filter(|node| node.role != Role::Removed);
+        let members: Vec<_> = members.filter_map(|node| node.id).collect();
+        let is_orphan = |node: &Node| {
+            let known = node
+                .handles()
+                .filter(|_| node.role == Role::Removed)
+                .map(|it| it.raft.member_ids());
+            known.is_some_and(|known| known.iter().all(|id| !members.contains(id)))
+        };
+        while let Some(place) = self.nodes.iter().position(is_orphan) {
+            self.kill(place);
+            self.nodes.remove(place);
+            count("removed node that knew no member", 1);
         }
     }
 

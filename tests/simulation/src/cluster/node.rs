@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use crate::system::Nanos;
 use crate::system::executor::Executor;
 use crate::system::isolation::{ROOT, release_files};
-use crate::system::network::address;
+use crate::system::network::{PEER_PORT, address};
 
 pub const KEY_FILE: &str = "/mnt/cluster-key.toml";
 
@@ -72,7 +72,7 @@ pub fn client_address(slot: usize) -> String {
 }
 
 pub fn peer_address(slot: usize) -> String {
-    format!("{}:4602", address(machine_of(slot)))
+    format!("{}:{PEER_PORT}", address(machine_of(slot)))
 }
 
 pub fn disk_of(slot: usize) -> PathBuf {

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use chainfire::rpc::transport::limits::PEER_UNACKNOWLEDGED_MAX;
 use turmoil_net::{
     EnterGuard, HostId, KernelConfig, Net, NetstatState, Packet, TcpFlags, TcpSegment, Transport,
     netstat,
@@ -32,6 +33,7 @@ struct Flow {
     has_sent_much: bool,
 }
 
+pub const PEER_PORT: u16 = 4602;
 const SMALL_BYTES: usize = 4_096;
 
 pub struct Network {
@@ -41,7 +43,8 @@ pub struct Network {
     links: Vec<Vec<Link>>,
     /// By time of arrival and number.
     in_flight: BTreeMap<(Nanos, u64), Packet>,
-    held: Vec<Packet>,
+    /// With the time at which the connection of each times out.
+    held: Vec<(Nanos, Packet)>,
     /// By source and destination.
     flows: HashMap<(SocketAddr, SocketAddr), Flow>,
     sent: u64,
@@ -74,6 +77,19 @@ fn connections(host: IpAddr) -> impl Iterator<Item = (SocketAddr, SocketAddr)> {
     open.filter_map(|entry| Some((entry.local, entry.peer?)))
 }
 
+fn reset(local: SocketAddr, peer: SocketAddr) -> Packet {
+    let segment = TcpSegment {
+        src_port: peer.port(),
+        dst_port: local.port(),
+        seq: 0,
+        ack: 0,
+        flags: TcpFlags { rst: true, ..TcpFlags::default() },
+        window: 0,
+        payload: Default::default(),
+    };
+    Packet { src: peer.ip(), dst: local.ip(), ttl: 1, payload: Transport::Tcp(segment) }
+}
+
 impl Network {
     pub fn new(machines: usize) -> Self {
         let config = KernelConfig::default().mtu(65_000).retx_threshold(u32::MAX);
@@ -102,25 +118,28 @@ impl Network {
         for (from, links) in self.links.iter_mut().enumerate() {
             links.iter_mut().enumerate().for_each(|(to, old)| *old = link(from, to));
         }
-        for packet in std::mem::take(&mut self.held) {
-            self.deliver(packet);
+        for (timeout, packet) in std::mem::take(&mut self.held) {
+            self.deliver(packet, timeout);
+        }
+    }
+
+    /// Ends the connections to peers whose data has not been acknowledged in time, at the sender.
+    pub fn time_out_connections(&mut self) {
+        let now = scheduler::now();
+        for (timeout, packet) in self.held.iter_mut().filter(|(timeout, _)| *timeout <= now) {
+            *timeout = NEVER;
+            let (from, to, segment) = parts(packet);
+            let (sender, other) = if segment.payload.is_empty() { (to, from) } else { (from, to) };
+            if other.port() == PEER_PORT && !segment.flags.syn {
+                self.sockets.deliver(reset(sender, other));
+            }
         }
     }
 
     /// Resets this end of every connection of a machine. The other end learns it when it sends.
     pub fn reset_connections(&mut self, machine: usize) {
         for (local, peer) in connections(address(machine)) {
-            let segment = TcpSegment {
-                src_port: peer.port(),
-                dst_port: local.port(),
-                seq: 0,
-                ack: 0,
-                flags: TcpFlags { rst: true, ..TcpFlags::default() },
-                window: 0,
-                payload: Default::default(),
-            };
-            let payload = Transport::Tcp(segment);
-            self.sockets.deliver(Packet { src: peer.ip(), dst: local.ip(), ttl: 1, payload });
+            self.sockets.deliver(reset(local, peer));
         }
         self.send();
     }
@@ -163,13 +182,13 @@ impl Network {
 
     pub(super) fn deliver_next(&mut self) {
         if let Some((_, packet)) = self.in_flight.pop_first() {
-            self.deliver(packet);
+            self.deliver(packet, scheduler::now() + PEER_UNACKNOWLEDGED_MAX.as_nanos() as Nanos);
         }
     }
 
-    fn deliver(&mut self, packet: Packet) {
+    fn deliver(&mut self, packet: Packet, timeout: Nanos) {
         if self.link(&packet).is_cut {
-            return self.held.push(packet);
+            return self.held.push((timeout, packet));
         }
         let (from, to, segment) = parts(&packet);
         if !segment.flags.rst || connections(to.ip()).any(|ends| ends == (to, from)) {

@@ -1,0 +1,86 @@
+//! Evidence that the simulation finds bugs: it finds those of `src/failpoint/planted.rs` that it models.
+
+use std::io;
+use std::sync::Mutex;
+
+use chainfire_torture::history::Workload;
+
+use crate::campaign::{for_each, run_case};
+use crate::command::{Case, Tuning};
+use crate::plan::{Kind, Plan};
+use crate::system::{MILLISECOND, NEVER, SECOND};
+
+struct Planted {
+    name: &'static str,
+    /// It is found by a seed below this.
+    seeds: u64,
+    /// Saves the time of the seeds that cannot find it.
+    may_show: fn(&Plan) -> bool,
+}
+
+const ALL: [Planted; 7] = [
+    Planted { name: "stale-read-index", seeds: 50, may_show: |_| true },
+    Planted {
+        name: "lease-ends-early",
+        seeds: 500,
+        may_show: |plan| plan.workloads.contains(&Workload::Lease),
+    },
+    Planted { name: "unseeded-learner", seeds: 50, may_show: |plan| plan.has(&[Kind::Join], 0) },
+    Planted {
+        name: "hung-leader-stays",
+        seeds: 2_000,
+        may_show: |plan| plan.bulk_bytes > 0 && plan.has(&[Kind::HungDisk], NEVER),
+    },
+    Planted {
+        name: "election-ignores-disk",
+        seeds: 2_000,
+        may_show: |plan| {
+            plan.sync_time >= 500 * MILLISECOND && plan.has(&[Kind::Crash, Kind::PowerOff], 0)
+        },
+    },
+    Planted {
+        name: "stale-member-refuses",
+        seeds: 2_000,
+        may_show: |plan| plan.has(&[Kind::Replace], 0) && plan.has(&[Kind::Crash], NEVER),
+    },
+    Planted {
+        name: "silent-watch",
+        seeds: 1_000,
+        may_show: |plan| plan.has(&[Kind::Isolate, Kind::CutInbound], 12 * SECOND),
+    },
+];
+
+/// Looks for each planted fault, or for the one in `tuning`. Returns whether all were found.
+pub fn find_all(mut tuning: Tuning) -> io::Result<bool> {
+    let only = tuning.plant.take();
+    let wanted: Vec<_> =
+        ALL.iter().filter(|it| only.as_ref().is_none_or(|only| only == it.name)).collect();
+    if wanted.is_empty() {
+        return Err(io::Error::other(format!("--plant takes one of {:?}", ALL.map(|it| it.name))));
+    }
+    let mut are_found = true;
+    for planted @ Planted { name, seeds, .. } in wanted {
+        let found = find(planted, &tuning)?;
+        match &found {
+            Some((seed, kind)) => println!("{name}: found by seed {seed} of {seeds} ({kind})"),
+            None => println!("{name}: NOT FOUND in {seeds} seeds"),
+        }
+        are_found &= found.is_some();
+    }
+    Ok(are_found)
+}
+
+/// Returns the first seed that fails with the fault and passes without it, and the kind of failure.
+fn find(planted: &Planted, tuning: &Tuning) -> io::Result<Option<(u64, String)>> {
+    let with_fault = Tuning { plant: Some(planted.name.to_owned()), ..tuning.clone() };
+    let seeds = (0..planted.seeds).filter(|seed| (planted.may_show)(&Case::of(*seed).plan().0));
+    let found = Mutex::new(Vec::new());
+    for_each(seeds, |seed, processor| {
+        let outcome = run_case(&Case::of(seed), &with_fault, processor)?;
+        let Some(kind) = outcome.failure() else { return Ok(true) };
+        let is_cause = run_case(&Case::of(seed), tuning, processor)?.failure().is_none();
+        found.lock().expect("not poisoned").extend(is_cause.then(|| (seed, kind.to_owned())));
+        Ok(!is_cause)
+    })?;
+    Ok(found.into_inner().expect("not poisoned").into_iter().min())
+}
