@@ -36,17 +36,24 @@ async fn history_gives_way_to_the_quota_of_the_leader_or_of_one_follower() {
     }
 }
 
+/// Starts three members. The first leads, and can be stopped at its crash points.
+#[cfg(debug_assertions)]
+async fn led_by_a_node_with_holds() -> (Cluster, Holds) {
+    let mut cluster = Cluster::new(3);
+    let holds = Holds::new(cluster.directory());
+    holds.govern(&mut cluster.nodes[0]);
+    cluster.start_all();
+    let client = cluster.client();
+    eventually("n1 leads", async || client.cluster().move_leader(Some("n1".into())).await.ok())
+        .await;
+    (cluster, holds)
+}
+
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_log_or_apply_hangs_hands_over() {
     for place in ["log.before_commit", "state.apply"] {
-        let mut cluster = Cluster::new(3);
-        let holds = Holds::new(cluster.directory());
-        holds.govern(&mut cluster.nodes[0]);
-        cluster.start_all();
-        let client = cluster.client();
-        eventually("n1 leads", async || client.cluster().move_leader(Some("n1".into())).await.ok())
-            .await;
+        let (cluster, holds) = led_by_a_node_with_holds().await;
         holds.hold(place);
         let follower = cluster.client_of(1);
         follower.put("during", place).timeout(Duration::from_secs(30)).await.expect("put");
@@ -210,13 +217,7 @@ async fn a_removed_node_that_does_not_know_the_leader_exits() {
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_log_hangs_hands_over_when_nothing_commits_without_it() {
-    let mut cluster = Cluster::new(3);
-    let holds = Holds::new(cluster.directory());
-    holds.govern(&mut cluster.nodes[0]);
-    cluster.start_all();
-    let client = cluster.client();
-    eventually("n1 leads", async || client.cluster().move_leader(Some("n1".into())).await.ok())
-        .await;
+    let (mut cluster, holds) = led_by_a_node_with_holds().await;
     cluster.wait_converged().await;
     cluster.nodes[2].kill();
     holds.hold("log.before_commit");

@@ -7,15 +7,13 @@ use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-use super::allocate_after;
+use super::{BLOCK_BYTES, allocate_after};
 use crate::storage::StorageError;
 use crate::storage::names::READERS;
 
 /// Each reader has a cache line, and the header takes less than four.
 const LINE_BYTES: u64 = 64;
 const HEADER_LINES: u64 = 4;
-/// The unit of `st_blocks`.
-const BLOCK_BYTES: u64 = 512;
 
 /// Allocates the blocks of the table in an environment's directory, unless it has them.
 pub(super) fn allocate(directory: &Path, readers_max: u32) -> Result<(), StorageError> {
