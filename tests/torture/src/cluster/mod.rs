@@ -29,7 +29,7 @@ pub use disks::Hang;
 pub use processes::{End, REFUSALS};
 pub use unsynced::Loss;
 
-/// The variable that says which mended fault is back (`src/failpoint.rs` of the crate).
+/// The variable that says which mended fault is back (`src/failpoint/planted.rs` of the crate).
 const PLANTED_FAULT: &str = "CHAINFIRE_PLANTED_FAULT";
 /// The ports of a slot begin here, ten apart.
 const FIRST_PORT: usize = 24_001;
