@@ -1,6 +1,6 @@
 //! A node that is asked to end, ends well.
 
-use crate::harness::{Cluster, Load};
+use crate::harness::{Cluster, Holds, Load, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_asked_to_end_hands_over_and_fails_no_write() {
@@ -31,4 +31,26 @@ async fn a_cluster_asked_to_end_starts_again_with_everything() {
     }
     cluster.start_all();
     written.check(&client, "load").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+async fn a_node_that_is_stopped_while_it_installs_a_snapshot_starts_again() {
+    let mut cluster = Cluster::start(1);
+    cluster.client().put("key", "value").await.expect("acknowledged");
+    let (holds, place) = (Holds::new(cluster.directory()), cluster.add_joining("n2"));
+    let node = &mut cluster.nodes[place];
+    holds.govern(node);
+    holds.hold("install.loaded");
+    node.start();
+    holds.wait_reached("install.loaded").await;
+    node.ask_to_stop();
+    let mark = node.data_dir.join("STOPPED");
+    eventually("it has closed its stores", async || mark.exists().then_some(())).await;
+    holds.release("install.loaded");
+    assert_eq!(node.wait_exit().code(), Some(0), "{}", node.log());
+
+    node.restart();
+    let pair = cluster.client_of(place).get("key").await.expect("it serves");
+    assert_eq!(pair.expect("it was put").value, "value");
 }

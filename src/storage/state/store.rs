@@ -414,6 +414,8 @@ impl Flusher {
             // The thread reports its own panic before it ends.
             let _reported = thread.join();
         }
+        // Waits for a switch to another epoch. None begins from now on.
+        drop(self.core.flushing());
     }
 }
 

@@ -222,9 +222,14 @@ impl Node {
         self.process = None;
     }
 
+    /// Sends SIGTERM.
+    pub fn ask_to_stop(&self) {
+        self.process().signal("TERM");
+    }
+
     /// Asks it to end: SIGTERM. Answers how it did.
     pub fn terminate(&mut self) -> ExitStatus {
-        self.process().signal("TERM");
+        self.ask_to_stop();
         self.wait_exit()
     }
 

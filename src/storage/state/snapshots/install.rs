@@ -91,7 +91,8 @@ pub(crate) fn install(core: &StateCore, file: &SnapshotFile) -> Result<(), Stora
     let loaded = load(Arc::clone(&tables), epoch)?;
     tables.damage().tell(Arc::clone(&core.hooks));
     drop(tables);
-    let old_epoch = switch(core, loaded).map_err(|error| core.fail(error))?;
+    crash_point("install.loaded");
+    let old_epoch = switch(core, loaded)?;
     if let Err(error) = old_epoch.remove() {
         tracing::warn!(%error, "the old state is removed at the next start");
     }
@@ -116,14 +117,15 @@ fn build_epoch(core: &StateCore, file: &SnapshotFile) -> Result<PreparedEpoch, S
     }
 }
 
-/// Makes a loaded epoch the state, on the disk and in memory. Returns the old one. After a failure
-/// nobody knows which of them is current.
+/// Makes a loaded epoch the state, on the disk and in memory. Returns the old one.
 fn switch(core: &StateCore, loaded: Loaded) -> Result<EpochDirectory, StorageError> {
     let Loaded { head: mut next, sessions, flush } = loaded;
     // From here on nothing is flushed to the old epoch.
     let mut flushing = core.flushing();
+    core.check()?;
     crash_point("install.before_switch");
-    flush.epoch.make_current()?;
+    // After a failure nobody knows which of them is current.
+    flush.epoch.make_current().map_err(|error| core.fail(error))?;
     crash_point("install.after_switch");
     let mut head = core.head_mut();
     next.arrangement = head.arrangement + 1;

@@ -129,9 +129,9 @@ fn is_of_the_old_cluster(table: Table, key: &[u8]) -> bool {
     }
 }
 
-/// The file of the current state's database in a directory that nobody uses. Blocks.
+/// The file of the current state's database. Removes no other epoch: one may still be being built.
 pub(crate) fn current_database(state: &Path) -> Result<std::path::PathBuf, StorageError> {
-    Ok(EpochDirectory::open(state)?.path().join(DATABASE))
+    Ok(EpochDirectory::find(state)?.path().join(DATABASE))
 }
 
 /// What the current state of a directory says of itself.
