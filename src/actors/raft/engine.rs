@@ -12,6 +12,7 @@ use openraft::errors::{Fatal, RaftError};
 use tokio::time::{Instant, timeout_at};
 
 use super::machine::Machine;
+use crate::actors::exit::ExitReason;
 use crate::actors::trust::Trust;
 use crate::consensus::{TypeConfig, vote_from_openraft};
 use crate::rpc::peer::{PeerConnections, PeerRefusal};
@@ -115,14 +116,14 @@ impl Engine {
     }
 
     /// Waits until openraft has stopped, and returns why.
-    pub(super) async fn stopped(&self) -> String {
+    pub(super) async fn stopped(&self) -> ExitReason {
         let mut metrics = self.raft.metrics();
         loop {
             if let Err(fatal) = metrics.borrow_and_update().running_state.clone() {
-                return fatal.to_string();
+                return exit_reason(&fatal);
             }
             if metrics.changed().await.is_err() {
-                return "its task ended".to_owned();
+                return ExitReason::ConsensusFailed("its task ended".to_owned());
             }
         }
     }
@@ -222,10 +223,33 @@ pub(super) fn quorum_heard_at(
     metrics.last_quorum_acked.and_then(|acked| now.checked_sub(acked.into_inner().elapsed()))
 }
 
+fn exit_reason(fatal: &Fatal<TypeConfig>) -> ExitReason {
+    match fatal {
+        Fatal::StorageError(error) => ExitReason::StorageFailed(error.to_string()),
+        other => ExitReason::ConsensusFailed(other.to_string()),
+    }
+}
+
 pub(super) fn stopped(error: RaftError<TypeConfig>) -> PeerRefusal {
     PeerRefusal::Stopped { reason: error.to_string() }
 }
 
 pub(super) fn stopped_for_good(error: Fatal<TypeConfig>) -> PeerRefusal {
     PeerRefusal::Stopped { reason: error.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::{ErrorSubject, ErrorVerb};
+
+    use super::*;
+
+    #[test]
+    fn a_snapshot_that_the_disk_refuses_ends_the_node_with_the_code_of_storage() {
+        let refused = std::io::Error::other("cannot sync");
+        let subject = ErrorSubject::Snapshot(None);
+        let error = openraft::StorageError::from_io_error(subject, ErrorVerb::Write, refused);
+        assert_eq!(exit_reason(&Fatal::StorageError(error)).code(), 10);
+        assert_eq!(exit_reason(&Fatal::Panicked).code(), 11);
+    }
 }

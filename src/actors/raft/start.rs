@@ -16,6 +16,7 @@ use super::peers::RaftPeers;
 use super::read::Reads;
 use super::replication::{AllAcknowledged, Network, Replication};
 use super::write::Writes;
+use crate::actors::exit::ExitReason;
 use crate::actors::transfer::RateLimiter;
 use crate::actors::trust::{Duty, Trust};
 use crate::config::RaftConfig;
@@ -77,7 +78,7 @@ pub(super) struct Parts {
 
 impl Consensus {
     /// Waits until consensus has stopped, and returns why.
-    pub(in crate::actors) async fn stopped(&self) -> String {
+    pub(in crate::actors) async fn stopped(&self) -> ExitReason {
         self.raft.parts.engine.stopped().await
     }
 

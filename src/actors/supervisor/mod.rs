@@ -40,7 +40,7 @@ pub enum SupervisorMessage {
     /// The pause before the restart of this child is over.
     Restart(&'static Child),
     /// Consensus has stopped by itself.
-    ConsensusStopped(String),
+    ConsensusStopped(ExitReason),
     /// Give leadership to another node, if this one has it. Replies when that is done or has failed.
     HandOver(oneshot::Sender<()>),
     /// Make the child of this name panic. Replies whether it was running.
@@ -302,11 +302,11 @@ impl SupervisorState {
 
     /// Consensus also stops when the storage fails or is damaged. Then the node reports that reason
     /// itself: for a state that is not trusted, once its mark is on the disk.
-    fn on_consensus_stopped(&mut self, reason: String) {
+    fn on_consensus_stopped(&mut self, reason: ExitReason) {
         self.has_consensus_stopped = true;
         let Node { args, handles } = &self.node;
         if args.storage.current().is_none() && !handles.raft.trust().reseeds() {
-            args.exit.report(ExitReason::ConsensusFailed(reason));
+            args.exit.report(reason);
         }
     }
 }
