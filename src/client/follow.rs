@@ -78,7 +78,7 @@ impl Inner {
     }
 
     /// Prefers the endpoint of `leader`; connects to one endpoint after the other until it is
-    /// found.
+    /// found. It must confirm that it leads: a leader without a quorum keeps its minority's trust.
     async fn move_to(&self, leader: NodeId) -> bool {
         // Where it was last seen comes first, then all the others.
         let seen = self.pool.endpoint_of(leader);
@@ -86,8 +86,11 @@ impl Inner {
             // An endpoint that cannot be reached is not where requests should go now.
             let connected = timeout(ASK_TIMEOUT, self.pool.connection(endpoint)).await;
             if matches!(&connected, Ok(Ok(connection)) if connection.node_id() == leader) {
-                self.pool.prefer(endpoint);
-                return true;
+                let leads = self.leader_as_seen_by(endpoint).await == Some(leader);
+                if leads {
+                    self.pool.prefer(endpoint);
+                }
+                return leads;
             }
         }
         false

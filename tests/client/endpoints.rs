@@ -63,6 +63,15 @@ async fn a_client_finds_the_leader_among_its_endpoints() {
 }
 
 #[tokio::test]
+async fn a_client_does_not_return_to_a_leader_without_a_quorum() {
+    let (follower, leader) =
+        (Node::start(1, &Cluster::new(2)).await, Node::start(2, &Cluster::new(0)).await);
+    let client = client_of(&[&follower, &leader]).connect().await.unwrap();
+    assert!(!client.find_leader().await);
+    assert_eq!(client.endpoint(), follower.address);
+}
+
+#[tokio::test]
 async fn a_client_follows_the_leader_by_itself() {
     let cluster = Cluster::new(2);
     let (a, b) = (Node::start(1, &cluster).await, Node::start(2, &cluster).await);
