@@ -100,6 +100,17 @@ async fn at_the_quota_writes_are_refused_and_deletes_and_compaction_make_room_ag
     let written = count(&client, "fill/", 0).await;
     assert_eq!(written, keys, "reads go on");
 
+    // The others may have a new leader and space, so a client must not give up here.
+    let leader = cluster.leader().await;
+    let alone = cluster.client_of(leader);
+    alone.connect_all().await.expect("it runs");
+    (1..3).for_each(|offset| cluster.nodes[(leader + offset) % 3].kill());
+    eventually("a leader without a quorum refuses nothing for good", async || {
+        let refused = alone.put("alone", "1").timeout(Duration::from_secs(1)).await.err()?;
+        refused.to_string().contains("hears no quorum").then_some(())
+    })
+    .await;
+
     // A full store starts again.
     for node in &mut cluster.nodes {
         node.kill();

@@ -108,6 +108,11 @@ impl Writes {
     ) -> Result<(), RequestError> {
         while let Some(((node_id, space), since)) = self.shortage().filter(|_| adds(operation)) {
             if since.elapsed() >= WAIT_MAX {
+                // The refusal is final, so it must not come from a leader that was replaced.
+                if !self.members.view().leads_a_quorum() {
+                    let reason = "this node is short of space, and hears no quorum".to_owned();
+                    return Err(RequestError::Unavailable { reason });
+                }
                 let SpaceUse { used_bytes, limit_bytes, .. } = space;
                 return Err(RequestError::NoSpace { node_id, used_bytes, limit_bytes });
             }
