@@ -29,13 +29,13 @@ impl RaftMembers {
         let mut appended = mark;
         loop {
             sleep(LOOK_EVERY).await;
-            let committed = self.engine.log().committed_index();
-            if self.done_as_leader().is_none_or(|done| done >= mark.1) {
+            let (committed, view) = (self.engine.log().committed_index(), self.view());
+            let written = view.matched.get(&self.engine.node().node_id).filter(|_| view.leads);
+            let applied = self.engine.applied_log_id().map(|log_id| log_id.index);
+            if written.copied().min(applied).is_none_or(|done| done >= mark.1) {
                 mark = (Instant::now(), committed);
             }
-            let view = self.view();
-            let written = view.matched.get(&self.engine.node().node_id).copied().unwrap_or(0);
-            if !view.leads || written >= appended.1 {
+            if !view.leads || written.copied().unwrap_or(0) >= appended.1 {
                 appended = (Instant::now(), view.last_log_index);
             }
             let unwritten = (appended.0.elapsed() >= WRITE_MAX).then_some(appended.1);
@@ -54,13 +54,6 @@ impl RaftMembers {
                 self.election.hand_over_to(successor, Instant::now() + HAND_OVER_MAX).await;
             }
         }
-    }
-
-    /// The last entry that is in this node's log on the disk and applied; none unless it leads.
-    fn done_as_leader(&self) -> Option<u64> {
-        self.engine.leads().then_some(())?;
-        let written = self.view().matched.get(&self.engine.node().node_id).copied()?;
-        Some(written.min(self.engine.applied_log_id()?.index))
     }
 
     /// The voter with space that has applied the most, and at least the entry `least`. It must also
