@@ -73,13 +73,19 @@ impl Worker {
         let hold = self.client.leases().hold(Duration::from_secs(ttl));
         let held = hold.timeout(self.timeout).await.ok()?;
         let mut lease = Lease::granted(key, ttl * SECOND, call, self.world.now());
+        // The put may outlast the lease, so the loss is timed apart from it.
+        let (world, lost) = (self.world.clone(), held.lost());
+        let lost_at = tokio::spawn(async move {
+            lost.await;
+            world.now()
+        });
         self.attach(key, held.id()).await;
         let ms = self.rng.between(500, 8_000);
-        let is_lost = tokio::select! {
-            () = held.lost() => true,
-            () = self.pause(ms) => false,
+        let (is_lost, now) = tokio::select! {
+            biased;
+            Ok(at) = lost_at => (true, at),
+            () = self.pause(ms) => (false, self.world.now()),
         };
-        let now = self.world.now();
         lease.held_until = Some(now);
         if !is_lost {
             lease.revoked = now;
