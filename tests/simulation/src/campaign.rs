@@ -11,6 +11,10 @@ use crate::command::{Case, Tuning};
 use crate::system::isolation;
 use crate::timeline::{COUNT, FINDING, SECONDS};
 
+/// Saves a run the system calls and page faults of giving memory back.
+const KEEP_FREED_MEMORY: &str = "glibc.malloc.trim_threshold=1073741824:\
+    glibc.malloc.mmap_threshold=33554432:glibc.malloc.arena_max=1:glibc.malloc.tcache_count=1000";
+
 /// What one run printed.
 pub struct Outcome {
     pub timeline: String,
@@ -43,6 +47,7 @@ pub fn run_case(case: &Case, tuning: &Tuning, processor: usize) -> io::Result<Ou
     command.env_clear().args(["one", &case.seed.to_string(), "--log", &tuning.log]);
     command.args(case.without.iter().map(|number| format!("--without={number}")));
     command.args(case.calm.then_some("--calm"));
+    command.env("GLIBC_TUNABLES", KEEP_FREED_MEMORY);
     command.envs(tuning.plant.as_ref().map(|fault| ("CHAINFIRE_PLANTED_FAULT", fault)));
     isolation::confine(&mut command, processor);
     let begun = Instant::now();

@@ -163,8 +163,9 @@ async fn watch(client: Client, probes: Arc<Probes>, place: usize) {
 async fn fill(mut worker: Worker, bytes: usize) {
     while !worker.world.stopped() {
         let key = worker.world.names.key(&format!("p/{}", worker.rng.index(BULK_BYTES / bytes)));
-        let payload: String =
-            worker.rng.bytes(bytes).iter().map(|it| char::from(b'0' + it % 64)).collect();
+        let mut payload = worker.rng.bytes(bytes);
+        payload.iter_mut().for_each(|it| *it = b'0' + *it % 64);
+        let payload = String::from_utf8(payload).expect("ASCII");
         worker.put(key, &payload, false).await;
         sleep(BULK_EVERY).await;
     }

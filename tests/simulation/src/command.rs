@@ -147,8 +147,9 @@ fn replay(mut case: Case, shrinks: bool, tuning: &Tuning) -> io::Result<bool> {
     );
     if !case.without.is_empty() {
         let without: Vec<_> = case.without.iter().map(usize::to_string).collect();
+        let plant = tuning.plant.as_ref().map_or(String::new(), |it| format!(" --plant {it}"));
         println!(
-            "again: tests/simulation/run replay {} --without {}",
+            "again: tests/simulation/run replay {} --without {}{plant}",
             case.seed,
             without.join(",")
         );

@@ -171,7 +171,7 @@ impl Plan {
         };
         let compacts = bulk_bytes > 0 || rng.chance(10);
         let drift = *rng.one_of(&[0, 0, 500, 50_000]);
-        Self {
+        let plan = Self {
             members,
             slots,
             workloads: Workload::ALL.into_iter().filter(|_| rng.chance(40)).collect(),
@@ -182,22 +182,28 @@ impl Plan {
             sync_time: *rng.one_of(&[1, 1, 2, 2, 5, 5, 10, 20, 80, 500]) * MILLISECOND,
             link_delay: *rng.one_of(&[200, 200, 500, 2_000, 10_000, 40_000]) * MICROSECOND,
             drift_ppm: (0..slots).map(|_| rng.below(2 * drift + 1) as i64 - drift as i64).collect(),
-            settings: settings(rng, compacts, bulk_bytes),
+            settings: String::new(),
             faults,
-        }
+        };
+        Self { settings: settings(rng, &plan), ..plan }
     }
 }
 
 /// Returns small limits, so that purges, snapshots, compactions and the quota occur within a minute.
-fn settings(rng: &mut Rng, compacts: bool, bulk_bytes: usize) -> String {
+fn settings(rng: &mut Rng, plan: &Plan) -> String {
+    let (compacts, bulk_bytes) = (plan.compacts, plan.bulk_bytes as u64);
+    // Eight entries for each slow sync are fewer than the clients send.
+    let few_entries = if plan.sync_time < 80 * MILLISECOND { 8 } else { 128 };
+    // A snapshot after every large value would take most of a run's real time.
+    let small_log = |bytes: u64| bytes.max(25 * bulk_bytes);
     // A large snapshot at a low rate would take longer than a pause may last.
     let slow_transfer = if bulk_bytes == 0 { 256 << 10 } else { 64 << 20 };
     let mut one_of = |name: &str, values: &[u64]| format!("{name} = {}\n", rng.one_of(values));
     let mut lines = vec![
         one_of("raft.snapshot_every_entries", &[30, 100, 400, 20_000]),
         one_of("raft.log_kept_entries", &[1, 10, 200]),
-        one_of("raft.log_bytes_max", &[16 << 10, 256 << 10, 2 << 30]),
-        one_of("raft.append_entries_max", &[8, 512]),
+        one_of("raft.log_bytes_max", &[small_log(16 << 10), small_log(256 << 10), 2 << 30]),
+        one_of("raft.append_entries_max", &[few_entries, 512]),
         one_of("storage.memory_table_bytes_max", &[2 << 20, 32 << 20]),
         one_of("storage.scrub_rest_s", &[10, 3_600]),
         one_of("snapshot.transfer_bytes_per_second", &[0, 0, slow_transfer]),

@@ -121,7 +121,7 @@ impl Cluster {
                     .iter_mut()
                     .filter(|it| it.slot == slot)
                     .for_each(|it| panic_in(it, rng)),
-                _ => return self.operate(kind, *rng.one_of(slots)),
+                _ => return self.operate(kind, *rng.one_of(slots), rng),
             }
         }
     }

@@ -12,7 +12,7 @@ use chainfire_torture::endpoints::Endpoints;
 use crate::plan::Plan;
 use crate::system::executor::Executor;
 use crate::system::{MILLISECOND, Nanos, isolation, scheduler};
-use crate::timeline::{count, finding, say};
+use crate::timeline::{abort, count, say};
 use faults::Active;
 use node::{Node, Role, disk_of, peer_address};
 use operator::Change;
@@ -110,7 +110,7 @@ impl Cluster {
         let has_not_joined = matches!(node.role, Role::Joining { .. }) && matches!(code, 1 | 15);
         let has_left = is_leaving && code == REMOVED;
         if code != 0 && !has_left && !has_not_joined && !node.excused.contains(&code) {
-            finding("exit", format_args!("{} exits with code {code}: {message}", node.name));
+            abort("exit", &format!("{} exits with code {code}: {message}", node.name));
         }
         self.kill(place);
         self.nodes[place].start_at = now + RESTART_AFTER;

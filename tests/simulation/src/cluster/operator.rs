@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use chainfire::Client;
 use chainfire::client::ChangeMember;
+use chainfire::types::{JoinPhase, JoinTarget};
+use chainfire_torture::random::Rng;
 use tokio::sync::oneshot;
+use tokio::time::sleep;
 
 use super::Cluster;
 use super::node::{Node, Role, client_address};
@@ -14,6 +17,7 @@ use crate::timeline::{count, say};
 
 const MEMBERS_MAX: usize = 7;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+const ADD_EVERY: Duration = Duration::from_secs(3);
 
 /// A removal, or a replacement.
 pub(super) struct Change {
@@ -25,7 +29,7 @@ pub(super) struct Change {
 }
 
 impl Cluster {
-    pub(super) fn operate(&mut self, kind: Kind, slot: usize) {
+    pub(super) fn operate(&mut self, kind: Kind, slot: usize, rng: &mut Rng) {
         let Some(node) = self.nodes.iter().find(|node| node.slot == slot) else { return };
         let (name, role) = (node.name.clone(), node.role);
         let stays = |node: &&Node| self.changes.iter().all(|change| change.old != node.name);
@@ -34,14 +38,14 @@ impl Cluster {
         let is_taken = |change: &Change| change.old == name || change.new.as_ref() == Some(&name);
         let is_free = !self.changes.iter().any(is_taken);
         match kind {
-            Kind::Join | Kind::JoinAsLearner => drop(self.join(kind == Kind::JoinAsLearner)),
+            Kind::Join | Kind::JoinAsLearner => self.join_somehow(kind == Kind::JoinAsLearner, rng),
             Kind::Remove
                 if is_free && (role == Role::Learner || role == Role::Voter && voters > 1) =>
             {
                 self.changes.push(Change { old: name, new: None, done: None });
             }
             Kind::Replace if is_free && role == Role::Voter && voters > 1 => {
-                if let Some(new) = self.join(true) {
+                if let Some(new) = self.join(true, "join") {
                     self.changes.push(Change { old: name, new: Some(new), done: None });
                 }
             }
@@ -62,8 +66,27 @@ impl Cluster {
         self.executor.enter(|| self.endpoints.client_of_all(10_000, 3_000, true))
     }
 
-    /// Starts a node on a free machine, and returns its name.
-    fn join(&mut self, as_learner: bool) -> Option<String> {
+    /// Begins a join. Some wait for `member add`, and some are cancelled once.
+    fn join_somehow(&mut self, as_learner: bool, rng: &mut Rng) {
+        let waits = rng.chance(20);
+        let Some(name) = self.join(as_learner, if waits { "bootstrap_from" } else { "join" })
+        else {
+            return;
+        };
+        if waits {
+            let target = if as_learner { JoinTarget::Learner } else { JoinTarget::Voter };
+            drop(self.executor.spawn(0, add_when_waiting(self.client(), name.clone(), target)));
+        }
+        if rng.chance(25) {
+            let step = self.plan.sync_time + 2 * self.plan.link_delay;
+            let mut within = |steps| Duration::from_nanos(rng.below(steps * step));
+            let cancelled = cancel(self.client(), name, within(30), within(3));
+            drop(self.executor.spawn(0, cancelled));
+        }
+    }
+
+    /// Starts a node on a free machine, with the others in `setting`, and returns its name.
+    fn join(&mut self, as_learner: bool, setting: &str) -> Option<String> {
         let is_free = |slot: &usize| self.nodes.iter().all(|node| node.slot != *slot);
         let slot = (0..self.plan.slots).find(is_free)?;
         if !as_learner && self.nodes.len() >= MEMBERS_MAX {
@@ -71,7 +94,7 @@ impl Cluster {
         }
         let contacts: Vec<_> =
             (0..self.plan.slots).filter(|it| *it != slot).map(client_address).collect();
-        let settings = format!("join = {contacts:?}\nlearner = {as_learner}");
+        let settings = format!("{setting} = {contacts:?}\nlearner = {as_learner}");
         Some(self.add_node(slot, Role::Joining { as_learner }, &settings))
     }
 
@@ -130,6 +153,31 @@ async fn insist(client: Client, request: ChangeMember, old: String) {
         if client.cluster().members().await.is_ok_and(|all| all.iter().all(|it| it.name != old)) {
             return;
         }
-        tokio::time::sleep(RETRY_AFTER).await;
+        sleep(RETRY_AFTER).await;
     }
+}
+
+/// Adds a node whenever it waits for that, until it has joined.
+async fn add_when_waiting(client: Client, name: String, target: JoinTarget) {
+    loop {
+        sleep(ADD_EVERY).await;
+        let joins = client.cluster().joins().await.unwrap_or_default();
+        match joins.iter().rfind(|it| it.join.request.name == name).map(|it| it.join.progress.phase)
+        {
+            Some(JoinPhase::Joined) => return,
+            Some(JoinPhase::Waiting) => drop(client.cluster().add(&name, target).await),
+            _ => {}
+        }
+    }
+}
+
+/// Cancels a join, and moves the leader while it is undone.
+async fn cancel(client: Client, name: String, after: Duration, move_after: Duration) {
+    sleep(after).await;
+    say(&name, "its join is cancelled");
+    let moved = async {
+        sleep(move_after).await;
+        client.cluster().move_leader(None).await
+    };
+    drop(tokio::join!(client.cluster().cancel_join(&name).into_future(), moved));
 }
