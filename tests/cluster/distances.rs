@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::net::TcpStream;
 
-use crate::harness::{Cluster, Link, Proxy, eventually};
+use crate::harness::{Cluster, Link, Load, Proxy, eventually};
 
 /// Half of the longest round trip that is promised with the default timings.
 const FAR: Duration = Duration::from_millis(125);
@@ -48,6 +48,25 @@ async fn over_a_round_trip_of_250_ms_writes_and_reads_go_on_under_one_leader() {
     let after = cluster.status_of(leader).await.expect("the leader answers");
     assert_eq!(after.term, before.term, "an election for nothing");
     assert_eq!(after.leader_id, before.leader_id);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_round_trips_exceed_the_limit_hands_over() {
+    let (cluster, proxies) = behind_proxies(Link::Open).await;
+    let (old, client) = (cluster.leader().await, cluster.client());
+    let load = Load::start(&client, "load", 2);
+    load.wait_for_more(10).await;
+    // Only what others send to a node passes its proxy, so the next leader is near the old one.
+    for offset in [1, 2] {
+        proxies[(old + offset) % 3].set(Link::Far(Duration::from_millis(330)));
+    }
+    eventually("another node leads", async || {
+        let status = cluster.status_of(old).await?;
+        status.leader_id.filter(|leader| *leader != status.node_id)
+    })
+    .await;
+    load.wait_for_more(10).await;
+    load.finish().await.check(&client, "load").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

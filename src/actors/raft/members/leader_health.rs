@@ -1,13 +1,15 @@
-//! A leader whose disk is stalled or full hands over to a voter that does better.
+//! A leader whose disk is stalled or full, or whose link is slow, hands over to another voter.
 //!
-//! Followers still hear such a leader, so they would never replace it. It hands over only to a voter
-//! that has applied or written what it has not: when all disks are slow, nothing changes.
+//! Followers still hear such a leader, so they would never replace it. For its disk, it hands over
+//! only to a voter that has applied or written what it has not: when all disks are slow, nothing
+//! changes. It cannot tell its own slow link from those of all others, so that hand-over is rare.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::RaftMembers;
+use super::{MembershipView, RaftMembers};
 use crate::failpoint::{Fault, planted};
 use crate::types::{NodeId, NodeRole};
 
@@ -19,6 +21,48 @@ const STALL_MAX: Duration = Duration::from_millis(1_500);
 const WRITE_MAX: Duration = Duration::from_secs(4);
 /// How long a hand-over may take.
 const HAND_OVER_MAX: Duration = Duration::from_secs(3);
+/// After so many looks at a slow link a leader hands over. An outage looks like one for 1.5 s.
+const SLOW_LOOKS_MAX: u32 = 10;
+/// The least time between two hand-overs of one node for a slow link.
+const SLOW_LINK_REST: Duration = Duration::from_secs(60);
+
+/// The evidence that the other voters respond, but too late for reads.
+#[derive(Default)]
+struct SlowLink {
+    looks: u32,
+    handed_over: Option<Instant>,
+}
+
+impl SlowLink {
+    /// Notes one look of the leader `me`. Returns whom to hand over to, if that is due.
+    fn look(
+        &mut self,
+        view: &MembershipView,
+        me: NodeId,
+        is_late: impl Fn(NodeId) -> bool,
+        now: Instant,
+    ) -> Option<NodeId> {
+        let voters = view.voters();
+        let timely = voters.iter().filter(|id| **id == me || !is_late(**id)).count();
+        if !view.leads || 2 * timely > voters.len() {
+            self.looks = self.looks.saturating_sub(1);
+            return None;
+        }
+        let others: BTreeSet<_> =
+            voters.intersection(&view.alive).filter(|id| **id != me).collect();
+        if 2 * others.len() <= voters.len() {
+            // They could not do without this node.
+            return None;
+        }
+        self.looks = SLOW_LOOKS_MAX.min(self.looks + 1);
+        let rests = self.handed_over.is_some_and(|at| now < at + SLOW_LINK_REST);
+        if self.looks < SLOW_LOOKS_MAX || rests {
+            return None;
+        }
+        self.handed_over = Some(now);
+        others.into_iter().copied().max_by_key(|id| view.matched.get(id))
+    }
+}
 
 impl RaftMembers {
     /// Hands over whenever that is due.
@@ -27,10 +71,11 @@ impl RaftMembers {
         let mut mark = (Instant::now(), 0);
         // An entry that was appended at this time.
         let mut appended = mark;
+        let (me, mut link) = (self.engine.node().node_id, SlowLink::default());
         loop {
             sleep(LOOK_EVERY).await;
             let (committed, view) = (self.engine.log().committed_index(), self.view());
-            let written = view.matched.get(&self.engine.node().node_id).filter(|_| view.leads);
+            let written = view.matched.get(&me).filter(|_| view.leads);
             let applied = self.engine.applied_log_id().map(|log_id| log_id.index);
             if written.copied().min(applied).is_none_or(|done| done >= mark.1) {
                 mark = (Instant::now(), committed);
@@ -50,10 +95,18 @@ impl RaftMembers {
             {
                 let reason =
                     if is_stalled { "storage is stalled" } else { "the disk is nearly full" };
-                tracing::warn!(successor, reason, "transferring leadership");
-                self.election.hand_over_to(successor, Instant::now() + HAND_OVER_MAX).await;
+                self.step_aside(successor, reason).await;
+            } else if let Some(successor) =
+                link.look(&view, me, |peer| self.replication.is_late(peer), Instant::now())
+            {
+                self.step_aside(successor, "round trips exceed raft.round_trip_max_ms").await;
             }
         }
+    }
+
+    async fn step_aside(&self, successor: NodeId, reason: &str) {
+        tracing::warn!(successor, reason, "transferring leadership");
+        self.election.hand_over_to(successor, Instant::now() + HAND_OVER_MAX).await;
     }
 
     /// The voter with space that has applied the most, and at least the entry `least`. It must also
@@ -68,5 +121,37 @@ impl RaftMembers {
                 && matched.get(&status.node_id).copied() >= unwritten
         });
         able.max_by_key(|status| status.applied_index).map(|status| status.node_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the successors that node 1 of five voters names in `seconds`.
+    fn successors(seconds: u32, alive: &[NodeId], late: &[NodeId]) -> Vec<NodeId> {
+        let view = MembershipView {
+            leads: true,
+            voter_sets: vec![(1..=5).collect()],
+            alive: alive.iter().copied().collect(),
+            matched: [(1, 9), (2, 7), (3, 8), (4, 7), (5, 9)].into(),
+            ..MembershipView::default()
+        };
+        let (mut link, begun) = (SlowLink::default(), Instant::now());
+        let look = |at| link.look(&view, 1, |id| late.contains(&id), begun + LOOK_EVERY * at);
+        (0..4 * seconds).filter_map(look).collect()
+    }
+
+    #[test]
+    fn a_leader_whose_quorum_responds_late_hands_over_once_a_minute() {
+        assert_eq!(successors(2, &[1, 2, 3, 4], &[2, 3, 4, 5]), [0; 0]);
+        assert_eq!(successors(3, &[1, 2, 3, 4], &[2, 3, 4, 5]), [3]);
+        assert_eq!(successors(70, &[1, 2, 3, 4], &[2, 3, 4, 5]), [3, 3]);
+    }
+
+    #[test]
+    fn it_stays_beside_a_late_minority_or_when_the_others_are_no_majority() {
+        assert_eq!(successors(70, &[1, 2, 3, 4, 5], &[4, 5]), [0; 0]);
+        assert_eq!(successors(70, &[1, 2, 3], &[2, 3, 4, 5]), [0; 0]);
     }
 }

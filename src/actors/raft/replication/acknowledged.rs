@@ -38,6 +38,8 @@ impl AllAcknowledged {
 pub(super) struct Acknowledged {
     last: Mutex<Option<(RaftVote, RaftLogId)>>,
     losses: AtomicU64,
+    /// Heartbeats sent since the last one that was answered in time.
+    pub(super) open_heartbeats: AtomicU64,
     /// How soon it needs the next append.
     pub(super) urgency: Urgency,
     /// How large that may be.

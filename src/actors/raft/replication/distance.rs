@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
@@ -34,6 +35,11 @@ impl Replication {
             },
         );
         distances
+    }
+
+    /// Returns whether the last heartbeat to `peer` went unanswered. The next one may be under way.
+    pub fn is_late(&self, peer: NodeId) -> bool {
+        self.acknowledged.by(peer).open_heartbeats.load(Relaxed) > 1
     }
 
     /// Warns of each member whose round trip comes near the limit, once each time.

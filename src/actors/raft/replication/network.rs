@@ -9,6 +9,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::stream::{Stream, unfold};
@@ -161,12 +162,15 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let theirs = lane.last_vote(limit).await.ok()??;
             ((theirs.term, theirs.node_id) == (ours.term, ours.node_id)).then_some(())
         };
-        tokio::select! {
+        self.acknowledged.open_heartbeats.fetch_add(1, Relaxed);
+        let response = tokio::select! {
             biased;
             response = self.exchange(&lane, &rpc, limit) => response.map_err(failed),
             // openraft takes no position in the log from the response to a heartbeat.
             Some(()) = follows, if self.entries == Lane::Control => Ok(raft::AppendEntriesResponse::Success),
-        }
+        }?;
+        self.acknowledged.open_heartbeats.store(0, Relaxed);
+        Ok(response)
     }
 
     fn stream_append<'s, S>(
