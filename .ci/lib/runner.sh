@@ -52,5 +52,7 @@ run_tier() {
     [ ${#steps[@]} -gt 0 ] || mapfile -t steps < <(step_names "$tier")
     # A script that is missing from the list would never run.
     require_listed "${steps[@]}" "${scripts[@]##*/}"
+    # Incremental compilation only slows down a first build.
+    [ -d "${CARGO_TARGET_DIR:-$ci/../target}" ] || export CARGO_INCREMENTAL=0
     run_steps "${steps[@]}"
 }
