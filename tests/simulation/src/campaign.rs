@@ -44,9 +44,7 @@ impl Outcome {
 
 pub fn run_case(case: &Case, tuning: &Tuning, processor: usize) -> io::Result<Outcome> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.env_clear().args(["one", &case.seed.to_string(), "--log", &tuning.log]);
-    command.args(case.without.iter().map(|number| format!("--without={number}")));
-    command.args(case.calm.then_some("--calm"));
+    command.env_clear().arg("one").args(case.arguments(tuning));
     command.env("GLIBC_TUNABLES", KEEP_FREED_MEMORY);
     command.envs(tuning.plant.as_ref().map(|fault| ("CHAINFIRE_PLANTED_FAULT", fault)));
     isolation::confine(&mut command, processor);
@@ -95,7 +93,7 @@ pub fn search(
     for_each(seeds, |seed, processor| {
         let outcome = run_case(&Case::of(seed), tuning, processor)?;
         let mut problem = outcome.findings().next().map(str::to_owned);
-        if seed.is_multiple_of(twice_every) {
+        if twice_every > 0 && seed.is_multiple_of(twice_every) {
             let again = run_case(&Case::of(seed), tuning, processor)?;
             let differs =
                 outcome.timeline.lines().zip(again.timeline.lines()).find(|(a, b)| a != b);
@@ -114,14 +112,17 @@ pub fn search(
     })?;
     let (totals, failed) =
         (totals.into_inner().expect("not poisoned"), failed.into_inner().expect("not poisoned"));
-    println!("{:>6} {:>9}", "seeds", "times");
+    println!("{:>6} {:>9} what happened (not a failure)", "seeds", "times");
     for (name, (seeds, times)) in &totals {
         println!("{seeds:6} {times:9} {name:.110}");
     }
     let seeds = totals.get(SECONDS).map_or(0, |total| total.0);
     println!("{seeds} seeds in {:.0?}; failed: {failed:?}", begun.elapsed());
     if let Some(seed) = failed.first() {
-        println!("to see why: tests/simulation/run replay {seed} --shrink");
+        println!("to see why: {} --shrink", Case::of(*seed).replay_command(tuning));
+    }
+    if seeds == 0 && failed.is_empty() {
+        return Err(io::Error::other("no seed has run; check --from, --seeds and --seconds"));
     }
     Ok(failed.is_empty())
 }

@@ -1,11 +1,13 @@
 //! The command line.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use chainfire_torture::random::Rng;
+use clap::builder::PossibleValuesParser;
 use clap::{Args, Parser};
+use tracing::level_filters::LevelFilter;
 
 use crate::plan::Plan;
 use crate::system::isolation;
@@ -13,8 +15,11 @@ use crate::{campaign, planted, run, timeline};
 
 /// Seeds that have found a fault, with its description.
 const REGRESSIONS: &str = include_str!("../regressions.txt");
+const DEFAULT_LOG: &str = "chainfire=info";
 
 /// Simulates a Chainfire cluster under faults. See docs/testing.md.
+///
+/// Exits with 0 if all checks pass, 1 if one fails, and 2 if nothing could be checked.
 #[derive(Parser)]
 enum Command {
     /// Run many seeds, and print the failures and the counters
@@ -31,7 +36,7 @@ enum Command {
         /// Run the seeds of regressions.txt first
         #[arg(long)]
         regressions: bool,
-        /// Run each seed that is a multiple of this twice, and compare the timelines
+        /// Run each seed that is a multiple of this twice, and compare the timelines; 0 = none
         #[arg(long, default_value_t = 10, value_name = "N")]
         twice_every: u64,
         #[command(flatten)]
@@ -47,7 +52,7 @@ enum Command {
         #[command(flatten)]
         tuning: Tuning,
     },
-    /// Check that each planted fault is found, or the one of --plant
+    /// Check that each planted bug is found, or the one of --plant
     Planted(Tuning),
     /// The process of one run
     #[command(hide = true)]
@@ -61,6 +66,7 @@ enum Command {
 
 #[derive(Args, Clone)]
 pub struct Case {
+    /// Decides the cluster, the faults and the order of events
     pub seed: u64,
     /// Leave out the faults with these numbers
     #[arg(long, value_delimiter = ',', value_name = "N,N")]
@@ -73,10 +79,10 @@ pub struct Case {
 #[derive(Args, Clone)]
 pub struct Tuning {
     /// Which log lines the timeline has
-    #[arg(long, default_value = "chainfire=info", value_name = "TARGET=LEVEL,...")]
+    #[arg(long, default_value = DEFAULT_LOG, value_parser = log_filter, value_name = "TARGET=LEVEL,...")]
     pub log: String,
-    /// Turn on a fault of src/failpoint/planted.rs
-    #[arg(long, value_name = "NAME")]
+    /// Plant a known bug in the nodes
+    #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(planted::names()))]
     pub plant: Option<String>,
 }
 
@@ -92,9 +98,34 @@ impl Case {
         plan.faults.retain(|fault| !self.without.contains(&fault.number));
         (plan, rng)
     }
+
+    /// Returns the arguments that describe this run.
+    pub fn arguments(&self, tuning: &Tuning) -> Vec<String> {
+        let without: Vec<_> = self.without.iter().map(usize::to_string).collect();
+        let mut all = vec![self.seed.to_string()];
+        all.extend((!without.is_empty()).then(|| format!("--without={}", without.join(","))));
+        all.extend(self.calm.then(|| "--calm".to_owned()));
+        all.extend(tuning.plant.as_ref().map(|name| format!("--plant={name}")));
+        all.extend((tuning.log != DEFAULT_LOG).then(|| format!("--log={}", tuning.log)));
+        all
+    }
+
+    pub fn replay_command(&self, tuning: &Tuning) -> String {
+        format!("tests/simulation/run replay {}", self.arguments(tuning).join(" "))
+    }
+}
+
+/// Refuses a misspelled level, which the library would take for a target.
+fn log_filter(text: &str) -> Result<String, String> {
+    for directive in text.split(',') {
+        let level = directive.split_once('=').map_or(directive, |(_, level)| level);
+        level.parse::<LevelFilter>().map_err(|error| error.to_string())?;
+    }
+    Ok(text.to_owned())
 }
 
 pub fn main() -> ExitCode {
+    isolation::end_with_closed_pipe();
     match execute(Command::parse()) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
@@ -131,28 +162,21 @@ fn execute(command: Command) -> io::Result<bool> {
 }
 
 fn replay(mut case: Case, shrinks: bool, tuning: &Tuning) -> io::Result<bool> {
+    let faults = Case { without: Vec::new(), ..case.clone() }.plan().0.faults.len();
+    if let Some(number) = case.without.iter().find(|number| **number >= faults) {
+        let text = format!("--without {number}: this run has {faults} faults, numbered from 0");
+        return Err(io::Error::other(text));
+    }
     let processor = isolation::processors()?[0];
     if shrinks {
         case = campaign::shrink(case, tuning, processor)?;
     }
     let outcome = campaign::run_case(&case, tuning, processor)?;
-    let mut lines = outcome.timeline.lines().filter(|line| !line.starts_with(timeline::COUNT));
-    let mut out = io::stdout().lock();
-    lines.try_for_each(|line| writeln!(out, "{line}"))?;
+    let lines = outcome.timeline.lines().filter(|line| !line.starts_with(timeline::COUNT));
+    lines.for_each(|line| println!("{line}"));
+    let verdict = outcome.failure().map_or("passed".to_owned(), |kind| format!("FAILED ({kind})"));
+    println!("{verdict}: {}", case.replay_command(tuning));
     let speed = outcome.simulated_seconds() as f64 / outcome.took.as_secs_f64();
-    println!(
-        "seed {}: {} faults, {speed:.0} times real time",
-        case.seed,
-        case.plan().0.faults.len()
-    );
-    if !case.without.is_empty() {
-        let without: Vec<_> = case.without.iter().map(usize::to_string).collect();
-        let plant = tuning.plant.as_ref().map_or(String::new(), |it| format!(" --plant {it}"));
-        println!(
-            "again: tests/simulation/run replay {} --without {}{plant}",
-            case.seed,
-            without.join(",")
-        );
-    }
+    eprintln!("{speed:.0} times real time");
     Ok(outcome.failure().is_none())
 }

@@ -1,5 +1,8 @@
 //! Everything that a seed decides before the run begins. Pure.
 
+use std::fmt;
+use std::time::Duration;
+
 use chainfire_torture::history::Workload;
 use chainfire_torture::random::Rng;
 
@@ -186,6 +189,25 @@ impl Plan {
             faults,
         };
         Self { settings: settings(rng, &plan), ..plan }
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { members, workloads, think_ms, bulk_bytes, disk_mib, drift_ppm, .. } = self;
+        let (sync, delay) =
+            (Duration::from_nanos(self.sync_time), Duration::from_nanos(self.link_delay));
+        writeln!(out, "{members} members, {} faults", self.faults.len())?;
+        writeln!(
+            out,
+            "clients: {workloads:?}, pauses of {think_ms} ms, large values of {bulk_bytes} bytes"
+        )?;
+        writeln!(
+            out,
+            "machines: disks of {disk_mib} MiB, syncs of up to {sync:?}, packets of up to {delay:?}"
+        )?;
+        write!(out, "clock drift in ppm: {drift_ppm:?}")?;
+        self.settings.lines().try_for_each(|line| write!(out, "\n{line}"))
     }
 }
 

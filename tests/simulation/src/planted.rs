@@ -50,19 +50,22 @@ const ALL: [Planted; 7] = [
     },
 ];
 
-/// Looks for each planted fault, or for the one in `tuning`. Returns whether all were found.
+pub fn names() -> impl IntoIterator<Item = &'static str> {
+    ALL.map(|planted| planted.name)
+}
+
+/// Looks for each planted bug, or for the one in `tuning`. Returns whether all were found.
 pub fn find_all(mut tuning: Tuning) -> io::Result<bool> {
     let only = tuning.plant.take();
-    let wanted: Vec<_> =
-        ALL.iter().filter(|it| only.as_ref().is_none_or(|only| only == it.name)).collect();
-    if wanted.is_empty() {
-        return Err(io::Error::other(format!("--plant takes one of {:?}", ALL.map(|it| it.name))));
-    }
+    let wanted = ALL.iter().filter(|it| only.as_ref().is_none_or(|only| only == it.name));
     let mut are_found = true;
     for planted @ Planted { name, seeds, .. } in wanted {
         let found = find(planted, &tuning)?;
         match &found {
-            Some((seed, kind)) => println!("{name}: found by seed {seed} of {seeds} ({kind})"),
+            Some((seed, kind)) => {
+                let planted = Tuning { plant: Some((*name).to_owned()), ..tuning.clone() };
+                println!("{name}: found ({kind}) by {}", Case::of(*seed).replay_command(&planted));
+            }
             None => println!("{name}: NOT FOUND in {seeds} seeds"),
         }
         are_found &= found.is_some();

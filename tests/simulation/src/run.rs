@@ -49,7 +49,7 @@ pub fn run(plan: Plan, mut rng: Rng) -> ! {
     }
     let count = machines.len();
     scheduler::begin(Rng::new(rng.next()), machines);
-    say("PLAN", format_args!("{:?}", Plan { faults: Vec::new(), ..plan.clone() }));
+    plan.to_string().lines().for_each(|line| say("PLAN", line));
     let (endpoints, members) = (endpoints(&plan), plan.members);
     let cluster = Cluster::new(Executor::new(count), endpoints.clone(), plan);
     let mut run = Run { cluster, probes: None, healthy_since: 0, compare_at: 0 };

@@ -70,13 +70,18 @@ impl<S: Subscriber> Layer<S> for Lines {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let Some(machine) = scheduler::current_machine() else { return };
         let (mut message, mut fields) = (String::new(), String::new());
-        event.record(&mut |field: &Field, value: &dyn Debug| {
+        let mut record = |field: &Field, value: &dyn Debug| {
             let written = match field.name() {
                 "message" => write!(message, "{value:?}"),
                 name => write!(fields, " {name}={value:?}"),
             };
             written.expect("a string takes everything");
-        });
+        };
+        // openraft reads the clock to format an instant.
+        scheduler::timeless(|| event.record(&mut record));
+        if message.starts_with("other machines connect without TLS") {
+            return;
+        }
         let (level, target) = (*event.metadata().level(), event.metadata().target());
         if level <= Level::INFO && target.starts_with("chainfire") {
             // Some messages go on with values.

@@ -64,7 +64,7 @@ impl Cluster {
         let lasts = match fault.lasts {
             _ if !fault.kind.has_duration() => String::new(),
             Some(lasts) => format!(" for {:.3} s", lasts as f64 / SECOND as f64),
-            None => " for ever".to_owned(),
+            None => " until all heal".to_owned(),
         };
         let (number, kind, names) = (fault.number, fault.kind, names.collect::<Vec<_>>().join(","));
         say("FAULT", format_args!("#{number} {kind:?} {names} ({:?}){lasts}", fault.target));

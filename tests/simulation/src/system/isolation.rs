@@ -21,6 +21,12 @@ fn checked(result: libc::c_int) -> io::Result<()> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
+/// Has SIGPIPE end this process in silence, as it ends other tools.
+pub fn end_with_closed_pipe() {
+    // SAFETY: the default action runs no code of this program.
+    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
+}
+
 /// Returns the processors that this process may use.
 pub fn processors() -> io::Result<Vec<usize>> {
     // SAFETY: all zeros are an empty set, which outlives the calls.

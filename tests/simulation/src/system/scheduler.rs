@@ -116,6 +116,14 @@ pub fn now() -> Nanos {
     with(|state| state.now)
 }
 
+/// Calls `work` while reading a clock takes no time, so that it does not change the run.
+pub fn timeless<T>(work: impl FnOnce() -> T) -> T {
+    let reading = with(|state| std::mem::take(&mut state.reading));
+    let outcome = work();
+    with(|state| state.reading = reading);
+    outcome
+}
+
 pub(super) fn caller() -> Option<Caller> {
     CALLER.get()
 }
