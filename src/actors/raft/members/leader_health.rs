@@ -4,7 +4,6 @@
 //! only to a voter that has applied or written what it has not: when all disks are slow, nothing
 //! changes. It cannot tell its own slow link from those of all others, so that hand-over is rare.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -48,10 +47,8 @@ impl SlowLink {
             self.looks = self.looks.saturating_sub(1);
             return None;
         }
-        let others: BTreeSet<_> =
-            voters.intersection(&view.alive).filter(|id| **id != me).collect();
-        if 2 * others.len() <= voters.len() {
-            // They could not do without this node.
+        // Silence is no slow link, and two voters have only one link.
+        if !view.leads_a_quorum() || voters.len() < 3 {
             return None;
         }
         self.looks = SLOW_LOOKS_MAX.min(self.looks + 1);
@@ -60,7 +57,8 @@ impl SlowLink {
             return None;
         }
         self.handed_over = Some(now);
-        others.into_iter().copied().max_by_key(|id| view.matched.get(id))
+        let others = voters.intersection(&view.alive).copied().filter(|id| *id != me);
+        others.max_by_key(|id| view.matched.get(id))
     }
 }
 
@@ -145,13 +143,13 @@ mod tests {
     #[test]
     fn a_leader_whose_quorum_responds_late_hands_over_once_a_minute() {
         assert_eq!(successors(2, &[1, 2, 3, 4], &[2, 3, 4, 5]), [0; 0]);
-        assert_eq!(successors(3, &[1, 2, 3, 4], &[2, 3, 4, 5]), [3]);
+        assert_eq!(successors(3, &[1, 2, 3], &[2, 3, 4, 5]), [3]);
         assert_eq!(successors(70, &[1, 2, 3, 4], &[2, 3, 4, 5]), [3, 3]);
     }
 
     #[test]
-    fn it_stays_beside_a_late_minority_or_when_the_others_are_no_majority() {
+    fn it_stays_beside_a_late_minority_and_in_a_minority() {
         assert_eq!(successors(70, &[1, 2, 3, 4, 5], &[4, 5]), [0; 0]);
-        assert_eq!(successors(70, &[1, 2, 3], &[2, 3, 4, 5]), [0; 0]);
+        assert_eq!(successors(70, &[1, 2], &[3, 4, 5]), [0; 0]);
     }
 }
