@@ -5,6 +5,8 @@ use openraft::async_runtime::WatchReceiver as _;
 use super::handle::RaftHandle;
 use super::peers::RaftPeers;
 use crate::consensus::RaftLogId;
+use crate::rpc::peer::PeerRefusal;
+use crate::storage::SnapshotFile;
 use crate::types::{NodeId, PeerAddress, Vote};
 
 impl RaftHandle {
@@ -16,6 +18,15 @@ impl RaftHandle {
     /// The vote by which this node leads.
     pub(crate) fn leading_vote_of_test(&self) -> Option<Vote> {
         self.parts.engine.leading_vote()
+    }
+
+    /// Installs a snapshot as if the leader with this vote had sent it.
+    pub(crate) async fn install_of_test(
+        &self,
+        vote: Vote,
+        file: SnapshotFile,
+    ) -> Result<Vote, PeerRefusal> {
+        self.parts.snapshots.install(vote, file).await
     }
 
     /// Adds a learner at once, as it is.

@@ -169,7 +169,11 @@ async fn preseeded_nodes_share_one_export_and_get_only_the_tail_afterwards() {
 }
 
 /// A snapshot of an empty store that ends at entry `index` of the log.
-fn snapshot_at(path: &std::path::Path, cluster_id: ClusterId, index: u64) -> SnapshotFile {
+pub(super) fn snapshot_at(
+    path: &std::path::Path,
+    cluster_id: ClusterId,
+    index: u64,
+) -> SnapshotFile {
     let meta = StateMeta { applied: Some(LogId { term: 1, index }), ..StateMeta::empty() };
     let mut records = [0; Table::ALL.len()];
     records[Table::Meta as usize] = 1;

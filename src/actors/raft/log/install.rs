@@ -9,8 +9,8 @@
 //!    held the same state.
 //! 2. The new state is built beside the current one, from a file that is verified meanwhile. This
 //!    begins while the file arrives.
-//! 3. The node is drained: new appends are refused, those under way reach the disk, and everything
-//!    that is committed is applied.
+//! 3. The node is drained: new appends are refused, those under way reach the disk, and no entry is
+//!    being applied.
 //! 4. openraft switches to the new state by one rename.
 //!
 //! # On failure
@@ -34,6 +34,8 @@ use crate::types::{LogId, Vote};
 
 /// How long draining may take. The sender tries again after that.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
+/// How long openraft may leave committed entries unapplied before it counts as drained.
+const IDLE_MAX: Duration = Duration::from_secs(1);
 
 impl RaftSnapshots {
     /// Verifies and installs a snapshot that came with `vote`. Returns this node's vote.
@@ -108,29 +110,44 @@ impl RaftSnapshots {
         if known == vote { Ok(known) } else { Err(PeerRefusal::StaleVote { known }) }
     }
 
-    /// Returns when every append that openraft was given is on the disk, and everything committed
-    /// is applied.
+    /// Returns when every append that openraft was given is on the disk, and nothing more will be
+    /// applied.
     async fn drained(&self) {
-        let raft = self.engine.raft();
-        // An append goes on when its caller has gone. openraft answers this question after every
-        // append that came before it; the log then writes what openraft gave it.
-        if raft.with_raft_state(|_| ()).await.is_err() {
-            return;
-        }
-        self.engine.log().flushed().await;
-        // openraft itself says what is committed. Its metrics come later than the response to an
-        // append, and the entries that it committed may be being applied.
-        let Ok(committed) = raft.with_raft_state(|state| state.local_committed().cloned()).await
-        else {
-            return;
-        };
-        let mut metrics = raft.metrics();
+        let (raft, log) = (self.engine.raft(), self.engine.log());
         loop {
-            let is_drained = metrics.borrow_and_update().last_applied >= committed;
-            if is_drained || metrics.changed().await.is_err() {
+            // An append goes on when its caller has gone. openraft answers this question after every
+            // append that came before it; the log then writes what openraft gave it.
+            if raft.with_raft_state(|_| ()).await.is_err() {
+                return;
+            }
+            log.flushed().await;
+            let was_idle = self.is_idle();
+            // openraft itself says what is committed. Its metrics come later than the response to an
+            // append, and the entries that it committed may be being applied.
+            let Ok(committed) =
+                raft.with_raft_state(|state| state.local_committed().cloned()).await
+            else {
+                return;
+            };
+            let mut metrics = raft.metrics();
+            let applied = async {
+                while metrics.borrow_and_update().last_applied < committed
+                    && metrics.changed().await.is_ok()
+                {}
+            };
+            // After a change of the leader, openraft applies no entry until the new leader has
+            // confirmed it. A leader that sends a snapshot never does.
+            if timeout(IDLE_MAX, applied).await.is_ok() || was_idle && self.is_idle() {
                 return;
             }
         }
+    }
+
+    /// Returns whether every entry that openraft has passed on is applied, and it waits for no vote.
+    fn is_idle(&self) -> bool {
+        let applied = self.engine.metrics().last_applied.map_or(0, |log_id| log_id.index);
+        let log = self.engine.log();
+        applied >= log.committed_index() && log.saving_vote().borrow().is_none()
     }
 }
 
