@@ -2,7 +2,7 @@
 //!
 //! openraft always collects these statistics, but only its `runtime-stats` feature can read them, and
 //! Chainfire does not enable it. The first histogram of the real crate builds tables for every
-//! supported precision, which take 17 MiB for the life of the process.
+//! supported precision, which take 25 MiB for the life of the process.
 //!
 //! The patch applies to builds of this repository. A crate that depends on Chainfire gets the real one.
 
