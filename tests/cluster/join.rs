@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use chainfire::auth::ClusterKey;
 use chainfire::client::Client;
+use chainfire::storage::Joining;
 use chainfire::types::{JoinPhase, JoinStatus, JoinTarget, MemberRole};
 
 use crate::harness::{Cluster, Holds, Load, Node, chainfire, dump, eventually};
@@ -246,6 +247,38 @@ async fn a_cancelled_join_leaves_nothing_behind() {
     cluster.nodes[joining].start();
     cluster.nodes[joining].wait_ready();
     assert_eq!(cluster.status_of(joining).await.expect("it serves").node_id, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_join_was_cancelled_before_it_had_its_id_can_join_again() {
+    let mut cluster = Cluster::of_one();
+    let client = cluster.client();
+    let index = cluster.add_joining("n2");
+    let endpoint = cluster.nodes[0].client.to_string();
+    let node = &mut cluster.nodes[index];
+    node.set_bootstrap_from(&endpoint);
+    node.start();
+    let phase_is = async |phase| {
+        eventually("the join reaches its phase", async || {
+            (join_of(&client, "n2").await?.join.progress.phase == phase).then_some(())
+        })
+        .await
+    };
+    phase_is(JoinPhase::Waiting).await;
+    node.kill();
+    // The directory is put back to what it is when the cluster's response is lost.
+    let record = Joining::read(&node.data_dir).expect("readable").expect("it is joining");
+    std::fs::remove_dir_all(&node.data_dir).expect("removable");
+    Joining { given: None, ..record }.write(&node.data_dir).expect("writable");
+    client.cluster().cancel_join("n2").await.expect("cancelled");
+    phase_is(JoinPhase::Cancelled).await;
+
+    node.start();
+    assert_eq!(node.wait_exit().code(), Some(15));
+    node.start();
+    phase_is(JoinPhase::Waiting).await;
+    assert!(chainfire(&["--endpoints", &endpoint, "member", "add", "n2"]).status.success());
+    node.wait_ready();
 }
 
 #[tokio::test(flavor = "multi_thread")]

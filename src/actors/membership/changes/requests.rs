@@ -108,15 +108,25 @@ async fn join(
             request.command_format
         )));
     }
-    let member_id_max = highest_id(context);
+    let (nonce, member_id_max) = (request.nonce, highest_id(context));
     let operation = ClusterOperation::StartJoin { request, member_id_max };
-    let ticket = ticket(context, operation, deadline).await?;
+    let begun = ticket(context, operation, deadline).await;
+    let ticket = begun.or_else(|error| ticket_of_failed_join(context, nonce).ok_or(error))?;
     let cluster_id = context.raft.node().cluster_id;
     let unusable = match held {
         Some(held) => context.snapshot.log_gap(held).await,
         None => None,
     };
     Ok(ClusterResponse::Ticket { cluster_id, ticket, unusable })
+}
+
+/// A node whose join failed before it had its ticket gets the ticket all the same. It then learns of
+/// the failure as any other node does and forgets the nonce, which it would else repeat at every start.
+fn ticket_of_failed_join(context: &StepContext, nonce: u128) -> Option<JoinTicket> {
+    let node_registry = context.members.node_registry();
+    let mut failed = node_registry.joins.values().filter(|join| join.progress.failure.is_some());
+    let JoinRecord { join_id, node_id, .. } = *failed.find(|join| join.request.nonce == nonce)?;
+    Some(JoinTicket { join_id, node_id })
 }
 
 /// Gives an id to a node that is going to ask from this address.
