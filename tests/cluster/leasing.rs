@@ -102,6 +102,22 @@ async fn a_held_lease_lives_until_it_is_let_go_or_nobody_can_be_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lease_and_a_lock_are_held_although_their_grant_took_longer_than_their_ttl() {
+    let cluster = Cluster::start(1);
+    let client = cluster.client();
+    client.put("connected", "v").await.expect("the node serves");
+    cluster.nodes[0].pause();
+    let (lease, lock, ()) =
+        tokio::join!(client.leases().hold(TTL), client.lock("jobs").ttl(TTL), async {
+            crate::harness::last_for(TTL + TTL / 4).await;
+            cluster.nodes[0].resume();
+        });
+    let (lease, _lock) = (lease.expect("the node serves"), lock.expect("nobody holds it"));
+    assert!(lease.is_held());
+    client.put("kept", "v").lease(lease.id()).await.expect("the lease is there");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lock_passes_on_in_order_and_keeps_its_last_holder_out() {
     let cluster = Cluster::start(3);
     let client = cluster.client();

@@ -100,9 +100,17 @@ impl Request for HoldFor {
 
     #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     async fn send(self, client: &Client, timeout: Duration) -> Result<HeldLease, Error> {
-        let sent = Moment::now();
+        let mut sent = Moment::now();
         let granted = client.leases().grant(self.ttl).timeout(timeout).await?;
         let (id, ttl) = (granted.id, Duration::from_secs(granted.ttl_seconds));
+        // After a slow grant little or nothing is left of the time for which the lease is surely held.
+        if sent.left_of(ttl) < ttl / 2 {
+            let (again, left) = (Moment::now(), sent.left_of(timeout).min(ttl));
+            let renewal = client.leases().keep_alive([id]).timeout(left).await;
+            if matches!(renewal.as_deref(), Ok([ttl_seconds]) if *ttl_seconds > 0) {
+                sent = again;
+            }
+        }
         let (renews, renewed) = watch::channel(sent);
         let (release, released) = oneshot::channel();
         let lost = CancellationToken::new();
