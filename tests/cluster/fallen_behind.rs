@@ -8,9 +8,9 @@
 use std::time::Duration;
 
 use chainfire::client::Client;
-
 #[cfg(debug_assertions)]
-use crate::harness::last_for;
+use tokio::time::timeout;
+
 use crate::harness::{Cluster, Holds, Load, eventually};
 use crate::join::{metric, put_all};
 
@@ -84,9 +84,12 @@ async fn drains(place: &str) {
     holds.hold("install.drain");
     fall_behind(&cluster, &client).await;
     holds.wait_reached("install.drain").await;
+    holds.hold("install.drained");
     holds.release("install.drain");
-    // Time in which a node that did not wait would go on.
-    last_for(Duration::from_secs(1)).await;
+    // Several times as long as the drain waits for entries that openraft holds back.
+    let went_on = timeout(Duration::from_secs(3), holds.wait_reached("install.drained")).await;
+    assert!(went_on.is_err(), "the snapshot would be installed beside the work at {place}");
+    holds.release("install.drained");
     holds.release(place);
     load.wait_for_more(100).await;
     let written = load.finish().await;

@@ -102,6 +102,7 @@ impl RaftSnapshots {
         if timeout(DRAIN_MAX, self.drained()).await.is_err() {
             return Err(PeerRefusal::Busy);
         }
+        crash_point("install.drained");
         self.check_snapshot(&vote, file.header().last_log_id)?;
         let snapshot = openraft::Snapshot { meta, snapshot: Some(file) };
         let offered = vote_to_openraft(&vote);
