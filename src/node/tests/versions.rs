@@ -110,6 +110,8 @@ async fn a_new_cluster_starts_in_the_newest_format_and_an_upgraded_one_waits() {
             // A node publishes its addresses last.
             until("published", || members.list()[0].client_addr == address).await;
             assert_eq!(members.node_registry().written_format(), first);
+            // The shutdown waits for every handle.
+            drop(members);
             node.shutdown().await;
         }
     }
