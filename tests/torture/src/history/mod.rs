@@ -141,22 +141,29 @@ impl Op {
         };
         let puts: Vec<(Key, u64)> = self.puts.iter().map(|(k, v)| (*k, u64::from(*v))).collect();
         let deletes: Vec<String> = self.deletes.iter().map(|k| names.key_name(*k)).collect();
-        format!(
-            "[{:.4}..{ret} client {} pin {:?} {:?} {:?} {:?} revision {} held {} compares {:?} \
-             puts {:?} deletes {deletes:?} observed ({}) before ({}) {}]",
-            self.call as f64 / 1e9,
-            self.client,
-            self.pin,
-            self.workload,
-            self.kind,
-            self.outcome,
-            self.revision,
-            self.held,
-            named(&self.compares),
-            named(&puts),
-            pairs(&self.observed),
-            pairs(&self.before),
-            self.note.as_deref().unwrap_or_default()
-        )
+        let parts = [
+            ("through slot", self.pin.map(|slot| slot.to_string()).unwrap_or_default()),
+            (
+                "revision",
+                if self.revision == 0 { String::new() } else { self.revision.to_string() },
+            ),
+            (
+                if self.held { "compared" } else { "failed to compare" },
+                named(&self.compares).join(","),
+            ),
+            ("put", named(&puts).join(",")),
+            ("deleted", deletes.join(",")),
+            ("read", pairs(&self.observed)),
+            ("replaced", pairs(&self.before)),
+            ("error:", self.note.clone().unwrap_or_default()),
+        ];
+        let Self { call, client, workload, kind, outcome, .. } = self;
+        let call = *call as f64 / 1e9;
+        let mut text =
+            format!("[{call:.4}..{ret} client {client} ({workload:?}): {kind:?} {outcome:?}");
+        for (label, value) in parts.iter().filter(|(_, value)| !value.is_empty()) {
+            text += &format!(", {label} {value}");
+        }
+        text + "]"
     }
 }
