@@ -7,7 +7,8 @@
 need_binary() {
     if [ -z "${CHAINFIRE_BIN:-}" ]; then
         need cc
-        cargo build --locked
+        # With the examples, dependencies have the features that `cargo test` gives them, so its build is reused.
+        cargo build --locked --bins --examples
         CHAINFIRE_BIN="$(target_directory)/debug/chainfire"
     fi
     echo "testing $CHAINFIRE_BIN"

@@ -20,6 +20,15 @@ require_listed() {
     done
 }
 
+# Starts .ci/build-ahead in a process group of its own, which ends with the runner.
+build_ahead() {
+    set -m
+    chrt --idle 0 "$ci/build-ahead" </dev/null >/dev/null 2>&1 &
+    set +m
+    # shellcheck disable=SC2064
+    trap "kill -- -$! 2>/dev/null || true" EXIT
+}
+
 # run_steps STEP...
 run_steps() {
     local step start result line results=() failed=0 others
@@ -52,7 +61,8 @@ run_tier() {
     [ ${#steps[@]} -gt 0 ] || mapfile -t steps < <(step_names "$tier")
     # A script that is missing from the list would never run.
     require_listed "${steps[@]}" "${scripts[@]##*/}"
-    # Incremental compilation only slows down a first build.
-    [ -d "${CARGO_TARGET_DIR:-$ci/../target}" ] || export CARGO_INCREMENTAL=0
+    # Incremental compilation slows down a first build, and one that is not repeated.
+    [[ -z ${CI:-} && -d ${CARGO_TARGET_DIR:-$ci/../target} ]] || export CARGO_INCREMENTAL=0
+    [[ " ${steps[*]:1} " != *" seeds "* ]] || build_ahead
     run_steps "${steps[@]}"
 }

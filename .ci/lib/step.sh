@@ -38,8 +38,7 @@ trap 'echo "ci: ${BASH_SOURCE[0]##*/}, line $LINENO, failed: $BASH_COMMAND" >&2'
 export CARGO_NET_RETRY=5 PYTHONDONTWRITEBYTECODE=1
 # Debian keeps these off the path of ordinary users.
 export PATH="$PATH:/usr/sbin:/sbin"
-# Incremental compilation slows down a build that is not repeated.
-[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_TERM_COLOR=never
+[ -z "${CI:-}" ] || export CARGO_TERM_COLOR=never
 
 # shellcheck source=.ci/lib/tools.sh
 . .ci/lib/tools.sh
