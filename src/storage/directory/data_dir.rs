@@ -33,7 +33,19 @@ struct OpenDirectory {
     path: PathBuf,
     identity: Identity,
     faults: FaultMark,
-    _lock: File,
+    _lock: Lock,
+}
+
+/// The lock on a data directory.
+#[derive(Debug)]
+pub(in crate::storage) struct Lock(File);
+
+impl Drop for Lock {
+    /// Closing is not enough: a child process shares the lock between its `fork` and its `exec`.
+    fn drop(&mut self) {
+        // If this fails, the last close releases it.
+        let _ = self.0.unlock();
+    }
 }
 
 impl DataDir {
@@ -99,7 +111,7 @@ impl DataDir {
     }
 
     /// Opens a directory that is whole and whose lock this process holds.
-    fn open_locked(path: PathBuf, lock: File) -> Result<Self, StorageError> {
+    fn open_locked(path: PathBuf, lock: Lock) -> Result<Self, StorageError> {
         contents::check_subdirectories(&path)?;
         let identity = Identity::read(&path.join(IDENTITY))?;
         let faults = FaultMark::open(&path)?;
@@ -188,7 +200,7 @@ fn absolute(path: &Path) -> Result<PathBuf, StorageError> {
     fs::canonicalize(path).map_err(|source| StorageError::io("find", path, source))
 }
 
-pub(in crate::storage) fn lock(path: &Path) -> Result<File, StorageError> {
+pub(in crate::storage) fn lock(path: &Path) -> Result<Lock, StorageError> {
     let lock_path = path.join(LOCK);
     let failed = |source| StorageError::io("lock", &lock_path, source);
     let file = File::options()
@@ -198,7 +210,7 @@ pub(in crate::storage) fn lock(path: &Path) -> Result<File, StorageError> {
         .open(&lock_path)
         .map_err(failed)?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(Lock(file)),
         Err(TryLockError::WouldBlock) => {
             Err(StorageError::DirectoryInUse { path: path.to_owned() })
         }
@@ -219,6 +231,17 @@ mod tests {
 
     fn unexpected() -> Identity {
         panic!("the directory is there already: no identity is to be drawn")
+    }
+
+    #[test]
+    fn a_directory_is_free_although_a_child_process_still_has_its_descriptor() {
+        let parent = tempfile::tempdir().unwrap();
+        let (directory, _) = DataDir::create_or_open(parent.path(), identity).unwrap();
+        let OpenDirectory { _lock: Lock(file), .. } = &*directory.open;
+        let _inherited = file.try_clone().unwrap();
+        assert!(DataDir::is_in_use(parent.path()));
+        drop(directory);
+        DataDir::open_existing(parent.path()).unwrap();
     }
 
     /// The message with which opening `path` is refused.
