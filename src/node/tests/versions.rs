@@ -92,6 +92,7 @@ async fn what_a_new_release_adds_is_written_when_every_member_reads_it_and_not_b
     let late = Box::pin(Node::start(joining(parent, "late", this, &new))).await;
     let refused = late.map(drop).expect_err("it reads too little").to_string();
     assert!(refused.contains("upgrade the node"), "{refused}");
+    drop(leader);
     for node in [old, other, new] {
         node.shutdown().await;
     }
