@@ -63,6 +63,7 @@ run_tier() {
     require_listed "${steps[@]}" "${scripts[@]##*/}"
     # Incremental compilation slows down a first build, and one that is not repeated.
     [[ -z ${CI:-} && -d ${CARGO_TARGET_DIR:-$ci/../target} ]] || export CARGO_INCREMENTAL=0
-    [[ " ${steps[*]:1} " != *" clippy seeds "* ]] || build_ahead
+    local later=" ${steps[*]:1} "
+    if [[ $later == *" clippy "* && $later == *" seeds "* ]]; then build_ahead; fi
     run_steps "${steps[@]}"
 }
