@@ -15,6 +15,9 @@ def members(client):
 
         def call(method, case="", **request):
             """Ports differ between the servers, and so does the order by ID."""
+            # etcd 3.5 responds to a membership change before Raft counts it as applied, and drops another that
+            # arrives in between (etcd issue 14040). A linearizable read waits for Raft.
+            client.revision()
             response = client.ask(method, **request)
             for member in response.get("members", []) + [response.get("member", {})]:
                 for field in member.keys() & {"peerURLs", "clientURLs"}:
