@@ -110,7 +110,8 @@ pub struct RaftConfig {
     pub round_trip_max_ms: u64,
     /// How often a leader that has lost its quorum probes for it.
     pub quorum_loss_probe_interval_ms: u64,
-    /// A snapshot is built after so many applied entries, or 16 MiB of them.
+    /// A snapshot is built after so many applied entries, or 16 MiB of them, while the state is at most
+    /// 32 MiB. A larger state is written to a file only for a member or a backup.
     pub snapshot_every_entries: u64,
     /// The number of entries kept before a snapshot, so that a follower catches up from the log
     /// after a short outage.

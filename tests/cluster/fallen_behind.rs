@@ -5,6 +5,7 @@
 //! what must hold is that no node panics and no write is lost. The fault itself takes a race inside
 //! openraft that nothing here forces.
 
+use std::fs;
 use std::time::Duration;
 
 use chainfire::client::Client;
@@ -12,7 +13,7 @@ use chainfire::client::Client;
 use tokio::time::timeout;
 
 use crate::harness::{Cluster, Holds, Load, eventually};
-use crate::join::{metric, put_all};
+use crate::join::{check_equal, metric, put_all};
 
 /// A log that is soon full.
 const SMALL_LOG: &str = "[raft]\nlog_bytes_max = 2097152\nsnapshot_every_entries = 10\n";
@@ -112,6 +113,24 @@ async fn a_live_follower_with_committed_entries_to_apply_takes_a_snapshot_unharm
 #[tokio::test(flavor = "multi_thread")]
 async fn a_live_follower_with_entries_on_their_way_to_the_disk_takes_a_snapshot_unharmed() {
     drains("log.before_commit").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_state_is_written_to_a_file_only_for_a_member_that_needs_it() {
+    const MIB: u64 = 1 << 20;
+    let (cluster, _holds, client) = small_logs().await;
+    // The quorum needs the second node from here on, so it never needs a snapshot itself.
+    cluster.nodes[FOLLOWER].pause();
+    put_all(&client, 48, MIB as usize).await;
+    fall_behind(&cluster, &client).await;
+    check_equal(&cluster).await;
+    let largest_file = |place: usize| {
+        let files = fs::read_dir(cluster.nodes[place].data_dir.join("snapshots")).expect("listed");
+        files.flatten().filter_map(|file| Some(file.metadata().ok()?.len())).max().unwrap_or(0)
+    };
+    assert!(largest_file(FOLLOWER) >= 48 * MIB, "the log was enough");
+    assert!(largest_file(1) < 48 * MIB, "{} bytes that nobody asked for", largest_file(1));
+    check_unharmed(&cluster);
 }
 
 /// A follower falls behind under a load of small writes, again and again.

@@ -7,12 +7,15 @@
 //!
 //! # What must stay true
 //! - Purging needs no disk space. While there is space and the log is below its limit, it stops at the
-//!   last snapshot file, so that a new member can begin with that file.
+//!   last snapshot file of a small state, so that a new member can begin with that file.
+//! - A large state is written to a file only on request: a join uses a file only while it is recent.
 //! - Never purge past what the state has on its own disk: after a crash those entries are applied
 //!   again.
 
 /// Bytes of entries that are worth a snapshot of a state that is no larger, however few the entries are.
 const MUCH_BYTES: u64 = 16 * 1_024 * 1_024;
+/// The largest state that gets periodic snapshots.
+const SMALL_STATE_BYTES_MAX: u64 = 32 * 1_024 * 1_024;
 
 /// What the decision rests on. Indexes are of the last entry that ...
 #[derive(Clone, Debug, Default)]
@@ -48,13 +51,13 @@ pub(super) struct RetentionInput {
 
 /// Whether to build a snapshot now.
 ///
-/// A snapshot writes the whole state, so one is due only when the log since the last one has grown
-/// as large as the state: that keeps what snapshots write below what clients wrote, whatever the
-/// size of the state. A log at half its cap does not wait for that when the last snapshot alone
+/// A snapshot writes the whole state, so one is due only for a small state, and when the log since the
+/// last one has grown as large as that state. A log at half its cap does not wait for that when the last snapshot alone
 /// stands in the way of purging it; one that comes near its cap has one not much older, so that it
 /// can be purged at once when it is there.
 pub(super) fn is_snapshot_due(input: &RetentionInput) -> bool {
-    let Some(applied) = input.applied.filter(|_| input.keeps_snapshots) else { return false };
+    let is_wanted = input.keeps_snapshots && input.state_bytes <= SMALL_STATE_BYTES_MAX;
+    let Some(applied) = input.applied.filter(|_| is_wanted) else { return false };
     let since = applied.saturating_sub(input.snapshot.unwrap_or(0));
     let bytes_since = since.saturating_mul(entry_bytes(input));
     let has_passed = |bytes| since >= input.snapshot_every_entries || bytes_since >= bytes;
@@ -74,7 +77,8 @@ pub(super) fn purge_up_to(input: &RetentionInput) -> Option<u64> {
     let mut up_to = unneeded(input)?;
     if input.log_bytes <= input.log_bytes_max {
         if input.keeps_snapshots {
-            up_to = up_to.min(input.snapshot?);
+            let is_small = input.state_bytes <= SMALL_STATE_BYTES_MAX;
+            up_to = up_to.min(if is_small { input.snapshot? } else { older_half(input)? });
         }
         up_to = up_to.checked_sub(input.kept_entries)?;
     }
@@ -82,6 +86,14 @@ pub(super) fn purge_up_to(input: &RetentionInput) -> Option<u64> {
         Some(purged) if up_to <= purged => None,
         _ => Some(up_to),
     }
+}
+
+/// Where a large state may purge. Its log grows until it is as large as the state, beyond which a snapshot
+/// is cheaper to send, or to half its cap. Then the older half goes.
+fn older_half(input: &RetentionInput) -> Option<u64> {
+    let bytes_max = input.state_bytes.min(input.log_bytes_max / 2);
+    let newer_half = bytes_max / 2 / entry_bytes(input);
+    input.last.filter(|_| input.log_bytes >= bytes_max)?.checked_sub(newer_half)
 }
 
 /// The last entry that nobody lacks: not the state on its disk, and below the cap no follower and
@@ -178,9 +190,9 @@ mod tests {
     }
 
     #[test]
-    fn a_large_state_is_not_written_again_for_a_few_large_entries() {
-        // Entries of 1 MiB, which fill two thirds of the log's cap.
-        let log_bytes = 120_001 << 20;
+    fn a_state_is_not_written_again_for_a_few_large_entries() {
+        // Entries of 100 bytes, which fill two thirds of the log's cap.
+        let log_bytes = 120_001 * 100;
         let at = |applied| RetentionInput {
             snapshot: Some(10_000),
             durable: Some(applied),
@@ -188,12 +200,40 @@ mod tests {
             applied: Some(applied),
             log_bytes,
             log_bytes_max: log_bytes / 2 * 3,
-            state_bytes: u64::MAX,
+            state_bytes: SMALL_STATE_BYTES_MAX,
             snapshot_every_entries: 100_000,
             ..ample()
         };
         assert!(!is_snapshot_due(&at(10_100)));
         assert!(is_snapshot_due(&at(56_000)), "a quarter of the cap was written since");
+    }
+
+    #[test]
+    fn a_large_state_purges_the_older_half_of_its_log_without_a_snapshot() {
+        const ENTRY_BYTES: u64 = 1_024;
+        // The log has `entries` after the purged ones; the other sizes are in entries too.
+        let with = |entries: u64, state: u64, cap: u64| RetentionInput {
+            snapshot: Some(10),
+            purged: Some(1_000_000 - entries),
+            last: Some(1_000_000),
+            applied: Some(1_000_000),
+            durable: Some(1_000_000),
+            followers: vec![Some(1_000_000)],
+            log_bytes: entries * ENTRY_BYTES,
+            state_bytes: state * ENTRY_BYTES,
+            log_bytes_max: cap * ENTRY_BYTES,
+            ..ample()
+        };
+        for (state, cap) in [(100_000, 900_000), (900_000, 200_000)] {
+            assert_eq!(purge_up_to(&with(99_999, state, cap)), None);
+            let grown = with(100_000, state, cap);
+            assert_eq!(purge_up_to(&grown), Some(1_000_000 - 50_000 - 10_000));
+            assert!(!is_snapshot_due(&grown));
+            assert!(!is_snapshot_due(&with(cap + 1, state, cap)));
+            let slow = RetentionInput { followers: vec![Some(920_000)], ..grown.clone() };
+            assert_eq!(purge_up_to(&slow), Some(920_000 - 10_000));
+            assert_eq!(purge_up_to(&RetentionInput { held: Some(900_000), ..grown }), None);
+        }
     }
 
     #[test]
