@@ -2,6 +2,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 
+use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
@@ -137,6 +138,30 @@ async fn a_busy_log_fills_its_tables_before_a_segment_is_full() {
     drop(log);
     let (log, _watch) = open(directory.path(), options).unwrap();
     assert_eq!(read(&log, 0..end).await.unwrap(), entries(1, 0..end));
+}
+
+#[tokio::test]
+async fn a_large_append_is_written_once_and_is_on_the_disk_when_it_is_acknowledged() {
+    let (directory, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let never = Duration::from_secs(3600);
+    let options = LogOptions { checkpoint_when_idle_for: never, ..LogOptions::default() };
+    let (log, _watch) = open(directory.path(), options).unwrap();
+    let journal = || fs::read(directory.path().join("log/journal.0")).unwrap();
+    let written = [entry(1, 0, 100), entry(1, 1, 600 << 10), entry(1, 2, 400 << 10)];
+    for (entry, is_journaled) in written.iter().zip([true, false, true]) {
+        let before = journal();
+        append(&log, vec![entry.clone()]).await.unwrap();
+        assert_eq!(journal() != before, is_journaled, "entry {}", entry.log_id.index);
+    }
+
+    // The files of an open log are what a crash leaves.
+    drop(open(copy.path(), options).unwrap());
+    for file in fs::read_dir(directory.path().join("log")).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), copy.path().join("log").join(file.file_name())).unwrap();
+    }
+    let (recovered, _watch) = open(copy.path(), options).unwrap();
+    assert!(read(&recovered, 0..9).await.unwrap() == written);
+    assert_eq!(recovered.lost(), None);
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! The thread that moves writes from the journal into the tables, many in one transaction.
 //!
 //! Only the writer thread ever waits for it: when both segments of the journal are full, or when a
-//! batch does not fit into a segment.
+//! batch skips the journal.
 //!
 //! A write transaction of LMDB belongs to the thread that began it, so this thread makes all of
 //! them. It also deletes purged entries, a bounded number in each transaction. When there is

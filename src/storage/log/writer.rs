@@ -6,9 +6,8 @@
 //!
 //! The thread offers the journal's writes to the checkpointer when enough have gathered, and when there
 //! was nothing to write for a while. It waits until they are taken only when a segment is full, and at
-//! the end. A batch that does not fit into a segment goes to the checkpointer at once, together with
-//! everything before it. A vote is written before the rest of its batch: it may be ahead of the log,
-//! never behind it.
+//! the end. A large batch goes to the checkpointer at once, together with everything before it. A vote is
+//! written before the rest of its batch: it may be ahead of the log, never behind it.
 //!
 //! On failure, or after a panic, the batch and everything queued fail with the error, the node is
 //! told through its [`FatalSink`](crate::storage::FatalSink), and the thread ends.
@@ -30,6 +29,10 @@ use crate::storage::{StorageError, StorageHooks};
 
 /// The thread's name.
 pub(super) const THREAD_NAME: &str = "chainfire-log";
+
+/// A batch with more bytes of entries skips the journal: writing it twice takes longer than the second
+/// sync that the tables need (ADR 0034).
+const JOURNALED_BYTES_MAX: usize = 512 * 1_024;
 
 /// The writer thread's own state.
 pub(super) struct Writer {
@@ -155,7 +158,7 @@ impl Writer {
         }
         if record.is_empty() {
             self.buffer = record.into_buffer();
-        } else if self.journal.takes(&record) {
+        } else if written.bytes <= JOURNALED_BYTES_MAX && self.journal.takes(&record) {
             if !self.journal.has_room(&record) {
                 self.hand_over(None)?;
                 self.journal.switch();
