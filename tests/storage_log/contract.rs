@@ -5,7 +5,7 @@
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chainfire::consensus::{RaftEntry, RaftVote};
 use chainfire::storage::{LogOptions, LogStore, StorageHooks};
@@ -138,6 +138,21 @@ async fn a_busy_log_fills_its_tables_before_a_segment_is_full() {
     drop(log);
     let (log, _watch) = open(directory.path(), options).unwrap();
     assert_eq!(read(&log, 0..end).await.unwrap(), entries(1, 0..end));
+}
+
+#[tokio::test]
+async fn writes_with_pauses_between_them_share_checkpoints() {
+    let directory = tempfile::tempdir().unwrap();
+    let steps = Arc::new(Steps::default());
+    let (began, idle) = (Instant::now(), SMALL.checkpoint_when_idle_for);
+    let (log, _watch) = open_with_hooks(directory.path(), SMALL, steps.clone()).unwrap();
+    for index in 0..12 {
+        append(&log, entries(1, [index])).await.unwrap();
+        tokio::time::sleep(idle * 2).await;
+    }
+    until(&log, |stats| stats.disk_entries == 12).await;
+    let checkpoints = steps.checkpoints.load(Ordering::SeqCst) as u32;
+    assert!(idle * 10 * checkpoints <= began.elapsed(), "{checkpoints} checkpoints");
 }
 
 #[tokio::test]

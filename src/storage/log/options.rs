@@ -22,7 +22,8 @@ pub struct LogOptions {
     /// After so many bytes of entries, what the journal holds is put into the tables. The disk holds
     /// up the journal while it syncs them, so more means longer pauses for writes (ADR 0039).
     pub checkpoint_bytes: usize,
-    /// After so long without a write, what the journal holds is put into the tables.
+    /// After so long without a write, what the journal holds is put into the tables, but at most once
+    /// in ten times as long.
     pub checkpoint_when_idle_for: Duration,
     /// Purged entries deleted from the disk in one transaction. Twice the entries the same
     /// transaction appends are deleted when that is more, so that purging keeps up.

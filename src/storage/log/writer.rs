@@ -15,6 +15,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{self, SyncSender, TrySendError};
+use std::time::{Duration, Instant};
 
 use super::checkpointer::Checkpoint;
 use super::journal::{Journal, Record};
@@ -34,6 +35,10 @@ pub(super) const THREAD_NAME: &str = "chainfire-log";
 /// sync that the tables need (ADR 0034).
 const JOURNALED_BYTES_MAX: usize = 512 * 1_024;
 
+/// An idle checkpoint follows the last one by at least this many times `checkpoint_when_idle_for`. It
+/// rewrites several pages of the tables, which is many times what a lone write takes in the journal.
+const IDLE_CHECKPOINT_SPACING: u32 = 10;
+
 /// The writer thread's own state.
 pub(super) struct Writer {
     core: Arc<LogCore>,
@@ -47,6 +52,8 @@ pub(super) struct Writer {
     pending_sequence: u64,
     /// Bytes of entries written since the checkpointer was last offered any.
     unoffered_bytes: usize,
+    /// When that was.
+    offered: Instant,
     /// Scratch: of a record, and of an entry in it.
     buffer: Vec<u8>,
     scratch: Vec<u8>,
@@ -78,6 +85,7 @@ impl Writer {
             pending: Vec::new(),
             pending_sequence: 0,
             unoffered_bytes: 0,
+            offered: clock::monotonic(),
             buffer: Vec::new(),
             scratch: Vec::new(),
         }
@@ -86,8 +94,7 @@ impl Writer {
     /// Writes batches until the log is closed or a write fails.
     pub(super) fn run(mut self) {
         loop {
-            let wait_max =
-                (!self.pending.is_empty()).then_some(self.core.options.checkpoint_when_idle_for);
+            let wait_max = (!self.pending.is_empty()).then(|| self.idle_wait());
             match self.core.take_batch(wait_max) {
                 Taken::Batch(batch) => {
                     if !self.write_and_answer(batch) {
@@ -102,6 +109,13 @@ impl Writer {
                 }
             }
         }
+    }
+
+    /// Returns how long to wait for a write before what is pending is offered.
+    fn idle_wait(&self) -> Duration {
+        let idle = self.core.options.checkpoint_when_idle_for;
+        let since = clock::monotonic().saturating_duration_since(self.offered);
+        idle.max(idle.saturating_mul(IDLE_CHECKPOINT_SPACING).saturating_sub(since))
     }
 
     /// Whether it could be written.
@@ -206,7 +220,7 @@ impl Writer {
     }
 
     fn pending_checkpoint(&mut self, done: Option<mpsc::Sender<()>>) -> Checkpoint {
-        self.unoffered_bytes = 0;
+        (self.unoffered_bytes, self.offered) = (0, clock::monotonic());
         Checkpoint {
             writes: std::mem::take(&mut self.pending),
             journal_sequence: self.journal.sequence(),
