@@ -117,7 +117,7 @@ impl Arguments {
         if parsed.command.is_empty() {
             return Err(USAGE.into());
         }
-        if (parsed.command == "upgrade") != parsed.previous.is_some() {
+        if parsed.command.starts_with("upgrade") != parsed.previous.is_some() {
             return Err(format!("upgrade and --previous require each other\n{USAGE}"));
         }
         Ok(parsed)

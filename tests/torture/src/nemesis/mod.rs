@@ -76,6 +76,17 @@ const SNAPSHOTS_OFTEN: &str = "[raft]\nsnapshot_every_entries = 200\nlog_kept_en
                                log_bytes_max = 262144\n";
 const LOG_SHORT: &str = "[raft]\nsnapshot_every_entries = 1000\nlog_kept_entries = 300\n";
 
+const UPGRADE: Nemesis = Nemesis {
+    once: true,
+    mixed: false,
+    ..nemesis(
+        "upgrade",
+        "from the previous release, one node at a time, and back",
+        SPARE.configured(SNAPSHOTS_OFTEN),
+        |c, r| Box::pin(upgrades::roll(c, r)),
+    )
+};
+
 /// Every nemesis.
 pub const ALL: &[Nemesis] = &[
     nemesis("none", "no fault", THREE, |c, _| Box::pin(c.rest(500))),
@@ -87,16 +98,8 @@ pub const ALL: &[Nemesis] = &[
     nemesis("kill-two", "kill -9 of two of five", FIVE, |c, r| Box::pin(kills::two(c, r))),
     nemesis("kill-storm", "hardly ever a quorum", THREE, |c, r| Box::pin(kills::storm(c, r))),
     nemesis("terminate", "an orderly stop", THREE, |c, r| Box::pin(kills::terminate(c, r))),
-    Nemesis {
-        once: true,
-        mixed: false,
-        ..nemesis(
-            "upgrade",
-            "from the previous release, one node at a time, and back",
-            SPARE.configured(SNAPSHOTS_OFTEN),
-            |c, r| Box::pin(upgrades::roll(c, r)),
-        )
-    },
+    UPGRADE,
+    Nemesis { name: "upgrade-big", about: "the same with 80 MB", preloads: true, ..UPGRADE },
     nemesis("freeze-leader", "SIGSTOP of the leader", THREE, |c, r| {
         Box::pin(freezes::leader(c, r))
     }),
