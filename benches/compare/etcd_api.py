@@ -11,11 +11,10 @@ from pathlib import Path
 from typing import Any
 
 from measure import measure, run_load, say
-from report import conditions_line, table
+from report import MIB, conditions_line, table
 from servers import Chainfire, Cluster, Etcd, Node
 
 Figures = dict[str, Any]
-MIB = 1 << 20
 CONNECTIONS_MAX = 15
 SETTLE_SECONDS_MAX = 120
 

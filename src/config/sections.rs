@@ -113,8 +113,8 @@ pub struct RaftConfig {
     /// A snapshot is built after so many applied entries, or 16 MiB of them, while the state is at most
     /// 32 MiB. A larger state is written to a file only for a member or a backup.
     pub snapshot_every_entries: u64,
-    /// The number of entries kept before a snapshot, so that a follower catches up from the log
-    /// after a short outage.
+    /// The number of additional entries kept when the log is purged, so that a follower catches up
+    /// from the log after a short outage.
     pub log_kept_entries: u64,
     /// The log size above which entries are purged although a follower needs them; it then receives
     /// a snapshot. On a small disk the limit is lower.

@@ -1,7 +1,7 @@
 //! When to build a snapshot, and how much log to keep: pure decisions.
 //!
 //! The log is the only cheap way to bring a follower up to date, and openraft cannot safely give a
-//! snapshot to a live follower under load (its issue 2116). So entries stay until every live
+//! snapshot to a live follower under load (its issue 2116). So entries stay until every
 //! follower has them, with a margin, and for as long as a join holds them. When the log reaches its
 //! limit in bytes, followers and joins that need older entries are given up.
 //!
