@@ -52,9 +52,9 @@ pub(super) struct RetentionInput {
 /// Whether to build a snapshot now.
 ///
 /// A snapshot writes the whole state, so one is due only for a small state, and when the log since the
-/// last one has grown as large as that state. A log at half its cap does not wait for that when the last snapshot alone
-/// stands in the way of purging it; one that comes near its cap has one not much older, so that it
-/// can be purged at once when it is there.
+/// last one has grown as large as that state. A log at half its cap does not wait for that when the last
+/// snapshot alone stands in the way of purging it; one that comes near its cap has one not much older, so
+/// that it can be purged at once when it is there.
 pub(super) fn is_snapshot_due(input: &RetentionInput) -> bool {
     let is_wanted = input.keeps_snapshots && input.state_bytes <= SMALL_STATE_BYTES_MAX;
     let Some(applied) = input.applied.filter(|_| is_wanted) else { return false };
