@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_not_written_again_for_a_few_large_entries() {
+    fn a_small_state_is_not_written_again_for_a_few_entries() {
         // Entries of 100 bytes, which fill two thirds of the log's cap.
         let log_bytes = 120_001 * 100;
         let at = |applied| RetentionInput {
