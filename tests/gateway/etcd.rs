@@ -66,7 +66,10 @@ async fn members_and_status() {
         assert_eq!(member.get("isLearner"), None);
     }
     let status = server.post("/v1/maintenance/status", "{}").await.done().json();
-    assert_eq!((&status["leader"], &status["version"]), (&json!("1"), &json!("0.1.0")));
+    assert_eq!(
+        (&status["leader"], &status["version"]),
+        (&json!("1"), &json!(env!("CARGO_PKG_VERSION")))
+    );
     let is_number = |name: &str| status[name].as_str().is_some_and(|n| n.parse::<u64>().is_ok());
     assert!(["dbSize", "raftIndex", "raftTerm", "raftAppliedIndex"].iter().all(|n| is_number(n)));
     server.node.shutdown().await;
