@@ -5,10 +5,12 @@
 //! `record` writes the fixture with the source of the release.
 
 mod scenario;
+mod second_format;
 
 use std::collections::BTreeSet;
+use std::mem::discriminant;
 
-use chainfire::consensus::{entry_from_openraft, entry_to_openraft};
+use chainfire::consensus::entry_to_openraft;
 use chainfire::machine::{self, ApplyLimits, StoredResponse};
 use chainfire::storage::{StateOptions, StateStore};
 use chainfire::types::entry_commands::{commands_of, join_commands};
@@ -18,7 +20,7 @@ use chainfire::types::{
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use crate::support::{apply, entry_of, next_index, open, unhurried};
+use crate::support::{apply, next_index, open, unhurried};
 
 #[derive(Serialize, Deserialize)]
 struct Recording {
@@ -38,6 +40,8 @@ struct Step {
 /// A state, and what was applied to it.
 struct Log {
     store: StateStore,
+    /// The command format that `apply_commands` writes.
+    format: u8,
     steps: Vec<Step>,
     _directory: TempDir,
 }
@@ -47,7 +51,7 @@ impl Log {
         let directory = TempDir::new().unwrap();
         let options = StateOptions { apply_limits: scenario::limits(), ..unhurried() };
         let (store, _) = open(directory.path(), options).unwrap();
-        Self { store, steps: Vec::new(), _directory: directory }
+        Self { store, format: 1, steps: Vec::new(), _directory: directory }
     }
 
     async fn apply(&mut self, payload: LogEntryPayload) -> &Step {
@@ -55,7 +59,9 @@ impl Log {
         let entry = LogEntry { log_id: LogId { term: 1, index }, payload };
         let response = commands(&entry).first().map(|command| {
             let view = self.store.view().unwrap();
-            machine::apply_within(&view, command, &scenario::limits()).unwrap().response
+            machine::apply_in(format_of(&entry), &view, command, &scenario::limits())
+                .unwrap()
+                .response
         });
         apply(&self.store, [entry_to_openraft(entry.clone()).unwrap()]).await.unwrap();
         self.steps.push(Step { entry, response, hash: self.store.hash_at(index).unwrap() });
@@ -63,7 +69,8 @@ impl Log {
     }
 
     async fn apply_commands(&mut self, commands: &[Command]) {
-        self.apply(entry_from_openraft(&entry_of(0, commands)).payload).await;
+        let encoded = Vec::from_iter(commands.iter().map(|command| command.encode_in(self.format)));
+        self.apply(LogEntryPayload::Commands(join_commands(&encoded))).await;
     }
 }
 
@@ -72,8 +79,15 @@ fn commands(entry: &LogEntry) -> Vec<Command> {
     commands_of(bytes).map(|command| Command::decode(command.unwrap()).unwrap()).collect()
 }
 
-fn recorded() -> Recording {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/storage_state/released_log/9167f3d.lz4");
+/// Returns the format of the first command in an entry that has commands.
+fn format_of(entry: &LogEntry) -> u8 {
+    let LogEntryPayload::Commands(bytes) = &entry.payload else { panic!("no command") };
+    commands_of(bytes).next().unwrap().unwrap()[0]
+}
+
+fn recorded(commit: &str) -> Recording {
+    let path =
+        format!("{}/tests/storage_state/released_log/{commit}.lz4", env!("CARGO_MANIFEST_DIR"));
     let bytes = lz4_flex::decompress_size_prepended(&std::fs::read(path).unwrap()).unwrap();
     postcard::from_bytes(&bytes).unwrap()
 }
@@ -112,7 +126,12 @@ async fn the_scenario_uses_every_command_and_refusal() {
         missing(of_access),
     ];
     assert!(unused.iter().all(Vec::is_empty), "{unused:?}");
+}
 
+/// Writes the recording of the newest release, if `record` runs it.
+#[tokio::test]
+async fn the_newest_scenario_is_accepted_and_refused_as_it_expects() {
+    let steps = second_format::run().await;
     if let Some(path) = std::env::var_os("RECORD_LOG_TO") {
         let recording = Recording { limits: format!("{:?}", ApplyLimits::default()), steps };
         let bytes = postcard::to_stdvec(&recording).unwrap();
@@ -120,24 +139,40 @@ async fn the_scenario_uses_every_command_and_refusal() {
     }
 }
 
-#[tokio::test]
-async fn the_log_of_9167f3d_gives_the_same_responses_and_hashes() {
-    let Recording { limits, steps } = recorded();
+/// Applies the log of a release, compares every step, and returns the last hash.
+async fn replay(commit: &str) -> String {
+    let Recording { limits, steps } = recorded(commit);
     assert_eq!(format!("{:?}", ApplyLimits::default()), limits);
     let mut log = Log::new();
     for (index, expected) in steps.into_iter().enumerate() {
         let found = log.apply(expected.entry.payload).await;
-        assert_eq!(found.response, expected.response, "entry {index}");
+        match (&found.response, &expected.response) {
+            // The wording may change. The hash covers the rest, because the refusal is stored.
+            (Some(Err(found_error)), Some(Err(error))) if format_of(&found.entry) > 1 => {
+                assert_eq!(discriminant(found_error), discriminant(error), "entry {index}");
+            }
+            (found, expected) => assert_eq!(found, expected, "entry {index}"),
+        }
         assert_eq!(found.hash, expected.hash, "entry {index}");
     }
-    assert_eq!(log.steps.last().unwrap().hash.to_string(), "4942b3d2700df96530a35c7cef186aa0");
+    log.steps.last().unwrap().hash.to_string()
 }
 
-/// Rewording a refusal must leave this hash as it is.
+#[tokio::test]
+async fn the_log_of_0_2_gives_the_same_responses_and_hashes() {
+    assert_eq!(replay("9167f3d").await, "4942b3d2700df96530a35c7cef186aa0");
+}
+
+#[tokio::test]
+async fn the_log_of_0_3_gives_the_same_responses_and_hashes() {
+    assert_eq!(replay("98a12fe").await, "38b5a9ca04a810deae61d83e5d9b0c34");
+}
+
+/// The hash is that of release 0.3. Rewording a refusal must leave it as it is.
 #[tokio::test]
 async fn the_same_log_in_format_2_has_a_pinned_hash() {
     let mut log = Log::new();
-    for Step { entry, .. } in recorded().steps {
+    for Step { entry, .. } in recorded("9167f3d").steps {
         let encoded = Vec::from_iter(commands(&entry).iter().map(|command| command.encode_in(2)));
         let payload = match encoded.is_empty() {
             true => entry.payload,

@@ -35,10 +35,7 @@ pub(super) fn limits() -> ApplyLimits {
 
 pub(super) async fn run() -> Vec<Step> {
     let mut log = Log::new();
-    let nodes = BTreeMap::from([(1, PeerAddress { name: "a".into(), peer_addr: "a:1".into() })]);
-    let voter_sets = vec![BTreeSet::from([1])];
-    log.apply(LogEntryPayload::Membership(MembershipConfig { voter_sets, nodes })).await;
-    log.apply(LogEntryPayload::Blank).await;
+    bootstrap(&mut log).await;
     write(&mut log, keys()).await;
     staged_deletes(&mut log).await;
     write(&mut log, access().into_iter().map(Operation::Access)).await;
@@ -49,19 +46,26 @@ pub(super) async fn run() -> Vec<Step> {
     log.steps
 }
 
+pub(super) async fn bootstrap(log: &mut Log) {
+    let nodes = BTreeMap::from([(1, PeerAddress { name: "a".into(), peer_addr: "a:1".into() })]);
+    let voter_sets = vec![BTreeSet::from([1])];
+    log.apply(LogEntryPayload::Membership(MembershipConfig { voter_sets, nodes })).await;
+    log.apply(LogEntryPayload::Blank).await;
+}
+
 /// Applies operations in a session, so that their responses are stored and hashed.
-async fn write(log: &mut Log, operations: impl IntoIterator<Item = Operation>) {
+pub(super) async fn write(log: &mut Log, operations: impl IntoIterator<Item = Operation>) {
     for operation in operations {
         let number = next_index(&log.store);
         log.apply_commands(&[anyone(command(1, number, number, number, operation))]).await;
     }
 }
 
-fn anyone(command: Command) -> Command {
+pub(super) fn anyone(command: Command) -> Command {
     Command { principal: Principal::anyone(), ..command }
 }
 
-fn put_many(prefix: &str, count: usize) -> Operation {
+pub(super) fn put_many(prefix: &str, count: usize) -> Operation {
     Operation::Txn(all_of((0..count).map(|n| txn_put(format!("{prefix}{n}"), "v")).collect()))
 }
 
