@@ -46,6 +46,16 @@ fn a_stopped_and_a_killed_node_of_9167f3d_open() {
 }
 
 #[test]
+fn a_stopped_and_a_killed_node_of_98a12fe_open_and_finish_the_upgrade() {
+    for fixture in ["98a12fe-stopped", "98a12fe-killed"] {
+        let site = open(fixture);
+        site.run('a', "upgrade finish");
+        assert_eq!(site.run('a', "get new")["count"], 1);
+        assert_password('a');
+    }
+}
+
+#[test]
 fn a_staged_delete_of_9167f3d_is_completed() {
     let site = open("9167f3d-staged");
     // Compaction is refused while a delete is staged.

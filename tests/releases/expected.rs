@@ -3,7 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::ports::address;
@@ -26,8 +26,17 @@ pub fn assert_contents(site: &Site, name: char) {
             true => serde_json::from_slice(&output.stdout).expect("JSON"),
             false => Value::Null,
         };
-        assert_includes(&found, &read["output"], &context);
+        let [found, expected] = [found, read["output"].clone()].map(without_reserved_role);
+        assert_includes(&found, &expected, &context);
     }
+}
+
+/// Release 0.3 lists its record of `auth enable` as a role. `authentication.rs` checks its effect.
+fn without_reserved_role(mut output: Value) -> Value {
+    if let Value::Array(roles) = &mut output {
+        roles.retain(|role| role["name"] != "@etcd-auth-enabled");
+    }
+    output
 }
 
 /// Objects may have gained fields.
@@ -52,20 +61,29 @@ fn assert_includes(found: &Value, expected: &Value, context: &str) {
     }
 }
 
-/// The password that the fixtures of 9167f3d set is accepted, and no other.
+/// The password that the fixtures set since 0.2 is accepted, and no other.
 pub fn assert_password(name: char) {
     for (password, is_right) in [("fixture", true), ("other", false)] {
-        let (host, body) =
-            (address(name, 3), format!(r#"{{"name":"alice","password":"{password}"}}"#));
-        let request = format!(
-            "POST /v3/auth/authenticate HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\
-             content-length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        let mut stream = TcpStream::connect(host).expect("a connection");
-        stream.write_all(request.as_bytes()).expect("a request");
-        let mut response = String::new();
-        stream.read_to_string(&mut response).expect("a response");
-        assert_eq!(response.contains("\"token\""), is_right, "{response}");
+        let login = json!({ "name": "alice", "password": password });
+        let response = post(name, "auth/authenticate", "", &login);
+        assert_eq!(response["token"].is_string(), is_right, "{response}");
     }
+}
+
+/// Calls the JSON gateway of the etcd API. An empty token is none.
+pub fn post(name: char, path: &str, token: &str, body: &Value) -> Value {
+    let (host, body) = (address(name, 3), body.to_string());
+    let token =
+        if token.is_empty() { String::new() } else { format!("authorization: {token}\r\n") };
+    let request = format!(
+        "POST /v3/{path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n{token}\
+         content-length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut stream = TcpStream::connect(host).expect("a connection");
+    stream.write_all(request.as_bytes()).expect("a request");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a response");
+    let (_, body) = response.split_once("\r\n\r\n").expect("a body");
+    serde_json::from_str(body).expect(body)
 }

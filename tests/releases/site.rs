@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::launch::{PROGRAM, Process, show_log_on_failure};
+use crate::launch::{PROGRAM, Process, show_log_on_failure, wait_for};
 use crate::ports::{Ports, address};
 
 pub const ROOT: &str = "keys/root-credentials.toml";
@@ -70,6 +70,28 @@ impl Site {
     pub fn start(&mut self, names: &str) {
         names.chars().for_each(|name| self.spawn(name, &mut Command::new(PROGRAM)));
         names.chars().for_each(|name| drop(self.node(name).wait_ready()));
+    }
+
+    /// Starts a node, and waits only until it serves root's reads.
+    pub fn start_unready(&mut self, name: char) {
+        self.spawn(name, &mut Command::new(PROGRAM));
+        wait_for("a read", || self.attempt(name, ROOT, "get k").status.success().then_some(()));
+    }
+
+    /// Starts a cluster of one member with etcd's flags.
+    pub fn start_as_etcd(&mut self, name: char) {
+        self.write("native.toml", format!("listen_client = '{}'", address(name, 0)));
+        let [peer, client] = [1, 3].map(|listener| format!("http://{}", address(name, listener)));
+        let line = format!(
+            "etcd --name {name} --data-dir {name} --initial-cluster {name}={peer} \
+             --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} \
+             --listen-client-urls {client} --advertise-client-urls {client} \
+             --cluster-key keys/cluster-key.toml --chainfire-config native.toml"
+        );
+        let mut program = Command::new(PROGRAM);
+        program.args(line.split_whitespace()).current_dir(self.root.path());
+        self.nodes.insert(name, Process::start(&mut program, &self.path(&format!("{name}.log"))));
+        self.node(name).wait_ready();
     }
 
     pub fn node(&self, name: char) -> &Process {

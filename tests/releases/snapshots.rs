@@ -16,22 +16,34 @@ fn restore_and_compare(site: &mut Site, file: &str) {
 
 #[test]
 fn a_snapshot_of_each_release_is_restored() {
-    for fixture in ["8844516-stopped", "9167f3d-stopped"] {
+    for fixture in ["8844516-stopped", "9167f3d-stopped", "98a12fe-stopped"] {
         restore_and_compare(&mut Site::unpack(fixture), "saved.snap");
     }
 }
 
 #[test]
-fn a_sealed_backup_of_9167f3d_is_restored() {
-    let mut site = Site::unpack("9167f3d-stopped");
-    site.run('e', "snapshot unseal backup.sealed open.snap --cluster-key keys/cluster-key.toml");
-    restore_and_compare(&mut site, "open.snap");
+fn a_sealed_backup_of_each_release_that_has_them_is_restored() {
+    for fixture in ["9167f3d-stopped", "98a12fe-stopped"] {
+        let mut site = Site::unpack(fixture);
+        site.run(
+            'e',
+            "snapshot unseal backup.sealed open.snap --cluster-key keys/cluster-key.toml",
+        );
+        restore_and_compare(&mut site, "open.snap");
+        assert_password('e');
+    }
+}
+
+#[test]
+fn a_snapshot_of_98a12fe_in_etcds_format_is_restored() {
+    let mut site = Site::unpack("98a12fe-stopped");
+    restore_and_compare(&mut site, "etcd.db");
     assert_password('e');
 }
 
 #[test]
 fn saving_from_an_old_directory_leaves_it_unchanged() {
-    for fixture in ["8844516-killed", "9167f3d-killed"] {
+    for fixture in ["8844516-killed", "9167f3d-killed", "98a12fe-killed"] {
         let mut site = Site::unpack(fixture);
         let before = site.checksums("a");
         site.run('e', "snapshot save salvaged.snap --from-data-dir a");

@@ -63,24 +63,24 @@ def write_all(site: Site) -> None:
         write_leases_and_password(site)
 
 
+def post(node: str, path: str, headers: dict[str, str], **body: object) -> Any:
+    """Call the JSON gateway of the etcd API."""
+    connection = HTTPConnection(address(node, 3))
+    connection.request("POST", f"/v3/{path}", json.dumps(body), headers)
+    response = json.load(connection.getresponse())
+    if "header" not in response:
+        raise RuntimeError(path, response)
+    return response
+
+
 def write_leases_and_password(site: Site) -> None:
-    """Write through the JSON gateway of the etcd API."""
-    headers: dict[str, str] = {}
-
-    def post(path: str, **body: object) -> Any:
-        connection = HTTPConnection(address("a", 3))
-        connection.request("POST", f"/v3/{path}", json.dumps(body), headers)
-        response = json.load(connection.getresponse())
-        if "header" not in response:
-            raise RuntimeError(path, response)
-        return response
-
+    """Write what the command line cannot."""
     root = tomllib.loads((site.root / ROOT).read_text())
     login = {"name": root["access_key_id"], "password": root["secret_access_key"]}
-    headers["Authorization"] = post("auth/authenticate", **login)["token"]
-    post("auth/user/changepw", name="alice", password="fixture")
+    headers = {"Authorization": post("a", "auth/authenticate", {}, **login)["token"]}
+    post("a", "auth/user/changepw", headers, name="alice", password="fixture")
     for lease in [7, 8]:
-        post("lease/grant", ID=lease, TTL=lease * 100_000)
+        post("a", "lease/grant", headers, ID=lease, TTL=lease * 100_000)
     site.run("put leased value --lease 7")
 
 

@@ -1,6 +1,6 @@
-"""Write the fixtures with the released builds: make.py [BINARY_8844516 BINARY_9167f3d].
+"""Write the fixtures with the released builds: make.py [COMMIT=BINARY]....
 
-The binaries must be debug builds, which have crash points. Needs the zstd program.
+The binaries must be debug builds, which have crash points. Needs zstd, etcd and etcdctl.
 """
 
 import io
@@ -13,10 +13,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from contents import record, write_all, write_bulk, write_history
+from etcd import authenticated, imported, importing
 from nodes import Site, address, wait_for
 
 RELEASES = Path(__file__).resolve().parents[1]
-FIRST, SECOND = "8844516", "9167f3d"
+FIRST, SECOND, THIRD = "8844516", "9167f3d", "98a12fe"
 
 # The default timings of 8844516, spelled out.
 FIRST_TIMINGS = """heartbeat_ms = 100
@@ -33,7 +34,7 @@ def found(site: Site, names: str, settings: str = "") -> None:
         site.configure(name, f'initial_cluster = "{members}"\n{settings}')
 
 
-def stopped(site: Site) -> None:
+def stopped(site: Site, *, with_etcd_format: bool = False) -> None:
     """Stop a node with a purged log cleanly; save a snapshot and a sealed backup."""
     raft = "[raft]\nsnapshot_every_entries = 20\nlog_kept_entries = 5\n"
     found(site, "a", raft + ("" if site.has_etcd else FIRST_TIMINGS))
@@ -41,6 +42,8 @@ def stopped(site: Site) -> None:
     write_all(site)
     write_history(site, 2)
     site.run("snapshot save saved.snap")
+    if with_etcd_format:
+        site.run("snapshot save etcd.db --format etcd --cluster-key keys/cluster-key.toml")
     record(site)
     site.stop("a", kill=False)
     if site.has_etcd:
@@ -190,14 +193,18 @@ def pack(root: Path, archive: Path) -> None:
 def main() -> None:
     """Write each fixture that does not exist yet."""
     build = RELEASES.parents[1] / ".ci/build-release"
-    paths = sys.argv[1:] or [
-        subprocess.check_output([build, commit], text=True).strip() for commit in (FIRST, SECOND)
-    ]
-    binaries = {it: Path(path).resolve() for it, path in zip((FIRST, SECOND), paths, strict=True)}
+    given = dict(argument.split("=", 1) for argument in sys.argv[1:])
+
+    def binary(commit: str) -> Path:
+        path = given.get(commit) or subprocess.check_output([build, commit], text=True).strip()
+        return Path(path).resolve()
+
     scenarios: list[tuple[str, str, Callable[[Site], None]]] = [
+        (THIRD, "stopped", lambda site: stopped(site, with_etcd_format=True)),
+        *[(THIRD, it.__name__, it) for it in (killed, importing, imported, authenticated)],
         *[(SECOND, it.__name__, it) for it in (stopped, killed, staged)],
         *[(FIRST, it.__name__, it) for it in (stopped, killed, backlog, cluster)],
-        (FIRST, "refused", lambda site: refused(site, binaries[SECOND])),
+        (FIRST, "refused", lambda site: refused(site, binary(SECOND))),
     ]
     for commit, name, scenario in scenarios:
         archive = RELEASES / "fixtures" / f"{commit}-{name}.tar.zst"
@@ -205,7 +212,7 @@ def main() -> None:
             continue
         # Kept after a failure, with the nodes' logs in run/.
         root = Path(tempfile.mkdtemp(prefix=f"fixture-{commit}-{name}-"))
-        with Site(binaries[commit], root, has_etcd=commit != FIRST) as site:
+        with Site(binary(commit), root, has_etcd=commit != FIRST) as site:
             scenario(site)
         pack(root, archive)
         shutil.rmtree(root)

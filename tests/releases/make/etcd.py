@@ -1,0 +1,100 @@
+"""Scenarios that need etcd and etcdctl: exact imports, and `etcdctl auth enable`."""
+
+import shutil
+import subprocess
+
+from contents import post, record, write_history
+from nodes import Site, address, wait_for
+
+# The source of an import uses the ports of node e.
+SOURCE = "e"
+
+
+def etcdctl(site: Site, name: str, line: str, *, user: str = "root:root") -> bool:
+    """Run etcdctl against a node or the source, and return whether it succeeded."""
+    command = ["etcdctl", f"--endpoints={address(name, 3)}", f"--user={user}", *line.split()]
+    return subprocess.run(command, cwd=site.root, capture_output=True, check=False).returncode == 0
+
+
+def change(site: Site, name: str, lines: list[str], *, user: str = "root:root") -> None:
+    """Run etcdctl commands that must succeed."""
+    for line in lines:
+        if not etcdctl(site, name, line, user=user):
+            raise RuntimeError(line)
+
+
+def enable_authentication(site: Site, name: str) -> None:
+    """Add leases, root, and alice with a role; then run `auth enable`."""
+    for lease in [7, 8]:
+        post(name, "lease/grant", {}, ID=lease, TTL=lease * 100_000)
+    lines = ["put leased value --lease=7", "user add root:root", "user grant-role root root"]
+    lines += ["role add app", "role grant-permission app --prefix readwrite app/"]
+    lines += ["user add alice:fixture", "user grant-role alice app", "auth enable"]
+    change(site, name, lines, user="")
+
+
+def etcd_flags(name: str, data_dir: str) -> list[str]:
+    """Return etcd's flags for a cluster of one member."""
+    client, peer = (f"http://{address(name, listener)}" for listener in (3, 1))
+    flags = f"--name={name} --data-dir={data_dir} --initial-cluster={name}={peer}"
+    flags += f" --listen-client-urls={client} --advertise-client-urls={client}"
+    return f"{flags} --listen-peer-urls={peer} --initial-advertise-peer-urls={peer}".split()
+
+
+def start_source(site: Site) -> list[str]:
+    """Start and fill etcd, and start node a. Return the command that imports one into the other."""
+    site.spawn(["etcd", *etcd_flags(SOURCE, "run/etcd"), "--bcrypt-cost=4"], "etcd")
+    wait_for("etcd", lambda: etcdctl(site, SOURCE, "put hot first", user=""))
+    enable_authentication(site, SOURCE)
+    change(site, SOURCE, [f"put app/{number % 3} {number}" for number in range(5)])
+    site.configure("a", f'initial_cluster = "a={address("a", 1)}"')
+    site.start("a")
+    source = f"--from-etcd http://{address(SOURCE, 3)} --etcd-user root:root"
+    return site.command(f"import {source} --exact")
+
+
+def end_with_later_source(site: Site) -> None:
+    """Save a later state of etcd, and record what importing it into a copy of a results in."""
+    change(site, SOURCE, ["put hot later", "del app/1", "put app/9 new", "snapshot save etcd.db"])
+    shutil.copytree(site.root / "a", site.root / "run/kept")
+    site.start("a")
+    site.run("import --exact --from-etcd-snapshot etcd.db")
+    record(site)
+    site.stop("a")
+    shutil.rmtree(site.root / "a")
+    (site.root / "run/kept").rename(site.root / "a")
+
+
+def importing(site: Site) -> None:
+    """Kill a node during an exact import. The last step is only in its journal."""
+    importer = site.spawn([*start_source(site), "--follow"], "client")
+    site.wait_until_written("a/state/*/data.mdb", "@etcd-auth-enabled")
+    flushing = site.hold("a", "state.before_commit")
+    change(site, SOURCE, ["put followed yes"])
+    wait_for("the change", lambda: site.run("get followed")["count"])
+    importer.kill()
+    site.stop("a")
+    flushing.unlink()
+    end_with_later_source(site)
+
+
+def imported(site: Site) -> None:
+    """Stop a node after an exact import, and save its snapshot."""
+    subprocess.run(start_source(site), cwd=site.root, check=True)
+    site.run("snapshot save saved.snap")
+    site.stop("a", kill=False)
+    end_with_later_source(site)
+
+
+def authenticated(site: Site) -> None:
+    """Stop `chainfire etcd` after `auth enable`, and save its snapshot with etcdctl."""
+    (site.root / "native.toml").write_text(f'listen_client = "{address("a")}"\n')
+    (site.root / "run/a").mkdir()
+    own = ["--cluster-key=keys/cluster-key.toml", "--chainfire-config=native.toml"]
+    site.nodes["a"] = site.spawn([str(site.binary), "etcd", *etcd_flags("a", "a"), *own], "a")
+    wait_for("the root user", lambda: site.attempt("whoami").returncode == 0)
+    write_history(site, 6)
+    enable_authentication(site, "a")
+    change(site, "a", ["snapshot save etcd.db"])
+    record(site)
+    site.stop("a", kill=False)
