@@ -41,7 +41,11 @@ pub async fn accepted(program: &Program, entries: Entries) -> Entries {
     let mut found = Entries::new();
     for entry in entries {
         let line = entry.strip_prefix("cli").expect("a command line");
-        let output = program.run(&format!("{line} --help")).await;
+        let output = match line.strip_prefix(" etcd -") {
+            // Its help does not say which flags take a value, and those would take `--help`.
+            Some(flag) => program.run(&format!("etcd --help -{flag}=true")).await,
+            None => program.run(&format!("{line} --help")).await,
+        };
         if output.status.success() || text(&output.stderr).contains("invalid value 'VALUE'") {
             found.insert(entry);
         }
@@ -116,6 +120,7 @@ async fn a_removed_command_flag_value_or_argument_is_detected() {
         "get --hex=VALUE",
         "get --limit",
         "bench gone",
+        "etcd --gone",
         "user add VALUE VALUE",
     ];
     let removed = removed.map(|line| format!("cli {line}")).into();

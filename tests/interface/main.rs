@@ -4,7 +4,7 @@
 //! examines the current binary, which may add entries but must not lose any. To record a release:
 //!
 //! ```text
-//! RELEASE_NAME=9167f3d RELEASE_BINARY=path/to/chainfire RELEASE_SOURCE=path/to/checkout \
+//! RELEASE_NAME=98a12fe RELEASE_BINARY=path/to/chainfire RELEASE_SOURCE=path/to/checkout \
 //!     cargo test --test interface -- --ignored record
 //! ```
 

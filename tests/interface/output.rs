@@ -16,6 +16,11 @@ const SINGLE_NODE: &str = "\
     txn
     del k --prev-kv
     put k 3
+    du
+    search k
+    rollback k --rev 2 --dry-run
+    rollback k --rev 2 --yes
+    import --from-etcd-snapshot etcd.snapshot --dry-run
     export
     export pairs.jsonl
     import pairs.jsonl
@@ -54,6 +59,9 @@ const SINGLE_NODE: &str = "\
     snapshot save backup
     snapshot status backup
     snapshot rehearse backup
+    snapshot convert backup converted --cluster-key a/cluster-key.toml
+    snapshot save for-etcd --format etcd --cluster-key a/cluster-key.toml
+    key recover-root --cluster-key a/cluster-key.toml --out recovered.toml
     snapshot restore backup --data-dir restored --new-cluster
     bench put --total 8 --clients 1
     bench watch --total 8 --clients 1 --key-space 1";
@@ -95,5 +103,7 @@ async fn run(program: &Program, script: &str) -> Entries {
         lease = printed["lease"].as_str().map_or(lease, str::to_owned);
         key = printed["access_key_id"].as_str().map_or(key, str::to_owned);
     }
+    // The fields of this object are named after access keys.
+    found.retain(|entry| !entry.contains(".omitted.access_keys."));
     found
 }
