@@ -124,13 +124,18 @@ pub(super) fn rebuild_log(
 }
 
 /// Refuses to continue with a log that lost entries which no other member has. Consensus must run,
-/// because the membership may be in the log only.
+/// because the membership may be in the log only. If it was lost too, `bootstraps_alone` decides.
 pub(super) async fn refuse_lost_entries(
     log: &LogStore,
     directory: &DataDir,
     members: &RaftMembers,
+    bootstraps_alone: bool,
 ) -> Result<(), StartError> {
-    if log.lost().is_some() && is_only_voter(&members.voters().await?, members.node().node_id) {
+    if log.lost().is_none() {
+        return Ok(());
+    }
+    let voters = members.voters().await?;
+    if is_only_voter(&voters, members.node().node_id) || (voters.is_empty() && bootstraps_alone) {
         let path = directory.path().display().to_string();
         return Err(StartError::LostEntries { path });
     }

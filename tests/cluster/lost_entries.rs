@@ -7,6 +7,7 @@ use std::path::Path;
 use crate::backup::{done, text};
 use crate::harness::{Cluster, Holds, Node, eventually, last_for};
 use crate::join::metric;
+use crate::lmdb::lose_newest_meta_page;
 
 /// Flips a bit of `value` in the journal of a stopped node. Whether it was there.
 fn flip_in_journal(data_dir: &Path, value: &str) -> bool {
@@ -168,6 +169,59 @@ async fn a_single_node_that_lost_an_acknowledged_write_refuses_to_start() {
     // It is so again, and not forgotten by having been told once.
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].wait_exit().code(), Some(1));
+}
+
+/// A new single node that was killed right after a put of `bytes` random bytes, which only its log has.
+async fn killed_after_its_first_put(bytes: usize) -> (Cluster, Vec<u8>) {
+    let mut cluster = Cluster::new(1);
+    let holds = Holds::new(cluster.directory());
+    holds.govern(&mut cluster.nodes[0]);
+    holds.hold("state.before_commit");
+    cluster.start_all();
+    let value: Vec<u8> = rand::random_iter().take(bytes).collect();
+    cluster.client().put("key", value.clone()).await.expect("acknowledged");
+    cluster.nodes[0].kill();
+    holds.release("state.before_commit");
+    (cluster, value)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_node_serves_its_first_put_without_the_newest_meta_page_of_its_log() {
+    let (mut cluster, value) = killed_after_its_first_put(100).await;
+    lose_newest_meta_page(&cluster.nodes[0].data_dir.join("log/data.mdb"));
+    cluster.nodes[0].restart();
+    assert_eq!(cluster.client().get("key").await.expect("read").expect("it is there").value, value);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_put_is_served_or_reported_without_the_newest_meta_page_of_the_log() {
+    let (mut cluster, value) = killed_after_its_first_put(600 << 10).await;
+    lose_newest_meta_page(&cluster.nodes[0].data_dir.join("log/data.mdb"));
+    cluster.nodes[0].start();
+    // A later commit, if the log made one, has put the value under both meta pages.
+    let is_reported = eventually("it opens its log", async || {
+        let is_reported = says_that_it_lost_entries(&cluster.nodes[0]);
+        (is_reported || cluster.status_of(0).await.is_some()).then_some(is_reported)
+    });
+    if is_reported.await {
+        assert_eq!(cluster.nodes[0].wait_exit().code(), Some(1));
+    } else {
+        let found = cluster.client().get("key").await.expect("read");
+        assert!(found.is_some_and(|found| found.value == value), "lost without a report");
+    }
+}
+
+/// The journal had the only record of the membership too.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_single_node_without_its_journal_refuses_to_start() {
+    for bytes in [0, 8 << 20] {
+        let (mut cluster, _) = killed_after_its_first_put(100).await;
+        let node = &mut cluster.nodes[0];
+        std::fs::write(node.data_dir.join("log/journal.0"), vec![0; bytes]).expect("writable");
+        node.start();
+        assert_eq!(node.wait_exit().code(), Some(1));
+        assert!(node.log().contains("lost acknowledged entries"), "{}", node.log());
+    }
 }
 
 /// The log's tables of a follower, zeroed: its vote and its state are what is left.

@@ -9,6 +9,8 @@
 mod harness;
 #[path = "../support/launch.rs"]
 mod launch;
+#[path = "../support/lmdb.rs"]
+mod lmdb;
 
 mod access;
 #[cfg(debug_assertions)]

@@ -163,10 +163,12 @@ async fn a_large_append_is_written_once_and_is_on_the_disk_when_it_is_acknowledg
     let (log, _watch) = open(directory.path(), options).unwrap();
     let journal = || fs::read(directory.path().join("log/journal.0")).unwrap();
     let written = [entry(1, 0, 100), entry(1, 1, 600 << 10), entry(1, 2, 400 << 10)];
-    for (entry, is_journaled) in written.iter().zip([true, false, true]) {
+    for (entry, blocks) in written.iter().zip([1, 1, 102]) {
         let before = journal();
         append(&log, vec![entry.clone()]).await.unwrap();
-        assert_eq!(journal() != before, is_journaled, "entry {}", entry.log_id.index);
+        let after = journal();
+        let changed = after.chunks(4096).zip(before.chunks(4096)).filter(|(new, old)| new != old);
+        assert_eq!(changed.count(), blocks, "entry {}", entry.log_id.index);
     }
 
     // The files of an open log are what a crash leaves.

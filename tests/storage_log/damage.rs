@@ -6,6 +6,7 @@ use std::time::Duration;
 use chainfire::storage::{LogOptions, StorageError};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
+use crate::lmdb::lose_newest_meta_page;
 use crate::support::{SMALL, append, entries, entry, indexes, log_id, open, read};
 
 fn database(directory: &Path) -> PathBuf {
@@ -113,21 +114,85 @@ async fn damage_that_a_read_found_is_named_at_the_next_start_before_anything_is_
     assert!(message.contains("log entry 31 in "), "{message}");
 }
 
+/// The tables are written only while somebody waits for it.
+const RARE_CHECKPOINTS: LogOptions = LogOptions {
+    checkpoint_bytes: usize::MAX,
+    checkpoint_when_idle_for: Duration::from_secs(3600),
+    ..SMALL
+};
+
 /// A directory as a crash leaves it: the journal holds three appends that the tables do not.
 async fn crashed() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
-    let slow = LogOptions {
-        checkpoint_bytes: usize::MAX,
-        checkpoint_when_idle_for: Duration::from_secs(3600),
-        ..SMALL
-    };
-    let (log, _watch) = open(directory.path(), slow).unwrap();
+    let (log, _watch) = open(directory.path(), RARE_CHECKPOINTS).unwrap();
     for batch in [0..5, 5..10, 10..15] {
         append(&log, entries(7, batch)).await.unwrap();
     }
     let crashed = tempfile::tempdir().unwrap();
     copy(directory.path(), crashed.path());
     crashed
+}
+
+/// Reopens a crash image of `directory` without its newest meta page. Returns the number of entries,
+/// and the last lost one if a loss is reported.
+async fn without_the_newest_meta_page(directory: &Path) -> (u64, Option<Option<u64>>) {
+    let crashed = tempfile::tempdir().unwrap();
+    copy(directory, crashed.path());
+    lose_newest_meta_page(&database(crashed.path()));
+    let (log, _watch) = open(crashed.path(), SMALL).unwrap();
+    let entries = read(&log, 0..999).await.unwrap().len() as u64;
+    (entries, log.lost().map(|lost| lost.last.map(|last| last.index)))
+}
+
+#[tokio::test]
+async fn journaled_writes_survive_the_loss_of_the_newest_meta_page_after_any_start_or_stop() {
+    let directory = tempfile::tempdir().unwrap();
+    for run in 0..2 {
+        let (mut log, _watch) = open(directory.path(), RARE_CHECKPOINTS).unwrap();
+        let first = run * 5;
+        assert_eq!(without_the_newest_meta_page(directory.path()).await, (first, None));
+        append(&log, entries(7, first..first + 9)).await.unwrap();
+        assert_eq!(without_the_newest_meta_page(directory.path()).await, (first + 9, None));
+        log.truncate_after(Some(log_id(7, first + 4))).await.unwrap();
+        assert_eq!(without_the_newest_meta_page(directory.path()).await, (first + 5, None));
+        drop(log);
+        assert_eq!(without_the_newest_meta_page(directory.path()).await, (first + 5, None));
+    }
+}
+
+/// Enough of them for the empty records to fill both segments and start over.
+#[tokio::test]
+async fn a_batch_that_skipped_the_journal_is_reported_when_the_tables_lose_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let options =
+        LogOptions { journal_segment_bytes: 4 * 4096, map_bytes: 2 << 20, ..RARE_CHECKPOINTS };
+    let (log, _watch) = open(directory.path(), options).unwrap();
+    for index in 0..8 {
+        append(&log, vec![entry(7, index, 20_000)]).await.unwrap();
+        assert_eq!(
+            without_the_newest_meta_page(directory.path()).await,
+            (index, Some(Some(index)))
+        );
+        let crashed = tempfile::tempdir().unwrap();
+        copy(directory.path(), crashed.path());
+        let (intact, _watch) = open(crashed.path(), options).unwrap();
+        assert_eq!((intact.stats().unwrap().last_index, intact.lost()), (Some(index), None));
+    }
+}
+
+#[tokio::test]
+async fn tables_that_are_older_than_the_last_run_are_reported() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(open(directory.path(), SMALL).unwrap());
+    let old = std::fs::read(database(directory.path())).unwrap();
+    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    append(&log, entries(7, 0..5)).await.unwrap();
+    drop(log);
+    std::fs::write(database(directory.path()), old).unwrap();
+    for run in ["first", "second"] {
+        let (log, _watch) = open(directory.path(), SMALL).unwrap();
+        assert!(log.lost().is_some(), "{run}");
+    }
 }
 
 fn copy(from: &Path, to: &Path) {

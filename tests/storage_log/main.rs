@@ -7,6 +7,8 @@ mod contract;
 #[cfg(debug_assertions)]
 mod crashes;
 mod damage;
+#[path = "../support/lmdb.rs"]
+mod lmdb;
 mod model;
 mod suite;
 mod support;

@@ -16,7 +16,7 @@ use crate::node::error::StartError;
 use crate::node::faults::FaultSources;
 use crate::node::observer::Observer;
 use crate::node::storage::OpenStorage;
-use crate::node::{counters, gauges, registry};
+use crate::node::{counters, founding, gauges, registry};
 use crate::rpc::peer::{Incarnations, Lane, PeerConnections, PeerDialer};
 use crate::rpc::transport;
 use crate::service::AuditLog;
@@ -84,8 +84,8 @@ impl Opened {
         self.refuse_copy(&connections).await?;
         self.claim_identity();
         let consensus = self.start_consensus(connections.clone()).await?;
-        let members = &consensus.members;
-        claims::refuse_lost_entries(&self.storage.log, &self.storage.directory, members).await?;
+        let (OpenStorage { log, directory, .. }, members) = (&self.storage, &consensus.members);
+        claims::refuse_lost_entries(log, directory, members, self.bootstraps_alone()).await?;
         let actors = self.start_actors(consensus.clone()).await?;
         let identity = self.identity();
         let Self { prepared, storage, audit, trust, failure, .. } = self;
@@ -104,6 +104,15 @@ impl Opened {
             raft_peers: consensus.peers,
             actors,
         })
+    }
+
+    /// Returns whether this node was the only initial member of its cluster.
+    fn bootstraps_alone(&self) -> bool {
+        let Prepared { config, initial_members, .. } = &self.prepared;
+        let (identity, listed) =
+            (self.storage.directory.identity(), config.initial_cluster.is_some());
+        initial_members.members().len() == 1
+            && founding::may_found(identity, initial_members, listed)
     }
 
     /// Returns the identity that this node presents to others.

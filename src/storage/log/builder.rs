@@ -65,6 +65,7 @@ impl LogBuilder {
     /// Makes the log durable and reads every entry back. Returns the last purged entry.
     pub(in crate::storage) fn finish(mut self) -> Result<Option<LogId>, StorageError> {
         self.commit()?;
+        self.tables.repeat_commit()?;
         verify_pages(self.tables.environment().path())?;
         let recovered = self.tables.recover()?;
         if let Some((mut next, last)) = recovered.entries {

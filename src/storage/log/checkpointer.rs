@@ -53,6 +53,8 @@ pub(super) struct Checkpointer {
     checkpoints: Receiver<Checkpoint>,
     /// Purged entries up to this index may still be on the disk.
     purge_target: Option<u64>,
+    /// The number of the last journal record that the tables hold.
+    journal_sequence: u64,
     /// Scratch for encoding.
     buffer: Vec<u8>,
 }
@@ -63,8 +65,9 @@ impl Checkpointer {
         hooks: Arc<dyn StorageHooks>,
         checkpoints: Receiver<Checkpoint>,
         purge_target: Option<u64>,
+        journal_sequence: u64,
     ) -> Self {
-        Self { core, hooks, checkpoints, purge_target, buffer: Vec::new() }
+        Self { core, hooks, checkpoints, purge_target, journal_sequence, buffer: Vec::new() }
     }
 
     /// Works until the writer thread is gone or a write fails.
@@ -103,8 +106,10 @@ impl Checkpointer {
     }
 
     fn commit(&mut self, checkpoint: Option<&Checkpoint>) -> Result<(), StorageError> {
-        let nothing_new =
-            checkpoint.is_none_or(|checkpoint| checkpoint.writes.is_empty() && !checkpoint.closes);
+        // An empty record counts too: its segment is about to be overwritten.
+        let nothing_new = checkpoint.is_none_or(|checkpoint| {
+            checkpoint.journal_sequence == self.journal_sequence && !checkpoint.closes
+        });
         if nothing_new && self.purge_target.is_none() {
             return Ok(());
         }
@@ -125,6 +130,7 @@ impl Checkpointer {
                     | Write::MadeGood => {}
                 }
             }
+            self.journal_sequence = checkpoint.journal_sequence;
             if let Some(journal) = &mut txn.record.journal {
                 journal.sequence = checkpoint.journal_sequence;
                 journal.position = checkpoint.journal_position;

@@ -70,6 +70,7 @@ pub(crate) fn rebuild(
     tables.replay(&[Write::Purge(log_id_to_openraft(&applied))], |record| {
         record.lost = Some(LostRecord { last: None });
     })?;
+    tables.repeat_commit()?;
     drop(tables);
     durable_file::remove(&directory.join(DAMAGED))?;
     durable_file::sync_directory(directory)

@@ -33,5 +33,5 @@ pub(crate) fn reset(
         vote.save(Vote { term: applied.term, node_id, committed: false })?;
         tables.replay(&[Write::Purge(log_id_to_openraft(&applied))], |_| {})?;
     }
-    Ok(())
+    tables.repeat_commit()
 }

@@ -67,8 +67,13 @@ impl RunningLog {
 
         // Without a queue: see the head of `checkpointer`.
         let (hand_over, checkpoints) = mpsc::sync_channel(0);
-        let checkpointer =
-            Checkpointer::new(core.clone(), hooks.clone(), checkpoints, purge_target);
+        let checkpointer = Checkpointer::new(
+            core.clone(),
+            hooks.clone(),
+            checkpoints,
+            purge_target,
+            journal.sequence(),
+        );
         let writer = Writer::new(core.clone(), hooks, journal, slots, hand_over);
         let threads = vec![
             fatal.run_thread(checkpointer::THREAD_NAME, move || checkpointer.run())?,
@@ -103,11 +108,15 @@ fn open_journal(
     options: &LogOptions,
 ) -> Result<Journal, StorageError> {
     let held = tables.journal()?;
-    let Replay { writes, sequence, loss, damaged } = match &held {
+    let was_open = held.is_some_and(|held| !held.closed);
+    let Replay { writes, sequence, mut loss, damaged } = match &held {
         Some(held) => journal::replay(directory, held)?,
         None => Replay::default(),
     };
-    if held.is_some_and(|held| !held.closed) {
+    if !was_open {
+        loss = journal::later_run(directory, held.as_ref())?;
+    }
+    if was_open || loss.is_some() {
         // Nothing of the segments is needed afterwards, so they may be made anew.
         tables.replay(&writes, |record| {
             if let Some(loss) = &loss {
@@ -120,7 +129,8 @@ fn open_journal(
     }
     let (segment_bytes, salt) =
         (journal::segment_bytes(options.journal_segment_bytes), entropy::draw());
-    let journal = Journal::create(directory, segment_bytes, salt, sequence, damaged)?;
+    let anew = damaged || loss.is_some();
+    let journal = Journal::create(directory, segment_bytes, salt, sequence, anew)?;
     tables.replay(&[], |record| {
         record.journal = (segment_bytes > 0).then(|| JournalRecord {
             salt,
@@ -130,6 +140,8 @@ fn open_journal(
             closed: false,
         });
     })?;
+    // Without the salt no record can be replayed.
+    tables.repeat_commit()?;
     Ok(journal)
 }
 

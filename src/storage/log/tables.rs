@@ -310,6 +310,12 @@ impl LogTables {
         self.commit(txn)
     }
 
+    /// Commits again without a change, so that the last commit survives the loss of either of
+    /// LMDB's two meta pages. For commits that the journal does not cover.
+    pub(super) fn repeat_commit(&self) -> Result<(), StorageError> {
+        self.commit(self.begin()?)
+    }
+
     /// Deletes entries up to `target`, from the first on and at most `count_max`. Returns whether
     /// any were there to delete.
     pub(super) fn delete_purged(

@@ -9,6 +9,10 @@
 //! the end. A large batch goes to the checkpointer at once, together with everything before it. A vote is
 //! written before the rest of its batch: it may be ahead of the log, never behind it.
 //!
+//! Every batch with log writes ends with a journal record, a large one too. LMDB falls back to the
+//! previous transaction without an error when its newest meta page is damaged; only the journal can
+//! show that this lost something.
+//!
 //! On failure, or after a panic, the batch and everything queued fail with the error, the node is
 //! told through its [`FatalSink`](crate::storage::FatalSink), and the thread ends.
 
@@ -31,8 +35,8 @@ use crate::storage::{StorageError, StorageHooks};
 /// The thread's name.
 pub(super) const THREAD_NAME: &str = "chainfire-log";
 
-/// A batch with more bytes of entries skips the journal: writing it twice takes longer than the second
-/// sync that the tables need (ADR 0034).
+/// The entries of a larger batch skip the journal: writing them twice takes longer than the syncs that
+/// the tables need (ADR 0034).
 const JOURNALED_BYTES_MAX: usize = 512 * 1_024;
 
 /// An idle checkpoint follows the last one by at least this many times `checkpoint_when_idle_for`. It
@@ -173,18 +177,30 @@ impl Writer {
         if record.is_empty() {
             self.buffer = record.into_buffer();
         } else if written.bytes <= JOURNALED_BYTES_MAX && self.journal.takes(&record) {
-            if !self.journal.has_room(&record) {
-                self.hand_over(None)?;
-                self.journal.switch();
-            }
-            self.buffer = self.journal.write(record)?;
+            self.write_record(record)?;
         } else {
-            self.buffer = record.into_buffer();
+            // The batch uses up a record number. Tables that lose it lack the record before this
+            // empty one, which recovery reports like any other gap.
+            self.journal.skip_record();
             self.write_through(batch)?;
+            let empty = Record::begin(record.into_buffer(), last);
+            if self.journal.takes(&empty) {
+                self.write_record(empty)?;
+            }
             written.checkpointed = true;
         }
         crash_point("log.after_commit");
         Ok(written)
+    }
+
+    /// Writes a record that fits a segment, to the other segment if this one is full.
+    fn write_record(&mut self, record: Record) -> Result<(), StorageError> {
+        if !self.journal.has_room(&record) {
+            self.hand_over(None)?;
+            self.journal.switch();
+        }
+        self.buffer = self.journal.write(record)?;
+        Ok(())
     }
 
     /// Puts the batch, and all that is before it, into the tables.

@@ -21,6 +21,8 @@
 //! - A segment is overwritten only when the tables durably hold everything in it. The tables record
 //!   (`JournalRecord`) which journal record they have taken in last and where the next one goes;
 //!   after an orderly end, that there is no next one.
+//! - A batch that goes directly to the tables uses up a record number, and an empty record follows
+//!   it. So tables that fall back to an earlier transaction always leave a gap in the numbers.
 //! - Every open draws a new salt, which each block carries and no client can know. So neither a
 //!   record of an earlier run nor a value that imitates one is taken for a record.
 //!
@@ -46,9 +48,9 @@ use self::block::BLOCK_BYTES;
 pub(super) use self::position::JournalPosition;
 use self::position::{FIRST_BLOCK, SEGMENTS, segment_path};
 pub(super) use self::record::Record;
-pub(super) use self::recovery::{Loss, Replay, replay};
+pub(super) use self::recovery::{Loss, Replay, later_run, replay};
 use self::segment::{AlignedBuffer, Segment};
-use crate::storage::StorageError;
+use crate::storage::{StorageError, durable_file};
 
 /// The segments of one log, open for writing.
 #[derive(Debug)]
@@ -76,10 +78,11 @@ impl Journal {
         anew: bool,
     ) -> Result<Self, StorageError> {
         let mut segments = Vec::new();
-        if segment_bytes > 0 {
-            for number in 0..SEGMENTS {
-                let path = segment_path(directory, number);
-                segments.push(Segment::open(path, number, segment_bytes, salt, anew)?);
+        for number in 0..SEGMENTS {
+            let path = segment_path(directory, number);
+            match segment_bytes {
+                0 => durable_file::remove(&path)?,
+                _ => segments.push(Segment::open(path, number, segment_bytes, salt, anew)?),
             }
         }
         Ok(Self {
@@ -110,6 +113,11 @@ impl Journal {
     /// Whether the record fits what is left of the segment being written.
     pub(super) fn has_room(&self, record: &Record) -> bool {
         self.position.block as usize + record.blocks() <= self.blocks
+    }
+
+    /// Uses up the next record number, for writes that go directly to the tables.
+    pub(super) fn skip_record(&mut self) {
+        self.sequence += 1;
     }
 
     /// Goes on in the other segment. The tables hold all that is in it.

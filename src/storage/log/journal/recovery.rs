@@ -13,8 +13,8 @@
 //! A record with an old block among its blocks was never completely on the disk. Everything before
 //! the damage is kept; the rest is given up, and reported as a [`Loss`].
 
-use std::fs;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use super::block::{self, BLOCK_BYTES, Block, Header};
@@ -67,15 +67,42 @@ pub(in crate::storage::log) fn replay(
     let mut segments = Vec::new();
     for number in 0..SEGMENTS {
         let path = segment_path(directory, number);
-        let bytes = match fs::read(&path) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            Err(source) => return Err(StorageError::io("read", &path, source)),
-        };
+        let bytes = read_start(&path, held.segment_bytes)?;
         segments.push((path, bytes));
     }
     read(&segments, held)
         .map_err(|error| StorageError::envelope("the log's journal", directory, &error))
+}
+
+/// Detects records of a run that the tables do not know, when they say that there is nothing to
+/// replay. Such tables are older than the journal: a damaged pointer leads to an old page, or the
+/// file is an old copy.
+pub(in crate::storage::log) fn later_run(
+    directory: &Path,
+    held: Option<&JournalRecord>,
+) -> Result<Option<Loss>, StorageError> {
+    // The first record of every run follows the header of segment 0.
+    let bytes = read_start(&segment_path(directory, 0), 2 * BLOCK_BYTES as u64)?;
+    let mut blocks = bytes.chunks(BLOCK_BYTES).map(block::read);
+    let (Some(header), Some(Block::Whole(first, _))) = (blocks.next(), blocks.next()) else {
+        return Ok(None);
+    };
+    let (salt, sequence) = (held.map(|held| held.salt), held.map_or(0, |held| held.sequence));
+    let is_later =
+        is_header(header, 0, first.salt) && Some(first.salt) != salt && first.number > sequence;
+    let reason = "the log's database is older than its journal".to_owned();
+    Ok(is_later.then_some(Loss { record: sequence + 1, last: None, reason }))
+}
+
+/// The first `bytes_max` bytes of a segment; a missing one is empty.
+fn read_start(path: &Path, bytes_max: u64) -> Result<Vec<u8>, StorageError> {
+    let mut bytes = Vec::new();
+    match File::open(path).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes)) {
+        Err(source) if source.kind() != io::ErrorKind::NotFound => {
+            Err(StorageError::io("read", path, source))
+        }
+        _ => Ok(bytes),
+    }
 }
 
 /// [`replay`] of these segments' bytes.
