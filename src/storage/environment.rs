@@ -32,6 +32,7 @@ use std::sync::{Arc, OnceLock};
 
 use heed::{CompactionOption, EnvFlags, EnvOpenOptions, RoTxn, RwTxn, WithoutTls};
 
+use super::damage_report::DamageReport;
 use super::error::is_disk_full;
 use super::layout::VALUE_BYTES_MAX;
 use super::names::DATABASE;
@@ -96,6 +97,7 @@ pub(crate) struct Environment {
     durability: Durability,
     /// The length of the file, the hole at its end included.
     length: Arc<AtomicU64>,
+    damage: DamageReport,
 }
 
 impl Environment {
@@ -130,8 +132,8 @@ impl Environment {
         let page_bytes = PageFile::open(&directory.join(DATABASE))?;
         let page_bytes = page_bytes.map_or(0, |file| file.page_bytes() as u64);
         let (path, length) = (directory.to_owned(), Arc::default());
-        let durability = options.durability;
-        let environment = Self { env, path, map_bytes, page_bytes, durability, length };
+        let (durability, damage) = (options.durability, DamageReport::default());
+        let environment = Self { env, path, map_bytes, page_bytes, durability, length, damage };
         environment.keep_a_hole();
         Ok(environment)
     }
@@ -238,19 +240,28 @@ impl Environment {
         cursor: &mut PageCursor,
         bytes_max: usize,
     ) -> Result<Option<usize>, StorageError> {
+        self.read_pages(|file| file.check_part(cursor, bytes_max))
+    }
+
+    /// Has `read` read the pages of the last commit from the file. Others may write meanwhile.
+    pub(crate) fn read_pages<T>(
+        &self,
+        read: impl FnOnce(&PageFile) -> Result<T, PageError>,
+    ) -> Result<T, StorageError> {
         let path = self.path.join(DATABASE);
-        let failed = |error: PageError| error.of(&path);
+        let failed = |error: PageError| self.damage.report(error.of(&path));
         // Nobody commits between the begin of the transaction and the look at its meta page.
         let no_commit = self.write()?;
         let txn = self.read()?;
-        let file = PageFile::open(&path)?.ok_or_else(|| failed(PageError::Meta { page: 0 }))?;
+        let file = PageFile::open(&path).map_err(|error| self.damage.report(error))?;
+        let file = file.ok_or_else(|| failed(PageError::Meta { page: 0 }))?;
         drop(no_commit);
         let (found, expected) = (file.transaction(), txn.id() as u64);
         if found != expected {
             return Err(failed(PageError::Transaction { found, expected }));
         }
         // While the transaction is open, LMDB writes to no page that it can reach.
-        file.check_part(cursor, bytes_max).map_err(failed)
+        read(&file).map_err(failed)
     }
 
     /// Bytes that the file system holds for the database file, with what is reserved for it.
@@ -302,7 +313,12 @@ impl Environment {
 
     /// This environment's error; `action` as in [`StorageError::Database`].
     pub(crate) fn error(&self, action: &'static str, source: heed::Error) -> StorageError {
-        StorageError::database(action, &self.path, self.map_bytes, source)
+        self.damage.report(StorageError::database(action, &self.path, self.map_bytes, source))
+    }
+
+    /// Where damage in this environment is reported.
+    pub(crate) fn damage(&self) -> &DamageReport {
+        &self.damage
     }
 }
 

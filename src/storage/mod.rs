@@ -34,6 +34,7 @@
 
 pub mod budget;
 pub mod contents;
+pub(crate) mod damage_report;
 pub mod detached;
 pub mod directory;
 pub(crate) mod durable_file;

@@ -118,7 +118,8 @@ async fn save_copy(
     let directory = DataDir::open_existing(copy)?;
     let (fatal, _failure) = FatalSink::channel();
     let log = LogStore::open(&directory, log, fatal.clone(), Arc::new(NoHooks))?;
-    let state = StateStore::open(&directory, state, fatal, Arc::new(NoHooks))?;
+    let purged = log.purged().map(|purged| purged.index);
+    let state = StateStore::open_with_log(&directory, state, fatal, Arc::new(NoHooks), purged)?;
     let saved = save_stores(copy, path, &log, &state).await;
     // The stores end their threads, and close their files, before the copy is removed.
     state.shutdown();

@@ -236,9 +236,10 @@ async fn make_leader(cluster: &Cluster, place: usize) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_page_damaged_under_a_running_node_gives_no_wrong_value_and_heals() {
-    const VALUE: &str = "a value that is looked for in the file of the state";
+const VALUE: &str = "a value that is looked for in the file of the state";
+
+/// Returns a cluster and its follower, in whose state file [`VALUE`] was damaged while it runs.
+async fn damaged_while_running() -> (Cluster, usize) {
     let mut cluster = Cluster::start(3);
     let client = cluster.client();
     client.put("looked-for", VALUE).await.expect("written");
@@ -260,6 +261,46 @@ async fn a_page_damaged_under_a_running_node_gives_no_wrong_value_and_heals() {
     for offset in offsets {
         file.write_all_at(b"A", offset as u64).expect("writable");
     }
+    (cluster, place)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_that_a_defragmentation_finds_is_repaired() {
+    let (cluster, place) = damaged_while_running().await;
+    cluster.client_of(place).cluster().defragment().await.expect_err("the state is damaged");
+    has_healed(&cluster, place).await;
+    assert_eq!(contents_of(&cluster, place).await, contents_of(&cluster, (place + 1) % 3).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_state_that_is_older_than_the_start_of_the_log_is_repaired() {
+    let mut cluster = Cluster::new(3);
+    cluster.nodes[2].set_config(
+        "[raft]\nlog_bytes_max = 1048576\nlog_kept_entries = 0\nsnapshot_every_entries = 10\n",
+    );
+    cluster.start_all();
+    assert!(cluster.nodes[2].terminate().success());
+    let path = state_file(&cluster.nodes[2].data_dir);
+    let old = fs::read(&path).expect("the state is there");
+    cluster.nodes[2].restart();
+    let purged = "chainfire_raft_purged_log_index";
+    let before = cluster.status_of(2).await.expect("it answers").applied_index;
+    eventually("the log is purged", async || {
+        cluster.client().put("key", vec![7; 100_000]).await.expect("written");
+        (crate::join::metric(&cluster.nodes[2], purged) > before as f64).then_some(())
+    })
+    .await;
+    assert!(cluster.nodes[2].terminate().success());
+    fs::write(state_file(&cluster.nodes[2].data_dir), old).expect("writable");
+    cluster.nodes[2].restart();
+    assert!(cluster.nodes[2].log().contains("which the log has purged"));
+    cluster.wait_converged().await;
+    assert_eq!(contents_of(&cluster, 2).await, contents_of(&cluster, 0).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_damaged_under_a_running_node_gives_no_wrong_value_and_heals() {
+    let (mut cluster, place) = damaged_while_running().await;
     let client = cluster.client_of(place);
     eventually("the value is read through the node", async || {
         match client.get("looked-for").await {

@@ -11,8 +11,12 @@ use chainfire::machine::StateView;
 use chainfire::storage::{FatalSink, StateOptions, StateStore, StorageError, StorageHooks};
 use tempfile::TempDir;
 
+use crate::lmdb::lose_newest_meta_page;
 use crate::shared_support::requests::put;
-use crate::support::{build_snapshot, data_dir, execute, hasty, open, unhurried, until, value};
+use crate::support::{
+    build_snapshot, data_dir, execute, hasty, install_snapshot, open, receive, unhurried, until,
+    value,
+};
 
 /// A value that is found in a file.
 const MARK: &str = "a value that stands in no other record";
@@ -117,6 +121,59 @@ async fn a_snapshot_passes_on_no_damage() {
     let meta = view.current(b"marked").unwrap().expect("its record is right");
     view.value(meta.mod_revision).expect_err("its value is not");
     assert_eq!(told.damage.load(Ordering::SeqCst), 2, "every read tells");
+}
+
+#[tokio::test]
+async fn a_defragmentation_reports_damaged_records_and_pages() {
+    for is_in_a_record in [true, false] {
+        let path = TempDir::new().unwrap();
+        let (store, told) = open_telling(path.path(), unhurried());
+        fill(&store).await;
+        let data = data(path.path());
+        if is_in_a_record {
+            damage(&data, MARK.as_bytes());
+        } else {
+            let (contents, file) =
+                (fs::read(&data).unwrap(), fs::File::options().write(true).open(&data).unwrap());
+            for pointer in branch_pointers(&contents) {
+                file.write_all_at(&[contents[pointer] ^ 1], pointer as u64).unwrap();
+            }
+        }
+        let error = store.defragment().await.unwrap_err().to_string();
+        assert_eq!(*told.named.lock().unwrap(), error);
+        assert!(
+            error.contains("state/1/data.mdb is corrupt") && !error.contains("aside"),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_new_epoch_survives_the_loss_of_its_newest_meta_page() {
+    let source_path = TempDir::new().unwrap();
+    let (source, _watch) = open(source_path.path(), unhurried()).unwrap();
+    fill(&source).await;
+    let snapshot = build_snapshot(&source).await.unwrap();
+    for case in ["installed", "installed with a backfill", "defragmented"] {
+        let path = TempDir::new().unwrap();
+        let mut options = unhurried();
+        if case == "installed with a backfill" {
+            options.install_history_bytes = 0;
+        }
+        let (store, _watch) = open(path.path(), options.clone()).unwrap();
+        if case == "defragmented" {
+            fill(&store).await;
+            store.defragment().await.unwrap();
+        } else {
+            install_snapshot(&store, receive(path.path(), snapshot.path())).await.unwrap();
+        }
+        let applied = store.applied().borrow().log_id;
+        drop(store);
+        lose_newest_meta_page(&path.path().join("state/2/data.mdb"));
+        let (store, _watch) = open(path.path(), options).unwrap();
+        assert_eq!(store.applied().borrow().log_id, applied, "{case}");
+        assert_eq!(value(&store.view().unwrap(), "marked").unwrap(), MARK, "{case}");
+    }
 }
 
 #[tokio::test]

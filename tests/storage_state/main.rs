@@ -23,6 +23,8 @@ mod generator;
 mod hashes;
 mod histories;
 mod leases;
+#[path = "../support/lmdb.rs"]
+mod lmdb;
 mod released_log;
 #[path = "../support/mod.rs"]
 mod shared_support;

@@ -18,8 +18,8 @@ use crate::types::Distrust;
 use crate::types::command::CommandDecodeError;
 
 /// The advice for a data directory that cannot be used. It may hold the only copy of the data.
-const REPLACE: &str = "keep this directory; if a healthy majority of the members has the data, \
-    move it aside and rejoin with --join, otherwise restore a backup into a new directory";
+const REPLACE: &str = "keep this directory, which may hold the only copy; unless the node repairs \
+    itself from its peers, join a healthy cluster (--join) or restore a backup with a new directory";
 
 /// A failure of the storage.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +62,7 @@ pub enum StorageError {
     },
     /// Something is where a new data directory was to be made.
     #[error(
-        "directory {} is not empty (it has {found}); choose another, or move it aside if an interrupted restore left it",
+        "directory {} is not empty (it has {found}); choose a new or empty directory",
         path.display()
     )]
     NotEmpty {

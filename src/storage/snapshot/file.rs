@@ -8,8 +8,8 @@ use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use super::arriving::Arrived;
 use super::chunk::{Chunk, Record};
@@ -20,6 +20,7 @@ use super::reader::SnapshotReader;
 use super::stored::StoredChunk;
 use crate::consensus::{TypeConfig, log_id_to_openraft};
 use crate::storage::StorageError;
+use crate::storage::damage_report::DamageReport;
 use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
 use crate::types::ClusterId;
@@ -43,6 +44,8 @@ struct OpenFile {
     head_bytes: u64,
     digest: [u8; DIGEST_BYTES],
     given_up: AtomicBool,
+    /// Set when the file is a part of the state.
+    damage: OnceLock<DamageReport>,
 }
 
 /// The bytes of a file.
@@ -123,7 +126,10 @@ impl SnapshotFile {
         digest: [u8; DIGEST_BYTES],
     ) -> Self {
         let (path, given_up) = (path.to_owned(), AtomicBool::new(false));
-        Self { open: Arc::new(OpenFile { path, source, header, head_bytes, digest, given_up }) }
+        let damage = OnceLock::new();
+        Self {
+            open: Arc::new(OpenFile { path, source, header, head_bytes, digest, given_up, damage }),
+        }
     }
 
     /// Opens a file and reads all of it. Blocks for as long as that takes.
@@ -263,7 +269,16 @@ impl SnapshotFile {
 
     /// An error of this file.
     pub(crate) fn error(&self, source: SnapshotError) -> StorageError {
-        StorageError::Snapshot { path: self.open.path.clone(), source }
+        let error = StorageError::Snapshot { path: self.open.path.clone(), source };
+        match self.open.damage.get() {
+            Some(damage) => damage.report(error),
+            None => error,
+        }
+    }
+
+    /// Makes damage in this file count as damage in the state, whoever finds it.
+    pub(crate) fn report_damage_to(&self, damage: &DamageReport) {
+        self.open.damage.get_or_init(|| damage.clone());
     }
 
     /// Has the file removed when the last handle is gone.

@@ -62,6 +62,18 @@ impl StateStore {
         fatal: FatalSink,
         hooks: Arc<dyn StorageHooks>,
     ) -> Result<Self, StorageError> {
+        Self::open_with_log(directory, options, fatal, hooks, None)
+    }
+
+    /// Opens the state beside a log whose last purged entry has the index `purged`. A state that
+    /// lacks that entry has lost a commit, and is refused as damaged.
+    pub(crate) fn open_with_log(
+        directory: &DataDir,
+        options: StateOptions,
+        fatal: FatalSink,
+        hooks: Arc<dyn StorageHooks>,
+        purged: Option<u64>,
+    ) -> Result<Self, StorageError> {
         let epoch = EpochDirectory::open(&directory.state_path())?;
         if directory.is_suspect() && epoch.is_named() {
             tracing::warn!("the last run crashed; verifying the state");
@@ -76,6 +88,13 @@ impl StateStore {
         }
         tables.damage().tell(Arc::clone(&hooks));
         let Loaded { head, sessions, flush } = load(tables, epoch)?;
+        // Before snapshots that are ahead of the state are deleted: they may be the only copy.
+        let next = head.position.applied.map_or(0, |applied| applied.index + 1);
+        if let Some(purged) = purged.filter(|purged| *purged >= next) {
+            let reason = format!("it lacks entries {next} to {purged}, which the log has purged");
+            let path = flush.epoch.path();
+            return Err(StorageError::Corrupt { what: "the database", path, reason });
+        }
         let snapshots = SnapshotStore::open(
             directory.snapshots_path(),
             directory.identity().cluster_id,
@@ -323,12 +342,7 @@ impl StateStore {
         }
         self.flush().await?;
         let core = self.core.clone();
-        let exported = blocking(move || export(&core)).await;
-        // The tables report their own damage, but not that of the file with the rest of the history.
-        if let Err(error @ StorageError::Snapshot { .. }) = &exported {
-            self.note_damage(error);
-        }
-        exported
+        blocking(move || export(&core)).await
     }
 
     /// Follows the snapshot file that is being written.

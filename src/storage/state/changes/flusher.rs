@@ -154,6 +154,7 @@ fn backfill(core: &StateCore) -> Result<(), StorageError> {
     flushing.backfill = left;
     flushing.diverted_bytes = 0;
     let Some(left) = left else {
+        TableWriter::repeat_commit(&tables)?;
         tables.set_backfill(None);
         flushing.epoch.remove_backfill();
         drop(flushing);

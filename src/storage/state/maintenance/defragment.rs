@@ -4,14 +4,15 @@
 //! epoch of its own, while everybody reads and writes:
 //!
 //! ```text
-//! copy the tables ──> verify the copy ──> write what was flushed meanwhile ──> CURRENT names the copy
+//! verify ──> copy ──> verify the copy ──> write what was flushed meanwhile ──> CURRENT names the copy
 //! ```
 //!
 //! The changes that are flushed while the copy is made are kept in memory, for the copy lacks them. Flushes
 //! wait only for the last of them to be written to it.
 //!
 //! Failure: until `CURRENT` names the copy nothing has changed, and the copy is removed. A crash at any
-//! moment leaves the old epoch or the new one, whole.
+//! moment leaves the old epoch or the new one, whole. Damage in the original is reported as by any reader,
+//! and the node repairs itself.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ use crate::storage::environment::{Durability, disk_room};
 use crate::storage::layout::meta::CompactionProgress;
 use crate::storage::state::records::epoch::EpochDirectory;
 use crate::storage::state::records::tables::Tables;
-use crate::storage::state::records::verify::verify;
+use crate::storage::state::records::verify::{verify, verify_pages};
 use crate::storage::state::records::write::TableWriter;
 use crate::storage::state::shared::space::{has_room_for, measure};
 use crate::storage::state::shared::state_core::{FlushState, StateCore};
@@ -67,6 +68,10 @@ pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentErr
     // Nobody queues for it: each who waits would hold a thread, and copy everything once more.
     let _building = core.try_building().ok_or(DefragmentError::Busy)?;
     let epoch = EpochDirectory::beyond(&core.directory.state_path())?;
+    // LMDB's copy trusts every page, and a damaged copy would not show which of the two is at fault.
+    let current = Arc::clone(&core.head().tables);
+    current.environment().read_pages(verify_pages)?;
+    drop(current);
     let (old, old_epoch) = begin(core)?;
     let before_bytes = old.environment().file_bytes()?;
     let switched = build(core, &old, &epoch).and_then(|mut copy| {
@@ -117,7 +122,6 @@ fn build(core: &StateCore, old: &Tables, epoch: &EpochDirectory) -> Result<Copy,
     verify(&epoch.path())?;
     let tables = Tables::open(&epoch.path(), core.options.map_bytes, Durability::EveryCommit)?;
     let tables = Arc::new(tables);
-    tables.damage().tell(Arc::clone(&core.hooks));
     let compaction = tables.meta(tables.read()?.txn())?.compaction;
     Ok(Copy { tables, compaction })
 }
@@ -142,6 +146,9 @@ impl Copy {
             // A snapshot was installed meanwhile.
             return Err(DefragmentError::Busy);
         }
+        // The other meta page of a fresh copy describes an empty database.
+        TableWriter::repeat_commit(&self.tables)?;
+        self.tables.damage().tell(Arc::clone(&core.hooks));
         crash_point("defragment.before_switch");
         // After a failure nobody knows which of them is current.
         epoch.make_current().map_err(|error| core.fail(error))?;

@@ -78,20 +78,17 @@ enum Pass {
 
 fn pass(core: &StateCore) -> Result<Pass, StorageError> {
     // LMDB believes its pages: they are checked before it walks them for the records.
-    let pages = in_slices(core, |tables, cursor| {
-        let checked = tables.environment().check_pages(cursor, SLICE_BYTES);
-        checked.map_err(|error| tables.damage().report(error))
-    })?;
+    let pages =
+        in_slices(core, |tables, cursor| tables.environment().check_pages(cursor, SLICE_BYTES))?;
     if pages == Pass::Stopped || in_slices(core, records)? == Pass::Stopped {
         return Ok(Pass::Stopped);
     }
     let reader = core.head().tables.read()?;
     reader.tables().check_counts(reader.txn())?;
     let backfill = reader.backfill().map(|backfill| backfill.file().clone());
-    let damage = reader.tables().damage().clone();
     drop(reader);
     if let Some(file) = backfill
-        && !read_through(core, &file).map_err(|error| damage.report(error))?
+        && !read_through(core, &file)?
     {
         return Ok(Pass::Stopped);
     }

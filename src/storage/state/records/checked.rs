@@ -24,7 +24,6 @@ use std::ops::Bound;
 use heed::types::Bytes as Raw;
 use heed::{CommitOrAbort, Database, PutFlags, RoRange, RoTxn, RwTxn};
 
-use super::damage_report::DamageReport;
 use crate::failpoint::{Fault, planted};
 use crate::storage::StorageError;
 use crate::storage::environment::Environment;
@@ -44,7 +43,6 @@ pub(crate) struct CheckedTable {
     environment: Environment,
     /// Where a linked table's end is found.
     meta: Database<'static, Raw, Raw>,
-    damage: DamageReport,
 }
 
 /// Opens every table of `environment`, in the order of [`Place::ALL`], creating what is not there.
@@ -61,12 +59,11 @@ pub(crate) fn open_all(
         });
     let created = created.map_err(|source| environment.error("create tables in", source))?;
     let databases = created.commit().expect("the closure above never aborts");
-    let (meta, damage) = (databases[Table::Meta as usize], DamageReport::default());
+    let meta = databases[Table::Meta as usize];
     let mut places = Place::ALL.into_iter();
     Ok(databases.map(|database| {
         let place = places.next().expect("there are as many as databases");
-        let (environment, damage) = (environment.clone(), damage.clone());
-        CheckedTable { database, place, environment, meta, damage }
+        CheckedTable { database, place, environment: environment.clone(), meta }
     }))
 }
 
@@ -232,17 +229,12 @@ impl CheckedTable {
     fn damaged(&self, place: Place, error: impl std::fmt::Display) -> StorageError {
         let path = self.environment.path().to_owned();
         let (what, reason) = (place.name(), error.to_string());
-        self.damage.report(StorageError::Corrupt { what, path, reason })
+        self.environment.damage().report(StorageError::Corrupt { what, path, reason })
     }
 
     #[cold]
     fn failed(&self, action: &'static str, source: heed::Error) -> StorageError {
-        self.damage.report(self.environment.error(action, source))
-    }
-
-    /// Where damage is told.
-    pub(crate) fn damage(&self) -> &DamageReport {
-        &self.damage
+        self.environment.error(action, source)
     }
 }
 

@@ -3,7 +3,6 @@
 pub(crate) mod backfill;
 pub(crate) mod chain;
 pub(crate) mod checked;
-pub(crate) mod damage_report;
 pub(crate) mod deleted_spans;
 pub(crate) mod epoch;
 pub(crate) mod put;

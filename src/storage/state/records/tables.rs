@@ -10,9 +10,9 @@ use parking_lot::RwLock;
 use super::backfill::Backfill;
 use super::chain::{Step, step};
 use super::checked::{self, CheckedTable};
-use super::damage_report::DamageReport;
 use super::deleted_spans::DeletedSpans;
 use crate::storage::StorageError;
+use crate::storage::damage_report::DamageReport;
 use crate::storage::environment::{Durability, Environment, EnvironmentOptions};
 use crate::storage::layout::history::{HistoryRecord, decode_history_record};
 use crate::storage::layout::keys::{KeyRecord, decode_key_record};
@@ -91,7 +91,7 @@ impl Tables {
 
     /// Where damage in them is told.
     pub(crate) fn damage(&self) -> &DamageReport {
-        self.recent().damage()
+        self.environment.damage()
     }
 
     /// How many records LMDB says each of them has.
@@ -138,6 +138,9 @@ impl Tables {
 
     /// Says where history is that is not in the tables; none once all of it is committed to them.
     pub(crate) fn set_backfill(&self, backfill: Option<Arc<Backfill>>) {
+        if let Some(backfill) = &backfill {
+            backfill.file().report_damage_to(self.damage());
+        }
         *self.backfill.write() = backfill;
     }
 
@@ -321,7 +324,7 @@ impl TableReader {
             bytes = tables.recent().get(&self.txn, &key)?;
             if bytes.is_none() {
                 let found = backfill.find(revision, |bytes| tables.decode_history(bytes).map(read));
-                return found.map_err(|error| tables.damage().report(error))?.transpose();
+                return found?.transpose();
             }
         }
         bytes.map(|bytes| tables.decode_history(bytes).map(read)).transpose()

@@ -75,6 +75,12 @@ impl<'a> TableWriter<'a> {
         self.tables.commit(self.txn)
     }
 
+    /// Commits again without a change, so that the last commit survives the loss of either of
+    /// LMDB's two meta pages. For commits that cannot be repeated from the log.
+    pub(crate) fn repeat_commit(tables: &'a Arc<Tables>) -> Result<(), StorageError> {
+        Self::begin(tables)?.commit()
+    }
+
     /// Writes how many records there are, and what comes last.
     fn describe_tables(&mut self) -> Result<(), StorageError> {
         let (keys, meta) = (self.tables.table(Table::Keys), self.tables.table(Table::Meta));

@@ -163,6 +163,7 @@ fn build(
         return Err(file.contradiction("its position in the log"));
     }
     let backfill = leave_in_file(epoch, &tables, file, left, meta)?;
+    TableWriter::repeat_commit(&tables)?;
     tables.environment().sync()?;
     // Closed, to be opened again with every commit synced.
     drop(tables);

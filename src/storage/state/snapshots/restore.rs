@@ -90,6 +90,7 @@ fn fill_epoch(
     }
     writer.write_meta(&meta)?;
     writer.commit()?;
+    TableWriter::repeat_commit(&tables)?;
     tables.environment().sync()?;
     Ok(meta.applied)
 }
