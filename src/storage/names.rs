@@ -25,6 +25,8 @@ pub(crate) const PEERS: &str = "PEERS";
 pub(crate) const FAULT: &str = "FAULT";
 /// Holds disk space back for when the disk is full.
 pub(crate) const RESERVE: &str = "RESERVE";
+/// etcd's name for its data. A regular file here, so that etcd refuses the directory.
+pub(crate) const ETCD_MEMBER: &str = "member";
 /// The audit log.
 pub(crate) const AUDIT: &str = "audit.log";
 /// The audit log before the current one.

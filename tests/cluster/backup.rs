@@ -89,6 +89,7 @@ async fn a_backup_saved_under_load_becomes_a_new_cluster_whose_revision_is_moved
             &pairs.join(","),
         ]);
         assert!(!made.contains(&old_cluster), "it has an identity of its own: {made}");
+        assert!(node.data_dir.join("member").is_file(), "etcd refuses the directory");
     }
     // With another list it is another cluster's directory. It needs no list, and accepts its own.
     let node = &mut restored.nodes[0];

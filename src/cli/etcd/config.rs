@@ -13,7 +13,7 @@ use crate::cli::shell::quoted;
 use crate::config::{
     DEFAULT_NAME, ETCD_PORT, EtcdMode, InitialCluster, NodeConfig, OptionalListener, TlsSection,
 };
-use crate::storage::directory::is_made;
+use crate::storage::directory::{holds_data, is_made};
 use crate::types::limits::{REQUEST_BYTES_CEILING, TXN_OPERATIONS_CEILING};
 
 /// etcd's port for peers.
@@ -257,7 +257,8 @@ fn cluster_key(
 
 fn refuse_etcd_data(config: &NodeConfig, is_alone: bool) -> Result<(), FlagError> {
     let member = config.data_dir.join("member");
-    if !member.join("snap").exists() && !member.join("wal").exists() {
+    let has_etcds = member.join("snap").exists() || member.join("wal").exists();
+    if !has_etcds || holds_data(&config.data_dir) {
         return Ok(());
     }
     let directory = config.data_dir.components().as_path().display().to_string();

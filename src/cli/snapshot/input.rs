@@ -14,6 +14,7 @@ use crate::cli::seekable::open_seekable;
 use crate::cli::shell::quoted;
 use crate::cli::terminal::Terminal;
 use crate::storage::contents::access_tables;
+use crate::storage::directory::holds_data;
 use crate::storage::{SnapshotError, SnapshotFile, StorageError};
 
 /// `--cluster-key`, for commands that read a snapshot.
@@ -43,6 +44,13 @@ pub(super) fn open(
         StorageError::Snapshot { path: path.to_owned(), source }
     };
     let mut file = open_seekable(path, scratch).map_err(failed)?;
+    if holds_data(path) {
+        let path = quoted(&path.display().to_string());
+        return Err(CommandError::Snapshot(format!(
+            "{path} is a data directory; stop its node and run: chainfire snapshot save FILE \
+             --from-data-dir {path}"
+        )));
+    }
     if path.join("member/snap/db").exists() {
         return Err(of_etcd(path, "is a data directory of etcd"));
     }

@@ -8,13 +8,14 @@ use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
+use super::etcd_guard;
 use super::format::is_made;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::storage::names::{
-    ADMIN, ADMIN_BEFORE, AUDIT, AUDIT_BEFORE, CLAIM, DISTRUSTED, FAULT, FORMAT, IDENTITY, INCOMING,
-    JOINING, LOCK, LOG, PEERS, REFUSED, REFUSED_BEFORE, RESERVE, RESTORED, SNAPSHOTS, STATE,
-    STOPPED,
+    ADMIN, ADMIN_BEFORE, AUDIT, AUDIT_BEFORE, CLAIM, DISTRUSTED, ETCD_MEMBER, FAULT, FORMAT,
+    IDENTITY, INCOMING, JOINING, LOCK, LOG, PEERS, REFUSED, REFUSED_BEFORE, RESERVE, RESTORED,
+    SNAPSHOTS, STATE, STOPPED,
 };
 use crate::storage::{StorageError, durable_file};
 
@@ -95,6 +96,12 @@ pub(super) fn check_subdirectories(path: &Path) -> Result<(), StorageError> {
     }
 }
 
+/// Returns whether `path` is a data directory, even one that has lost its `FORMAT`.
+pub fn holds_data(path: &Path) -> bool {
+    let is_used = |name| fs::read_dir(path.join(name)).is_ok_and(|mut it| it.next().is_some());
+    is_made(path) || path.join(IDENTITY).exists() && (is_used(LOG) || is_used(STATE))
+}
+
 /// Refuses a directory in which a node must not make anything.
 ///
 /// # Errors
@@ -103,13 +110,17 @@ pub fn check_ours(path: &Path) -> Result<(), StorageError> {
     if is_made(path) {
         return Ok(());
     }
+    if holds_data(path) {
+        return Err(StorageError::Missing { path: path.join(FORMAT) });
+    }
     let failed = |source| StorageError::io("list data directory", path, source);
     for entry in fs::read_dir(path).map_err(failed)? {
         let name = entry.map_err(failed)?.file_name();
         let name = name.to_string_lossy();
         let whole = name.strip_suffix(durable_file::UNFINISHED_SUFFIX).unwrap_or(&name);
         let is_part_of_key = whole != name && KEYS.iter().any(|key| whole.starts_with(key));
-        if is_part_of_key || BEFORE_FORMAT.contains(&whole) {
+        let is_guard = name == ETCD_MEMBER && etcd_guard::exists(path);
+        if is_part_of_key || is_guard || BEFORE_FORMAT.contains(&whole) {
             continue;
         }
         if !SUBDIRECTORIES.contains(&whole) {
@@ -147,12 +158,23 @@ pub(in crate::storage) fn remove_contents(path: &Path) -> Result<(), StorageErro
             durable_file::remove(&path)?;
         }
     }
+    etcd_guard::remove(path)?;
     durable_file::sync_directory(path)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn etcds_data_is_never_removed_with_ours() {
+        let directory = tempfile::tempdir().unwrap();
+        let wal = directory.path().join("member/wal");
+        fs::create_dir_all(&wal).unwrap();
+        assert!(matches!(check_ours(directory.path()), Err(StorageError::ForeignDirectory { .. })));
+        remove_contents(directory.path()).unwrap();
+        assert!(wal.is_dir());
+    }
 
     #[test]
     fn nobody_else_can_look_into_a_directory_that_is_made() {

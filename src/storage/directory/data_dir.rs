@@ -16,7 +16,7 @@ use std::sync::Arc;
 use super::claim::{self, StartedClaim};
 use super::fault_mark::FaultMark;
 use super::identity::Identity;
-use super::{contents, format};
+use super::{contents, etcd_guard, format};
 use crate::storage::StorageError;
 use crate::storage::names::{AUDIT, FORMAT, IDENTITY, INCOMING, LOCK, LOG, SNAPSHOTS, STATE};
 use crate::types::Claim;
@@ -68,6 +68,7 @@ impl DataDir {
             contents::create_subdirectories(&path)?;
             finish(&path, &new())?;
         }
+        etcd_guard::place(&path);
         Ok((Self::open_locked(path, lock)?, fresh))
     }
 
@@ -86,6 +87,7 @@ impl DataDir {
         contents::create_directories(path)?;
         contents::check_empty(path)?;
         let _lock = lock(path)?;
+        etcd_guard::place(path);
         let filled = contents::create_subdirectories(path).and_then(|()| fill(path));
         filled.and_then(|filled| finish(path, &identity).map(|()| filled)).inspect_err(|_| {
             // The first error is the one to report. What cannot be removed is no data directory.
@@ -303,6 +305,7 @@ mod tests {
 
         let (_parent, path) = created();
         fs::write(path.join("log").join("data.mdb"), "x").unwrap();
+        fs::write(path.join(AUDIT), "x").unwrap();
         fs::remove_file(path.join(FORMAT)).unwrap();
         assert!(refusal(&path).contains("FORMAT is missing"), "{}", refusal(&path));
     }

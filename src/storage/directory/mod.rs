@@ -9,10 +9,12 @@
 //! | `JOINING` | that the node is not a member yet | `joining` |
 //! | `RESTORED` | the initial cluster that it was restored with | `restored` |
 //! | `FAULT` | a byte for each death by a fault signal | `fault_mark` |
+//! | `member` | to etcd, that it cannot use the directory | `etcd_guard` |
 
 pub mod claim;
 mod contents;
 pub mod data_dir;
+mod etcd_guard;
 pub(super) mod fault_mark;
 pub(super) mod format;
 pub mod identity;
@@ -21,7 +23,7 @@ pub mod restored;
 
 pub use claim::StartedClaim;
 pub(super) use contents::remove_contents;
-pub use contents::{check_ours, create_directories};
+pub use contents::{check_ours, create_directories, holds_data};
 pub use data_dir::DataDir;
 pub use format::is_made;
 pub use identity::Identity;
