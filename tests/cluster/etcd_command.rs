@@ -93,6 +93,7 @@ async fn a_member_is_added_and_joins_an_existing_cluster_by_its_peer_url() {
     let joiner =
         second.start(directory.path(), &format!("{flags} --cluster-key a.etcd/cluster-key.toml"));
     joiner.wait_ready();
+    assert!(directory.path().join("b.etcd/member").is_file());
     let joined = Etcd::anonymous(second.clients[0]).await;
     let votes = async || {
         let request = MemberListRequest::default();
@@ -108,12 +109,47 @@ async fn a_member_is_added_and_joins_an_existing_cluster_by_its_peer_url() {
 }
 
 #[test]
-fn a_directory_with_etcds_data_is_left_as_it_is() {
-    let directory = tempfile::tempdir().expect("a directory");
+fn a_directory_with_etcds_data_is_left_as_it_is_and_the_advice_stays_inside_it() {
+    let (directory, member) = (tempfile::tempdir().expect("a directory"), Member::new("a"));
     let data = directory.path().join("a.etcd");
     fs::create_dir_all(data.join("member/snap")).expect("made");
-    assert_eq!(Member::new("a").start(directory.path(), "").wait_exit().code(), Some(2));
-    let log = fs::read_to_string(directory.path().join("a.log")).expect("a log");
-    assert!(log.contains(" import --exact --from-etcd-snapshot a.etcd`"), "{log}");
+    let refusal = || {
+        assert_eq!(member.start(directory.path(), "").wait_exit().code(), Some(2));
+        let log = fs::read_to_string(directory.path().join("a.log")).expect("a log");
+        log.lines().last().expect("a reason").to_owned()
+    };
+    let line = refusal();
+    assert!(line.contains(" import --exact --from-etcd-snapshot a.etcd`"), "{line}");
+    assert!(line.contains("--data-dir a.etcd/chainfire,"), "{line}");
     assert_eq!(fs::read_dir(&data).expect("listed").count(), 1);
+
+    member.start(directory.path(), "--data-dir a.etcd/chainfire").wait_ready();
+    let line = refusal();
+    assert!(line.ends_with("--data-dir a.etcd/chainfire") && !line.contains("import"), "{line}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_keeps_etcd_out_and_a_directory_that_etcd_was_started_on_still_serves() {
+    let (directory, member) = (tempfile::tempdir().expect("a directory"), Member::new("a"));
+    let guard = directory.path().join("a.etcd/member");
+    let process = member.start(directory.path(), "");
+    process.wait_ready();
+    put(&Etcd::anonymous(member.clients[0]).await, "k", 1).await.expect("put");
+    drop(process);
+    // What etcd makes of a directory of an earlier release.
+    fs::remove_file(&guard).expect("a regular file");
+    fs::create_dir_all(guard.join("wal")).expect("made");
+
+    let mut process = member.start(directory.path(), "");
+    process.wait_ready();
+    process.wait_logged("etcd was started on this data directory");
+    let request = RangeRequest { key: "k".into(), ..RangeRequest::default() };
+    let etcd = Etcd::anonymous(member.clients[0]).await;
+    let read: RangeResponse = etcd.call("/etcdserverpb.KV/Range", request).await.expect("read");
+    assert_eq!(read.count, 1);
+    drop(process);
+
+    fs::rename(&guard, guard.with_extension("etcd")).expect("etcd's directory is untouched");
+    member.start(directory.path(), "").wait_ready();
+    assert!(guard.is_file());
 }

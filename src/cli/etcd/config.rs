@@ -18,6 +18,8 @@ use crate::types::limits::{REQUEST_BYTES_CEILING, TXN_OPERATIONS_CEILING};
 
 /// etcd's port for peers.
 const PEER_PORT: u16 = 2380;
+/// The data directory that is advised inside etcd's. Nothing else is known to be on the volume.
+const INSIDE_ETCDS: &str = "chainfire";
 
 /// How to run the node.
 #[derive(Debug)]
@@ -262,8 +264,13 @@ fn refuse_etcd_data(config: &NodeConfig, is_alone: bool) -> Result<(), FlagError
         return Ok(());
     }
     let directory = config.data_dir.components().as_path().display().to_string();
+    let ours = config.data_dir.components().as_path().join(INSIDE_ETCDS);
+    let inside = quoted(&ours.display().to_string());
+    if holds_data(&ours) {
+        return Err(FlagError::EtcdDataAndOurs { directory, inside });
+    }
     let credentials = if is_alone {
-        format!("{directory}-chainfire/root-credentials.toml")
+        ours.join("root-credentials.toml").display().to_string()
     } else {
         "root-credentials.toml".to_owned()
     };
@@ -277,7 +284,7 @@ fn refuse_etcd_data(config: &NodeConfig, is_alone: bool) -> Result<(), FlagError
     words.extend(["import", "--exact", "--from-etcd-snapshot", &directory].map(str::to_owned));
     let words: Vec<_> = words.iter().map(|word| quoted(word)).collect();
     let command = format!("chainfire {}", words.join(" "));
-    Err(FlagError::EtcdData { directory, command })
+    Err(FlagError::EtcdData { directory, inside, command })
 }
 
 /// Returns the files of one side's TLS, which an https URL in `flag` needs.

@@ -39,10 +39,15 @@ enum FlagError {
     Refused { flag: String, instead: &'static str },
     #[error(
         "{directory} holds etcd's data, which was left untouched. Stop etcd's clients, because \
-         they would find an empty store. Start this node with --data-dir {directory}-chainfire, then \
-         import the data, once for the cluster, with `{command}`"
+         they would find an empty store. Start this node with --data-dir {inside}, which is on the \
+         same volume, then import the data, once for the cluster, with `{command}`"
     )]
-    EtcdData { directory: String, command: String },
+    EtcdData { directory: String, inside: String, command: String },
+    #[error(
+        "{directory} holds etcd's data, and {inside} holds Chainfire's. Start this node with \
+         --data-dir {inside}"
+    )]
+    EtcdDataAndOurs { directory: String, inside: String },
     #[error(
         "a cluster needs its cluster key: run 'chainfire keygen --out DIR' once, or take \
          cluster-key.toml from the first member's data directory. Copy it to every member as {0}, or \
