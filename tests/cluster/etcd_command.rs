@@ -6,6 +6,9 @@ use std::path::Path;
 use std::process::Command;
 
 use chainfire::etcd::wire::etcdserverpb::*;
+use chainfire::etcd::wire::v3electionpb::{
+    CampaignRequest, CampaignResponse, LeaderKey, ProclaimRequest, ProclaimResponse,
+};
 use tonic::Code;
 
 use crate::etcd_limits::put;
@@ -152,4 +155,39 @@ async fn a_file_keeps_etcd_out_and_a_directory_that_etcd_was_started_on_still_se
     fs::rename(&guard, guard.with_extension("etcd")).expect("etcd's directory is untouched");
     member.start(directory.path(), "").wait_ready();
     assert!(guard.is_file());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn candidates_without_a_lease_get_one_each_and_only_one_leads() {
+    let (directory, member) = (tempfile::tempdir().expect("a directory"), Member::new("a"));
+    let process = member.start(directory.path(), "");
+    process.wait_ready();
+    let etcd = Etcd::anonymous(member.clients[0]).await;
+    let campaign = async || {
+        let request = CampaignRequest { name: "e".into(), ..CampaignRequest::default() };
+        let won = etcd.call::<_, CampaignResponse>("/v3electionpb.Election/Campaign", request);
+        won.await.expect("elected").leader.expect("a leader")
+    };
+    let queue = async || {
+        let request =
+            RangeRequest { key: "e/".into(), range_end: "e0".into(), ..RangeRequest::default() };
+        etcd.call::<_, RangeResponse>("/etcdserverpb.KV/Range", request).await.expect("read").kvs
+    };
+    let first = campaign().await;
+    assert!(first.lease != 0 && first.key == format!("e/{:x}", first.lease), "{first:?}");
+    let mut second = std::pin::pin!(campaign());
+    tokio::select! {
+        second = &mut second => panic!("two lead: {second:?}"),
+        () = eventually("it waits", async || (queue().await.len() == 2).then_some(())) => {}
+    }
+
+    let leader = Some(LeaderKey { lease: 0, ..first.clone() });
+    let proclaim = ProclaimRequest { leader, value: "v".into() };
+    let path = "/v3electionpb.Election/Proclaim";
+    etcd.call::<_, ProclaimResponse>(path, proclaim).await.expect("it leads");
+    let lease = queue().await.iter().find(|pair| pair.key == first.key).expect("there").lease;
+    let revoke = LeaseRevokeRequest { id: lease };
+    let path = "/etcdserverpb.Lease/LeaseRevoke";
+    etcd.call::<_, LeaseRevokeResponse>(path, revoke).await.expect("the key still has a lease");
+    assert_ne!(second.await.key, first.key);
 }

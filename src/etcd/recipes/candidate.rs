@@ -7,20 +7,24 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use tonic::Code;
 
+use crate::entropy;
 use crate::etcd::Api;
 use crate::etcd::context::Context;
 use crate::etcd::failure::Failure;
 use crate::service::EndsOn;
 use crate::types::{
-    Compare, CompareOperator, CompareTarget, CreateWatch, DeleteRangeRequest, KeyRange, KeyValue,
-    Operation, OperationResponse, PutRequest, RangeRequest, RangeResponse, Sort, SortOrder,
-    SortTarget, TxnOperation, TxnOperationResponse, TxnRequest, WatchUpdate,
+    Compare, CompareOperator, CompareTarget, CreateWatch, DeleteRangeRequest, GrantLeaseRequest,
+    KeyRange, KeyValue, Operation, OperationResponse, PutRequest, RangeRequest, RangeResponse,
+    Sort, SortOrder, SortTarget, TxnOperation, TxnOperationResponse, TxnRequest, WatchUpdate,
+    drawn_lease_id,
 };
 
 /// How long one question to the watcher may take. Then it is asked again.
 const ASK: Duration = Duration::from_secs(30);
 /// Bytes of events that are of interest: only that there are any.
 const EVENTS_BYTES: usize = 4 * 1_024;
+/// The TTL of the lease that is granted for a client that brings none. The node does not renew it.
+const LEASE_SECONDS: i64 = 60;
 
 /// A key of one who wants to own something. Dropping it before it owns it removes the key.
 pub(super) struct Candidate {
@@ -29,6 +33,7 @@ pub(super) struct Candidate {
     context: Context,
     name: Bytes,
     pub(super) key: Bytes,
+    pub(super) lease: i64,
     /// The revision at which the key was created: its place in the queue.
     pub(super) revision: u64,
     /// The store's revision when it was entered.
@@ -36,7 +41,7 @@ pub(super) struct Candidate {
     /// What the key had as its value before, when it was there already.
     pub(super) value_before: Option<Bytes>,
     /// Whether the client knows the lease, and so can find its place again.
-    pub(super) can_resume: bool,
+    can_resume: bool,
     keeps_key: bool,
 }
 
@@ -69,6 +74,8 @@ impl Candidate {
         lease: i64,
         value: Bytes,
     ) -> Result<Self, Failure> {
+        let can_resume = lease != 0;
+        let lease = lease_or_new(&api, &context, lease).await?;
         let suffix = format!("/{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs());
         let key = Bytes::from([&name[..], suffix.as_bytes()].concat());
         let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
@@ -91,9 +98,10 @@ impl Candidate {
             context,
             name,
             key,
+            lease,
             revision: known.as_ref().map_or(entered.revision, |pair| pair.create_revision),
             entered_at: entered.revision,
-            can_resume: true,
+            can_resume,
             keeps_key: known.is_some(),
             value_before: known.map(|pair| pair.value),
         })
@@ -187,6 +195,20 @@ impl Drop for Candidate {
                 tracing::debug!(%error, "a waiting key stays until its lease ends");
             }
         });
+    }
+}
+
+/// Returns `lease`, or grants one if it is 0. Candidates without a lease would share a key, and it
+/// would never expire.
+pub(super) async fn lease_or_new(api: &Api, context: &Context, lease: i64) -> Result<i64, Failure> {
+    if lease != 0 {
+        return Ok(lease);
+    }
+    let id = drawn_lease_id(entropy::draw());
+    let request = GrantLeaseRequest { id, ttl_seconds: LEASE_SECONDS };
+    match api.write(context, Operation::GrantLease(request)).await? {
+        OperationResponse::GrantLease(granted) => Ok(granted.id),
+        _ => Err(Failure::OUTCOME_UNKNOWN),
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Code;
 
-use super::candidate::{Candidate, as_recipe, candidates, created_at, remove};
+use super::candidate::{Candidate, as_recipe, candidates, created_at, lease_or_new, remove};
 use crate::etcd::Api;
 use crate::etcd::api::to_i64;
 use crate::etcd::context::Context;
@@ -45,8 +45,8 @@ pub(in crate::etcd) async fn campaign(
     let CampaignRequest { name, lease, value } = request;
     let entered = Candidate::enter(api, context, name.clone(), lease, value.clone()).await;
     let mut candidate = entered.map_err(as_recipe)?;
-    let leader =
-        LeaderKey { name, key: candidate.key.clone(), rev: to_i64(candidate.revision), lease };
+    let (key, rev) = (candidate.key.clone(), to_i64(candidate.revision));
+    let leader = LeaderKey { name, key, rev, lease: candidate.lease };
     if candidate.value_before.as_ref().is_some_and(|before| *before != value) {
         proclaim_as(api, context, &leader, value).await?;
     }
@@ -73,7 +73,8 @@ async fn proclaim_as(
 ) -> Result<u64, Failure> {
     let LeaderKey { key, rev, lease, .. } = leader;
     let range = KeyRange::single(key.clone());
-    let put = PutRequest { key: key.clone(), value, lease: *lease, ..PutRequest::default() };
+    let lease = lease_or_new(api, context, *lease).await?;
+    let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
     let request = TxnRequest {
         compares: vec![created_at(range, to_u64(*rev))],
         success: vec![TxnOperation::Put(put)],

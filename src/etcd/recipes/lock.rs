@@ -5,17 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::candidate::{Candidate, as_recipe};
-use crate::entropy;
 use crate::etcd::Api;
 use crate::etcd::context::Context;
 use crate::etcd::failure::Failure;
 use crate::etcd::wire::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
-use crate::types::{
-    DeleteRangeRequest, GrantLeaseRequest, KeyRange, Operation, OperationResponse, drawn_lease_id,
-};
-
-/// How long a lock is held whose client brings no lease, in seconds. Nobody renews it.
-const LEASE_SECONDS: i64 = 60;
+use crate::types::{DeleteRangeRequest, KeyRange, Operation, OperationResponse};
 
 /// Waits until the lock is free and takes it.
 pub(in crate::etcd) async fn lock(
@@ -24,11 +18,8 @@ pub(in crate::etcd) async fn lock(
     request: LockRequest,
 ) -> Result<LockResponse, Failure> {
     let LockRequest { name, lease } = request;
-    let has_lease = lease != 0;
-    let lease = if has_lease { lease } else { api.grant(context, LEASE_SECONDS).await? };
     let entered = Candidate::enter(api, context, name, lease, Bytes::new()).await;
     let mut candidate = entered.map_err(as_recipe)?;
-    candidate.can_resume = has_lease;
     let revision = candidate.wait().await?;
     Ok(LockResponse { header: api.header(revision), key: candidate.key.clone() })
 }
@@ -46,15 +37,5 @@ pub(in crate::etcd) async fn unlock(
             Ok(UnlockResponse { header: api.header(deleted.revision) })
         }
         _ => Err(Failure::OUTCOME_UNKNOWN),
-    }
-}
-
-impl Api {
-    async fn grant(&self, context: &Context, ttl_seconds: i64) -> Result<i64, Failure> {
-        let request = GrantLeaseRequest { id: drawn_lease_id(entropy::draw()), ttl_seconds };
-        match self.write(context, Operation::GrantLease(request)).await? {
-            OperationResponse::GrantLease(granted) => Ok(granted.id),
-            _ => Err(Failure::OUTCOME_UNKNOWN),
-        }
     }
 }
