@@ -392,3 +392,24 @@ async fn a_backup_that_was_built_upon_an_earlier_one_passes_its_rehearsal() {
         assert!(done(&["snapshot", "rehearse", text(&file)]).contains("restored    yes"));
     }
 }
+
+#[tokio::test]
+async fn a_rehearsal_chooses_by_the_date_in_the_name_and_prints_it() {
+    let cluster = Cluster::of_one();
+    let (saved, directory) = (cluster.directory().join("saved"), cluster.directory().join("all"));
+    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&saved)]);
+    let good = fs::read(&saved).expect("saved");
+    fs::create_dir(&directory).expect("made");
+    let write = |name, bytes| fs::write(directory.join(name), bytes).expect("written");
+    let (newest, postdated) = ("a-1-20200102T000000Z.snap", "a-1-29990101T000000Z.snap");
+    write(newest, &good[..good.len() / 2]);
+    for name in ["b-20200101T000000Z.snap", "manual.snap", postdated] {
+        write(name, &good);
+    }
+    let rehearse = ["snapshot", "rehearse", text(&directory)];
+    assert!(refused(&rehearse).contains(newest));
+    write(newest, &good);
+    assert!(done(&rehearse).lines().next().is_some_and(|line| line.ends_with(newest)));
+    write(postdated, &good[..good.len() / 2]);
+    assert!(refused(&rehearse).contains(postdated));
+}

@@ -3,13 +3,14 @@
 use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use super::file::tell;
 use super::input::{self, KeyArgument};
+use crate::auth::AmzDate;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::terminal::Terminal;
+use crate::clock::wall;
 use crate::node::{new_member_from, save_from_data_dir};
 use crate::storage::SnapshotFile;
 use crate::storage::migrate::converted_digest;
@@ -26,9 +27,36 @@ pub(super) async fn run(
     key: &KeyArgument,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let path = if path.is_dir() { newest(path)? } else { path.to_owned() };
+    let mut path = path.to_owned();
+    if path.is_dir() {
+        let Newest { file, postdated } = newest(&path)?;
+        if let Some(postdated) = postdated {
+            let name = postdated.display();
+            terminal
+                .warn(&format!("{name} is dated in the future and may be newer; testing it too"));
+            rehearse(&postdated, key, terminal).await?;
+        }
+        path = file;
+        if !global.json() {
+            terminal.line(format!("file        {}", path.display()))?;
+            terminal.flush()?;
+        }
+    }
+    let file = rehearse(&path, key, terminal).await?;
+    tell(global, &file, &path, terminal)?;
+    if !global.json() {
+        terminal.line("restored    yes, with the same contents")?;
+    }
+    Ok(terminal.flush()?)
+}
+
+async fn rehearse(
+    path: &Path,
+    key: &KeyArgument,
+    terminal: &Terminal,
+) -> Result<SnapshotFile, CommandError> {
     let beside = path.parent().filter(|parent| parent.is_dir()).unwrap_or(Path::new("."));
-    let file = input::open(&path, key.load()?.as_ref(), beside, terminal)?;
+    let file = input::open(path, key.load()?.as_ref(), beside, terminal)?;
     let directory = path.with_extension(NAME);
     let failed = |source| CommandError::File { path: directory.clone(), source };
     if directory.exists() {
@@ -40,14 +68,11 @@ pub(super) async fn run(
     let restored = restore(&file, &directory).await;
     fs::remove_dir_all(&directory).map_err(failed)?;
     if restored? != converted_digest(&file)? {
-        let reason = "the restored data differs from the snapshot; take another backup";
-        return Err(CommandError::Snapshot(reason.to_owned()));
+        let path = path.display();
+        let reason = format!("the restored data differs from {path}; take another backup");
+        return Err(CommandError::Snapshot(reason));
     }
-    tell(global, &file, &path, terminal)?;
-    if !global.json() {
-        terminal.line("restored    yes, with the same contents")?;
-    }
-    Ok(terminal.flush()?)
+    Ok(file)
 }
 
 /// Makes a node's directory of a snapshot, and returns the digest of what that directory contains.
@@ -58,22 +83,42 @@ async fn restore(file: &SnapshotFile, directory: &Path) -> Result<[u8; 32], Comm
     Ok(saved.file.digest())
 }
 
-fn newest(directory: &Path) -> Result<PathBuf, CommandError> {
+/// The files of a directory that may be its newest backup.
+struct Newest {
+    file: PathBuf,
+    /// The last of those that are dated in the future, whose age is unknown.
+    postdated: Option<PathBuf>,
+}
+
+/// Chooses by the date in the name, because a copy changes the modification time. That time decides
+/// only if no name has a date.
+fn newest(directory: &Path) -> Result<Newest, CommandError> {
     let failed = |source| CommandError::File { path: directory.to_owned(), source };
-    let mut found: Option<(SystemTime, PathBuf)> = None;
+    let now = Some(AmzDate::from_unix(wall()));
+    let (mut past, mut future) = (None, None);
     for entry in fs::read_dir(directory).map_err(failed)? {
         let entry = entry.map_err(failed)?;
-        let written = entry.metadata().and_then(|data| data.modified()).map_err(failed)?;
-        let is_snapshot =
-            entry.path().extension().is_some_and(|found| EXTENSIONS.iter().any(|it| found == *it));
-        if is_snapshot && found.as_ref().is_none_or(|(newest, _)| written > *newest) {
-            found = Some((written, entry.path()));
+        let path = entry.path();
+        if path.is_dir() || !path.extension().is_some_and(|it| EXTENSIONS.iter().any(|e| it == *e))
+        {
+            continue;
         }
+        let date = date_in_name(&path);
+        let modified = entry.metadata().and_then(|data| data.modified()).ok();
+        let latest = if date > now { &mut future } else { &mut past };
+        *latest = latest.take().max(Some((date, modified, path)));
     }
-    found.map(|(_, path)| path).ok_or_else(|| {
-        CommandError::Snapshot(format!(
+    match [past, future].map(|latest| latest.map(|(.., path)| path)) {
+        [Some(file), postdated] => Ok(Newest { file, postdated }),
+        [None, Some(file)] => Ok(Newest { file, postdated: None }),
+        [None, None] => Err(CommandError::Snapshot(format!(
             "no file in {} ends with .snap, .sealed or .db",
             directory.display()
-        ))
-    })
+        ))),
+    }
+}
+
+/// Returns the date of a scheduled backup, `NODE-DATE.snap`.
+fn date_in_name(path: &Path) -> Option<AmzDate> {
+    AmzDate::parse(path.file_stem()?.to_str()?.rsplit('-').next()?.as_bytes())
 }
