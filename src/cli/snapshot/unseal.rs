@@ -24,7 +24,7 @@ pub(super) fn run(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let key = ClusterKey::load(cluster_key)?;
-    let partial = output.collected(".unsealed");
+    let partial = output.collected(".unsealed.part");
     // What an earlier try left is of no use.
     let _ = fs::remove_file(&partial);
     let file = unseal(&key, sealed, &partial).inspect_err(|_| {
