@@ -125,6 +125,9 @@ pub(super) enum CommandError {
     /// The user answered a question with no.
     #[error("cancelled; nothing was changed")]
     Declined,
+    /// A check before the first write failed.
+    #[error("{0}")]
+    Refused(String),
     /// A rollback would overwrite a write that came after its start.
     #[error("{0} was changed by another client; run the command again to review the rest")]
     Changed(String),

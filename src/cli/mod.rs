@@ -33,6 +33,7 @@ mod fields;
 pub mod fuzzing;
 mod get;
 mod global;
+mod grants;
 mod help;
 mod http_place;
 mod json;

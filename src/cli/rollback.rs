@@ -2,6 +2,8 @@
 //!
 //! The range is read twice, page by page: at the earlier revision and at the one current when the
 //! command starts. Each write is conditional on the key being unchanged since the latter.
+//! The first pass lists the changes and checks their size and permissions, so that a key which the
+//! cluster would refuse stops the command before it writes.
 
 use std::cmp::Ordering;
 use std::ffi::OsString;
@@ -14,11 +16,13 @@ use serde::Serialize;
 use super::bytes::from_argument;
 use super::failure::CommandError;
 use super::global::Global;
+use super::grants;
 use super::terminal::{Progress, Terminal, confirm};
+use crate::access::{self, Grants};
 use crate::client::{Client, Condition, Error, Pages, Step, Txn};
 use crate::json::Base64;
-use crate::types::limits::TXN_OPERATIONS_MAX;
-use crate::types::{KeyRange, KeyValue};
+use crate::types::limits::{REQUEST_BYTES_MAX, TXN_OPERATIONS_MAX};
+use crate::types::{KeyRange, KeyValue, Operation, PutRequest};
 
 /// The most bytes of keys and values in one transaction, unless it has a single key.
 const BATCH_BYTES_MAX: usize = 512 * 1_024;
@@ -43,6 +47,9 @@ pub(super) struct RollbackArguments {
     /// Only list the changes
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
+    /// Skip keys that are too large or that this user may not write, instead of changing nothing
+    #[arg(long)]
+    partial: bool,
 }
 
 impl RollbackArguments {
@@ -68,6 +75,16 @@ enum Action {
     Delete,
     /// The lease that it had has ended. Without the lease it would never expire.
     Skip,
+    /// Its earlier value does not fit in a request. etcd's API can be configured for larger ones.
+    TooLarge,
+    /// The user may not write it.
+    Denied,
+}
+
+impl Action {
+    fn writes(self) -> bool {
+        matches!(self, Self::Create | Self::Update | Self::Delete)
+    }
 }
 
 struct Change {
@@ -76,6 +93,37 @@ struct Change {
     pair: KeyValue,
     /// The key's current mod revision; 0 if it does not exist.
     current: u64,
+}
+
+impl Change {
+    /// Returns what it adds to a request. The key is also in the condition.
+    fn bytes(&self) -> usize {
+        let value = if self.action == Action::Delete { 0 } else { self.pair.value.len() };
+        2 * self.pair.key.len() + value
+    }
+
+    /// Marks a change that the cluster would refuse.
+    fn checked(mut self, grants: Option<&Grants>) -> Self {
+        let put =
+            Operation::Put(PutRequest { key: self.pair.key.clone(), ..PutRequest::default() });
+        if !self.action.writes() {
+            return self;
+        }
+        if grants.is_some_and(|grants| grants.check(access::Action::Operation(&put)).is_err()) {
+            self.action = Action::Denied;
+        } else if self.bytes() > REQUEST_BYTES_MAX {
+            self.action = Action::TooLarge;
+        }
+        self
+    }
+}
+
+/// What the first pass found.
+#[derive(Default)]
+struct Listed {
+    writes: u64,
+    /// How many keys the cluster would refuse, and the first.
+    refused: Option<(u64, Bytes)>,
 }
 
 #[derive(Serialize)]
@@ -109,6 +157,7 @@ impl Pairs {
 /// The changes that lead from one revision back to an earlier one.
 struct Changes<'a> {
     client: &'a Client,
+    grants: Option<&'a Grants>,
     earlier: Pairs,
     current: Pairs,
     /// The lease last asked about, and whether it exists.
@@ -116,10 +165,16 @@ struct Changes<'a> {
 }
 
 impl<'a> Changes<'a> {
-    fn new(client: &'a Client, range: &KeyRange, earlier: u64, current: u64) -> Self {
+    fn new(
+        client: &'a Client,
+        grants: Option<&'a Grants>,
+        range: &KeyRange,
+        earlier: u64,
+        current: u64,
+    ) -> Self {
         let (earlier, current) =
             (Pairs::at(client, range, earlier), Pairs::at(client, range, current));
-        Self { client, earlier, current, lease: (0, true) }
+        Self { client, grants, earlier, current, lease: (0, true) }
     }
 
     async fn next(&mut self) -> Result<Option<Change>, Error> {
@@ -142,7 +197,7 @@ impl<'a> Changes<'a> {
                 (Some(was), None) => (Action::Create, was),
                 (None, Some(is)) => (Action::Delete, is),
             };
-            return Ok(Some(Change { action, pair, current }));
+            return Ok(Some(Change { action, pair, current }.checked(self.grants)));
         }
     }
 
@@ -161,8 +216,18 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let (client, range) = (global.client()?.connect().await?, arguments.range());
     let current = client.range(range.clone()).limit(1).keys_only().await?.revision;
-    let changes = || Changes::new(&client, &range, arguments.rev, current);
-    let total = list(global, changes(), terminal).await?;
+    let grants = grants::of_caller(&client).await?;
+    let changes = || Changes::new(&client, grants.as_ref(), &range, arguments.rev, current);
+    let Listed { writes: total, refused } = list(global, changes(), terminal).await?;
+    if let Some((keys, first)) = refused {
+        let reason = format!("{keys} keys cannot be rolled back, starting with {}", quoted(&first));
+        if !arguments.partial {
+            return Err(CommandError::Refused(format!(
+                "{reason}; nothing was changed. Repeat with --partial to roll back the others"
+            )));
+        }
+        terminal.warn(&format!("{reason}; read them with 'chainfire get --rev {}'", arguments.rev));
+    }
     if total == 0 || arguments.dry_run {
         return Ok(writeln!(io::stderr(), "{total} keys to change; nothing was changed")?);
     }
@@ -179,15 +244,18 @@ pub(super) async fn run(
     Ok(writeln!(io::stderr(), "to undo this, roll back to revision {current}")?)
 }
 
-/// Prints the changes. Returns how many keys they write.
+/// Prints the changes.
 async fn list(
     global: &Global,
     mut changes: Changes<'_>,
     terminal: &mut Terminal,
-) -> Result<u64, CommandError> {
-    let mut total = 0;
+) -> Result<Listed, CommandError> {
+    let mut listed = Listed::default();
     while let Some(Change { action, pair: KeyValue { key, .. }, .. }) = changes.next().await? {
-        total += u64::from(action != Action::Skip);
+        listed.writes += u64::from(action.writes());
+        if matches!(action, Action::TooLarge | Action::Denied) {
+            listed.refused.get_or_insert_with(|| (0, key.clone())).0 += 1;
+        }
         if global.json() {
             terminal.json(&ChangeJson { action, key: Base64(key) })?;
             continue;
@@ -197,10 +265,17 @@ async fn list(
             Action::Update => format!("update {}", quoted(&key)),
             Action::Delete => format!("delete {}", quoted(&key)),
             Action::Skip => format!("skip   {} (its lease has ended)", quoted(&key)),
+            Action::TooLarge => {
+                format!(
+                    "skip   {} (it exceeds {REQUEST_BYTES_MAX} bytes per request)",
+                    quoted(&key)
+                )
+            }
+            Action::Denied => format!("skip   {} (permission denied)", quoted(&key)),
         })?;
     }
     terminal.flush()?;
-    Ok(total)
+    Ok(listed)
 }
 
 async fn apply(mut changes: Changes<'_>, total: u64, done: &mut u64) -> Result<(), CommandError> {
@@ -208,7 +283,7 @@ async fn apply(mut changes: Changes<'_>, total: u64, done: &mut u64) -> Result<(
     let (mut batch, mut bytes) = (Vec::new(), 0);
     loop {
         let next = changes.next().await?;
-        let size = next.as_ref().map_or(0, |it| 2 * it.pair.key.len() + it.pair.value.len());
+        let size = next.as_ref().map_or(0, Change::bytes);
         let is_full = batch.len() == TXN_OPERATIONS_MAX || bytes + size > BATCH_BYTES_MAX;
         if !batch.is_empty() && (is_full || next.is_none()) {
             write(changes.client, &batch).await?;
@@ -217,7 +292,7 @@ async fn apply(mut changes: Changes<'_>, total: u64, done: &mut u64) -> Result<(
             (batch, bytes) = (Vec::new(), 0);
         }
         match next {
-            Some(Change { action: Action::Skip, .. }) => {}
+            Some(change) if !change.action.writes() => {}
             Some(change) => {
                 bytes += size;
                 batch.push(change);

@@ -1,7 +1,6 @@
 //! An import by ordinary puts, for a store in use, a prefix or a restricted user. Keys keep their
 //! values and leases, and get new revisions.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::accounts::Accounts;
@@ -11,15 +10,15 @@ use super::job::{Job, Summary};
 use super::live::{Etcd, Pages};
 use super::saved::Saved;
 use super::target::Target;
-use super::{access, fit, follow, pair};
-use crate::access::Grants;
+use super::{access, fit, follow, pair, writers};
 use crate::cli::failure::CommandError;
+use crate::cli::grants;
 use crate::cli::signals::Signals;
 use crate::cli::terminal::Progress;
 use crate::client::{Error, Failure};
 use crate::machine::Rules;
+use crate::types::KeyRange;
 use crate::types::access::ROOT;
-use crate::types::{AccessTables, KeyRange};
 
 pub(super) async fn import_file(
     job: &mut Job<'_>,
@@ -27,7 +26,7 @@ pub(super) async fn import_file(
     rules: Rules,
 ) -> Result<(), CommandError> {
     job.summary.etcd_revision = saved.contents.revision;
-    let (grants, leases) = (grants(job).await?, &saved.contents.leases);
+    let (grants, leases) = (grants::of_caller(&job.client).await?, &saved.contents.leases);
     let (mut pairs, mut bytes, mut records) = (0, 0, saved.records(saved.pairs()));
     while let Some(pair) = records.next().await? {
         if job.range.contains(&pair.key) {
@@ -62,7 +61,7 @@ pub(super) async fn import_live(
     etcd: &mut Etcd,
     rules: Rules,
 ) -> Result<(), CommandError> {
-    let (grants, revision) = (grants(job).await?, etcd.revision().await?);
+    let (grants, revision) = (grants::of_caller(&job.client).await?, etcd.revision().await?);
     let (mut pairs, mut bytes, mut pages) = (0, 0, Pages::new(&job.range, revision));
     while let Some(page) = pages.next(etcd).await? {
         pairs += page.pairs.len() as u64;
@@ -100,20 +99,6 @@ pub(super) async fn import_live(
     }
     let pairs = Comparison::new(job, Some(&mut target)).with_live(job, etcd).await?;
     job.say(&format!("compared {pairs} keys: no difference"))
-}
-
-/// Returns what this user may do; none on a node without authentication.
-async fn grants(job: &Job<'_>) -> Result<Option<Grants>, CommandError> {
-    let access = job.client.access();
-    let roles = match access.who_am_i().await {
-        Err(Error::Failed(Failure::Refused { .. })) => return Ok(None),
-        me => me?.roles,
-    };
-    let mut tables = AccessTables::default();
-    for name in roles.iter().filter(|name| *name != ROOT) {
-        tables.roles.insert(name.clone(), Arc::new(access.role(name).await?));
-    }
-    Ok(Some(Grants::of_roles(&tables, &roles)))
 }
 
 /// Checks users and roles, and ends the check. Returns those to copy if the import goes on.
