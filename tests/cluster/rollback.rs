@@ -5,11 +5,16 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use chainfire::client::{Client, Step, Txn};
+use chainfire::types::limits::REQUEST_BYTES_MAX;
+use chainfire::types::{KeyRange, Permission, PermissionKind};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::harness::{Cluster, chainfire, dump, root_credentials_file};
+use crate::backup::{done, refused, text};
+use crate::etcd_limits::put;
+use crate::harness::{Cluster, chainfire, dump, free_address, root_credentials_file};
 use crate::launch::PROGRAM;
+use crate::trouble::grpc::Etcd;
 
 async fn contents(client: &Client) -> Vec<(bytes::Bytes, bytes::Bytes, i64)> {
     let pairs = dump(client).await.expect("read").into_iter();
@@ -114,4 +119,62 @@ async fn a_terminal_is_asked_first_and_a_write_after_the_preview_is_not_overwrit
     assert_eq!(client.get("k").await.expect("read").expect("kept").value, "concurrent");
     assert_eq!(answer(asked(&cluster, "del '' --from-key"), "yes").0, Some(0));
     assert_eq!(client.get("k").await.expect("read"), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_that_is_too_large_stops_a_rollback_or_an_import_before_the_first_write() {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].etcd = Some(free_address());
+    cluster.nodes[0].set_config("etcd_api.request_bytes_max = '4MiB'");
+    cluster.start_all();
+    let (client, endpoints) = (cluster.client(), cluster.endpoints());
+    let etcd = Etcd::connect(&cluster.nodes[0]).await;
+    // The key counts twice in a conditional write, so `c` is the largest that fits.
+    for (key, bytes) in [("a", 1), ("b", REQUEST_BYTES_MAX), ("c", REQUEST_BYTES_MAX - 2)] {
+        put(&etcd, key, bytes).await.expect("put");
+    }
+    let revision = client.put("d", "").await.expect("put").revision.to_string();
+    let file = cluster.directory().join("export");
+    let exported = chainfire(&["--endpoints", &endpoints, "export", text(&file)]);
+    assert!(String::from_utf8_lossy(&exported.stderr).contains("this export: key \"b\""));
+    client.delete_range(KeyRange::all()).await.expect("deleted");
+
+    let rollback = ["--endpoints", &endpoints, "rollback", "--prefix", "", "--rev", &revision];
+    for flag in ["--dry-run", "--yes"] {
+        let line = refused(&[&rollback[..], &[flag]].concat());
+        assert!(line.contains("1 keys cannot be rolled back, starting with \"b\""), "{line}");
+    }
+    let line = refused(&["--endpoints", &endpoints, "import", text(&file)]);
+    assert!(line.contains("line 2: key \"b\""), "{line}");
+    assert_eq!(contents(&client).await, []);
+
+    done(&[&rollback[..], &["--yes", "--partial"]].concat());
+    let keys: Vec<_> = contents(&client).await.into_iter().map(|(key, ..)| key).collect();
+    assert_eq!(keys, ["a", "c", "d"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_the_user_may_not_write_stops_a_rollback_before_the_first_write() {
+    let cluster = Cluster::of_one();
+    let (client, endpoints) = (cluster.client(), cluster.endpoints());
+    let (access, file) = (client.access(), cluster.directory().join("ann.toml"));
+    access.add_role("a").await.expect("added");
+    for (kind, prefix) in [(PermissionKind::Read, ""), (PermissionKind::ReadWrite, "a")] {
+        let permission = Permission { kind, range: KeyRange::prefix(prefix) };
+        access.grant_permission("a", permission).await.expect("granted");
+    }
+    access.add_user("ann").await.expect("added");
+    access.grant_role("ann", "a").await.expect("granted");
+    done(&["--endpoints", &endpoints, "key", "create", "ann", "--out", text(&file)]);
+    // A transaction of its own, which would be applied before that of `b` is refused.
+    client.put("a", vec![0; 600_000]).await.expect("put");
+    let revision = client.put("b", "").await.expect("put").revision.to_string();
+    client.delete_range(KeyRange::all()).await.expect("deleted");
+
+    let ann = ["--endpoints", &endpoints, "--credentials", text(&file)];
+    let rollback = [&ann[..], &["rollback", "--prefix", "", "--rev", &revision, "--yes"]].concat();
+    assert!(refused(&rollback).contains("starting with \"b\""));
+    assert_eq!(contents(&client).await, []);
+    assert!(done(&[&rollback[..], &["--partial"]].concat()).contains("permission denied"));
+    assert_eq!(contents(&client).await.len(), 1);
 }

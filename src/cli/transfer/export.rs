@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::line::ExportedPair;
+use super::line::{ExportedPair, check_size};
 use crate::cli::bytes::from_argument;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
@@ -37,7 +37,7 @@ pub(in crate::cli) struct ExportArguments {
 pub(in crate::cli) async fn run(
     global: &Global,
     arguments: ExportArguments,
-    _terminal: &mut Terminal,
+    terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let output = arguments.file.map(|path| Output::new(&path, arguments.force)).transpose()?;
     let client = global.client()?.connect().await?;
@@ -46,23 +46,23 @@ pub(in crate::cli) async fn run(
         range = range.serializable();
     }
     let Some(output) = output else {
-        return export(range.pages(), BufWriter::new(io::stdout())).await;
+        return export(range.pages(), BufWriter::new(io::stdout()), terminal).await;
     };
     match output.stream()? {
-        Some(stream) => export(range.pages(), BufWriter::new(stream)).await,
-        None => export_to(range.pages(), &output).await,
+        Some(stream) => export(range.pages(), BufWriter::new(stream), terminal).await,
+        None => export_to(range.pages(), &output, terminal).await,
     }
 }
 
 /// Writes beside the file, and puts it in place when it is complete and on the disk.
-async fn export_to(pages: Pages, output: &Output) -> Result<(), CommandError> {
+async fn export_to(pages: Pages, output: &Output, terminal: &Terminal) -> Result<(), CommandError> {
     let partial = output.collected(".partial");
     let failed = |source| CommandError::File { path: output.path().to_owned(), source };
     let file = open_collected(&partial).map_err(failed)?;
     // Of an export that was cut off.
     file.set_len(0).map_err(failed)?;
     let exported = match file.try_clone() {
-        Ok(handle) => export(pages, BufWriter::new(handle)).await,
+        Ok(handle) => export(pages, BufWriter::new(handle), terminal).await,
         Err(source) => Err(failed(source)),
     };
     let placed = exported
@@ -75,7 +75,11 @@ async fn export_to(pages: Pages, output: &Output) -> Result<(), CommandError> {
     placed
 }
 
-async fn export(mut pages: Pages, mut out: impl Write) -> Result<(), CommandError> {
+async fn export(
+    mut pages: Pages,
+    mut out: impl Write,
+    terminal: &Terminal,
+) -> Result<(), CommandError> {
     let mut progress = Progress::start("keys exported", None);
     let mut first = true;
     while let Some(page) = pages.next().await? {
@@ -85,6 +89,9 @@ async fn export(mut pages: Pages, mut out: impl Write) -> Result<(), CommandErro
         }
         let pairs = page.kvs.len() as u64;
         for pair in page.kvs {
+            if let Err(reason) = check_size(&pair.key, &pair.value) {
+                terminal.warn(&format!("'import' will refuse this export: {reason}"));
+            }
             serde_json::to_writer(&mut out, &ExportedPair::from(pair)).map_err(io::Error::from)?;
             out.write_all(b"\n")?;
         }

@@ -3,10 +3,13 @@
 //! Many writes are in flight at one time. Two lines with one key are never in flight together:
 //! the later one waits, so that the last line wins as it would one by one. The first error stops
 //! the import once everything in flight is answered; what was acknowledged is counted.
+//!
+//! A regular file is read twice, so that an invalid or oversized pair is found before the first write.
 
 use std::collections::HashSet;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Seek as _, SeekFrom, Write};
+use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -21,6 +24,7 @@ use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::client::{Client, Error};
+use crate::types::limits::REQUEST_BYTES_MAX;
 
 /// Lines read ahead of the writes.
 const LINES_AHEAD: usize = 256;
@@ -49,7 +53,6 @@ pub(in crate::cli) struct ImportArguments {
     etcd: super::etcd::EtcdArguments,
 }
 
-#[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
 pub(in crate::cli) async fn run(
     global: &Global,
     arguments: ImportArguments,
@@ -69,10 +72,9 @@ pub(in crate::cli) async fn run(
         (_, error) => error,
     };
     let client = global.client()?.connect().await?;
-    let (sender, mut lines) = mpsc::channel(LINES_AHEAD);
-    // A thread of its own, because standard input may stay silent for ever; it ends when nobody
-    // takes its lines, or with the process.
-    std::thread::spawn(move || input.read_all(&sender));
+    let checked = input.check().await.map_err(named);
+    checked.map_err(|source| CommandError::Import { written: 0, source: Box::new(source) })?;
+    let mut lines = input.pairs();
     let mut import = Import {
         client,
         in_flight_max: usize::from(arguments.in_flight),
@@ -104,32 +106,59 @@ pub(in crate::cli) async fn run(
 }
 
 /// Where lines come from.
-enum Input {
-    Standard,
-    File { path: PathBuf, file: File },
+struct Input {
+    /// None for standard input.
+    path: Option<PathBuf>,
+    file: File,
 }
 
 impl Input {
     fn open(path: Option<PathBuf>) -> Result<Self, CommandError> {
-        let Some(path) = path.filter(|path| path != "-") else { return Ok(Self::Standard) };
-        match File::open(&path) {
-            Ok(file) => Ok(Self::File { path, file }),
-            Err(source) => Err(CommandError::File { path, source }),
-        }
+        let path = path.filter(|path| path != "-");
+        let file = match &path {
+            Some(path) => File::open(path),
+            None => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+        };
+        Ok(Self { file: file.map_err(|source| failed(path.clone(), source))?, path })
     }
 
-    /// Sends each pair, and at most one error, which is the last thing sent.
-    fn read_all(self, to: &mpsc::Sender<Result<Numbered, CommandError>>) {
-        let ended = match self {
-            Self::Standard => read(io::stdin().lock(), to).map_err(CommandError::Stream),
-            Self::File { path, file } => {
-                read(file, to).map_err(|source| CommandError::File { path, source })
-            }
-        };
-        if let Err(error) = ended {
-            // When nobody listens any more, an earlier error was told.
-            let _ = to.blocking_send(Err(error));
+    /// Reads a regular file to its end, and goes back to where it was. A pipe can be read only once.
+    async fn check(&self) -> Result<(), CommandError> {
+        let failed = |source| failed(self.path.clone(), source);
+        let mut file = &self.file;
+        if !file.metadata().map_err(failed)?.is_file() {
+            return Ok(());
         }
+        let start = file.stream_position().map_err(failed)?;
+        let same = Self { path: self.path.clone(), file: file.try_clone().map_err(failed)? };
+        let (mut pairs, mut progress) = (same.pairs(), Progress::start("keys checked", None));
+        while pairs.recv().await.transpose()?.is_some() {
+            progress.advance(1);
+        }
+        progress.finish();
+        file.seek(SeekFrom::Start(start)).map(drop).map_err(failed)
+    }
+
+    /// Returns each pair, and at most one error, which comes last.
+    #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
+    fn pairs(self) -> mpsc::Receiver<Result<Numbered, CommandError>> {
+        let (sender, pairs) = mpsc::channel(LINES_AHEAD);
+        // A thread of its own, because standard input may stay silent for ever; it ends when nobody
+        // takes its lines, or with the process.
+        std::thread::spawn(move || {
+            if let Err(source) = read(self.file, &sender) {
+                // When nobody listens any more, an earlier error was reported.
+                let _ = sender.blocking_send(Err(failed(self.path, source)));
+            }
+        });
+        pairs
+    }
+}
+
+fn failed(path: Option<PathBuf>, source: io::Error) -> CommandError {
+    match path {
+        Some(path) => CommandError::File { path, source },
+        None => CommandError::Stream(source),
     }
 }
 
@@ -164,7 +193,8 @@ fn read_lines(
         let parsed = match bytes.len() {
             0 => return Ok(()),
             length if length > LINE_BYTES_MAX => Err(format!(
-                "longer than {LINE_BYTES_MAX} bytes; write one key-value pair per line"
+                "longer than {LINE_BYTES_MAX} bytes; write one key-value pair per line, with \
+                 at most {REQUEST_BYTES_MAX} bytes of key and value"
             )),
             _ => parse(&bytes),
         };

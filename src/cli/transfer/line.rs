@@ -56,8 +56,20 @@ impl ImportedPair {
             bytes if bytes > KEY_BYTES_MAX => {
                 Err(format!("the key has {bytes} bytes; at most {KEY_BYTES_MAX} are allowed"))
             }
-            _ => Ok(self),
+            _ => check_size(&self.key.0, &self.value.0).map(|()| self),
         }
+    }
+}
+
+/// Refuses a pair that does not fit in a put. etcd's API can be configured to store larger ones.
+pub(super) fn check_size(key: &[u8], value: &[u8]) -> Result<(), String> {
+    match key.len() + value.len() {
+        ..=REQUEST_BYTES_MAX => Ok(()),
+        bytes => Err(format!(
+            "key \"{}\" and its value have {bytes} bytes; at most {REQUEST_BYTES_MAX} can be \
+             imported, so write this pair through etcd's API",
+            key.escape_ascii()
+        )),
     }
 }
 
