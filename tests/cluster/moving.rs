@@ -1,6 +1,7 @@
 //! Moving in from a cluster that speaks etcd's API, which another of our own does.
 
 mod exact;
+mod writers;
 
 use std::process::Stdio;
 use std::time::Duration;

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use signal_hook::consts::{SIGINT, SIGTERM};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 use tonic::Code;
 
 use super::live::{Etcd, Watch, may_pass};
 use super::target::Target;
+use super::writers::Activity;
 use crate::cli::failure::CommandError;
 use crate::cli::signals::Signals;
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
@@ -29,7 +30,8 @@ const TICK: Duration = Duration::from_millis(250);
 /// After how many of them the leases are listed anew.
 const TICKS_BETWEEN_LISTS: u64 = 40;
 
-/// Copies changes after a revision. Returns the last revision that was copied.
+/// Copies changes after a revision, then waits until a writer that still runs has written again.
+/// Returns the last revision that was copied.
 pub(super) async fn follow(
     etcd: &mut Etcd,
     target: &mut Target,
@@ -42,6 +44,7 @@ pub(super) async fn follow(
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut count = 0_u64;
+    let mut activity = Activity::since(Instant::now());
     let mut asked = pin!(asked_to_finish(signals));
     let mut watch = etcd.watch(&create(range, copied)).await?;
     while goal.is_none_or(|goal| copied < goal) {
@@ -49,6 +52,9 @@ pub(super) async fn follow(
             response = watch.responses.message() => match response {
                 Ok(Some(response)) => {
                     let revision = revision(&response)?;
+                    if !response.events.is_empty() {
+                        activity.changed(Instant::now());
+                    }
                     apply(etcd, target, response.events).await?;
                     copied = copied.max(revision);
                 }
@@ -73,6 +79,10 @@ pub(super) async fn follow(
             }
         }
     }
+    while Instant::now() < activity.quiet_at() {
+        ticks.tick().await;
+        target.renew_when_due().await?;
+    }
     Ok(copied)
 }
 
@@ -91,7 +101,7 @@ pub(super) fn create(range: &KeyRange, after: u64) -> WatchRequest {
     WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
 }
 
-fn ask_progress(watch: &Watch) {
+pub(super) fn ask_progress(watch: &Watch) {
     let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
     // The next tick asks again.
     let _ = watch.requests.try_send(WatchRequest { request_union: Some(request) });

@@ -28,6 +28,7 @@ mod saved;
 mod source;
 mod target;
 mod wal;
+mod writers;
 
 use crate::cli::bytes::from_argument;
 use crate::cli::failure::CommandError;

@@ -98,6 +98,11 @@ pub(super) async fn import_live(
         job.say_followed()?;
     }
     let pairs = Comparison::new(job, Some(&mut target)).with_live(job, etcd).await?;
+    if job.follows {
+        writers::check_stopped(job, etcd).await.map_err(|error| job.stopped(error))?;
+    } else {
+        writers::warn_unless_stopped(job, etcd).await;
+    }
     job.say(&format!("compared {pairs} keys: no difference"))
 }
 

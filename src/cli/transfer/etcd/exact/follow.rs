@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 use tonic::{Code, Status};
 
 use super::super::compare::different;
@@ -16,6 +16,7 @@ use super::super::follow::{create, revision};
 use super::super::job::Job;
 use super::super::live::{Etcd, Watch, may_pass};
 use super::super::pair::{of_etcd, of_ours};
+use super::super::writers::Activity;
 use super::writer::Writer;
 use crate::cli::failure::CommandError;
 use crate::etcd::wire::etcdserverpb::{
@@ -40,6 +41,7 @@ pub(super) struct Follower<'a> {
     /// The last revision that was pushed to the writer.
     copied: u64,
     unchecked: BTreeSet<Bytes>,
+    pub(super) activity: Activity,
 }
 
 impl<'a> Follower<'a> {
@@ -50,7 +52,8 @@ impl<'a> Follower<'a> {
         let copied = writer.next.main;
         writer.has_gaps = false;
         let watch = etcd.watch(&create(&KeyRange::all(), copied)).await?;
-        Ok(Self { etcd, writer, watch, copied, unchecked: BTreeSet::new() })
+        let activity = Activity::since(Instant::now());
+        Ok(Self { etcd, writer, watch, copied, unchecked: BTreeSet::new(), activity })
     }
 
     /// Copies until `stop` ends, and then up to the revision that etcd has at that moment.
@@ -104,6 +107,9 @@ impl<'a> Follower<'a> {
             }
         };
         revision(&response)?;
+        if !response.events.is_empty() {
+            self.activity.changed(Instant::now());
+        }
         for change in response.events.into_iter().filter_map(|event| event.kv).map(of_etcd) {
             if change.lease != 0 && !self.writer.leases.contains_key(&change.lease) {
                 // If it has ended, a later event deletes its keys.

@@ -22,7 +22,7 @@ use super::job::{Job, Summary};
 use super::live::Etcd;
 use super::pair::key_digest;
 use super::saved::Saved;
-use super::{access, fit, source};
+use super::{access, fit, source, writers};
 use crate::cli::failure::CommandError;
 use crate::cli::signals::Signals;
 use crate::cli::terminal::Progress;
@@ -95,6 +95,7 @@ async fn write(
     let pairs = Comparison::new(job, None).with_live(job, etcd).await?;
     if !job.follows {
         writer.finish(job).await?;
+        writers::warn_unless_stopped(job, etcd).await;
         return job.say_copied(true).map(|()| pairs);
     }
     let signals = Signals::listen()?;
@@ -104,10 +105,13 @@ async fn write(
     follower.run(job, ready(Ok(()))).await?;
     job.say_following()?;
     follower.run(job, asked_to_finish(signals)).await?;
+    let quiet_at = follower.activity.quiet_at();
     let pairs = follower.count(job).await?;
     if let Some(accounts) = &accounts {
         refresh_accounts(job, etcd, accounts).await?;
     }
+    tokio::time::sleep_until(quiet_at).await;
+    writers::check_stopped(job, etcd).await?;
     writer.finish(job).await?;
     job.say_followed().map(|()| pairs)
 }
