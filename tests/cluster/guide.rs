@@ -228,7 +228,7 @@ async fn a_cluster_is_watched_and_upgraded_as_the_guide_says() {
     cluster.client().put("old/1", "v").await.expect("put");
     assert_eq!(stage.play("alerts.md", false), 2);
     assert_eq!(stage.play("run.md", false), 9);
-    assert_eq!(stage.play("upgrade.md", false), 4);
+    assert_eq!(stage.play("upgrade.md", false), 6);
 }
 
 #[test]
