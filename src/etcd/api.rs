@@ -20,7 +20,7 @@ use crate::machine::Rules;
 use crate::service::FrontEnd;
 use crate::telemetry::NodeMetrics;
 use crate::types::limits::ANSWER_BYTES_MAX;
-use crate::types::{Operation, OperationResponse};
+use crate::types::{Operation, OperationResponse, RequestError};
 
 /// The release of etcd whose API this is. Clients choose by it what they may ask.
 pub const ETCD_VERSION: &str = "3.5.30";
@@ -239,6 +239,11 @@ impl Api {
     /// Returns the header of a response that is about no revision: that of the present one.
     pub(super) fn header_now(&self) -> Option<ResponseHeader> {
         self.header(self.service.revision())
+    }
+
+    /// Converts the error with which a watcher ends its stream, by the state that this node is in.
+    pub(super) fn watcher_failure(&self, error: RequestError) -> Failure {
+        Failure::of_watcher(error, *self.service.troubles().borrow())
     }
 }
 

@@ -124,9 +124,9 @@ impl Failure {
     }
 
     /// Converts the error with which a watcher ends its stream. Another member may well have a leader.
-    pub(super) fn of_watcher(error: RequestError) -> Self {
+    pub(super) fn of_watcher(error: RequestError, trouble: Option<Trouble>) -> Self {
         match error {
-            stopping if stopping == Trouble::Stopping.into() => Self::STOPPED,
+            RequestError::Unavailable { .. } if trouble == Some(Trouble::Stopping) => Self::STOPPED,
             RequestError::Unavailable { reason } => Self::resumable(&reason),
             other => other.into(),
         }

@@ -22,7 +22,7 @@ use super::failure::CommandError;
 use super::global::{Global, duration};
 use super::signals::{Signals, die_of};
 use super::terminal::Terminal;
-use crate::client::{Error, Failure, Leader, Lock, TakeLock};
+use crate::client::{Failure, Leader, Lock, TakeLock};
 use crate::json::Base64;
 
 /// `lock`.
@@ -143,11 +143,11 @@ async fn hold(
         interrupted = Some(signals.next().await);
         lost()
     };
-    let lock = call.unless(give_up).await;
+    let lock = call.unless(give_up, |wait| CommandError::LockNotAcquired { wait }).await;
     if let Some(signal) = interrupted {
         die_of(signal);
     }
-    let lock = lock.map_err(|error| not_acquired(error, wait))?;
+    let lock = lock?;
     let outcome = work(&lock, &mut signals).await;
     if !lock.lease().is_held() {
         // The cluster may be out of reach, and the lease expires anyway.
@@ -155,18 +155,6 @@ async fn hold(
     }
     lock.release().await?;
     outcome
-}
-
-/// The client reports the end of `--wait` as `Unavailable`, like a cluster that is down.
-fn not_acquired(error: CommandError, wait: Option<Duration>) -> CommandError {
-    match (&error, wait) {
-        (CommandError::Client(Error::Failed(Failure::Unavailable { reason })), Some(wait))
-            if reason.contains("held the lock") =>
-        {
-            CommandError::LockNotAcquired { wait }
-        }
-        _ => error,
-    }
 }
 
 async fn until_interrupted(lock: &Lock, signals: &mut Signals) -> Result<(), CommandError> {

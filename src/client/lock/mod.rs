@@ -67,14 +67,16 @@ impl TakeLock {
     }
 
     /// Waits for the lock until `give_up` ends, and then leaves the queue. Dropping the call leaves it
-    /// in the background, which a process that exits does not live to see.
+    /// in the background, which a process that exits does not live to see. `still_held` makes the error
+    /// for the end of [`wait`](Self::wait).
     #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "for the command line"))]
     pub(crate) async fn unless<E: From<Error>>(
         self,
         give_up: impl Future<Output = E>,
+        still_held: fn(Duration) -> E,
     ) -> Result<Lock, E> {
         let timeout = request_timeout(self.client.inner.timeout, self.timeout);
-        self.request.take(&self.client, timeout, give_up).await
+        self.request.take(&self.client, timeout, give_up, still_held).await
     }
 }
 
@@ -129,7 +131,11 @@ impl Request for TurnAtLock {
     type Response = Lock;
 
     async fn send(self, client: &Client, request_timeout: Duration) -> Result<Lock, Error> {
-        self.take(client, request_timeout, pending()).await
+        let still_held = |wait| {
+            let reason = format!("somebody else held the lock for all of {wait:?}");
+            Error::from(Failure::Unavailable { reason })
+        };
+        self.take(client, request_timeout, pending(), still_held).await
     }
 }
 
@@ -139,6 +145,7 @@ impl TurnAtLock {
         client: &Client,
         request_timeout: Duration,
         give_up: impl Future<Output = E>,
+        still_held: fn(Duration) -> E,
     ) -> Result<Lock, E> {
         tokio::pin!(give_up);
         let lease = tokio::select! {
@@ -146,7 +153,7 @@ impl TurnAtLock {
             error = &mut give_up => return Err(error),
         };
         let turn = tokio::select! {
-            turn = self.queue(client, &lease, request_timeout) => turn.map_err(E::from),
+            turn = self.queue(client, &lease, request_timeout, still_held) => turn,
             () = lease.lost() => Err(Error::from(Failure::LeaseLost).into()),
             error = give_up => Err(error),
         };
@@ -161,12 +168,13 @@ impl TurnAtLock {
     }
 
     /// Joins the queue, and waits to be its first.
-    async fn queue(
+    async fn queue<E: From<Error>>(
         self,
         client: &Client,
         lease: &HeldLease,
         request_timeout: Duration,
-    ) -> Result<Place, Error> {
+        still_held: fn(Duration) -> E,
+    ) -> Result<Place, E> {
         let mut key = self.name.to_vec();
         key.push(b'/');
         let prefix = KeyRange::prefix(key.clone());
@@ -179,13 +187,10 @@ impl TurnAtLock {
         let turn = place.wait_for_turn(&prefix);
         match self.wait {
             None => turn.await?,
-            Some(wait) => timeout(wait, turn).await.map_err(|_elapsed| {
-                let reason = format!("somebody else held the lock for all of {wait:?}");
-                Error::from(Failure::Unavailable { reason })
-            })??,
+            Some(wait) => timeout(wait, turn).await.map_err(|_elapsed| still_held(wait))??,
         }
         // The answer may have waited through a pause of this process.
-        if lease.is_held() { Ok(place) } else { Err(Failure::LeaseLost.into()) }
+        if lease.is_held() { Ok(place) } else { Err(Error::from(Failure::LeaseLost).into()) }
     }
 }
 

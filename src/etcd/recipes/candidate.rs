@@ -116,7 +116,7 @@ impl Candidate {
         let waited = tokio::select! {
             biased;
             waited = self.wait_for_turn() => waited,
-            trouble = trouble => Err(Failure::of_watcher(trouble.into())),
+            trouble = trouble => Err(Failure::of_watcher(trouble.into(), Some(trouble))),
         };
         let is_interrupted = waited.as_ref().is_err_and(|it| it.code() == Code::Unavailable);
         self.keeps_key |= is_interrupted && self.can_resume;
@@ -176,9 +176,8 @@ impl Candidate {
             return Err(reason.into());
         }
         // An ended watch is a reason to look again as well.
-        while watcher.next(ASK, EVENTS_BYTES).await.map_err(Failure::of_watcher)?.updates.is_empty()
-        {
-        }
+        let failure = |error| self.api.watcher_failure(error);
+        while watcher.next(ASK, EVENTS_BYTES).await.map_err(failure)?.updates.is_empty() {}
         Ok(())
     }
 }

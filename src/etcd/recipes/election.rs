@@ -170,7 +170,8 @@ async fn follow(
         tell(leader.clone(), revision).await;
     }
     loop {
-        for update in watcher.next(ASK, EVENTS_BYTES).await.map_err(Failure::of_watcher)?.updates {
+        let next = watcher.next(ASK, EVENTS_BYTES).await;
+        for update in next.map_err(|error| api.watcher_failure(error))?.updates {
             let events = match update {
                 WatchUpdate::Events { events, .. } => events,
                 WatchUpdate::Ended { reason, .. } => return Err(reason.into()),

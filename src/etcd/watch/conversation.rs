@@ -263,7 +263,7 @@ impl Conversation {
                 self.say(WatchResponse { header, watch_id, created, ..Default::default() }).await
             }
             Ok(Some(WatchUpdate::Events { .. }) | None) => Ok(()),
-            Err(error) => self.end(Failure::of_watcher(error)).await,
+            Err(error) => self.end(self.api.watcher_failure(error)).await,
         }
     }
 
@@ -309,7 +309,7 @@ impl Conversation {
     ) -> Result<(), Gone> {
         let api::WatchResponse { updates, progress_revision } = match updated {
             Ok(response) => response,
-            Err(error) => return self.end(Failure::of_watcher(error)).await,
+            Err(error) => return self.end(self.api.watcher_failure(error)).await,
         };
         for update in updates {
             match update {
