@@ -12,7 +12,7 @@ use super::terminal::Terminal;
 
 /// `version`: what `--version` writes.
 pub(super) fn version(terminal: &mut Terminal) -> Result<(), CommandError> {
-    terminal.line(concat!("chainfire ", env!("CARGO_PKG_VERSION")))?;
+    terminal.line(format!("chainfire {}", super::version::text()))?;
     Ok(terminal.flush()?)
 }
 

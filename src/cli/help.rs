@@ -53,7 +53,7 @@ pub(super) fn parse(
 
 /// The command line with its commands in sections, which clap does not have for commands.
 fn command() -> clap::Command {
-    let command = Arguments::command();
+    let command = Arguments::command().version(super::version::text());
     let heading = *command.get_styles().get_header();
     let literal = *command.get_styles().get_literal();
     let mut template = TEMPLATE_HEAD.to_owned();

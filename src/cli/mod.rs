@@ -67,6 +67,7 @@ mod top;
 mod transfer;
 mod txn;
 mod ui;
+pub mod version;
 mod watch;
 
 use std::ffi::OsString;

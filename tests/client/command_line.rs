@@ -126,7 +126,9 @@ async fn exit_codes_tell_failed_from_wrong_usage_and_unknown() {
 async fn help_and_version_go_to_standard_output() {
     let help = run_at("h:1", &["--help"], "").await;
     assert!(out(&help).contains("CHAINFIRE_ENDPOINTS"));
-    assert!(out(&run_at("h:1", &["--version"], "").await).starts_with("chainfire "));
+    let version = out(&run_at("h:1", &["--version"], "").await);
+    assert!(version.starts_with(concat!("chainfire ", env!("CARGO_PKG_VERSION"))), "{version}");
+    assert_eq!(out(&run_at("h:1", &["version"], "").await), version);
     let script = out(&run_at("h:1", &["completion", "bash"], "").await);
     assert!(script.contains("_chainfire"), "{script}");
 }

@@ -82,7 +82,7 @@ fn try_run(arguments: &[OsString]) -> Result<ExitCode, FlagError> {
     let text = match (given.is_set("help")? || given.is_set("h")?, given.is_set("version")?) {
         (true, _) => Some(flags::help()),
         (_, true) => {
-            let own = env!("CARGO_PKG_VERSION");
+            let own = super::version::text();
             Some(format!("etcd Version: {ETCD_VERSION}\nChainfire Version: {own}"))
         }
         _ => None,
