@@ -16,6 +16,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::entropy;
+use crate::types::limits::KEPT_ANSWER_OVERHEAD_BYTES;
 use crate::types::{ClientId, Principal, RequestId};
 
 /// After which time without use a session is given up. The state keeps it for longer.
@@ -25,8 +26,9 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 /// user's budget (32 MiB) is shared by all members.
 const DELIVERED_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 
-/// A response below this size is not worth an entry that frees it.
-const LARGE_BYTES: usize = 1_024;
+/// A response below this size is not worth an entry that frees it: the response to that entry is kept
+/// too, and costs about as much. The limit on a user's sessions bounds these responses to 6 MiB.
+const LARGE_BYTES: usize = 2 * KEPT_ANSWER_OVERHEAD_BYTES as usize;
 
 /// The sessions that no write uses at present, by user. The last one used comes first.
 #[derive(Default)]
@@ -153,6 +155,17 @@ mod tests {
         assert_eq!(next.begun_ms, 7, "a session keeps the time at which it began");
         let of_another = names.take(&Principal("bob".into()), 9, Duration::ZERO).id();
         assert_ne!(of_another.client, one.client);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_responses_of_any_size_are_freed_beyond_the_bound() {
+        for bytes in [300, 900, 5_000] {
+            let (names, user) = (WriteNames::default(), Principal("ann".into()));
+            let burst: Vec<_> = (0..16_384).map(|_| names.take(&user, 0, Duration::ZERO)).collect();
+            let kept =
+                burst.into_iter().map(|mut name| name.delivered(bytes)).filter(Option::is_none);
+            assert_eq!(kept.count(), DELIVERED_BYTES_MAX / bytes);
+        }
     }
 
     #[tokio::test(start_paused = true)]
