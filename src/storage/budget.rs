@@ -1,25 +1,28 @@
-//! How a node's disk is shared among its state, log, snapshots and audit files. Pure.
+//! The rule for space. Pure.
 //!
 //! ```text
-//! | other programs | margin | audit | log | state                                            |
-//!                                         |--- 1/3: history gives way, so that copies fit
-//!                                         |---------------------------- writes are refused --|
+//! | other files | margin | audit | log | copied pages | state | state | state |
+//!                                                     |-limit-|
 //! ```
 //!
-//! The budget is what the node holds plus what is free, so other programs shrink it, and so does
-//! work in progress such as a snapshot that arrives. Finished snapshot files count as free, because
-//! they are dropped when space is short. Database files never shrink: free pages of the state serve
-//! only the state, and those of the log only the log.
+//! 1. A member's limit is the lesser of its quota and the size at which the state fits three times
+//!    ([`divide`]). A snapshot install takes the old state, the file and the new state. A
+//!    defragmentation takes one copy, and so do the tombstones of a delete of everything.
+//! 2. The leader refuses writes that add data once its state reaches its own limit or that of the
+//!    [`strictest`] other member.
+//! 3. History gives way before that, but only when its size says that this helps
+//!    ([`history_to_keep`]).
+//!
+//! Database files never shrink, so free pages serve only the database that has them.
 
-/// The most that is left free on a disk, and the share of a small one.
-const MARGIN_BYTES_MAX: u64 = 256 << 20;
-const MARGIN_PARTS: u64 = 16;
-/// The share of the budget for the log.
-const LOG_PARTS: u64 = 8;
-/// The share of a disk that the audit files are expected to grow by, at most.
-const AUDIT_PARTS: u64 = 8;
-/// Installing a snapshot takes the old state, the file and the new state.
+use crate::types::{NodeId, SpaceUse};
+
+/// How many times the state must fit.
 const COPIES: u64 = 3;
+/// The most that is set aside for the pages that LMDB copies in a transaction.
+const COPIED_PAGES_BYTES_MAX: u64 = 512 << 20;
+/// Less than this share of the limit is not worth a compaction or an early flush.
+pub(crate) const NEGLIGIBLE_PARTS: u64 = 256;
 
 /// What was measured and configured, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,81 +31,139 @@ pub(crate) struct Usage {
     pub(crate) total: u64,
     /// What this process may still take of it.
     pub(crate) free: u64,
-    /// The pages of the state that hold something.
+    /// The pages of the state that are in use.
     pub(crate) state_used: u64,
-    /// The state's file.
+    /// The state's database file.
     pub(crate) state_file: u64,
-    /// The log's file.
-    pub(crate) log_file: u64,
-    /// The finished snapshot files.
+    /// That file, all snapshot files, and the copies that are being built.
+    pub(crate) state_files: u64,
+    /// The finished snapshot files, which are deleted when their space is needed.
     pub(crate) snapshot_files: u64,
-    /// How much the audit files may still grow.
-    pub(crate) audit_growth: u64,
-    /// The configured limit of the state.
-    pub(crate) quota: u64,
+    /// The log's database file.
+    pub(crate) log_file: u64,
+    /// The journal and the reserve, which do not grow.
+    pub(crate) fixed_files: u64,
+    /// The audit files.
+    pub(crate) audit_files: u64,
+    /// The configured limit of the audit files.
+    pub(crate) audit_max: u64,
     /// The configured limit of the log.
     pub(crate) log_max: u64,
+    /// The configured limit of the state.
+    pub(crate) quota: u64,
+    /// The size of the state's memory map.
+    pub(crate) map: u64,
 }
 
 /// How a disk is divided. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Budget {
-    /// The largest state that this member could hold with the disk to itself. At this size the
-    /// cluster refuses writes.
+    /// The limit that this member would have with the disk to itself.
     pub capacity: u64,
-    /// The largest state that it can hold now. At this size it asks for no more writes.
-    pub state_max: u64,
-    /// From this size of the state on, history is kept by count only, no longer by age.
-    pub history_max: u64,
+    /// The limit that it has beside the other files on its disk.
+    pub limit: u64,
     /// From this size on, the log is purged whoever lacks the entries.
     pub log_max: u64,
     /// Whether there is space for snapshots that nobody has asked for.
     pub keeps_snapshots: bool,
-    /// Whether so little of the disk is free that no compaction would let the state grow.
-    pub is_nearly_full: bool,
+    /// How much the state can grow by deletes, which the limit does not stop.
+    pub growable: u64,
     /// How much may still be written before the member takes no more entries.
     pub writable: u64,
 }
 
 /// Divides the disk.
 pub(crate) fn divide(usage: &Usage) -> Budget {
-    let Usage { total, free, state_used, state_file, log_file, snapshot_files, .. } = *usage;
-    let margin = margin(total);
-    let set_aside = margin + usage.audit_growth.min(total / AUDIT_PARTS);
-    // What the log may hold of `usable`, and what that leaves. The log's file also has free pages, and
-    // entries that wait to be purged.
-    let split = |usable: u64| {
-        let log_max = usage.log_max.min((usable / LOG_PARTS).max(margin / 4));
+    let Usage { total, free, state_used, state_files, log_file, fixed_files, .. } = *usage;
+    let (margin, reserve) = (margin(total), reserve_file(total));
+    let audit = |written: u64| usage.audit_max.saturating_sub(written).min(total / 8);
+    // Returns the log's limit and the state's share. The log's file also has free pages, and entries
+    // that wait to be purged.
+    let split = |usable: u64, log_file: u64| {
+        let log_max = usage.log_max.min((usable / 8).max(margin / 4));
         (log_max, usable.saturating_sub(log_file.max(log_max + log_max / 2)))
     };
-    let held = state_file + log_file + snapshot_files;
-    let (log_max, state_room) = split(held.saturating_add(free).saturating_sub(set_aside));
-    let capacity = usage.quota.min(split(total.saturating_sub(set_aside)).1);
-    // Free pages may be too scattered for a large value, so some of the disk must be free as well.
-    let is_nearly_full = free + snapshot_files < margin / 2;
-    let state_max =
-        capacity.min(if is_nearly_full { state_used.min(state_room) } else { state_room });
-    // Two snapshots are kept, while a third is written.
-    let spare = state_room.saturating_sub(state_file.max(state_used));
+    let limit_of = |share: u64| (share - COPIED_PAGES_BYTES_MAX.min(share / 4)) / COPIES;
+    let (_, whole_share) = split(total.saturating_sub(fixed_files + margin + audit(0)), 0);
+    let capacity = usage.quota.min(usage.map / COPIES).min(limit_of(whole_share));
+    let available = free.saturating_add(state_files + log_file);
+    let (log_max, share) =
+        split(available.saturating_sub(margin + audit(usage.audit_files)), log_file);
+    let unused = free.saturating_add(usage.snapshot_files);
+    let free_pages = usage.state_file.saturating_sub(state_used);
+    let growable = unused.saturating_add(free_pages).saturating_sub(reserve / 4 * 3);
     Budget {
         capacity,
-        state_max,
-        history_max: (state_max / 4 * 3).min(state_room / COPIES),
+        // Free pages of the state do not help the log.
+        limit: if unused < margin / 2 { 0 } else { capacity.min(limit_of(share)) },
         log_max,
-        keeps_snapshots: spare / COPIES >= state_used,
-        is_nearly_full,
-        writable: free.saturating_sub(reserve_file(total) / 2),
+        // Two snapshots are kept while a third is written.
+        keeps_snapshots: share.saturating_sub(usage.state_file) / COPIES >= state_used,
+        growable: growable.min(usage.map.saturating_sub(state_used)),
+        writable: free.saturating_sub(reserve / 2),
     }
 }
 
-/// Whether a state is so close to its limit that it gives up the history that it should keep.
-pub(crate) fn is_critical(used_bytes: u64, limit_bytes: u64) -> bool {
-    used_bytes >= limit_bytes / 8 * 7
+/// What another member reports to the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Peer {
+    pub(crate) node_id: NodeId,
+    pub(crate) is_voter: bool,
+    pub(crate) space: SpaceUse,
+}
+
+/// Returns the peer with the lowest limit that binds the cluster. That is the limit of a member at its
+/// capacity, or of a voter that the leader needs for a majority of `voters`. A minority whose disks
+/// are filled by other files falls behind instead.
+pub(crate) fn strictest(peers: &[Peer], voters: usize) -> Option<Peer> {
+    let mut voting: Vec<_> = peers.iter().filter(|peer| peer.is_voter).collect();
+    voting.sort_by_key(|peer| std::cmp::Reverse(peer.space.limit_bytes));
+    let needed = voting.into_iter().take(voters / 2);
+    let full = peers.iter().filter(|peer| peer.space.is_full);
+    needed.chain(full).min_by_key(|peer| peer.space.limit_bytes).copied()
+}
+
+/// Returns how many bytes of history to keep, or none to keep all. `history` is the part of `used`
+/// that a compaction at the current revision would free.
+///
+/// History may take three quarters of what current data leave of `limit`, and is then cut to half.
+/// When current data exceed the limit, no compaction lets writes resume, and history stays. The
+/// exception is a state beyond `capacity` that is mostly history, as after a large delete.
+pub(crate) fn history_to_keep(used: u64, history: u64, limit: u64, capacity: u64) -> Option<u64> {
+    let current = used.saturating_sub(history);
+    let within = |limit: u64| {
+        let spare = limit.checked_sub(current)?;
+        (history > (spare / 4 * 3).max(limit / NEGLIGIBLE_PARTS)).then_some(spare / 2)
+    };
+    let is_mostly_history = used >= capacity && history > current;
+    within(limit.min(capacity)).or(within(capacity)).or(is_mostly_history.then_some(0))
+}
+
+/// Whether a state is close enough to a limit that its history is counted.
+pub(crate) fn is_near(used: u64, limit: u64) -> bool {
+    used >= limit / 2
+}
+
+/// The most that the delete of one key adds to the state: a tombstone, and a longer record that
+/// splits its page.
+pub(crate) fn delete_growth(key_bytes: usize) -> u64 {
+    COPIES * (key_bytes as u64 + 80)
+}
+
+/// The same for all keys of a state, in which each key is stored at least twice.
+pub(crate) fn delete_growth_max(used: u64) -> u64 {
+    used / 2 * COPIES
+}
+
+/// Whether `bytes` more of a copy of `copy_bytes` fit on a disk. The state and the log cannot go on
+/// without space, so they must still find as much as the copy takes, or the margin.
+pub(crate) fn fits(bytes: u64, copy_bytes: u64, free: u64, total: u64) -> bool {
+    free >= bytes.saturating_add(copy_bytes.min(margin(total)))
 }
 
 /// What is left free of a disk of `total` bytes.
 pub(crate) fn margin(total: u64) -> u64 {
-    MARGIN_BYTES_MAX.min(total / MARGIN_PARTS)
+    (256 << 20).min(total / 16)
 }
 
 /// The size of the file that is given up when another program has filled the disk.
@@ -120,48 +181,94 @@ mod tests {
     const MIB: u64 = 1 << 20;
     const GIB: u64 = 1 << 30;
 
+    /// A new node with the default settings.
     fn empty(total: u64) -> Usage {
-        let (audit_growth, quota, log_max) = (256 * MIB, 8 * GIB, 2 * GIB);
-        Usage { total, free: total, audit_growth, quota, log_max, ..Usage::default() }
+        let fixed_files = 16 * MIB + reserve_file(total);
+        let (audit_max, quota, log_max, map) = (384 * MIB, 8 * GIB, 2 * GIB, 32 * GIB);
+        let free = total - fixed_files;
+        Usage { total, free, fixed_files, audit_max, quota, log_max, map, ..Usage::default() }
+    }
+
+    fn holding(usage: Usage, state: u64) -> Usage {
+        let free = usage.free - state;
+        Usage { free, state_used: state, state_file: state, state_files: state, ..usage }
     }
 
     #[test]
-    fn on_a_large_disk_the_settings_decide() {
-        let budget = divide(&empty(100 * GIB));
-        assert_eq!((budget.capacity, budget.state_max), (8 * GIB, 8 * GIB));
-        assert_eq!((budget.history_max, budget.log_max), (6 * GIB, 2 * GIB));
-        assert!(budget.keeps_snapshots);
+    fn the_limits_are_those_in_the_manual() {
+        let limits = [128 * MIB, GIB, 8 * GIB, 29 * GIB].map(|it| divide(&empty(it)).limit / MIB);
+        assert_eq!(limits, [17, 159, 1_865, 8_192]);
     }
 
     #[test]
-    fn on_a_small_disk_the_log_and_history_shrink() {
-        let budget = divide(&empty(GIB));
-        assert_eq!((budget.log_max, budget.state_max), (104 * MIB, 676 * MIB));
-        assert_eq!(budget.history_max, budget.state_max / 3);
-        let grown =
-            Usage { state_used: 200 * MIB, state_file: 250 * MIB, free: 774 * MIB, ..empty(GIB) };
-        assert_eq!(divide(&grown).state_max, budget.state_max);
-        assert!(!divide(&grown).keeps_snapshots);
+    fn other_files_lower_the_limit_but_not_the_capacity() {
+        let sparse = Usage { state_used: MIB, ..holding(empty(100 * GIB), GIB) };
+        let budget = divide(&Usage { free: MIB, ..sparse });
+        assert_eq!((budget.capacity, budget.limit, budget.writable), (8 * GIB, 0, 0));
     }
 
     #[test]
-    fn another_program_lowers_the_limit_but_not_the_capacity() {
-        let ours = Usage { state_used: MIB, state_file: GIB, ..empty(100 * GIB) };
-        let budget = divide(&Usage { free: MIB, ..ours });
-        assert_eq!((budget.capacity, budget.state_max, budget.writable), (8 * GIB, MIB, 0));
+    fn a_minority_binds_the_cluster_only_at_its_capacity() {
+        let peer = |node_id, limit_bytes, is_voter, is_full| Peer {
+            node_id,
+            is_voter,
+            space: SpaceUse { used_bytes: 5, limit_bytes, is_full },
+        };
+        let (large, short) = (peer(2, 90, true, false), peer(3, 0, true, false));
+        let (full, learner) = (peer(4, 5, false, true), peer(5, 0, false, false));
+        assert_eq!(strictest(&[short, large, learner], 3), Some(large));
+        assert_eq!(strictest(&[short], 3), Some(short), "the other voter is down");
+        assert_eq!(strictest(&[short, large], 5), Some(short));
+        assert_eq!(strictest(&[large, full], 2), Some(full));
+        assert_eq!(strictest(&[learner], 1), None);
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig {
+            rng_seed: RngSeed::Fixed(1), cases: 4_096, ..ProptestConfig::default()
+        })]
 
         #[test]
-        fn whatever_is_allowed_fits_on_the_disk(total in 256 * MIB..64 * GIB, shares in prop::array::uniform4(0..=20_u64)) {
-            let [state_file, log_file, snapshot_files, others] = shares.map(|share| total / 100 * share);
-            let free = total - state_file - log_file - snapshot_files - others;
-            let budget = divide(&Usage { free, state_file, log_file, snapshot_files, ..empty(total) });
-            let allowed = budget.state_max + budget.log_max.max(log_file);
-            prop_assert!(allowed + others + margin(total) <= total, "{budget:?}");
-            prop_assert!(budget.history_max <= budget.state_max && budget.state_max <= budget.capacity);
+        fn at_the_limit_a_snapshot_a_delete_and_a_defragmentation_fit(
+            total in (0..10_u32, 96 * MIB..192 * MIB).prop_map(|(shift, bytes)| bytes << shift),
+            percents in prop::array::uniform2(0..=35_u64),
+        ) {
+            let [log_file, others] = percents.map(|percent| total / 100 * percent);
+            let new = Usage { log_file, free: empty(total).free - log_file - others, ..empty(total) };
+            let limit = divide(&new).limit;
+            prop_assume!(limit > 0);
+            let full = holding(new, limit);
+            let budget = divide(&full);
+            prop_assert!(budget.limit == limit && limit <= budget.capacity, "{budget:?}");
+            let free = full.free - budget.log_max.saturating_sub(log_file);
+            prop_assert!(fits(2 * limit, limit, free, total), "a snapshot and its state");
+            prop_assert!(budget.growable >= delete_growth_max(limit), "{budget:?}");
+            // The node's own copies must not make it refuse writes or give up history.
+            let copying = Usage { free: full.free - 2 * limit, state_files: 3 * limit, ..full };
+            prop_assert_eq!(divide(&copying).limit, limit);
+            let deleted = holding(new, limit + delete_growth_max(limit));
+            let compacted = divide(&Usage { state_used: 0, ..deleted });
+            prop_assert!(compacted.limit == limit && compacted.writable > 0, "{compacted:?}");
+        }
+
+        #[test]
+        fn history_gives_way_exactly_when_that_lets_writes_go_on(
+            current in 0..2_000_u64, history in 0..2_000_u64, limit in 0..=1_024_u64,
+        ) {
+            let (used, capacity) = (current + history, 1_024);
+            match history_to_keep(used, history, limit, capacity) {
+                Some(kept) => {
+                    prop_assert!(kept < history);
+                    let helps = [limit, capacity].iter().any(|it| current + kept <= *it && is_near(used, *it));
+                    prop_assert!(helps || history > current && used >= capacity);
+                    let again = history_to_keep(current + kept, kept, limit, capacity);
+                    prop_assert_eq!(again, None, "one compaction is enough");
+                }
+                None => {
+                    let is_stuck = used >= limit && current < limit;
+                    prop_assert!(!is_stuck || history <= limit / NEGLIGIBLE_PARTS);
+                }
+            }
         }
     }
 }

@@ -372,6 +372,9 @@ pub(crate) struct DiskRoom {
 
 /// Asks for the room of the disk that `path`, which exists, lies on.
 pub(crate) fn disk_room(path: &Path) -> Result<DiskRoom, StorageError> {
+    if let Some((total_bytes, free_bytes)) = crate::failpoint::small_disk() {
+        return Ok(DiskRoom { total_bytes, free_bytes });
+    }
     // Unlike libc's, rustix's fields are 64 bits wide on every system.
     let found = rustix::fs::statvfs(path)
         .map_err(|source| StorageError::io("ask for the room of", path, source.into()))?;

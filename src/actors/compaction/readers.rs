@@ -2,7 +2,6 @@
 
 use crate::actors::raft::RaftHandle;
 use crate::actors::watch::WatchHub;
-use crate::storage::budget::is_critical;
 use crate::storage::state::HistoryPin;
 
 /// The pin of all watches. It also gives a read that has just begun time to pin its own revision.
@@ -22,16 +21,17 @@ impl Readers {
         Self { pinned, _pin: raft.history_pins().pin(pinned), compacted }
     }
 
-    /// Moves the pin on. One that cannot move is not renewed, and expires.
-    pub(super) fn look(&mut self, raft: &RaftHandle, hub: &WatchHub) {
-        let (compacted, space) = (raft.compact_revision(), raft.disk_space());
+    /// Moves the pin on. One that cannot move is not renewed, and expires. All pins end when the node
+    /// `needs_space`.
+    pub(super) fn look(&mut self, raft: &RaftHandle, hub: &WatchHub, needs_space: bool) {
+        let compacted = raft.compact_revision();
         let before = std::mem::replace(&mut self.compacted, compacted);
         let is_held = self.pinned < before;
         let needed = if is_held { hub.oldest_needed().min(before) } else { before };
         if needed > self.pinned || !is_held {
             *self = Self::at(raft, needed, compacted);
         }
-        if is_critical(space.used_bytes, space.budget.state_max) || raft.followers_need_space() {
+        if needs_space {
             raft.history_pins().release_all();
         }
         raft.remove_unpinned();

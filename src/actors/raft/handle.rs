@@ -15,7 +15,7 @@ use crate::actors::trust::Trust;
 use crate::machine::StateView as _;
 use crate::rpc::peer::ForwardedWrite;
 use crate::storage::StorageError;
-use crate::storage::state::{Applied, HistoryPins, Space, StagedDeletes, View};
+use crate::storage::state::{Applied, HistoryPins, StagedDeletes, View};
 use crate::telemetry::SlowLog;
 use crate::types::{
     AccessTables, LeaseId, NodeId, NodeRegistry, OperationResponse, RequestError, SpaceUse,
@@ -158,16 +158,9 @@ impl RaftHandle {
         self.parts.reads.read_barrier(deadline).await
     }
 
-    /// This node's disk budget.
-    pub(in crate::actors) fn disk_space(&self) -> Space {
-        self.parts.engine.state().space(0)
-    }
-
-    /// Whether this node leads, and followers that it needs for a majority are nearly out of space, or
-    /// one needs a snapshot that does not fit here.
-    pub(in crate::actors) fn followers_need_space(&self) -> bool {
-        self.parts.writes.followers_need_space()
-            || self.parts.engine.state().is_snapshot_too_large()
+    /// Returns the revision to compact at, if history has to give way for space.
+    pub(in crate::actors) fn revision_to_compact_for_space(&self) -> Option<u64> {
+        self.parts.engine.state().revision_to_compact(self.parts.writes.history_limit())
     }
 
     /// Whether compacted history is still to be removed from this node's disk.

@@ -6,6 +6,7 @@
 //!
 //! # What must stay true
 //! - A piece is taken only at the end of what is there and only with the right checksum.
+//! - A snapshot is refused, and its pieces are deleted, as soon as it is clear that it does not fit.
 //! - Nothing is installed before the whole file was verified against its digest and its chunks.
 //! - A vote older than this node's is refused *before* openraft sees the snapshot: it would stop
 //!   consensus. `actors/raft/log/install` holds the rest of what must be decided before.
@@ -29,6 +30,7 @@ use crate::rpc::peer::{
 };
 use crate::runtime::{blocking, in_place};
 use crate::storage::snapshot::SnapshotFile;
+use crate::storage::{StateStore, StorageError};
 use crate::telemetry::NodeMetrics;
 use crate::types::Vote;
 
@@ -62,6 +64,8 @@ pub(super) struct Receiver {
     stall_max: Duration,
     myself: Myself<ApplyMessage>,
     transfer: Option<Transfer>,
+    /// The last snapshot that could not be stored.
+    refused: Option<[u8; 32]>,
 }
 
 struct Transfer {
@@ -89,7 +93,7 @@ impl Receiver {
         stall_max: Duration,
         myself: Myself<ApplyMessage>,
     ) -> Self {
-        Self { raft, incoming, metrics, stall_max, myself, transfer: None }
+        Self { raft, incoming, metrics, stall_max, myself, transfer: None, refused: None }
     }
 
     pub(super) fn handle(&mut self, message: ApplyMessage) {
@@ -115,9 +119,6 @@ fn on_offer(state: &mut Receiver, offer: SnapshotOffer, reply: Reply<SnapshotPro
     if state.transfer.as_ref().is_some_and(|transfer| transfer.phase == Phase::Busy) {
         return response(reply, Err(PeerRefusal::Busy));
     }
-    if state.raft.state().space(0).budget.writable == 0 {
-        return response(reply, Err(unwritable(std::io::ErrorKind::StorageFull.into())));
-    }
     if let Err(refusal) = state.raft.check_vote(&offer.vote) {
         return response(reply, Err(refusal));
     }
@@ -134,10 +135,33 @@ fn on_offer(state: &mut Receiver, offer: SnapshotOffer, reply: Reply<SnapshotPro
     // The same file, offered again after a cut, goes on where it was.
     let before = state.transfer.take().filter(|transfer| transfer.offer.digest == digest);
     let ahead = before.and_then(|transfer| transfer.ahead).filter(BuildAhead::goes_on);
+    let is_building = ahead.is_some();
     state.transfer = Some(Transfer { offer, path, received_bytes: 0, phase: Phase::Busy, ahead });
+    let store = state.raft.state().clone();
     write_off_the_mailbox(&state.myself, digest, reply, move || {
-        parts::prepare(&incoming, &part, size_bytes)
+        let received_bytes = parts::prepare(&incoming, &part, size_bytes)?;
+        // The state takes at least as much as its file. What a running build has taken is not free.
+        let file_bytes = if size_bytes == DRAFT_SIZE { 0 } else { size_bytes };
+        let state_bytes = if is_building { 0 } else { file_bytes };
+        let needed_bytes = file_bytes.saturating_sub(received_bytes).saturating_add(state_bytes);
+        make_space(&store, &part, needed_bytes).map(|()| received_bytes)
     });
+}
+
+/// Makes sure that `bytes` more fit beside `part`. If they do not, nothing of the transfer stays.
+fn make_space(store: &StateStore, part: &Path, bytes: u64) -> std::io::Result<()> {
+    if store.make_space(bytes).is_ok() {
+        return Ok(());
+    }
+    parts::remove_others(part)?;
+    store.make_space(bytes).map_err(|error| {
+        remove(part);
+        let reason = match error {
+            StorageError::DiskFull { source, .. } => format!("the snapshot does not fit: {source}"),
+            error => error.to_string(),
+        };
+        std::io::Error::other(reason)
+    })
 }
 
 fn on_chunk(state: &mut Receiver, chunk: SnapshotChunk, reply: Reply<SnapshotProgress>) {
@@ -160,7 +184,9 @@ fn on_chunk(state: &mut Receiver, chunk: SnapshotChunk, reply: Reply<SnapshotPro
     transfer.phase = Phase::Busy;
     let path = transfer.path.clone();
     state.metrics.snapshot_received(chunk.bytes.len() as u64);
+    let store = state.raft.state().clone();
     write_off_the_mailbox(&state.myself, chunk.digest, reply, move || {
+        make_space(&store, &path, chunk.bytes.len() as u64)?;
         parts::write(&path, chunk.offset_bytes, &chunk.bytes)
     });
 }
@@ -188,6 +214,13 @@ fn on_written(
         }
         Err(refusal) => {
             state.transfer = None;
+            // The sender tries again twice a second.
+            if state.refused.replace(digest) != Some(digest) {
+                tracing::error!(
+                    %refusal,
+                    "refused a snapshot; add disk space here, or delete keys and compact"
+                );
+            }
             response(reply, Err(refusal));
         }
     }
@@ -255,7 +288,7 @@ async fn verify_and_install(
         return refuse_file(path, "the file holds another entry of the log than was offered").await;
     }
     raft.install(offer.vote, file).await.inspect_err(|refusal| {
-        if matches!(refusal, PeerRefusal::Invalid { .. }) {
+        if matches!(refusal, PeerRefusal::Invalid { .. } | PeerRefusal::Storage { .. }) {
             remove(&path);
         }
     })

@@ -71,6 +71,12 @@ pub(crate) fn remove_all(incoming: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Removes everything received but `part`.
+pub(crate) fn remove_others(part: &Path) -> io::Result<()> {
+    let entries = fs::read_dir(part.parent().unwrap_or(part))?.flatten().map(|entry| entry.path());
+    entries.filter(|path| path != part).try_for_each(fs::remove_file)
+}
+
 fn parse(hex: &str) -> Option<[u8; 32]> {
     let mut digest = [0; 32];
     if hex.len() != 64 || !hex.bytes().all(|digit| digit.is_ascii_hexdigit()) {

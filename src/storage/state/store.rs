@@ -1,13 +1,16 @@
 //! The store's handle: opening, reading, waiting, shutting down.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
+use super::changes::compaction::count_step;
 use super::changes::flusher;
 use super::maintenance::defragment::{DefragmentError, defragment};
 use super::maintenance::scrub;
@@ -20,20 +23,26 @@ use super::records::tables::Tables;
 use super::records::verify::verify;
 use super::records::write::TableWriter;
 use super::shared::head::Applied;
-use super::shared::space::{Space, measure, tend};
+use super::shared::space::{Space, make_space, measure};
 use super::shared::state_core::StateCore;
 use super::shared::stats::{StateStats, stats};
 use super::snapshots::export::export;
 use super::snapshots::install::{discard_prepared, prepare};
 use super::snapshots::load::{Loaded, load};
+use crate::machine::{StateView as _, Visits};
 use crate::runtime::blocking;
 use crate::storage::environment::Durability;
+use crate::storage::layout::meta::removable_revision;
 use crate::storage::log::LogReader;
 use crate::storage::snapshot::{Draft, SnapshotFile, SnapshotStore};
-use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
+use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks, budget, reserve};
 use crate::types::{
-    AccessTables, Defragmented, LeaseId, LogId, NodeId, NodeRegistry, PeerAddress, StateHash,
+    AccessTables, Defragmented, KeyRange, LeaseId, LogId, NodeId, NodeRegistry, PeerAddress,
+    StateHash,
 };
+
+/// For how long after its last refusal a follower counts as waiting for a snapshot that fits.
+const SNAPSHOT_REFUSED_FOR: Duration = Duration::from_secs(5);
 
 /// The state of one node, on the disk and in memory. Cheap to clone; the last handle shuts it
 /// down when it is dropped.
@@ -244,36 +253,108 @@ impl StateStore {
         self.core.space(coming_bytes)
     }
 
-    /// Measures the space anew, because other programs use the disk too, and frees what a full disk needs.
+    /// Measures the space again, because other programs use the disk too. Near this member's limit or
+    /// `history_limit`, it also counts some of the history, and returns whether more is left to count.
     ///
     /// # Errors
-    /// The disk could not be asked.
-    pub async fn measure_space(&self) -> Result<(), StorageError> {
+    /// The disk or the state could not be read.
+    pub async fn measure_space(&self, history_limit: u64) -> Result<bool, StorageError> {
         let core = self.core.clone();
-        blocking(move || tend(&core)).await
+        blocking(move || {
+            reserve::tend(core.directory.path());
+            let space = core.space(0);
+            let limit = space.budget.limit.min(history_limit);
+            if space.used_bytes >= limit && core.unflushed_bytes.load(Relaxed) > 0 {
+                // A refusal must rest on pages, not on an estimate.
+                core.control.force();
+            }
+            let is_counting = budget::is_near(space.stored_bytes, limit) && count_step(&core)?;
+            measure(&core).map(|()| is_counting)
+        })
+        .await
+    }
+
+    /// Returns the revision to compact at, if history has to give way to this member's capacity or to
+    /// `history_limit`. It may be compacted already, and still wait to be removed.
+    pub fn revision_to_compact(&self, history_limit: u64) -> Option<u64> {
+        let Space { stored_bytes, history_bytes, budget, .. } = self.space(0);
+        let kept =
+            budget::history_to_keep(stored_bytes, history_bytes, history_limit, budget.capacity)?;
+        let revision = self.core.measured.history.try_lock()?.revision_keeping(kept)?;
+        let position = &self.core.head().position;
+        Some(removable_revision(revision.min(position.revision), &position.deletes))
+    }
+
+    /// Returns how many keys of `ranges` can be deleted before their tombstones fill the disk, and
+    /// whether those are all. Returns none when any delete fits.
+    ///
+    /// # Errors
+    /// The state could not be read.
+    pub async fn count_deletable(
+        &self,
+        ranges: Vec<KeyRange>,
+    ) -> Result<Option<(u64, bool)>, StorageError> {
+        let (space, core) = (self.space(0), self.core.clone());
+        if budget::delete_growth_max(space.used_bytes) <= space.budget.growable {
+            return Ok(None);
+        }
+        blocking(move || {
+            let ((view, _), mut keys, mut bytes) = (core.view()?, 0, 0);
+            for range in ranges.iter().filter(|range| !range.is_empty()) {
+                view.scan(range, view.revision(), &Visits::unlimited(), &mut |key, _| {
+                    bytes += budget::delete_growth(key.len());
+                    if bytes > space.budget.growable {
+                        return ControlFlow::Break(());
+                    }
+                    keys += 1;
+                    ControlFlow::Continue(())
+                })?;
+            }
+            Ok(Some((keys, bytes <= space.budget.growable)))
+        })
+        .await
+    }
+
+    /// Makes sure that `bytes` of a snapshot fit on the disk, at the cost of this node's own snapshot
+    /// files. Blocks.
+    ///
+    /// # Errors
+    /// They do not fit.
+    pub fn make_space(&self, bytes: u64) -> Result<(), StorageError> {
+        make_space(&self.core, bytes, u64::MAX)
     }
 
     /// How long the last step of a staged delete took to be applied.
     pub fn last_delete_step(&self) -> Duration {
-        let micros = self.core.delete_step_us.load(std::sync::atomic::Ordering::Relaxed);
+        let micros = self.core.delete_step_us.load(Relaxed);
         Duration::from_micros(micros)
     }
 
-    /// Notes that a snapshot which a follower needs does not fit on the disk.
-    pub fn note_snapshot_too_large(&self) {
+    /// Notes that a follower has no space for `file`. If the state has shrunk since, the file is
+    /// discarded, so that a smaller one is sent next.
+    pub async fn note_snapshot_refused(&self, file: SnapshotFile) {
         *self.core.snapshot_refused.lock() = Some(crate::clock::monotonic());
+        let core = self.core.clone();
+        blocking(move || {
+            let has_shrunk = |now: StateStats| {
+                now.versions < file.header().version_count() || now.used_bytes < file.size_bytes()
+            };
+            if stats(&core).is_ok_and(has_shrunk) {
+                core.snapshots.discard(&file);
+            }
+        })
+        .await;
     }
 
-    /// Whether that was noted just now.
-    pub fn is_snapshot_too_large(&self) -> bool {
-        self.core.snapshot_refused.lock().is_some_and(|at| at.elapsed() < Duration::from_secs(1))
+    /// Whether that was noted in the last seconds.
+    pub fn was_snapshot_refused(&self) -> bool {
+        self.core.snapshot_refused.lock().is_some_and(|at| at.elapsed() < SNAPSHOT_REFUSED_FOR)
     }
 
     /// Whether compacted history is still being removed from the disk.
     pub fn is_compacting(&self) -> bool {
         let compacted = self.core.head().position.removable_revision();
-        self.core.control.is_compacting()
-            || self.core.removed_revision.load(std::sync::atomic::Ordering::Relaxed) < compacted
+        self.core.control.is_compacting() || self.core.removed_revision.load(Relaxed) < compacted
     }
 
     /// Returns the last compacted revision.
@@ -289,7 +370,7 @@ impl StateStore {
     /// Removes compacted history that is no longer pinned.
     pub fn remove_unpinned(&self) {
         let removable = self.core.pins.limit(self.core.head().position.removable_revision());
-        if self.core.removed_revision.load(std::sync::atomic::Ordering::Relaxed) < removable {
+        if self.core.removed_revision.load(Relaxed) < removable {
             self.core.control.set_compacting(true);
         }
     }

@@ -86,7 +86,7 @@ impl RaftMembers {
                 && !planted(Fault::HungLeaderStays);
             let space = self.engine.state().space(0);
             // A quota is reached on every member alike.
-            let is_short = space.is_short && !space.is_at_capacity;
+            let is_short = (space.budget.limit..space.budget.capacity).contains(&space.used_bytes);
             if self.engine.leads()
                 && (is_stalled || is_short)
                 && let Some(successor) = self.successor(mark.1, unwritten).await
@@ -110,9 +110,10 @@ impl RaftMembers {
     /// The voter with space that has applied the most, and at least the entry `least`. It must also
     /// have the entry `unwritten` on its disk.
     async fn successor(&self, least: u64, unwritten: Option<u64>) -> Option<NodeId> {
-        let matched = self.view().matched;
+        let (matched, used_bytes) = (self.view().matched, self.engine.state().space(0).used_bytes);
         let able = self.statuses().await.into_iter().filter(|status| {
-            let is_healthy = status.untrusted.is_empty() && !status.space.is_short();
+            let has_space = !status.space.is_short() && status.space.limit_bytes > used_bytes;
+            let is_healthy = status.untrusted.is_empty() && has_space;
             is_healthy
                 && status.role == NodeRole::Follower
                 && status.applied_index >= least

@@ -339,9 +339,6 @@ impl PeerNetwork {
         let least = snapshot.meta.last_log_id.as_ref().map(log_id_from_openraft);
         let file = self.state.export(|file| file.header().last_log_id >= least).await;
         let file = file.map_err(|error| {
-            if let crate::storage::StorageError::DiskFull { .. } = error {
-                self.state.note_snapshot_too_large();
-            }
             tracing::error!(peer = self.target, %error, "cannot write the snapshot that a follower needs");
             RPCError::Network(NetworkError::new(&error))
         })?;
@@ -353,14 +350,28 @@ impl PeerNetwork {
             &self.rate_limiter,
             |_| {},
         );
-        sent.await.map_err(not_sent)?;
+        if let Err(error) = sent.await {
+            if let SendError::Call(error) = &error {
+                self.note_refusal(error, &file).await;
+            }
+            return Err(not_sent(error));
+        }
         let losses = self.acknowledged.losses();
         let installed = snapshots.snapshot_install(file.digest(), transfer::INSTALL_MAX).await;
         match self.acknowledged.check_no_loss_since(losses).and(installed) {
             Ok(vote) | Err(PeerCallError::Refused(PeerRefusal::StaleVote { known: vote })) => {
                 Ok(raft::SnapshotResponse::new(vote_to_openraft(&vote)))
             }
-            Err(error) => Err(failed(error)),
+            Err(error) => {
+                self.note_refusal(&error, &file).await;
+                Err(failed(error))
+            }
+        }
+    }
+
+    async fn note_refusal(&self, error: &PeerCallError, file: &SnapshotFile) {
+        if matches!(error, PeerCallError::Refused(PeerRefusal::Storage { .. })) {
+            self.state.note_snapshot_refused(file.clone()).await;
         }
     }
 }

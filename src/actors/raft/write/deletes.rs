@@ -83,6 +83,12 @@ impl Writes {
         while self.engine.state().is_flusher_behind() {
             sleep(FLUSH_POLL).await;
         }
+        // The node stays up and serves reads until there is space again.
+        if self.engine.state().space(0).budget.growable == 0 {
+            tracing::warn!(revision, "a delete is paused because the disk is full; add disk space");
+            sleep(STEP_MAX).await;
+            return false;
+        }
         let write = ForwardedWrite::of_cluster(Operation::ContinueDelete { revision, keys });
         let started = Instant::now();
         if let Err(error) = self.propose_local(write, started + STEP_MAX).await {

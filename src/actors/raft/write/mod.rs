@@ -18,7 +18,7 @@ use self::counts::ProposalCounts;
 pub use self::counts::Proposals;
 use self::long_writes::LongWrites;
 use self::queue::ProposalQueue;
-use self::space::Shortage;
+use self::space::Limits;
 use super::clock::Timekeeper;
 use super::engine::Engine;
 use super::members::RaftMembers;
@@ -36,7 +36,7 @@ pub struct Writes {
     proposals: ProposalCounts,
     queue: ProposalQueue,
     long_writes: LongWrites,
-    shortage: Shortage,
+    limits: Limits,
     /// The last forwarded write that this node did not apply in time.
     late_for: AtomicU64,
 }
@@ -51,7 +51,7 @@ impl Writes {
         slow: Arc<SlowLog>,
         tasks: Tasks,
     ) -> Self {
-        let (proposals, queue, shortage, late_for) = Default::default();
+        let (proposals, queue, limits, late_for) = Default::default();
         let long_writes = LongWrites::new(tasks);
         Self {
             engine,
@@ -62,7 +62,7 @@ impl Writes {
             proposals,
             queue,
             long_writes,
-            shortage,
+            limits,
             late_for,
         }
     }

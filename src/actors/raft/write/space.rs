@@ -1,15 +1,10 @@
-//! Whether a write that adds data has space. The leader decides before the command enters the log, so
-//! that a refused write is never applied.
+//! Whether a write has space, by the rule in `storage::budget`. The leader decides before the command
+//! enters the log, so a refused write is never applied.
 //!
-//! Each member measures its own space (`storage::budget`), and the leader asks the others. Writes stop
-//! while a member is at its capacity, while the leader is short of space, or while too few voters have
-//! space to form a majority. A minority whose disks other programs have filled falls behind instead.
-//!
-//! Writes wait at first, because compaction may make space. What frees space, and what the cluster
-//! needs to go on, is always accepted: deletes, compaction, membership, users, reads.
+//! A write that adds data waits at first, because a compaction may be under way. A delete is refused
+//! only when its tombstones would fill the disk, which cannot happen to a state within its limit.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
@@ -17,36 +12,33 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::Writes;
-use crate::storage::budget::is_critical;
+use crate::storage::budget::{self, Peer, is_near};
+use crate::types::limits::DELETE_KEYS_AT_ONCE_MAX;
 use crate::types::{
-    NodeId, NodeRole, NodeStatus, Operation, RequestError, SpaceUse, TxnOperation, TxnRequest,
+    KeyRange, NodeId, NodeRole, NodeStatus, Operation, RequestError, SpaceUse, TxnOperation,
+    TxnRequest,
 };
 
 /// How often space is measured, and the leader asks the other members.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// The same while writes wait, or may soon.
+/// The same while a state that is near a limit changes.
 const ASK_SOON: Duration = Duration::from_millis(100);
 /// How long after the space ran out writes wait for more, before they are refused.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 /// How often a write that waits looks again.
 const WAIT_POLL: Duration = Duration::from_millis(20);
 
-/// What keeps the leader from taking writes.
+/// What the leader knows about the limits of the cluster.
 #[derive(Debug, Default)]
-pub(super) struct Shortage {
-    /// Whether there is any; it saves most writes the lock.
-    is_known: AtomicBool,
-    known: Mutex<Known>,
-    /// Whether the followers that a majority needs are close to their limits.
-    is_near: AtomicBool,
-}
+pub(super) struct Limits(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
-    /// Another member that stops writes.
-    other: Option<(NodeId, SpaceUse)>,
+    strictest: Option<Peer>,
+    /// The limit that history gives way to, beside this member's capacity.
+    history_limit: Option<u64>,
     /// Since when writes are held up.
-    since: Option<Instant>,
+    full_since: Option<Instant>,
 }
 
 impl Writes {
@@ -55,49 +47,61 @@ impl Writes {
         let (mut server, mut applied) = (self.engine.server().clone(), None);
         loop {
             drop(server.borrow_and_update());
-            if let Err(error) = self.engine.state().measure_space().await {
-                tracing::debug!(%error, "the room that is left cannot be measured");
-            }
+            let state = self.engine.state();
+            let is_counting =
+                state.measure_space(self.history_limit()).await.unwrap_or_else(|error| {
+                    tracing::debug!(%error, "cannot measure the free space");
+                    false
+                });
             let others =
                 if self.engine.leads() { self.members.statuses().await } else { Vec::new() };
-            let voters = self.members.view().voters().len();
-            let other = stops_writes(&others, voters, self.space().used_bytes);
-            let is_tight = |space: &SpaceUse| is_critical(space.used_bytes, space.limit_bytes);
-            self.shortage.is_near.store(needed(&others, voters, is_tight).is_some(), Relaxed);
-            let before = std::mem::replace(&mut self.shortage.known.lock().other, other);
-            if let (Some((node_id, SpaceUse { used_bytes, limit_bytes, .. })), None) =
-                (other, before)
-            {
-                tracing::warn!(
-                    node_id,
-                    used_bytes,
-                    limit_bytes,
-                    "a member is full: writes are refused"
-                );
-            }
-            self.shortage.is_known.fetch_or(other.is_some(), Relaxed);
+            self.note_limits(&others);
             let waits = self.shortage().is_some_and(|(_, since)| since.elapsed() < WAIT_MAX);
             let is_writing =
                 std::mem::replace(&mut applied, self.engine.applied_log_id()) != applied;
             let mut all = others.iter().map(|status| status.space).chain([self.space()]);
-            let is_near = is_writing && all.any(|space| space.used_bytes > space.limit_bytes / 2);
+            let is_near = all.any(|space| is_near(space.used_bytes, space.limit_bytes));
+            let is_urgent = waits || is_counting || is_writing && is_near;
             tokio::select! {
-                () = sleep(if waits || is_near { ASK_SOON } else { ASK_EVERY }) => {}
+                () = sleep(if is_urgent { ASK_SOON } else { ASK_EVERY }) => {}
                 changed = server.changed() => if changed.is_err() { return },
             }
         }
     }
 
-    /// How much space this node has. A leader that is short of it refuses writes, and so is full.
-    pub fn space(&self) -> SpaceUse {
-        let space = self.engine.state().space(self.proposals.pending_bytes());
-        let is_full = space.is_at_capacity || space.is_short && self.engine.leads();
-        SpaceUse { is_full, ..space.report() }
+    fn note_limits(&self, others: &[NodeStatus]) {
+        let peer = |status: &NodeStatus| {
+            // A deposed leader also calls itself full at a limit that is not its capacity.
+            let is_full = status.space.is_full && status.role != NodeRole::Leader;
+            let space = SpaceUse { is_full, ..status.space };
+            Peer { node_id: status.node_id, is_voter: status.role != NodeRole::Learner, space }
+        };
+        let peers: Vec<_> = others.iter().map(peer).collect();
+        let strictest = budget::strictest(&peers, self.members.view().voters().len());
+        let state = self.engine.state();
+        // A leader that is short of space hands over if there is another voter.
+        let stays = self.engine.leads() && !peers.iter().any(|peer| peer.is_voter);
+        let own = stays.then(|| state.space(0).budget.limit);
+        let behind = peers.iter().filter(|_| state.was_snapshot_refused());
+        let limits = strictest.iter().chain(behind).map(|peer| peer.space.limit_bytes);
+        let history_limit = limits.chain(own).min();
+        let mut known = self.limits.0.lock();
+        (known.strictest, known.history_limit) = (strictest, history_limit);
     }
 
-    /// Whether this leader will soon refuse writes because followers that it needs are short of space.
-    pub fn followers_need_space(&self) -> bool {
-        self.shortage.is_near.load(Relaxed)
+    /// Returns the limit that history gives way to, beside this member's capacity.
+    pub fn history_limit(&self) -> u64 {
+        self.limits.0.lock().history_limit.unwrap_or(u64::MAX)
+    }
+
+    /// How much space this node has. A leader is full whenever it refuses writes, and a follower at its
+    /// capacity.
+    pub fn space(&self) -> SpaceUse {
+        let space = self.engine.state().space(0);
+        let (used_bytes, is_full) = (space.used_bytes, space.used_bytes >= space.budget.capacity);
+        let limit_bytes = if is_full { space.budget.capacity } else { space.budget.limit };
+        let refusing = self.engine.leads().then(|| self.shortage()).flatten();
+        refusing.map_or(SpaceUse { used_bytes, limit_bytes, is_full }, |((_, space), _)| space)
     }
 
     /// Returns when an operation has space, or refuses it. For the leader.
@@ -125,52 +129,66 @@ impl Writes {
             }
             sleep(WAIT_POLL).await;
         }
-        Ok(())
+        self.check_tombstones(operation).await
     }
 
-    /// The member for which writes are held up, and since when.
+    /// The member whose limit the leader's state has reached, and since when.
     fn shortage(&self) -> Option<((NodeId, SpaceUse), Instant)> {
-        let own = self.space();
-        if !own.is_full && !self.shortage.is_known.load(Relaxed) {
-            return None;
+        let own = self.engine.state().space(self.proposals.pending_bytes());
+        let mut known = self.limits.0.lock();
+        let (node_id, limit_bytes) = match known.strictest {
+            Some(peer) if peer.space.limit_bytes < own.budget.limit => {
+                (peer.node_id, peer.space.limit_bytes)
+            }
+            _ => (self.engine.node().node_id, own.budget.limit),
+        };
+        let (used_bytes, is_full) = (own.used_bytes, own.used_bytes >= limit_bytes);
+        known.full_since = is_full.then(|| known.full_since.unwrap_or_else(Instant::now));
+        Some(((node_id, SpaceUse { used_bytes, limit_bytes, is_full }), known.full_since?))
+    }
+
+    /// Refuses a delete whose tombstones do not fit on this disk: it could neither end nor be undone.
+    async fn check_tombstones(&self, operation: &Operation) -> Result<(), RequestError> {
+        let mut ranges = Vec::new();
+        match operation {
+            Operation::DeleteRange(request) => ranges.push(request.range.clone()),
+            Operation::Txn(request) => deleted_ranges(request, &mut ranges),
+            _ => {}
         }
-        let mut known = self.shortage.known.lock();
-        let member = own.is_full.then_some((self.engine.node().node_id, own)).or(known.other);
-        known.since = member.map(|_| known.since.unwrap_or_else(Instant::now));
-        self.shortage.is_known.store(member.is_some(), Relaxed);
-        member.zip(known.since)
+        if ranges.is_empty() {
+            return Ok(());
+        }
+        let state = self.engine.state();
+        let counted = Box::pin(state.count_deletable(ranges)).await;
+        let Some((keys, all_fit)) = counted.map_err(|error| self.engine.unreadable(&error))? else {
+            return Ok(());
+        };
+        let is_deleting = !state.staged_deletes().borrow().open.is_empty();
+        if is_deleting && (keys > DELETE_KEYS_AT_ONCE_MAX || !all_fit) {
+            let reason = "the disk has no space for a second large delete yet".to_owned();
+            return Err(RequestError::Unavailable { reason });
+        }
+        if all_fit {
+            return Ok(());
+        }
+        Err(RequestError::Refused {
+            reason: format!(
+                "node {} has disk space for the tombstones of only {keys} keys; delete smaller ranges \
+                 and run 'chainfire compact' after each, or add disk space",
+                self.engine.node().node_id
+            ),
+        })
     }
 }
 
-/// Returns which of the other members stops writes, if one does. `voters` includes the leader,
-/// which uses `used_bytes`.
-fn stops_writes(
-    others: &[NodeStatus],
-    voters: usize,
-    used_bytes: u64,
-) -> Option<(NodeId, SpaceUse)> {
-    let short = needed(others, voters, SpaceUse::is_short);
-    let is_full = |status: &&NodeStatus| is_full_as_well(status.role, &status.space, used_bytes);
-    let member = others.iter().find(is_full).or(short)?;
-    Some((member.node_id, member.space))
-}
-
-/// Returns whether another member is full, and the leader's state of `used_bytes` confirms it.
-///
-/// A member whose disk hangs cannot remove compacted history or step down, so it would stay full.
-fn is_full_as_well(role: NodeRole, space: &SpaceUse, used_bytes: u64) -> bool {
-    space.is_full && role != NodeRole::Leader && used_bytes >= space.limit_bytes / 8 * 7
-}
-
-/// Returns a voter that `lacks` space, if the leader and those that do not are no majority.
-fn needed(
-    others: &[NodeStatus],
-    voters: usize,
-    lacks: impl Fn(&SpaceUse) -> bool,
-) -> Option<&NodeStatus> {
-    let voting = others.iter().filter(|status| status.role != NodeRole::Learner);
-    let (short, able): (Vec<_>, Vec<_>) = voting.partition(|status| lacks(&status.space));
-    short.first().copied().filter(|_| 2 * (able.len() + 1) <= voters)
+fn deleted_ranges(request: &TxnRequest, ranges: &mut Vec<KeyRange>) {
+    for operation in request.success.iter().chain(&request.failure) {
+        match operation {
+            TxnOperation::DeleteRange(delete) => ranges.push(delete.range.clone()),
+            TxnOperation::Txn(nested) => deleted_ranges(nested, ranges),
+            TxnOperation::Put(_) | TxnOperation::Range(_) => {}
+        }
+    }
 }
 
 /// Whether an operation can make the state larger for good.
@@ -195,16 +213,6 @@ fn txn_adds(request: &TxnRequest) -> bool {
 mod tests {
     use super::*;
     use crate::types::{CompactRequest, DeleteRangeRequest, KeyRange, PutRequest};
-
-    #[test]
-    fn a_member_that_stays_full_after_the_leader_has_made_space_stops_no_write() {
-        let full = SpaceUse { used_bytes: 8_100, limit_bytes: 8_000, is_full: true };
-        assert!(is_full_as_well(NodeRole::Follower, &full, 7_600));
-        assert!(is_full_as_well(NodeRole::Learner, &full, 9_000));
-        assert!(!is_full_as_well(NodeRole::Follower, &full, 6_000));
-        // A former leader calls itself full when other programs have filled its disk.
-        assert!(!is_full_as_well(NodeRole::Leader, &SpaceUse { limit_bytes: 0, ..full }, 6_000));
-    }
 
     #[test]
     fn what_frees_room_does_not_add() {

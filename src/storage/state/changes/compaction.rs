@@ -21,24 +21,40 @@
 
 use std::ops::Bound;
 
+use heed::RoTxn;
+
 use crate::storage::StorageError;
 use crate::storage::layout::Table;
 use crate::storage::layout::history::decode_history_record;
-use crate::storage::layout::meta::CompactionProgress;
+use crate::storage::layout::meta::{CompactionProgress, removable_revision};
 use crate::storage::layout::version::{REVISION_BYTES, decode_revision, encode_revision};
+use crate::storage::state::records::backfill::stored_bytes;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::write::TableWriter;
+use crate::storage::state::shared::history_count::HistoryCount;
+use crate::storage::state::shared::state_core::StateCore;
 use crate::types::Revision;
 
 /// Versions looked at in a transaction that also writes changes, at least.
 const STEP_BESIDE_A_FLUSH_MIN: usize = 1_000;
 /// Versions looked at in a transaction of its own.
-pub(crate) const STEP_ALONE: usize = 10_000;
+const STEP_ALONE: usize = 10_000;
+/// The pages that removing one version may copy, in bytes. They are reused two transactions later.
+const COPIED_BYTES: u64 = 32 << 10;
+/// Versions counted at a time.
+const COUNT_STEP: usize = 50_000;
+/// The count tells revisions apart by this share of the state.
+const COUNT_RESOLUTION_PARTS: u64 = 1_024;
+
+/// How many versions are looked at in a transaction of its own, when the state can grow by so much.
+pub(crate) fn step_alone(growable_bytes: u64) -> usize {
+    usize::try_from(growable_bytes / COPIED_BYTES).map_or(STEP_ALONE, |it| it.clamp(16, STEP_ALONE))
+}
 
 /// How many versions are looked at in a transaction that also writes so many changes. Each version comes
 /// with a revision, so these are more than are added: compacting keeps up with writes that never pause.
-pub(crate) fn step_beside_a_flush(changes: usize) -> usize {
-    changes.max(STEP_BESIDE_A_FLUSH_MIN)
+pub(crate) fn step_beside_a_flush(changes: usize, growable_bytes: u64) -> usize {
+    changes.max(STEP_BESIDE_A_FLUSH_MIN.min(step_alone(growable_bytes)))
 }
 
 /// One version on the way.
@@ -47,6 +63,8 @@ struct Seen {
     key: bytes::Bytes,
     is_tombstone: bool,
     previous: Option<Revision>,
+    /// The length of its record.
+    bytes: usize,
 }
 
 impl CompactionProgress {
@@ -74,7 +92,7 @@ pub(crate) fn compact_step(
     progress: CompactionProgress,
     limit: usize,
 ) -> Result<CompactionProgress, StorageError> {
-    let seen = look(writer, progress, limit)?;
+    let seen = look(writer.tables(), writer.txn(), progress.cursor, progress.target, limit)?;
     let last = match seen.last() {
         Some(last) if seen.len() == limit => last.revision,
         _ => Revision::new(progress.target, u32::MAX),
@@ -92,17 +110,51 @@ pub(crate) fn compact_step(
     Ok(CompactionProgress { cursor, complete, ..progress })
 }
 
-/// The next versions up to the target.
+/// Counts the next versions, to learn what a compaction would free. Returns whether more are left.
+pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
+    let reader = core.head().tables.read()?;
+    let (tables, txn) = (reader.tables(), reader.txn());
+    let meta = tables.meta(txn)?;
+    if meta.backfill.is_some() {
+        return Ok(false);
+    }
+    let mut count: HistoryCount = core.measured.history.lock().clone();
+    count.skip_to(meta.compaction);
+    let last = removable_revision(meta.revision, &meta.deletes);
+    let seen = look(tables, txn, count.next, last, COUNT_STEP)?;
+    // A deleted key also frees its record in `keys`, and that table's pages are partly empty.
+    let keys = tables.table(Table::Keys).stat(txn)?;
+    let key_bytes = (keys.leaf_pages * keys.page_size as usize / keys.entries.max(1)) as u64;
+    let resolution_bytes = core.measured.space(0).stored_bytes / COUNT_RESOLUTION_PARTS;
+    for version in &seen {
+        let key = version.previous.map(encode_revision);
+        let replaced = key.map(|key| tables.table(Table::History).peek(txn, &key)).transpose()?;
+        // A tombstone was counted at its own revision.
+        let is_live = |bytes: &&[u8]| {
+            decode_history_record(bytes).is_ok_and(|record| record.version.live.is_some())
+        };
+        let replaced =
+            replaced.flatten().filter(is_live).map_or(0, |bytes| stored_bytes(bytes.len()));
+        let tombstone =
+            if version.is_tombstone { stored_bytes(version.bytes) + key_bytes } else { 0 };
+        count.add(version.revision, (replaced, tombstone), resolution_bytes);
+        count.next = Revision::new(version.revision.main, version.revision.sub.saturating_add(1));
+    }
+    *core.measured.history.lock() = count;
+    Ok(seen.len() == COUNT_STEP)
+}
+
+/// The versions from `first` on, up to the main revision `last`.
 fn look(
-    writer: &TableWriter<'_>,
-    progress: CompactionProgress,
+    tables: &Tables,
+    txn: &RoTxn<'_>,
+    first: Revision,
+    last: u64,
     limit: usize,
 ) -> Result<Vec<Seen>, StorageError> {
-    let tables: &Tables = writer.tables();
-    let first = encode_revision(progress.cursor);
-    let last = encode_revision(Revision::new(progress.target, u32::MAX));
+    let (first, last) = (encode_revision(first), encode_revision(Revision::new(last, u32::MAX)));
     let bounds = (Bound::Included(&first[..]), Bound::Included(&last[..]));
-    let range_of = |table| tables.table(table).range(writer.txn(), bounds);
+    let range_of = |table| tables.table(table).range(txn, bounds);
     let mut history = range_of(Table::History)?.peekable();
     let mut staged = range_of(Table::Tombstones)?.peekable();
     let mut seen = Vec::with_capacity(limit.min(1_024));
@@ -125,6 +177,7 @@ fn look(
             key: bytes::Bytes::copy_from_slice(record.key),
             is_tombstone: record.version.live.is_none(),
             previous: record.version.pointers.get(0),
+            bytes: bytes.len(),
         });
     }
     Ok(seen)

@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use super::compaction::{STEP_ALONE, compact_step, step_beside_a_flush};
+use super::compaction::{compact_step, step_alone, step_beside_a_flush};
 use crate::clock;
 use crate::failpoint::crash_point;
 use crate::runtime::panic_point;
@@ -72,7 +72,7 @@ fn flush(core: &StateCore) -> Result<(), StorageError> {
     let Some(frozen) = frozen.flatten() else { return Ok(()) };
     let started = clock::monotonic();
     let removable = core.pins.limit(frozen.position.removable_revision());
-    let (compaction, overflowed) = write(&frozen, &flushing, removable)?;
+    let (compaction, overflowed) = write(core, &frozen, &flushing, removable)?;
     flushing.compaction = compaction;
     if flushing.backfill.is_some() {
         flushing.diverted_bytes += frozen.bytes;
@@ -92,6 +92,7 @@ fn flush(core: &StateCore) -> Result<(), StorageError> {
 }
 
 fn write(
+    core: &StateCore,
     frozen: &Frozen,
     before: &FlushState,
     removable: u64,
@@ -104,7 +105,8 @@ fn write(
     let overflowed = writer.write_generation(&generation)?;
     let compaction = match before.compaction_pending(removable) {
         Some(pending) => {
-            compact_step(&mut writer, pending, step_beside_a_flush(generation.changes()))?
+            let growable = core.measured.space(0).budget.growable;
+            compact_step(&mut writer, pending, step_beside_a_flush(generation.changes(), growable))?
         }
         None => before.compaction,
     };
@@ -179,7 +181,8 @@ fn compact_alone(core: &StateCore) -> Result<(), StorageError> {
         core.control.set_compacting(false);
         return Ok(());
     };
-    meta.compaction = compact_step(&mut writer, pending, STEP_ALONE)?;
+    let versions = step_alone(core.measured.space(0).budget.growable);
+    meta.compaction = compact_step(&mut writer, pending, versions)?;
     writer.write_meta(&meta)?;
     crash_point("state.before_compaction_commit");
     writer.commit()?;

@@ -24,7 +24,7 @@ use crate::storage::state::records::epoch::EpochDirectory;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::verify::{verify, verify_pages};
 use crate::storage::state::records::write::TableWriter;
-use crate::storage::state::shared::space::{has_room_for, measure};
+use crate::storage::state::shared::space::{make_space, measure};
 use crate::storage::state::shared::state_core::{FlushState, StateCore};
 use crate::storage::state::shared::state_core::{MISSED_BYTES_MAX, Missed};
 use crate::types::Defragmented;
@@ -102,10 +102,10 @@ pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentErr
 /// Has flushes kept from now on. Returns what is to be copied.
 fn begin(core: &StateCore) -> Result<(Arc<Tables>, EpochDirectory), DefragmentError> {
     core.check()?;
-    let needed_bytes = core.measured.space(0).used_bytes;
-    let room = disk_room(&core.directory.state_path())?;
-    if !has_room_for(needed_bytes, needed_bytes, &room) {
-        return Err(DefragmentError::NoRoom { needed_bytes, free_bytes: room.free_bytes });
+    let needed_bytes = core.measured.space(0).stored_bytes;
+    if make_space(core, needed_bytes, needed_bytes).is_err() {
+        let free_bytes = disk_room(core.directory.path())?.free_bytes;
+        return Err(DefragmentError::NoRoom { needed_bytes, free_bytes });
     }
     let mut flushing = core.flushing();
     if flushing.backfill.is_some() || core.prepared().is_some() {

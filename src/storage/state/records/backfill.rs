@@ -236,6 +236,14 @@ impl Packing {
     }
 }
 
+/// The bytes of pages that one `history` record takes among others of its size.
+pub(crate) fn stored_bytes(value_bytes: usize) -> u64 {
+    let mut packing = Packing::default();
+    packing.add(REVISION_BYTES, value_bytes);
+    let on_a_page = (PAGE_BYTES - PAGE_HEAD_BYTES) / (packing.used - PAGE_HEAD_BYTES);
+    (packing.pages - 1) * PAGE_BYTES + PAGE_BYTES / on_a_page
+}
+
 /// The revision that is the key of a `history` record of `file`.
 pub(crate) fn revision_of(file: &SnapshotFile, key: &[u8]) -> Result<Revision, StorageError> {
     let key: &[u8; REVISION_BYTES] =

@@ -2,6 +2,7 @@
 
 pub(crate) mod control;
 pub(crate) mod head;
+pub(crate) mod history_count;
 pub(crate) mod pins;
 pub(crate) mod scrub_control;
 pub(crate) mod space;

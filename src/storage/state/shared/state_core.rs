@@ -18,6 +18,7 @@ use super::pins::HistoryPins;
 use super::scrub_control::ScrubControl;
 use super::space::{Measured, Space};
 use super::whole_entries::WholeEntries;
+use crate::storage::budget::NEGLIGIBLE_PARTS;
 use crate::storage::layout::meta::{BackfillMark, CompactionProgress};
 use crate::storage::snapshot::{Draft, SnapshotFile, SnapshotStore};
 use crate::storage::state::memory::deletes::StagedDeletes;
@@ -68,7 +69,7 @@ pub(crate) struct StateCore {
     /// The compact revision that the flusher has last seen.
     pub(crate) removed_revision: AtomicU64,
     pub(crate) pins: HistoryPins,
-    /// When a snapshot that a follower needs last did not fit on the disk.
+    /// When a follower last refused a snapshot for lack of space.
     pub(crate) snapshot_refused: Mutex<Option<std::time::Instant>>,
     pub(crate) open_views: Arc<AtomicUsize>,
     pub(crate) scrub: ScrubControl,
@@ -162,10 +163,18 @@ impl StateCore {
         Ok((view, head.arrangement))
     }
 
-    /// The room as it is now, with `coming_bytes` more that are on their way. Cheap.
+    /// The space as it is now, with `coming_bytes` more that are on their way. Cheap.
+    ///
+    /// Unflushed changes may take several times their estimate on the disk, so near the limit this
+    /// has them written early.
     pub(crate) fn space(&self, coming_bytes: u64) -> Space {
         let unflushed_bytes = self.unflushed_bytes.load(Ordering::Relaxed) as u64;
-        self.measured.space(unflushed_bytes + coming_bytes)
+        let space = self.measured.space(unflushed_bytes + coming_bytes);
+        let left_bytes = space.budget.limit.saturating_sub(space.used_bytes);
+        if unflushed_bytes > (left_bytes / 4).max(space.used_bytes / NEGLIGIBLE_PARTS) {
+            self.control.force();
+        }
+        space
     }
 
     /// Tells the node when an error says that the state is not what was written.

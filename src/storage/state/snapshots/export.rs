@@ -21,7 +21,6 @@ use std::sync::Arc;
 use crate::clock;
 use crate::failpoint::crash_point;
 use crate::storage::StorageError;
-use crate::storage::environment::disk_room;
 use crate::storage::layout::Table;
 use crate::storage::layout::meta::{
     CompactionProgress, LAYOUT_VERSION, META_KEY, StateMeta, decode_meta, is_local,
@@ -32,15 +31,13 @@ use crate::storage::snapshot::{
 };
 use crate::storage::state::records::checked::Records;
 use crate::storage::state::records::tables::TableReader;
-use crate::storage::state::shared::space::has_room_for;
+use crate::storage::state::shared::space::check_fits;
 use crate::storage::state::shared::state_core::StateCore;
 use crate::storage::writeback;
 use crate::types::Revision;
 
 /// Bytes written at a time.
 const WRITE_BUFFER_BYTES: usize = 1 << 20;
-/// Bytes written until it is looked again how much room the disk has.
-const LOOK_EVERY_BYTES: u64 = 16 << 20;
 
 /// A file whose history is taken over.
 struct Base {
@@ -217,8 +214,6 @@ struct Output<'a> {
     path: &'a Path,
     file: File,
     written_bytes: u64,
-    /// After how many bytes it is looked again how much room there is.
-    look_at_bytes: u64,
 }
 
 impl<'a> Output<'a> {
@@ -226,19 +221,19 @@ impl<'a> Output<'a> {
     fn create(path: &'a Path) -> io::Result<Self> {
         let file =
             File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        Ok(Self { path, file, written_bytes: 0, look_at_bytes: LOOK_EVERY_BYTES })
+        Ok(Self { path, file, written_bytes: 0 })
     }
 }
 
 impl Write for Output<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.written_bytes >= self.look_at_bytes {
-            let room = disk_room(self.path).map_err(io::Error::other)?;
-            if !has_room_for(LOOK_EVERY_BYTES, self.written_bytes, &room) {
-                return Err(io::ErrorKind::StorageFull.into());
-            }
-            self.look_at_bytes = self.written_bytes + LOOK_EVERY_BYTES;
-        }
+        let length = bytes.len() as u64;
+        check_fits(self.path, length, self.written_bytes + length).map_err(
+            |error| match error {
+                StorageError::DiskFull { source, .. } => source,
+                error => io::Error::other(error),
+            },
+        )?;
         let written = self.file.write(bytes)?;
         writeback::after_append(&self.file, self.written_bytes, written);
         self.written_bytes += written as u64;

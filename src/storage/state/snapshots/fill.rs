@@ -19,6 +19,7 @@ use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state::records::backfill::BackfillIndex;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::write::TableWriter;
+use crate::storage::state::shared::space::check_fits;
 
 /// Bytes of records in one transaction, at most (and one chunk).
 const TRANSACTION_BYTES_MAX: usize = 4 << 20;
@@ -78,6 +79,9 @@ fn append_all(
             }
         }
         if bytes >= TRANSACTION_BYTES_MAX {
+            // Pages take up to twice the bytes of their records.
+            let (environment, pages_bytes) = (tables.environment(), 2 * bytes as u64);
+            check_fits(environment.path(), pages_bytes, environment.file_bytes()?)?;
             writer.commit()?;
             // Full or gone: it will sync this one as well, or has failed, which is seen at the end.
             let _ = committed.try_send(());

@@ -28,6 +28,7 @@ use crate::storage::state::records::backfill::{Backfill, BackfillIndex};
 use crate::storage::state::records::epoch::EpochDirectory;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::write::TableWriter;
+use crate::storage::state::shared::space::check_fits;
 use crate::storage::state::shared::state_core::PreparedEpoch;
 use crate::storage::state::shared::state_core::StateCore;
 
@@ -183,6 +184,7 @@ fn leave_in_file(
 ) -> Result<Option<Arc<Backfill>>, StorageError> {
     let Some(next) = left.first() else { return Ok(None) };
     let records = left.records();
+    check_fits(&epoch.path(), left.table_bytes(), left.table_bytes())?;
     tables.environment().reserve(left.table_bytes())?;
     let backfill = Backfill::create(&epoch.backfill_path(), file, left)?;
     let mark = BackfillMark { digest: file.digest(), next, records };

@@ -1,0 +1,32 @@
+//! A small disk for tests that cannot mount one.
+//!
+//! With `CHAINFIRE_SMALL_DISK=BYTES:DIR`, a debug build measures a disk of `BYTES` that holds only
+//! `DIR`. Nothing fails when the files outgrow it, so the test checks their size itself.
+
+/// The variable that asks for it.
+pub const SMALL_DISK_VARIABLE: &str = "CHAINFIRE_SMALL_DISK";
+
+/// Returns the total and the free bytes of the disk that the environment asks for.
+#[cfg(debug_assertions)]
+pub(crate) fn small_disk() -> Option<(u64, u64)> {
+    use std::os::unix::fs::MetadataExt as _;
+    use std::path::Path;
+
+    fn used(path: &Path) -> u64 {
+        match std::fs::read_dir(path) {
+            Ok(entries) => entries.flatten().map(|entry| used(&entry.path())).sum(),
+            Err(_) => path.metadata().map_or(0, |file| file.blocks() * 512 / file.nlink().max(1)),
+        }
+    }
+
+    let asked = std::env::var(SMALL_DISK_VARIABLE).ok()?;
+    let (total, directory) = asked.split_once(':')?;
+    let total: u64 = total.parse().ok()?;
+    Some((total, total.saturating_sub(used(Path::new(directory)))))
+}
+
+/// None, in release builds.
+#[cfg(not(debug_assertions))]
+pub(crate) fn small_disk() -> Option<(u64, u64)> {
+    None
+}
