@@ -128,7 +128,8 @@ pub enum ConfigError {
     /// The others would look for the node elsewhere.
     #[error(
         "initial_cluster lists {name:?} at {said}, but this node's peer address is {address}; \
-         make advertise_peer (or listen_peer) match initial_cluster"
+         make advertise_peer (or listen_peer) match initial_cluster, or omit initial_cluster if \
+         the node is a member already and has moved"
     )]
     InitialMemberElsewhere {
         /// The node's name.

@@ -5,7 +5,7 @@
 //! peer, then through the log. If a peer refuses the claim, the node ends. When the log contains
 //! the claim, this module records that on the disk.
 //!
-//! A node with another address than the one in its state may be a copy: it neither votes nor stands
+//! A node that is at none of its known addresses (`home`) may be a copy: it neither votes nor stands
 //! for election until its claim is accepted. A node at its known address votes at once, because no
 //! claim can be accepted before there is a leader, and all members may start together. So does a
 //! node that is the only voter.
@@ -49,12 +49,13 @@ pub(super) struct Claiming {
 
 impl Claiming {
     /// Suspends the duties that need an accepted claim, and watches until it is accepted.
-    pub(super) fn begin(self, state: &StateStore, addresses: &[String], tasks: &Tasks) {
+    pub(super) fn begin(self, state: &StateStore, is_at_home: bool, tasks: &Tasks) {
         let node_id = self.directory.identity().node_id;
         if let Some(applied) = state.applied().borrow().log_id {
             self.log.is_applied(applied.index);
         }
-        if !is_at_home(state, node_id, addresses) {
+        let has_moved = !is_at_home && state.member(node_id).is_some();
+        if has_moved && !is_only_voter(&state.voters(), node_id) {
             self.trust.distrust(Distrust::Unclaimed);
         }
         if let Some(lost) = self.log.lost() {
@@ -140,12 +141,6 @@ pub(super) async fn refuse_lost_entries(
         return Err(StartError::LostEntries { path });
     }
     Ok(())
-}
-
-/// Returns whether the node runs at the address that its state knows, as far as the state can tell.
-fn is_at_home(state: &StateStore, node_id: NodeId, addresses: &[String]) -> bool {
-    let Some((known, _)) = state.member(node_id) else { return true };
-    addresses.contains(&known.peer_addr) || is_only_voter(&state.voters(), node_id)
 }
 
 fn is_only_voter(voters: &BTreeSet<NodeId>, node_id: NodeId) -> bool {

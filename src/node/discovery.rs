@@ -23,8 +23,8 @@ use crate::storage::Joining;
 use crate::storage::repair::discard_if_unused;
 use crate::types::{ClusterRequest, JoinRequest, MemberRole, NodeStatus, RequestError};
 
-/// How long a node may take to report its status.
-const STATUS_MAX: Duration = Duration::from_secs(2);
+/// How long a node may take to report its status: five round trips of 600 ms, with connecting.
+const STATUS_MAX: Duration = Duration::from_millis(3_500);
 /// How long the cluster may take to remove a member.
 const REMOVE_MAX: Duration = Duration::from_secs(30);
 
@@ -138,8 +138,8 @@ pub(super) async fn move_aside(directory: PathBuf) {
     match moved.await {
         Ok(aside) => tracing::warn!(
             directory = %aside.display(),
-            "the data of the removed member was moved aside and can be deleted; at its next start \
-             this node joins as a new member"
+            "the data of the removed member was moved aside; keep it until the cluster is healthy. \
+             At its next start this node joins as a new member"
         ),
         Err(error) => tracing::error!(%error, "cannot move the data directory aside"),
     }

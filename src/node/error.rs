@@ -117,8 +117,9 @@ pub enum StartError {
     Join(#[from] JoinError),
     /// The data directory is a copy, and the original runs.
     #[error(
-        "{path} is a copy of the data of node {node_id}, which is running at {addr}; move the \
-         copy aside and start with --join to add a new member, or stop the original first"
+        "another process runs as node {node_id} at {addr}, so {path} or its data directory is a \
+         copy; run only the one that ran last, and keep both until 'chainfire doctor' finds the \
+         cluster healthy"
     )]
     OriginalRuns {
         /// The directory.

@@ -32,6 +32,7 @@ mod founding;
 mod gauges;
 mod handle;
 mod heal;
+mod home;
 mod instance;
 mod joining;
 mod keys;

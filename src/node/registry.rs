@@ -1,53 +1,111 @@
 //! Keeps the addresses and incarnations of the peers in step with the replicated state.
+//!
+//! After a crash the state lacks the last entries, and a leader is needed to apply them. If they
+//! changed addresses, no leader can be elected without them. So until the cluster has accepted this
+//! start, members are also looked for at the addresses in the unapplied part of the log.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::rpc::peer::{Incarnations, PeerConnections};
+use openraft::EntryPayload;
+use openraft::storage::{RaftLogReader as _, RaftStateMachine as _};
+
+use super::storage::OpenStorage;
+use crate::consensus::RaftMembership;
+use crate::rpc::peer::{AddressBook, Incarnations, PeerConnections};
 use crate::runtime::{Tasks, blocking};
 use crate::storage::repair::PeerBook;
 use crate::storage::state::StateStore;
-use crate::types::NodeId;
+use crate::types::entry_commands::commands_of;
+use crate::types::{Command, NodeId, Operation, StartClaim};
+
+/// One peer address for each node.
+type Addresses = BTreeMap<NodeId, String>;
 
 /// Updates `peers` and `incarnations` from the state for as long as it is open. Also writes the
 /// addresses to a file, which the node uses when it cannot read the state.
-pub(super) fn follow(
+pub(super) async fn follow(
     tasks: &Tasks,
-    state: &StateStore,
+    storage: &OpenStorage,
+    claim: StartClaim,
     peers: PeerConnections,
     incarnations: Incarnations,
-    data_dir: PathBuf,
 ) {
+    let (mut state, node_id) = (storage.state.clone(), storage.directory.identity().node_id);
+    let data_dir = storage.directory.path().to_owned();
     let (mut node_registry, mut addrs) = (state.node_registry(), state.peer_addrs());
-    peers.publish_addresses(Arc::clone(&addrs.borrow_and_update()));
+    let mut unapplied = unapplied_addresses(storage).await;
+    peers.set_addresses(book(&mut state, &unapplied).await);
     addrs.mark_changed();
     incarnations.agree(&node_registry.borrow_and_update());
     tasks.run_loop("peer-addresses", async move {
         loop {
-            tokio::select! {
-                changed = node_registry.changed() => {
-                    if changed.is_err() {
-                        return;
-                    }
-                    incarnations.agree(&node_registry.borrow_and_update());
-                }
-                changed = addrs.changed() => {
-                    if changed.is_err() {
-                        return;
-                    }
-                    let known = Arc::clone(&addrs.borrow_and_update());
-                    peers.publish_addresses(Arc::clone(&known));
-                    write_down(data_dir.clone(), known).await;
+            let has_moved = tokio::select! {
+                Ok(()) = node_registry.changed() => false,
+                Ok(()) = addrs.changed() => true,
+                else => return,
+            };
+            let registry = Arc::clone(&node_registry.borrow_and_update());
+            incarnations.agree(&registry);
+            if registry.claims.get(&node_id).is_some_and(|taken| taken.nonce == claim.nonce) {
+                unapplied.clear();
+            }
+            peers.set_addresses(book(&mut state, &unapplied).await);
+            if has_moved {
+                let (data_dir, listed) = (data_dir.clone(), Arc::clone(&addrs.borrow()));
+                // A failure is only logged: the file is needed for repairs alone.
+                if let Err(error) = blocking(move || PeerBook::write(&data_dir, &listed)).await {
+                    tracing::warn!(%error, "cannot save the peer addresses");
                 }
             }
         }
     });
 }
 
-/// Writes the file of addresses. A failure is only logged: the file is needed for repairs alone.
-async fn write_down(data_dir: PathBuf, addrs: Arc<BTreeMap<NodeId, String>>) {
-    if let Err(error) = blocking(move || PeerBook::write(&data_dir, &addrs)).await {
-        tracing::warn!(%error, "cannot save the peer addresses");
+/// Returns the addresses of each node: the unapplied ones, the listed one, and the fallback. Each
+/// change of a fallback is followed by a change of the listed addresses.
+async fn book(state: &mut StateStore, unapplied: &[Addresses]) -> AddressBook {
+    let listed = Arc::clone(&state.peer_addrs().borrow());
+    let applied = state.applied_state().await;
+    let fallbacks = applied.map(|(_, stored)| fallbacks(stored.membership())).unwrap_or_default();
+    let mut book = AddressBook::new();
+    for (node, address) in unapplied.iter().chain([&*listed, &fallbacks]).flatten() {
+        let known = book.entry(*node).or_default();
+        if !known.contains(address) {
+            known.push(address.clone());
+        }
     }
+    book
+}
+
+/// Returns the last listed addresses and the last fallbacks in the entries that the state lacks.
+async fn unapplied_addresses(storage: &OpenStorage) -> Vec<Addresses> {
+    let (mut listed, mut last_fallbacks) = (Addresses::new(), Addresses::new());
+    let mut next = storage.state.applied().borrow().log_id.map_or(0, |id| id.index + 1);
+    let mut log = storage.log.reader();
+    // The log reports its own failures.
+    while let Ok(entries) = log.limited_get_log_entries(next, u64::MAX).await
+        && let Some(last) = entries.last()
+    {
+        next = last.log_id.index + 1;
+        for entry in &entries {
+            match &entry.payload {
+                EntryPayload::Normal(commands) => listed.extend(registered(&commands.0)),
+                EntryPayload::Membership(membership) => last_fallbacks = fallbacks(membership),
+                EntryPayload::Blank => {}
+            }
+        }
+    }
+    vec![listed, last_fallbacks]
+}
+
+fn registered(entry: &[u8]) -> impl Iterator<Item = (NodeId, String)> {
+    commands_of(entry).filter_map(|bytes| match Command::decode(bytes.ok()?).ok()?.operation {
+        Operation::RegisterMember { node_id, address, .. } => Some((node_id, address.peer_addr)),
+        _ => None,
+    })
+}
+
+fn fallbacks(membership: &RaftMembership) -> Addresses {
+    membership.nodes().map(|(node, address)| (*node, address.peer_addr.clone())).collect()
 }

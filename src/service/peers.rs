@@ -60,10 +60,9 @@ impl PeerCalls {
         self.peers.disconnected(peer);
     }
 
-    /// Where the cluster knows a member, or a node that joins: its address for peers.
-    pub fn address_of(&self, node: NodeId) -> Option<String> {
-        let known = self.members.members().into_iter().find(|member| member.id == node);
-        known.map(|member| member.peer_addr)
+    /// Returns the peer addresses of a member or a joining node, the latest first.
+    pub fn addresses_of(&self, node: NodeId) -> Vec<String> {
+        self.members.addresses_of(node)
     }
 
     /// Returns the refusal of a call when the peer does not belong to the cluster.

@@ -51,6 +51,21 @@ async fn over_a_round_trip_of_250_ms_writes_and_reads_go_on_under_one_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn followers_serve_over_a_round_trip_just_below_the_limit() {
+    let (cluster, proxies) = behind_proxies(Link::Open).await;
+    cluster.client().put("near", "1").await.expect("a majority is there");
+    for proxy in &proxies {
+        proxy.set(Link::Far(Duration::from_millis(275)));
+    }
+    let served = (0..3).map(async |place| {
+        let (client, key) = (cluster.client_of(place), format!("far{place}"));
+        client.put(key.clone(), "1").await.expect("acknowledged");
+        assert_eq!(client.get(key).await.expect("read").expect("there").value, "1");
+    });
+    futures_util::future::join_all(served).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_round_trips_exceed_the_limit_hands_over() {
     let (cluster, proxies) = behind_proxies(Link::Open).await;
     let (old, client) = (cluster.leader().await, cluster.client());

@@ -13,6 +13,7 @@ mod launch;
 mod lmdb;
 
 mod access;
+mod addresses;
 #[cfg(debug_assertions)]
 mod backfilling;
 mod backup;

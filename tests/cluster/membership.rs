@@ -108,6 +108,27 @@ async fn a_change_that_would_lose_the_quorum_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_needs_a_voter_and_then_a_running_learner() {
+    let mut cluster = Cluster::start(3);
+    let learner = cluster.add_joining("d");
+    cluster.nodes[learner].set_config("learner = true\n");
+    cluster.nodes[learner].start();
+    cluster.nodes[learner].wait_ready();
+    cluster.nodes[learner].kill();
+    let client = cluster.client();
+    for change in [client.cluster().replace("n3", "d"), client.cluster().promote("d")] {
+        let message = refusal(change).await;
+        assert!(message.contains("member 4 does not answer"), "{message}");
+    }
+    cluster.nodes[learner].restart();
+    cluster.nodes[2].kill();
+    let message = refusal(client.cluster().replace("d", "n3")).await;
+    assert!(message.contains("'chainfire member replace id:3 id:4'"), "{message}");
+    client.cluster().replace("id:3", "id:4").await.expect("replaced");
+    eventually("n3 is gone", async || (voters(&client).await == [1, 2, 4]).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn of_two_removals_at_once_the_one_that_would_lose_the_quorum_is_refused() {
     let cluster = Cluster::start(4);
     let leader = cluster.leader().await;

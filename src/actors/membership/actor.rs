@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::changes::{ChangeEnded, Changes};
 use super::context::StepContext;
 use super::join::{JoinEvent, Joins};
-use super::publish::{PublishError, Registration, publish};
+use super::publish::{PublishError, Registration, announce, publish};
 use super::status::{self, STATUS_PAUSE};
 use crate::actors::exit::{Exit, ExitReason};
 use crate::actors::mailbox::{Reply, Slot};
@@ -30,6 +30,12 @@ const TRY_MAX: Duration = Duration::from_secs(5);
 const PUBLISH_PAUSE: Duration = Duration::from_millis(500);
 /// A node that heard no leader for this long asks whether it is still a member.
 const SILENCE_MAX: Duration = Duration::from_millis(500);
+/// After how many unanswered questions in a row the log first reports them: about ten seconds.
+const UNANSWERED_FIRST: u64 = 5;
+/// After how many further ones it repeats that.
+const UNANSWERED_EVERY: u64 = 150;
+/// After so many answers in a row from a leader that it does not hear, a member sends its address.
+const UNREACHED_EVERY: u64 = 3;
 
 /// What the membership actor is told.
 pub enum MembershipMessage {
@@ -81,6 +87,10 @@ pub struct MembershipState {
     was_member: bool,
     /// Whether the cluster is being asked about that.
     asking: bool,
+    /// How often in a row nobody has answered.
+    unanswered: u64,
+    /// How often in a row a leader has answered that does not reach this node.
+    unreached: u64,
 }
 
 /// See the module.
@@ -115,6 +125,8 @@ impl Actor for MembershipActor {
             asks_at: None,
             was_member: false,
             asking: false,
+            unanswered: 0,
+            unreached: 0,
         })
     }
 
@@ -162,7 +174,7 @@ fn on_tick(state: &mut MembershipState) {
     if !view.leads_a_quorum() {
         return check_membership(state);
     }
-    state.asks_at = None;
+    (state.asks_at, state.unanswered, state.unreached) = (None, 0, 0);
     if view.is_joint() || !members.node_registry().leaving.is_empty() {
         state.changes.complete_abandoned();
     }
@@ -179,7 +191,7 @@ fn check_membership(state: &mut MembershipState) {
     let belongs = is_member && !view.leads && members.unheard() < SILENCE_MAX;
     state.was_member |= is_member;
     if belongs || view.nodes.is_empty() {
-        state.asks_at = None;
+        (state.asks_at, state.unanswered, state.unreached) = (None, 0, 0);
         return;
     }
     // One that was given a snapshot and is not added yet has more time.
@@ -211,6 +223,25 @@ fn on_status_known(state: &mut MembershipState, status: Option<MembershipStatus>
         Some(MembershipStatus::JoinFailed { reason }) => {
             state.args.exit.report(ExitReason::JoinFailed(reason));
         }
-        Some(MembershipStatus::Member | MembershipStatus::Joining) | None => {}
+        Some(MembershipStatus::Member) if !state.args.context.members.is_led() => {
+            (state.unanswered, state.unreached) = (0, state.unreached + 1);
+            if state.unreached.is_multiple_of(UNREACHED_EVERY) {
+                let MembershipArgs { context, own, exit, tasks, .. } = state.args.clone();
+                tasks.run_job("announce", async move {
+                    if let Err(PublishError::NotRecognised(reason)) =
+                        announce(&context, &own, true).await
+                    {
+                        exit.report(ExitReason::NotRecognised(reason));
+                    }
+                });
+            }
+        }
+        Some(MembershipStatus::Member | MembershipStatus::Joining) => state.unanswered = 0,
+        None => {
+            state.unanswered += 1;
+            if state.was_member && state.unanswered % UNANSWERED_EVERY == UNANSWERED_FIRST {
+                status::report_unanswered(&state.args.context);
+            }
+        }
     }
 }

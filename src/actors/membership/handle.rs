@@ -117,6 +117,11 @@ impl MembershipHandle {
         self.context.members.list()
     }
 
+    /// Returns the peer addresses of a member or a joining node, the latest first.
+    pub fn addresses_of(&self, node: NodeId) -> Vec<String> {
+        self.context.members.addresses_of(node)
+    }
+
     /// The joins as this node sees them; on the leader with how far they are.
     pub fn joins(&self) -> Vec<JoinStatus> {
         changes::joins(&self.context)

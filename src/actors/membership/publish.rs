@@ -7,27 +7,33 @@
 //! and to a start that does not continue the last one.
 //!
 //! A node that moved while it was down is not found by its leader, and so hears none. It tells
-//! every member that it knows where it is now, and the one that leads writes it down.
+//! every member that it knows where it is now, and the one that leads writes it down. A peer address
+//! always changes through the leader, which keeps the member reachable (`changes::addresses`).
 
 use std::time::Duration;
 
+use futures_util::future::{join_all, select_ok};
 use tokio::time::Instant;
 
+use super::changes::update_addresses;
 use super::context::{StepContext, propose_any};
-use crate::rpc::peer::Lane;
+use crate::rpc::peer::{Lane, Occupant};
 use crate::types::{
     ClusterOperation, ClusterRequest, NodeRegistry, Operation, OperationError, PeerAddress,
     RequestError, StartClaim,
 };
 
-/// How long one other member, or the original of a copy, may take to answer.
-const ASK_MAX: Duration = Duration::from_secs(2);
+/// How long the leader may take to change an address. It connects to the old one and the new one.
+const UPDATE_MAX: Duration = Duration::from_secs(10);
 
 /// What a node registers of itself in the replicated state.
 #[derive(Clone, Debug)]
 pub struct Registration {
     /// Its name and where peers reach it.
     pub address: PeerAddress,
+    /// Whether the peer address is only an initial one, as etcd's flag is: the address that the
+    /// cluster knows wins while it leads to this node. Clients then use the peer address too.
+    pub is_initial_address: bool,
     /// Where clients reach it.
     pub client_addr: String,
     /// Where etcd's clients reach it, as a URL; empty = nowhere.
@@ -68,7 +74,7 @@ pub(super) async fn publish(
     deadline: Instant,
 ) -> Result<(), PublishError> {
     let StepContext { raft, members, .. } = context;
-    let Registration { address, client_addr, etcd_url, incarnation, claim } = own;
+    let Registration { address, etcd_url, incarnation, claim, .. } = own;
     let node_id = raft.node().node_id;
     let taken = || members.node_registry().claims.get(&node_id).copied();
     // Before anything else: until it is taken the node may not be trusted with more.
@@ -76,13 +82,13 @@ pub(super) async fn publish(
         let claim = ClusterOperation::Claim { node_id, incarnation: *incarnation, claim: *claim };
         if let Err(error) = propose_any(raft, Operation::Cluster(claim), deadline).await {
             if !matches!(error, RequestError::Operation(_)) {
-                announce(context, own).await?;
+                announce(context, own, false).await?;
             }
             return Err(error.into());
         }
     }
     if let Err(error) = raft.read_barrier(deadline).await {
-        announce(context, own).await?;
+        announce(context, own, false).await?;
         return Err(error.into());
     }
     if members.node_registry().format_of(node_id) != members.reads_format() {
@@ -98,14 +104,58 @@ pub(super) async fn publish(
         let url = ClusterOperation::SetEtcdUrl { node_id, url: etcd_url.clone() };
         propose_any(raft, Operation::Cluster(url), deadline).await?;
     }
-    if members.published(node_id).as_ref() == Some(&(address.clone(), client_addr.clone())) {
+    let known = members.addresses_of(node_id);
+    let Addresses { peer_addr, client_addr, is_new } = own_addresses(context, own, &known).await;
+    let peer_addr = is_new.then_some(peer_addr);
+    if is_new || known.len() > 1 {
+        // Also without a new address: the leader drops a fallback that is no longer in use.
+        let (node, client_addr) = (node_id.to_string(), Some(client_addr));
+        let Some((leader, leader_addr)) = members.leader_elsewhere() else {
+            let deadline = Instant::now() + UPDATE_MAX;
+            update_addresses(context, &node, peer_addr, client_addr, deadline).await?;
+            return Ok(());
+        };
+        let leader = members.connection(leader, &leader_addr, Lane::Control);
+        let request = ClusterRequest::Update { node, peer_addr, client_addr };
+        let updated = leader.cluster(request, UPDATE_MAX).await;
+        updated.map_err(|error| RequestError::Unavailable { reason: error.to_string() })?;
         return Ok(());
     }
-    refuse_copy(context, own).await?;
-    let (address, client_addr) = (address.clone(), client_addr.clone());
-    let operation = Operation::RegisterMember { node_id, address, client_addr };
-    propose_any(raft, operation, deadline).await?;
+    let peer_addr = known.first().unwrap_or(&address.peer_addr).clone();
+    let address = PeerAddress { name: address.name.clone(), peer_addr };
+    if members.published(node_id) != Some((address.clone(), client_addr.clone())) {
+        let operation = Operation::RegisterMember { node_id, address, client_addr };
+        propose_any(raft, operation, deadline).await?;
+    }
     Ok(())
+}
+
+/// What a node wants its addresses to be.
+struct Addresses {
+    /// Where it is reached now.
+    peer_addr: String,
+    client_addr: String,
+    /// Whether `peer_addr` is to replace the listed address.
+    is_new: bool,
+}
+
+/// `known`: this node's peer addresses in the cluster, the listed one first.
+async fn own_addresses(context: &StepContext, own: &Registration, known: &[String]) -> Addresses {
+    let (members, configured) = (&context.members, &own.address.peer_addr);
+    let other = known.first().filter(|listed| *listed != configured);
+    let Some(listed) = other.filter(|_| own.is_initial_address) else {
+        let (peer_addr, client_addr) = (configured.clone(), own.client_addr.clone());
+        return Addresses { peer_addr, client_addr, is_new: other.is_some() };
+    };
+    let mut reached = listed;
+    for address in known.iter().chain([configured]) {
+        if members.occupant(members.node().node_id, address).await == Occupant::ThisProcess {
+            reached = address;
+            break;
+        }
+    }
+    let is_new = !known.contains(reached);
+    Addresses { peer_addr: reached.clone(), client_addr: reached.clone(), is_new }
 }
 
 /// Returns whether the cluster can switch to `format` without an administrator: every node that it
@@ -118,51 +168,64 @@ fn is_new_cluster(registry: &NodeRegistry, format: u8) -> bool {
     registry.written_format() < format && (1..=registry.last_node_id).all(is_new)
 }
 
-/// Tells the members where this node is, when it moved and hears of no leader.
-async fn announce(context: &StepContext, own: &Registration) -> Result<(), PublishError> {
-    let StepContext { raft, members, .. } = context;
-    let Registration { address, client_addr, .. } = own;
-    let node_id = raft.node().node_id;
-    let known = members.list();
-    let moved =
-        known.iter().any(|member| member.id == node_id && member.peer_addr != address.peer_addr);
-    if !moved {
+/// Sends this node's address to the members, when it hears no leader and has moved. `is_lost`: a
+/// leader exists and does not reach it, so its address may have changed without its knowledge.
+pub(super) async fn announce(
+    context: &StepContext,
+    own: &Registration,
+    is_lost: bool,
+) -> Result<(), PublishError> {
+    let members = &context.members;
+    let node_id = members.node().node_id;
+    let known = members.addresses_of(node_id);
+    let Addresses { peer_addr, client_addr, is_new } = own_addresses(context, own, &known).await;
+    // A node at its fallback address is looked for there.
+    if !is_lost && (!is_new || known.contains(&peer_addr)) {
         return Ok(());
     }
-    refuse_copy(context, own).await?;
-    let request = ClusterRequest::Update {
-        node: node_id.to_string(),
-        peer_addr: Some(address.peer_addr.clone()),
-        client_addr: Some(client_addr.clone()),
-    };
-    for member in known.into_iter().filter(|member| member.id != node_id) {
+    refuse_copy(context, own, &known).await?;
+    let (node, peer_addr) = (node_id.to_string(), Some(peer_addr));
+    let request = ClusterRequest::Update { node, peer_addr, client_addr: Some(client_addr) };
+    let others = members.list().into_iter().filter(|member| member.id != node_id);
+    let sent = others.map(|member| {
         let peer = members.connection(member.id, &member.peer_addr, Lane::Control);
-        match peer.cluster(request.clone(), ASK_MAX).await {
-            Ok(_) => return Ok(()),
-            Err(error) => {
-                tracing::debug!(member = member.id, %error, "a member was not told of the move")
-            }
-        }
+        let request = request.clone();
+        Box::pin(async move { peer.cluster(request, UPDATE_MAX).await })
+    });
+    let sent: Vec<_> = sent.collect();
+    if !sent.is_empty()
+        && let Err(error) = select_ok(sent).await
+    {
+        tracing::warn!(
+            known = known.join(", "),
+            configured = own.address.peer_addr,
+            %error,
+            "no leader has accepted this node's peer address; if the other members have no \
+             quorum, start it at the known address and run 'chainfire member update' first"
+        );
     }
     Ok(())
 }
 
-/// Refuses to go on while a node of the same identity runs at the address known so far: one of the
-/// two runs on a copy of the data directory.
-async fn refuse_copy(context: &StepContext, own: &Registration) -> Result<(), PublishError> {
-    let StepContext { raft, members, .. } = context;
-    let address = &own.address;
-    let node_id = raft.node().node_id;
-    let known = members.list().into_iter().find(|member| member.id == node_id);
-    let Some(known) = known.filter(|known| known.peer_addr != address.peer_addr) else {
-        return Ok(());
-    };
-    match members.connection_at(node_id, &known.peer_addr).status(ASK_MAX).await {
-        Ok(_) => Err(PublishError::NotRecognised(format!(
-            "node {node_id} runs at {} already and this data directory is a copy; move it aside and \
-             start with --join to make a new member, or stop the original first",
-            known.peer_addr
-        ))),
-        Err(_) => Ok(()),
+/// Refuses to go on while another process runs under this node's ID at one of its `known` addresses,
+/// unless the cluster has accepted this start: then the other one has to end.
+async fn refuse_copy(
+    context: &StepContext,
+    own: &Registration,
+    known: &[String],
+) -> Result<(), PublishError> {
+    let members = &context.members;
+    let node_id = members.node().node_id;
+    let occupants = join_all(known.iter().map(|address| members.occupant(node_id, address))).await;
+    let accepted = members.node_registry().claims.get(&node_id).map(|claim| claim.nonce);
+    match known.iter().zip(occupants).find(|(_, it)| *it == Occupant::OtherProcess) {
+        Some((address, _)) if accepted != Some(own.claim.nonce) => {
+            Err(PublishError::NotRecognised(format!(
+                "another process runs as node {node_id} at {address}, so one data directory is a \
+                 copy of the other; run only the one that ran last, and keep both until \
+                 'chainfire doctor' finds the cluster healthy"
+            )))
+        }
+        _ => Ok(()),
     }
 }

@@ -11,9 +11,6 @@ use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::member_health::NodeHealth;
 use crate::types::{Member, MemberRole, NodeId, NodeStatus, RateSample, RequestError};
 
-/// How long a member may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
-
 /// A member, and what it says of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeReport {
@@ -59,7 +56,7 @@ impl MembershipHandle {
             let reason = format!("there is no other member {node_id}; see 'chainfire member list'");
             RequestError::Invalid { reason }
         })?;
-        peer.rates(ANSWER_MAX).await.map_err(|error: PeerCallError| {
+        peer.rates(peer.quick_limit()).await.map_err(|error: PeerCallError| {
             let reason = format!("member {node_id} does not answer: {error}");
             RequestError::Unavailable { reason }
         })
@@ -74,10 +71,10 @@ impl MembershipHandle {
 }
 
 async fn ask(peer: &PeerConnection) -> (Option<NodeStatus>, Option<NodeHealth>) {
-    match peer.status(ANSWER_MAX).await {
+    match peer.status(peer.quick_limit()).await {
         // Older releases close the connection at a call that they do not know.
         Ok(status) if status.reads_format == COMMAND_FORMAT_FIRST => (Some(status), None),
-        Ok(status) => match peer.health(ANSWER_MAX).await {
+        Ok(status) => match peer.health(peer.quick_limit()).await {
             Ok(health) => (Some(status), Some(health)),
             Err(_) => (None, None),
         },

@@ -21,3 +21,17 @@ pub(super) async fn ask(context: &StepContext) -> Option<MembershipStatus> {
     }
     None
 }
+
+/// Logs the likely causes when no known member leads. A removed node learns of its removal only
+/// from a member that it knows.
+pub(super) fn report_unanswered(context: &StepContext) {
+    let node_id = context.raft.node().node_id;
+    let others = context.members.list().into_iter().filter(|member| member.id != node_id);
+    let others: Vec<_> = others.map(|it| format!("{} ({})", it.name, it.peer_addr)).collect();
+    tracing::warn!(
+        members = others.join(", "),
+        "none of the members that this node knows leads a quorum: they are down or cut off, or this \
+         node was removed and they have left since; run 'chainfire doctor' with the endpoints of \
+         this node and of the cluster, and keep the data directory"
+    );
+}

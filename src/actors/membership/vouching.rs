@@ -27,8 +27,6 @@ use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::Lane;
 use crate::types::NodeId;
 
-/// How long the leader may take to answer.
-const ASK_MAX: Duration = Duration::from_secs(1);
 /// How long an answer counts. A node that joins becomes known, and one that left stays unknown.
 const COUNTS_FOR: Duration = Duration::from_secs(5);
 /// Most answers that are kept. Node ids are assigned one after the other, so an honest node meets
@@ -71,7 +69,9 @@ impl Vouching {
             None => !members.view().leads && !members.was_removed(node),
             Some((leader, address)) => {
                 let peer = members.connection(*leader, address, Lane::Control);
-                peer.knows(node, ASK_MAX).await.unwrap_or_else(|_| !members.was_removed(node))
+                peer.knows(node, peer.quick_limit())
+                    .await
+                    .unwrap_or_else(|_| !members.was_removed(node))
             }
         };
         if belongs {

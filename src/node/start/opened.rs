@@ -16,16 +16,13 @@ use crate::node::error::StartError;
 use crate::node::faults::FaultSources;
 use crate::node::observer::Observer;
 use crate::node::storage::OpenStorage;
-use crate::node::{counters, founding, gauges, registry};
-use crate::rpc::peer::{Incarnations, Lane, PeerConnections, PeerDialer};
+use crate::node::{counters, founding, gauges, home, registry};
+use crate::rpc::peer::{Incarnations, PeerConnections, PeerDialer};
 use crate::rpc::transport;
 use crate::service::AuditLog;
 use crate::storage::{FatalSink, FatalWatch, StartedClaim, StorageError};
 use crate::telemetry::SlowLog;
 use crate::types::PeerAddress;
-
-/// How long the original of a copied data directory may take to answer.
-const ORIGINAL_MAX: Duration = Duration::from_secs(2);
 
 /// A node with an open data directory.
 pub(super) struct Opened {
@@ -74,15 +71,10 @@ impl Opened {
         let (incarnations, not_recognised) = (Incarnations::new(), watch::Sender::new(None));
         let connections = self.connect_peers(&incarnations, &not_recognised);
         let data_dir = self.storage.directory.path().to_owned();
-        registry::follow(
-            &self.prepared.lifetime.tasks.root(),
-            &self.storage.state,
-            connections.clone(),
-            incarnations.clone(),
-            data_dir.clone(),
-        );
-        self.refuse_copy(&connections).await?;
-        self.claim_identity();
+        let (tasks, claim) = (self.prepared.lifetime.tasks.root(), self.started.claim);
+        registry::follow(&tasks, &self.storage, claim, connections.clone(), incarnations.clone())
+            .await;
+        self.claim_identity(&connections).await?;
         let consensus = self.start_consensus(connections.clone()).await?;
         let (OpenStorage { log, directory, .. }, members) = (&self.storage, &consensus.members);
         claims::refuse_lost_entries(log, directory, members, self.bootstraps_alone()).await?;
@@ -140,36 +132,16 @@ impl Opened {
             credentials: cluster_key.as_ref().map(|key| Arc::new(key.peer_signer())),
             tls: certificates.to_peers.clone(),
             tasks: self.prepared.lifetime.tasks.root(),
+            round_trip_max: self.prepared.config.raft.round_trip_max(),
             ..PeerDialer::new(self.identity())
         })
     }
 
-    /// Returns the addresses under which peers may know this node.
-    fn own_peer_addrs(&self) -> [String; 2] {
-        let bound = self.prepared.addresses.peer;
-        [self.prepared.config.advertised_peer(bound), bound.to_string()]
-    }
-
-    /// Refuses to run a copy of a data directory while the original runs elsewhere.
-    async fn refuse_copy(&self, connections: &PeerConnections) -> Result<(), StartError> {
-        let node_id = self.storage.directory.identity().node_id;
-        let Some((known, _)) = self.storage.state.member(node_id) else { return Ok(()) };
-        let addr = known.peer_addr;
-        if self.own_peer_addrs().contains(&addr) {
-            return Ok(());
-        }
-        let original = connections.peer_at(node_id, &addr, Lane::Control);
-        match original.status(ORIGINAL_MAX).await {
-            Ok(_) => {
-                let path = self.prepared.config.data_dir.display().to_string();
-                Err(StartError::OriginalRuns { path, node_id, addr })
-            }
-            Err(_) => Ok(()),
-        }
-    }
-
     /// Claims the identity for this start, so that the cluster refuses copies of the directory.
-    fn claim_identity(&self) {
+    async fn claim_identity(&self, peers: &PeerConnections) -> Result<(), StartError> {
+        let Prepared { config, addresses, lifetime, .. } = &self.prepared;
+        let (node_id, tasks) = (self.storage.directory.identity().node_id, lifetime.tasks.root());
+        let is_at_home = home::is_at_home(config, addresses.peer, node_id, peers).await?;
         let claiming = Claiming {
             directory: self.storage.directory.clone(),
             started: self.started,
@@ -177,11 +149,12 @@ impl Opened {
             trust: self.trust.clone(),
             fatal: self.fatal.clone(),
         };
-        claiming.begin(
-            &self.storage.state,
-            &self.own_peer_addrs(),
-            &self.prepared.lifetime.tasks.root(),
-        );
+        claiming.begin(&self.storage.state, is_at_home, &tasks);
+        if !is_at_home {
+            tasks
+                .run_job("home", home::look_for_itself(node_id, peers.clone(), self.trust.clone()));
+        }
+        Ok(())
     }
 
     /// Refuses to go on with what a newer release wrote after its upgrade was finished.
@@ -242,6 +215,7 @@ impl Opened {
                     name: held.name.clone(),
                     peer_addr: config.advertised_peer(addresses.peer),
                 },
+                is_initial_address: config.etcd_mode.is_some(),
                 client_addr: config.advertised_client(addresses.client),
                 etcd_url: addresses.etcd.map_or_else(String::new, |etcd| config.etcd_url(etcd)),
                 incarnation: held.incarnation,

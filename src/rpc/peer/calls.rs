@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 use postcard::experimental::serialized_size;
 use tarpc::client::RpcError;
 use tarpc::context::Context;
@@ -36,6 +37,10 @@ use crate::types::{
 
 /// Timers are this coarse.
 const ROUNDING: Duration = Duration::from_millis(2);
+/// How long a busy peer may take for a response that it has in memory.
+const RESPONSE_TIME_MAX: Duration = Duration::from_millis(400);
+/// How much longer than the longest round trip the test of a connection may take.
+const TEST_MARGIN: Duration = Duration::from_millis(100);
 
 /// Why a call on a peer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -94,10 +99,21 @@ impl PeerConnection {
         result
     }
 
-    /// Returns whether the peer's operating system reports that nobody listens at its address,
+    /// Returns whether the peer's operating system reports that nobody listens at its addresses,
     /// which means that its process has ended. Returns false when there is no reply.
     pub async fn is_refused(&self, wait: Duration) -> bool {
-        is_refused(&self.link.address, wait).await
+        let tried = self.link.addresses.iter().map(|address| is_refused(address, wait));
+        join_all(tried).await.into_iter().all(|refused| refused)
+    }
+
+    /// Returns the time limit for a call that the peer answers from memory.
+    pub fn quick_limit(&self) -> Duration {
+        self.round_trip_max() + RESPONSE_TIME_MAX
+    }
+
+    /// Returns the longest supported round trip.
+    pub fn round_trip_max(&self) -> Duration {
+        self.link.dialer().round_trip_max
     }
 
     /// Returns how long to wait for the response to an append on this lane. The limit follows the
@@ -389,6 +405,8 @@ impl PeerConnection {
         deadline: Instant,
     ) -> Result<Result<T, Elapsed>, PeerCallError> {
         let limit = self.link.round_trip().limit();
+        // Only a leader measures round trips, so `limit` may be shorter than one.
+        let test_limit = limit.max(self.round_trip_max() + TEST_MARGIN);
         loop {
             let look_at = Instant::now() + limit;
             if look_at >= deadline {
@@ -410,7 +428,7 @@ impl PeerConnection {
                     asking.asked(true);
                     return Ok(Ok(response));
                 }
-                lives = Box::pin(shows_life(link, limit)) => {
+                lives = Box::pin(shows_life(link, test_limit)) => {
                     asking.asked(lives);
                     if !lives {
                         return Err(nothing_heard());

@@ -8,9 +8,12 @@ use parking_lot::Mutex;
 
 use super::Lane;
 use super::calls::PeerConnection;
-use super::dialer::PeerDialer;
+use super::dialer::{Occupant, PeerDialer};
 use super::lane_link::LaneLink;
 use crate::types::NodeId;
+
+/// The addresses at which each node may be, the latest first.
+pub type AddressBook = BTreeMap<NodeId, Vec<String>>;
 
 /// The connections to all peers, at most one for each peer and lane. Clones share them.
 #[derive(Clone)]
@@ -21,43 +24,45 @@ pub struct PeerConnections {
 struct Shared {
     dialer: Arc<PeerDialer>,
     links: Mutex<HashMap<(NodeId, Lane), Arc<LaneLink>>>,
-    /// The addresses that nodes have published.
-    published: Mutex<Arc<BTreeMap<NodeId, String>>>,
+    book: Mutex<Arc<AddressBook>>,
 }
 
 impl PeerConnections {
     /// No connection yet.
     pub fn new(dialer: PeerDialer) -> Self {
         let links = Mutex::new(HashMap::new());
-        let published = Mutex::default();
-        Self { shared: Arc::new(Shared { dialer: Arc::new(dialer), links, published }) }
+        let book = Mutex::default();
+        Self { shared: Arc::new(Shared { dialer: Arc::new(dialer), links, book }) }
     }
 
-    /// Sets the addresses that nodes have published. They take precedence over the addresses of
-    /// callers.
-    pub fn publish_addresses(&self, addresses: Arc<BTreeMap<NodeId, String>>) {
-        *self.shared.published.lock() = addresses;
+    /// Sets the known addresses. They take precedence over the addresses of callers.
+    pub fn set_addresses(&self, book: AddressBook) {
+        *self.shared.book.lock() = Arc::new(book);
     }
 
-    /// Returns the connection to a node at the caller's address, ignoring published addresses.
-    pub fn peer_at(&self, target: NodeId, address: &str, lane: Lane) -> PeerConnection {
-        let dialer = self.shared.dialer.clone();
-        PeerConnection::new(Arc::new(LaneLink::new(dialer, target, address, lane)))
+    /// Returns the known addresses of a node, the latest first.
+    pub fn addresses_of(&self, node: NodeId) -> Vec<String> {
+        self.shared.book.lock().get(&node).cloned().unwrap_or_default()
     }
 
-    /// Returns the connection to `target` for `lane`, at the address that the node has published,
-    /// or else at `address` (`HOST:PORT`). Connecting begins with the first call. When the peer's
-    /// address has changed, a new connection replaces the old one, which closes after its last
-    /// call.
+    /// Returns who responds as `target` at `address`, whichever addresses are known.
+    pub async fn occupant(&self, target: NodeId, address: &str) -> Occupant {
+        self.shared.dialer.occupant(target, address).await
+    }
+
+    /// Returns the connection to `target` for `lane`, at one of its known addresses, or else at
+    /// `address` (`HOST:PORT`). Connecting begins with the first call. When the peer's addresses
+    /// have changed, a new connection replaces the old one, which closes after its last call.
     pub fn peer(&self, target: NodeId, address: &str, lane: Lane) -> PeerConnection {
-        let published = self.shared.published.lock();
-        let address = published.get(&target).map_or(address, String::as_str).to_owned();
-        drop(published);
-        let address = &*address;
+        let book = Arc::clone(&self.shared.book.lock());
+        let known = book.get(&target);
+        let make = || {
+            let addresses = known.map_or_else(|| vec![address.to_owned()], Vec::clone);
+            Arc::new(LaneLink::new(self.shared.dialer.clone(), target, addresses, lane))
+        };
         let mut links = self.shared.links.lock();
-        let make = || Arc::new(LaneLink::new(self.shared.dialer.clone(), target, address, lane));
         let link = links.entry((target, lane)).or_insert_with(make);
-        if *link.address != *address {
+        if !known.map_or(link.addresses == [address], |known| link.addresses == *known) {
             *link = make();
         }
         PeerConnection::new(link.clone())

@@ -3,22 +3,42 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
+use tokio::time::sleep;
 
 use super::incarnations::{Caller, Incarnations};
 use super::life::Life;
 use super::messages::{PeerClient, PeerRequest, PeerResponse};
 use super::{Lane, frame_limits};
 use crate::auth::Signer;
+use crate::config::RaftConfig;
 use crate::entropy;
-use crate::net::{TlsClient, Traffic};
+use crate::net::{Stream, TlsClient, Traffic};
 use crate::rpc::transport::limits::CONNECT_TIMEOUT;
 use crate::rpc::transport::{
-    AuthenticatedFrames, ClientTransport, ConnectError, HandshakeError, Hello, Identity, PeerHello,
-    Refusal, client_config, dial,
+    AuthenticatedFrames, ClientTransport, ConnectError, FrameAuthenticator, HandshakeError, Hello,
+    Identity, PeerHello, Refusal, client_config, dial,
 };
 use crate::runtime::Tasks;
 use crate::types::NodeId;
+
+/// How much later each further address of a peer is tried.
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(50);
+/// TCP, TLS and the handshake take four round trips; the fifth is a margin.
+const CONNECT_ROUND_TRIPS: u32 = 5;
+
+/// Who responds to a connection that is meant for a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occupant {
+    /// The process that connects.
+    ThisProcess,
+    /// Another process with the ID of that member.
+    OtherProcess,
+    /// Nobody, or another node.
+    Nobody,
+}
 
 /// Receives a call for each event on the connections to peers. The calls are in the path of
 /// requests, so they must not block.
@@ -71,8 +91,8 @@ pub struct PeerDialer {
     pub credentials: Option<Arc<Signer>>,
     /// The TLS configuration; none when peers do not use TLS.
     pub tls: Option<TlsClient>,
-    /// How long one attempt may take, including the handshake.
-    pub connect_timeout: Duration,
+    /// The longest supported round trip to a peer.
+    pub round_trip_max: Duration,
     /// Is told of every call.
     pub observer: Arc<dyn PeerObserver>,
     /// Set to the peer's message when a peer knows this node's id with another data directory.
@@ -89,20 +109,69 @@ impl PeerDialer {
             incarnations: Incarnations::new(),
             credentials: None,
             tls: None,
-            connect_timeout: CONNECT_TIMEOUT,
+            round_trip_max: RaftConfig::default().round_trip_max(),
             observer: Arc::new(NoPeerObserver),
             not_recognised: watch::Sender::new(None),
             tasks: Tasks::default(),
         }
     }
 
-    /// Connects to `target` at `address` for `lane`. On failure returns the reason in one line.
+    /// Connects to `target` at the first of `addresses` where it responds. On failure returns the
+    /// reason for the first address.
     pub(super) async fn connect(
+        &self,
+        target: NodeId,
+        addresses: &[String],
+        lane: Lane,
+    ) -> Result<Link, String> {
+        let attempt = |(rank, address): (u32, &String)| {
+            let address = address.clone();
+            async move {
+                if rank > 0 {
+                    sleep(NEXT_ADDRESS_AFTER * rank).await;
+                }
+                (rank, self.connect_at(target, &address, lane).await)
+            }
+        };
+        let mut attempts: FuturesUnordered<_> = (0..).zip(addresses).map(attempt).collect();
+        let mut failure = "no address is known".to_owned();
+        while let Some((rank, outcome)) = attempts.next().await {
+            match outcome {
+                Ok(link) => return Ok(link),
+                Err(reason) if rank == 0 => failure = reason,
+                Err(_) => {}
+            }
+        }
+        Err(failure)
+    }
+
+    /// Returns who responds as `target` at `address`. The nonce of a start tells this process from
+    /// one that runs on a copy of its data directory.
+    pub(super) async fn occupant(&self, target: NodeId, address: &str) -> Occupant {
+        let is_own = target == self.identity.node_id;
+        match Box::pin(self.greet(target, address, Lane::Control)).await {
+            Ok((_, there, _)) if is_own && there.claim.nonce == self.identity.claim.nonce => {
+                Occupant::ThisProcess
+            }
+            Ok((_, there, _)) if is_own || self.verify(target, &there).is_ok() => {
+                Occupant::OtherProcess
+            }
+            // Releases before 0.4 refuse a copy of themselves.
+            Err(ConnectError::Handshake {
+                source: HandshakeError::Refused(Refusal::StaleStart { .. }),
+                ..
+            }) if is_own => Occupant::OtherProcess,
+            Ok(_) | Err(_) => Occupant::Nobody,
+        }
+    }
+
+    /// Opens a socket and performs the handshake.
+    async fn greet(
         &self,
         target: NodeId,
         address: &str,
         lane: Lane,
-    ) -> Result<Link, String> {
+    ) -> Result<(Stream, Identity, FrameAuthenticator), ConnectError> {
         let peer = PeerHello {
             cluster_id: self.identity.cluster_id,
             node_id: self.identity.node_id,
@@ -120,12 +189,18 @@ impl PeerDialer {
             }
         };
         let (credentials, tls) = (self.credentials.clone(), self.tls.as_ref());
-        let dialed = dial(address, &hello, credentials, tls, self.connect_timeout).await;
+        let wait = CONNECT_TIMEOUT.max(self.round_trip_max * CONNECT_ROUND_TRIPS);
+        let (stream, there, authenticator) = dial(address, &hello, credentials, tls, wait).await?;
+        Ok((stream, there.identity, authenticator))
+    }
+
+    async fn connect_at(&self, target: NodeId, address: &str, lane: Lane) -> Result<Link, String> {
+        let dialed = self.greet(target, address, lane).await;
         let (stream, there, authenticator) = dialed.map_err(|error| {
             self.note_not_recognised(&error);
             reason_of(&error)
         })?;
-        let there = self.verify(target, &there.identity)?;
+        let there = self.verify(target, &there)?;
         let stream = stream.counted(self.observer.traffic(target));
         let frames = AuthenticatedFrames::new(stream, authenticator, frame_limits(lane));
         let transport: ClientTransport<_, PeerRequest, PeerResponse> = ClientTransport::new(frames);

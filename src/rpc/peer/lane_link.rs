@@ -1,4 +1,4 @@
-//! One lane to one peer at one address: connected, connecting, or pausing after a failure.
+//! One lane to one peer at its known addresses: connected, connecting, or pausing after a failure.
 //!
 //! ```text
 //!            call, pause over              welcomed
@@ -39,7 +39,8 @@ enum State {
 pub(super) struct LaneLink {
     dialer: Arc<PeerDialer>,
     pub(super) target: NodeId,
-    pub(super) address: Box<str>,
+    /// In the order in which they are tried.
+    pub(super) addresses: Vec<String>,
     pub(super) lane: Lane,
     state: Mutex<State>,
     in_flight: Semaphore,
@@ -48,13 +49,18 @@ pub(super) struct LaneLink {
 }
 
 impl LaneLink {
-    pub(super) fn new(dialer: Arc<PeerDialer>, target: NodeId, address: &str, lane: Lane) -> Self {
+    pub(super) fn new(
+        dialer: Arc<PeerDialer>,
+        target: NodeId,
+        addresses: Vec<String>,
+        lane: Lane,
+    ) -> Self {
         let apart =
             State::Apart { backoff: Backoff::default(), not_before: Instant::now(), reason: None };
         Self {
             dialer,
             target,
-            address: address.into(),
+            addresses,
             lane,
             state: Mutex::new(apart),
             in_flight: Semaphore::new(in_flight_max(lane)),
@@ -126,7 +132,7 @@ impl LaneLink {
         let (outcome, attempt) = watch::channel(None);
         let this = Arc::clone(self);
         self.dialer.tasks.run_request("peer-dial", async move {
-            let dialed = this.dialer.connect(this.target, &this.address, this.lane).await;
+            let dialed = this.dialer.connect(this.target, &this.addresses, this.lane).await;
             let result = dialed.map_err(Arc::from);
             let state = this.settle(&result, backoff, last.as_deref());
             *this.state.lock() = state;
@@ -142,7 +148,7 @@ impl LaneLink {
         mut backoff: Backoff,
         last: Option<&str>,
     ) -> State {
-        let (peer, address, lane) = (self.target, &*self.address, self.lane.name());
+        let (peer, address, lane) = (self.target, self.addresses.join(", "), self.lane.name());
         match result {
             Ok(link) => {
                 if last.is_some() {

@@ -16,8 +16,8 @@ mod round_trip;
 mod seed;
 
 pub use calls::{PeerCallError, PeerConnection};
-pub use connections::PeerConnections;
-pub use dialer::{NoPeerObserver, PeerDialer, PeerObserver};
+pub use connections::{AddressBook, PeerConnections};
+pub use dialer::{NoPeerObserver, Occupant, PeerDialer, PeerObserver};
 pub use incarnations::{Caller, Incarnations};
 pub(crate) use messages::DRAFT_SIZE;
 #[doc(hidden)]

@@ -79,17 +79,18 @@ pub struct PeerAcceptor {
 }
 
 impl PeerAcceptor {
-    /// Checks that the certificate is for the host of the node's address. A node without a known address
+    /// Checks that the certificate is for the host of one of the node's addresses. A node without a known address
     /// passes: `PeerCalls` decides whether its calls are taken.
     fn check_certificate(
         &self,
         node_id: NodeId,
         certificate: Option<&[u8]>,
     ) -> Result<(), Refusal> {
-        let known = self.bind_certificates.then(|| self.service.address_of(node_id)).flatten();
-        let Some(address) = known else { return Ok(()) };
+        let known = self.bind_certificates.then(|| self.service.addresses_of(node_id));
+        let known = known.unwrap_or_default();
+        let Some(address) = known.first().cloned() else { return Ok(()) };
         match certificate {
-            Some(certificate) if is_for_host_of(&address, certificate) => Ok(()),
+            Some(certificate) if known.iter().any(|it| is_for_host_of(it, certificate)) => Ok(()),
             _ => Err(Refusal::OtherCertificate { node_id, address }),
         }
     }
@@ -118,6 +119,11 @@ impl Acceptor for PeerAcceptor {
         if let Some(peer) = hello.peer() {
             // First: what is recognised is remembered.
             self.check_certificate(peer.node_id, certificate)?;
+            // This node, or a copy of it, only wants to see who is here. A copy must not be
+            // remembered as the start that supersedes this one.
+            if peer.node_id == self.identity.node_id {
+                return Ok(());
+            }
         }
         check_verified_peer(&self.incarnations, hello)
     }

@@ -44,8 +44,8 @@ impl PeerService {
     }
 
     /// Where the cluster knows a member, or a node that joins.
-    pub(super) fn address_of(&self, node: NodeId) -> Option<String> {
-        self.calls.address_of(node)
+    pub(super) fn addresses_of(&self, node: NodeId) -> Vec<String> {
+        self.calls.addresses_of(node)
     }
 
     /// Returns the service for one connection of this peer. The connection counts as ended when the

@@ -131,7 +131,8 @@ async fn dial_in(
 ) -> Result<(Stream, Presence, FrameAuthenticator), ConnectError> {
     let deadline = Instant::now() + wait;
     let unacknowledged_max = hello.peer().map(|peer| peer.lane.unacknowledged_max());
-    let mut stream = match timeout_at(deadline, open(address, tls, unacknowledged_max)).await {
+    let mut stream = match timeout_at(deadline, open(address, tls, unacknowledged_max, wait)).await
+    {
         Err(_elapsed) => return Err(ConnectError::Timeout { address: address.to_owned() }),
         Ok(opened) => opened?,
     };
@@ -167,11 +168,13 @@ pub(in crate::rpc) async fn is_refused(address: &str, wait: Duration) -> bool {
     })
 }
 
-/// Connects to the first of the addresses behind `address` whose system responds soon.
-async fn connect_peer(address: &str) -> std::io::Result<TcpStream> {
+/// Connects to the first of the addresses behind `address` whose system responds soon. `wait` is
+/// the time for the whole attempt, which grows with the longest supported round trip.
+async fn connect_peer(address: &str, wait: Duration) -> std::io::Result<TcpStream> {
+    let limit = PEER_CONNECT_MAX.mul_f64(wait.div_duration_f64(CONNECT_TIMEOUT).max(1.0));
     let mut last = std::io::Error::new(std::io::ErrorKind::NotFound, "the name has no address");
     for place in lookup_host(address).await? {
-        match timeout(PEER_CONNECT_MAX, TcpStream::connect(place)).await {
+        match timeout(limit, TcpStream::connect(place)).await {
             Ok(Ok(socket)) => return Ok(socket),
             Ok(Err(error)) => last = error,
             Err(_elapsed) => last = std::io::ErrorKind::TimedOut.into(),
@@ -185,11 +188,12 @@ async fn open(
     address: &str,
     tls: Option<&TlsClient>,
     unacknowledged_max: Option<Duration>,
+    wait: Duration,
 ) -> Result<Stream, ConnectError> {
     let unreachable = |source| ConnectError::Unreachable { address: address.to_owned(), source };
     let socket = match unacknowledged_max {
         None => TcpStream::connect(address).await,
-        Some(_) => connect_peer(address).await,
+        Some(_) => connect_peer(address, wait).await,
     };
     let socket = socket.map_err(unreachable)?;
     configure_socket(&socket, unacknowledged_max).map_err(unreachable)?;

@@ -1,14 +1,15 @@
 //! Requests about members, and the queue in which changes of the membership wait for their turn.
 //!
-//! `requests` has what operators ask, `removal` how a member leaves, `voters` how the voters are
-//! changed, and `quorum` which changes are refused (pure).
+//! `requests` has what operators ask, `removal` how a member leaves, `addresses` how it moves, and
+//! `voters` how the voters are changed. `rules` decides which changes are refused (pure).
 //!
 //! One change runs at a time, from its checks to its last entry: two removals may each leave a
 //! majority, and both together none.
 
-mod quorum;
+mod addresses;
 mod removal;
 mod requests;
+mod rules;
 mod voters;
 
 use std::collections::VecDeque;
@@ -17,6 +18,7 @@ use std::future::Future;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
+pub(super) use self::addresses::update_addresses;
 pub(super) use self::requests::joins;
 pub(super) use self::voters::check_quorum;
 use super::context::StepContext;
@@ -50,9 +52,11 @@ impl Changes {
         mut reply: Reply<ClusterResponse>,
         slot: Slot,
     ) {
-        use ClusterRequest::{Demote, Promote, Remove, Replace};
-        let is_change =
-            matches!(request, Promote { .. } | Demote { .. } | Remove { .. } | Replace { .. });
+        use ClusterRequest::{Demote, Promote, Remove, Replace, Update};
+        let is_change = matches!(
+            request,
+            Promote { .. } | Demote { .. } | Remove { .. } | Replace { .. } | Update { .. }
+        );
         let context = self.context.clone();
         let work = async move {
             let _slot = slot;

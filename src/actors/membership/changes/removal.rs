@@ -2,7 +2,7 @@
 //!
 //! # What must stay true
 //! - A removal is written into the replicated state before it begins, so that the next leader
-//!   completes it.
+//!   completes it. A replacement is a single joint change, which the next leader completes too.
 //! - Before each step the leader makes sure that a majority of the members that stay is alive.
 //!   No other change comes between the check and the step. A member that is leaving already does not count
 //!   as staying.
@@ -13,10 +13,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::voters::{
-    change, check_quorum, hand_over_if_leader, member, refuse_joining, refuse_lagging, refused,
-    set_voters, settled,
-};
+use super::rules::Change;
+use super::voters::{change, check, hand_over_if_leader, member};
 use crate::actors::membership::context::{CHANGE_MAX, RETRY_PAUSE, StepContext, propose};
 use crate::actors::raft::{MembershipChange, MembershipView};
 use crate::rpc::peer::Lane;
@@ -36,8 +34,7 @@ pub(super) async fn remove(
         return Ok(ClusterResponse::Done { node_id });
     }
     let node = member(context, node)?;
-    refuse_joining(context, node)?;
-    check_without(context, &settled(context)?, node, force).await?;
+    check(context, Change::Remove(node), force).await?;
     hand_over_if_leader(context, node, deadline).await?;
     set_leaving(context, node, Some(force), deadline).await?;
     match finish_leaving(context, node, force, deadline).await {
@@ -63,20 +60,6 @@ async fn set_leaving(
     propose(context, operation, deadline).await.map(drop)
 }
 
-/// Refuses to go on without `node` when no majority of those who stay is alive.
-async fn check_without(
-    context: &StepContext,
-    view: &MembershipView,
-    node: NodeId,
-    force: bool,
-) -> Result<(), RequestError> {
-    let mut voters = view.voters();
-    if voters.remove(&node) {
-        check_quorum(context, &voters, force).await?;
-    }
-    Ok(())
-}
-
 /// Takes a node out that is to leave: of the voters first, then of the membership.
 async fn finish_leaving(
     context: &StepContext,
@@ -84,32 +67,25 @@ async fn finish_leaving(
     force: bool,
     deadline: Instant,
 ) -> Result<(), RequestError> {
-    let view = settled(context)?;
-    check_without(context, &view, node, force).await?;
-    let mut voters = view.voters();
-    if voters.remove(&node) {
+    let (view, voters) = check(context, Change::Remove(node), force).await?;
+    if voters != view.voters() {
         change(context, &view, MembershipChange::SetVoters(voters), deadline).await?;
     }
-    let address = view.nodes.get(&node).cloned();
-    let view = context.members.view();
-    if view.contains(node) {
-        change(context, &view, MembershipChange::RemoveLearner(node), deadline).await?;
+    let demoted = context.members.view();
+    if demoted.contains(node) {
+        change(context, &demoted, MembershipChange::RemoveLearner(node), deadline).await?;
     }
-    match address {
-        Some(address) => notify_removed(context, node, &address.peer_addr),
-        None => context.members.forget_peer(node),
-    }
+    notify_removed(context, &view, node);
     Ok(())
 }
 
 /// Makes a removed node ask whether it is still a member, and closes the connections to it: it
 /// never receives the entry that removes it. A node that is not reached asks by itself when it has
 /// heard no leader for a while.
-fn notify_removed(context: &StepContext, node: NodeId, first_addr: &str) {
+fn notify_removed(context: &StepContext, before: &MembershipView, node: NodeId) {
     let members = context.members.clone();
-    let published = members.published(node);
-    let peer_addr = published.map_or(first_addr.to_owned(), |(address, _)| address.peer_addr);
-    let peer = members.connection(node, &peer_addr, Lane::Control);
+    let Some(address) = before.nodes.get(&node) else { return members.forget_peer(node) };
+    let peer = members.connection(node, &address.peer_addr, Lane::Control);
     context.tasks.run_job("notify-removed", async move {
         if let Err(error) = peer.check_standing(NOTIFY_MAX).await {
             tracing::debug!(node, %error, "a removed node was not told; it will ask");
@@ -131,33 +107,14 @@ pub(super) async fn replace(
         return Ok(ClusterResponse::Done { node_id: new });
     }
     let old = member(context, old)?;
-    refuse_joining(context, new)?;
-    if old == new {
-        return Err(refused("a member cannot replace itself".to_owned()));
-    }
+    let (view, voters) = check(context, Change::Replace { old, new }, force).await?;
     hand_over_if_leader(context, old, deadline).await?;
-    let view = settled(context)?;
-    let mut voters = view.voters();
-    match (voters.remove(&old), voters.insert(new)) {
-        (true, true) => {
-            refuse_lagging(&view, new)?;
-            set_voters(context, &view, voters, force, deadline).await?;
-        }
-        // The request is repeated: the leader died between the change and the removal.
-        (false, false) => {}
-        (true, false) => {
-            return Err(refused(format!("member {new} votes already; remove {old} instead")));
-        }
-        (false, true) => {
-            return Err(refused(format!(
-                "member {old} does not vote; promote {new} and remove {old} instead"
-            )));
-        }
+    if voters == view.voters() {
+        finish_leaving(context, old, force, deadline).await?;
+    } else {
+        change(context, &view, MembershipChange::SetVoters(voters), deadline).await?;
+        notify_removed(context, &view, old);
     }
-    // Only now: if it were written before, the next leader might remove the old voter without
-    // adding the new one.
-    set_leaving(context, old, Some(force), deadline).await?;
-    finish_leaving(context, old, force, deadline).await?;
     Ok(ClusterResponse::Done { node_id: new })
 }
 
@@ -165,15 +122,14 @@ pub(super) async fn replace(
 pub(super) async fn complete_changes(context: &StepContext) {
     let deadline = Instant::now() + CHANGE_MAX;
     let view = context.members.view();
+    let me = context.raft.node().node_id;
     if view.leads && view.is_joint() {
         tracing::info!("completing a change of the membership that was left half done");
-        let change = MembershipChange::SetVoters(view.voters());
-        if let Err(error) = context.members.change(&view, change, deadline).await {
+        if let Err(error) = complete_joint(context, &view, deadline).await {
             tracing::info!(%error, "the membership change is still pending");
             return sleep(RETRY_PAUSE).await;
         }
     }
-    let me = context.raft.node().node_id;
     let node_registry = context.members.node_registry();
     if view.leads
         && node_registry.leaving.contains_key(&me)
@@ -189,6 +145,20 @@ pub(super) async fn complete_changes(context: &StepContext) {
             sleep(RETRY_PAUSE).await;
         }
     }
+}
+
+async fn complete_joint(
+    context: &StepContext,
+    view: &MembershipView,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    let replaced = view.replaced_by(&view.voters());
+    for node in &replaced {
+        hand_over_if_leader(context, *node, deadline).await?;
+    }
+    change(context, view, MembershipChange::SetVoters(view.voters()), deadline).await?;
+    replaced.into_iter().for_each(|node| notify_removed(context, view, node));
+    Ok(())
 }
 
 /// The node, when `name` is the id of one that was a member once.

@@ -6,17 +6,17 @@
 
 use tokio::time::Instant;
 
+use super::addresses::update_addresses;
 use super::removal;
-use super::voters::{
-    hand_over_if_leader, is_alive, member, refuse_joining, refuse_lagging, refused, set_voters,
-    settled, successor, unavailable,
-};
-use crate::actors::membership::context::{CHANGE_MAX, StepContext, propose, propose_any};
+use super::rules::Change;
+use super::voters::{change, check, hand_over_if_leader, member, refused, successor, unavailable};
+use crate::actors::membership::context::{CHANGE_MAX, StepContext, propose};
+use crate::actors::raft::MembershipChange;
 use crate::machine::StateView as _;
 use crate::types::{
     ClusterOperation, ClusterOperationResponse, ClusterRequest, ClusterResponse, JoinPhase,
     JoinRecord, JoinRequest, JoinStatus, JoinTarget, JoinTicket, LogId, MemberRole,
-    MembershipStatus, NodeId, NodeRegistry, Operation, PeerAddress, RequestError,
+    MembershipStatus, NodeId, NodeRegistry, Operation, RequestError,
 };
 
 /// Does what is asked, on the leader.
@@ -40,8 +40,12 @@ pub(super) async fn execute(
         }
         ClusterRequest::Joins => Ok(ClusterResponse::Joins(joins(context))),
         ClusterRequest::CancelJoin { node } => cancel(context, &node, deadline).await,
-        ClusterRequest::Promote { node, force } => promote(context, &node, force, deadline).await,
-        ClusterRequest::Demote { node, force } => demote(context, &node, force, deadline).await,
+        ClusterRequest::Promote { node, force } => {
+            set_role(context, &node, Change::Promote, force, deadline).await
+        }
+        ClusterRequest::Demote { node, force } => {
+            set_role(context, &node, Change::Demote, force, deadline).await
+        }
         ClusterRequest::Remove { node, force } => {
             removal::remove(context, &node, force, deadline).await
         }
@@ -49,7 +53,7 @@ pub(super) async fn execute(
             removal::replace(context, &old, &new, force, deadline).await
         }
         ClusterRequest::Update { node, peer_addr, client_addr } => {
-            update(context, &node, peer_addr, client_addr, deadline).await
+            update_addresses(context, &node, peer_addr, client_addr, deadline).await
         }
         ClusterRequest::FinishUpgrade => finish_upgrade(context, deadline).await,
         ClusterRequest::MoveLeader { to } => move_leader(context, to, deadline).await,
@@ -188,66 +192,21 @@ async fn cancel(
     Ok(ClusterResponse::Done { node_id: join.node_id })
 }
 
-async fn promote(
+/// Promotes or demotes a member.
+async fn set_role(
     context: &StepContext,
     node: &str,
+    asked: fn(NodeId) -> Change,
     force: bool,
     deadline: Instant,
 ) -> Result<ClusterResponse, RequestError> {
-    let node = member(context, node)?;
-    refuse_joining(context, node)?;
-    let view = settled(context)?;
-    if !view.voters().contains(&node) {
-        refuse_lagging(&view, node)?;
-        let mut voters = view.voters();
-        voters.insert(node);
-        set_voters(context, &view, voters, force, deadline).await?;
+    let node_id = member(context, node)?;
+    let (view, voters) = check(context, asked(node_id), force).await?;
+    if voters != view.voters() {
+        hand_over_if_leader(context, node_id, deadline).await?;
+        change(context, &view, MembershipChange::SetVoters(voters), deadline).await?;
     }
-    Ok(ClusterResponse::Done { node_id: node })
-}
-
-async fn demote(
-    context: &StepContext,
-    node: &str,
-    force: bool,
-    deadline: Instant,
-) -> Result<ClusterResponse, RequestError> {
-    let node = member(context, node)?;
-    hand_over_if_leader(context, node, deadline).await?;
-    let view = settled(context)?;
-    if view.voters().contains(&node) {
-        let mut voters = view.voters();
-        voters.remove(&node);
-        set_voters(context, &view, voters, force, deadline).await?;
-    }
-    Ok(ClusterResponse::Done { node_id: node })
-}
-
-async fn update(
-    context: &StepContext,
-    node: &str,
-    peer_addr: Option<String>,
-    client_addr: Option<String>,
-    deadline: Instant,
-) -> Result<ClusterResponse, RequestError> {
-    let node = member(context, node)?;
-    let members = context.members.list();
-    let known = members.into_iter().find(|member| member.id == node);
-    let known = known.ok_or_else(|| refused(format!("member {node} has just left")))?;
-    let client_addr = client_addr.unwrap_or(known.client_addr);
-    if client_addr.is_empty() {
-        return Err(refused(format!(
-            "member {node} has not published a client address yet; give --client-addr"
-        )));
-    }
-    let operation = Operation::RegisterMember {
-        node_id: node,
-        address: PeerAddress { name: known.name, peer_addr: peer_addr.unwrap_or(known.peer_addr) },
-        client_addr,
-    };
-    crate::machine::validate(&operation)?;
-    propose_any(&context.raft, operation, deadline).await?;
-    Ok(ClusterResponse::Done { node_id: node })
+    Ok(ClusterResponse::Done { node_id })
 }
 
 /// Has the cluster write what this node's release brings, when all of them read it.
@@ -274,14 +233,7 @@ async fn move_leader(
         None => successor(context, me).await?,
     };
     if to != me {
-        let view = context.members.view();
-        if !view.voters().contains(&to) {
-            return Err(refused(format!("member {to} does not vote; promote it first")));
-        }
-        if !is_alive(context, to).await {
-            return Err(refused(format!("member {to} does not answer; start it first")));
-        }
-        refuse_lagging(&view, to)?;
+        check(context, Change::Lead(to), false).await?;
         if !context.members.hand_over_to(to, deadline.min(Instant::now() + CHANGE_MAX)).await {
             return Err(unavailable("the member did not take over leadership"));
         }

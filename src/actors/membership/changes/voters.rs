@@ -6,19 +6,15 @@
 //! - No change leaves voters of whom no majority is alive, unless an operator forces it.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use super::quorum;
+use super::rules::{self, Change, Refusal, Roles};
 use crate::actors::membership::context::{CHANGE_MAX, LAG_MAX, StepContext, has_caught_up};
 use crate::actors::raft::{ChangeError, MembershipChange, MembershipView};
 use crate::rpc::peer::Lane;
 use crate::types::{NodeId, RequestError};
-
-/// How long a voter may take to say that it is alive.
-const ALIVE_MAX: Duration = Duration::from_millis(1_000);
 
 /// The member that `name` names: by id, or by name.
 pub(super) fn member(context: &StepContext, name: &str) -> Result<NodeId, RequestError> {
@@ -33,16 +29,48 @@ pub(super) fn member(context: &StepContext, name: &str) -> Result<NodeId, Reques
         .ok_or_else(|| refused(format!("there is no member {name}; see 'chainfire member list'")))
 }
 
-pub(super) fn refuse_joining(context: &StepContext, node: NodeId) -> Result<(), RequestError> {
-    match context.members.node_registry().open_join_of(node) {
-        None => Ok(()),
-        Some(_) => Err(refused(format!(
-            "node {node} is joining; wait for it, or cancel it with 'chainfire member cancel {node}'"
-        ))),
+/// Checks a change against the roles of its members and the quorum that it leaves. Returns the
+/// membership on which it was decided, and the voters afterwards.
+pub(super) async fn check(
+    context: &StepContext,
+    change: Change,
+    force: bool,
+) -> Result<(MembershipView, BTreeSet<NodeId>), RequestError> {
+    // Leadership may move during a joint change: the next leader completes it.
+    let is_transfer = matches!(change, Change::Lead(_));
+    let view = if is_transfer { context.members.view() } else { settled(context)? };
+    let roles = roles(context, &view);
+    let voters = rules::voters_after(change, &roles)?;
+    for node in voters.difference(&roles.voters) {
+        refuse_lagging(&view, *node)?;
+    }
+    if let Change::Lead(node) = change {
+        if !is_alive(context, node).await {
+            return Err(Refusal::CannotLead(node).into());
+        }
+        refuse_lagging(&view, node)?;
+    } else if voters != roles.voters {
+        check_quorum(context, &voters, force).await?;
+    }
+    Ok((view, voters))
+}
+
+pub(super) fn roles(context: &StepContext, view: &MembershipView) -> Roles {
+    let registry = context.members.node_registry();
+    Roles {
+        voters: view.voters(),
+        joining: registry.open_joins().map(|join| join.node_id).collect(),
+        leaving: registry.leaving.keys().copied().collect(),
     }
 }
 
-pub(super) fn refuse_lagging(view: &MembershipView, node: NodeId) -> Result<(), RequestError> {
+impl From<Refusal> for RequestError {
+    fn from(refusal: Refusal) -> Self {
+        refused(refusal.to_string())
+    }
+}
+
+fn refuse_lagging(view: &MembershipView, node: NodeId) -> Result<(), RequestError> {
     if view.leads && has_caught_up(view, node) {
         return Ok(());
     }
@@ -77,30 +105,19 @@ pub async fn check_quorum(
 ) -> Result<(), RequestError> {
     let asked = voters.iter().map(|id| async { is_alive(context, *id).await.then_some(*id) });
     let alive = join_all(asked).await.into_iter().flatten().collect();
-    let leaving = context.members.node_registry().leaving.keys().copied().collect();
-    quorum::check(voters, &leaving, &alive, force).map_err(|loss| refused(loss.to_string()))
+    let roles = roles(context, &context.members.view());
+    Ok(rules::check_quorum(voters, &roles, &alive, force)?)
 }
 
-/// Whether a member answers at this moment.
-pub(super) async fn is_alive(context: &StepContext, node: NodeId) -> bool {
+/// Returns whether a member responds at this moment, and may vote.
+async fn is_alive(context: &StepContext, node: NodeId) -> bool {
     if node == context.raft.node().node_id {
         return true;
     }
     let members = context.members.list();
     let Some(member) = members.iter().find(|member| member.id == node) else { return false };
     let peer = context.members.connection(member.id, &member.peer_addr, Lane::Control);
-    peer.status(ALIVE_MAX).await.is_ok()
-}
-
-pub(super) async fn set_voters(
-    context: &StepContext,
-    view: &MembershipView,
-    voters: BTreeSet<NodeId>,
-    force: bool,
-    deadline: Instant,
-) -> Result<(), RequestError> {
-    check_quorum(context, &voters, force).await?;
-    change(context, view, MembershipChange::SetVoters(voters), deadline).await
+    peer.status(peer.quick_limit()).await.is_ok_and(|status| status.untrusted.is_empty())
 }
 
 pub(super) async fn change(
@@ -140,7 +157,8 @@ pub(super) async fn hand_over_if_leader(
 pub(super) async fn successor(context: &StepContext, node: NodeId) -> Result<NodeId, RequestError> {
     let view = context.members.view();
     let mut candidates: Vec<NodeId> = view.voters().intersection(&view.alive).copied().collect();
-    candidates.retain(|id| *id != node);
+    let registry = context.members.node_registry();
+    candidates.retain(|id| *id != node && !registry.leaving.contains_key(id));
     candidates.sort_by_key(|id| std::cmp::Reverse(view.matched.get(id).copied()));
     for candidate in candidates {
         if is_alive(context, candidate).await {

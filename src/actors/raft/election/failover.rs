@@ -48,8 +48,6 @@ use crate::types::{NodeId, Vote};
 /// longest. A process that ends closes them before its port, on a busy machine long before.
 const PROBE_PAUSE: Duration = Duration::from_millis(25);
 const PROBE_PAUSE_MAX: Duration = Duration::from_millis(400);
-/// How long one of them may take.
-const PROBE_MAX: Duration = Duration::from_millis(500);
 
 /// A log whose writes take longer is too slow for the fixed timeouts of openraft.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
@@ -190,7 +188,7 @@ impl Election {
                     &members.get_node(&voter)?.peer_addr,
                     Lane::Control,
                 );
-                Some(async move { peer.vote(request, PROBE_MAX).await })
+                Some(async move { peer.vote(request, peer.quick_limit()).await })
             });
             join_all(asked.collect::<Vec<_>>()).await;
         }
@@ -259,7 +257,7 @@ impl Election {
         let mut pause = PROBE_PAUSE;
         while due.is_some_and(|due| monotonic() < due) {
             let peer = self.engine.peers().peer(leader, &node.peer_addr, Lane::Control);
-            let is_refused = peer.is_refused(PROBE_MAX).await;
+            let is_refused = peer.is_refused(peer.round_trip_max()).await;
             if self.silence.lock().heard_at() > since {
                 return;
             }

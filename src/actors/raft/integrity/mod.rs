@@ -34,8 +34,6 @@ use crate::types::{Distrust, NodeId, PeerAddress, RequestError, StateHash};
 
 /// How often the leader compares.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
-/// How long one member may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// The pause before a member that has not applied the entry yet is asked again; each is twice as
 /// long as the one before.
 const BEHIND_PAUSE: Duration = Duration::from_millis(10);
@@ -47,7 +45,7 @@ const ASKED_MAX: u32 = 7;
 pub async fn ask_hash(peer: &PeerConnection, index: u64) -> Option<StateHash> {
     let mut pause = BEHIND_PAUSE;
     for _ in 0..ASKED_MAX {
-        match peer.state_hash(index, ANSWER_MAX).await {
+        match peer.state_hash(index, peer.quick_limit()).await {
             Ok(HashReport { trusted: false, .. }) | Err(_) => return None,
             Ok(HashReport { hash: Some(hash), .. }) => return Some(hash),
             Ok(HashReport { applied, .. }) if applied >= index => return None,
@@ -200,7 +198,7 @@ impl Integrity {
         let Some(address) = server.membership_config.get_node(&node) else { return };
         let peer = self.engine.peers().peer(node, &address.peer_addr, Lane::Control);
         // One that is not told now is told in the next round.
-        if let Err(error) = peer.state_differs(index, ANSWER_MAX).await {
+        if let Err(error) = peer.state_differs(index, peer.quick_limit()).await {
             tracing::warn!(node, %error, "cannot notify a member of its state hash mismatch");
         }
     }

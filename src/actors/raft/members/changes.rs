@@ -74,6 +74,13 @@ impl MembershipView {
         self.voter_sets.len() > 1
     }
 
+    /// Returns the voters that are replaced if `voters` become the voters: those that lose their
+    /// vote while another node gains one.
+    pub(in crate::actors) fn replaced_by(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let before = self.voter_sets.first().filter(|before| !voters.is_subset(before));
+        before.map(|before| before - voters).unwrap_or_default()
+    }
+
     /// How many entries a node lacks; none when nothing is known of it.
     pub(in crate::actors) fn lag_of(&self, node: NodeId) -> Option<u64> {
         self.matched.get(&node).map(|matched| self.last_log_index.saturating_sub(*matched))
@@ -85,10 +92,14 @@ impl MembershipView {
 pub(in crate::actors) enum MembershipChange {
     /// A node that holds a snapshot begins to receive the log.
     AddLearner(NodeId, PeerAddress),
-    /// Learners become voters and voters learners, in one joint change.
+    /// Learners become voters and voters learners, in one joint change. A voter that is
+    /// [replaced](MembershipView::replaced_by) leaves the membership in the same change.
     SetVoters(BTreeSet<NodeId>),
     /// A learner leaves.
     RemoveLearner(NodeId),
+    /// A member gets another fallback address. The handshake checks the node ID, so a wrong address
+    /// cannot make one node count as another.
+    SetAddress(NodeId, PeerAddress),
 }
 
 /// Why a membership was not changed.
@@ -144,18 +155,25 @@ impl RaftMembers {
         change: MembershipChange,
         deadline: Instant,
     ) -> Result<(), ChangeError> {
+        let mut retain = true;
         let change = match change {
             MembershipChange::AddLearner(node, address) => {
                 ChangeMembers::AddNodes(BTreeMap::from([(node, address)]))
             }
-            MembershipChange::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(voters),
+            MembershipChange::SetVoters(voters) => {
+                retain = decided_on.replaced_by(&voters).is_empty();
+                ChangeMembers::ReplaceAllVoters(voters)
+            }
+            MembershipChange::SetAddress(node, address) => {
+                ChangeMembers::SetNodes(BTreeMap::from([(node, address)]))
+            }
             MembershipChange::RemoveLearner(node) => {
                 ChangeMembers::RemoveNodes(BTreeSet::from([node]))
             }
         };
         let last_membership_log_id = decided_on.log_id.as_ref().map(log_id_to_openraft);
         let guard = Precondition::LastMembershipLogId { last_membership_log_id };
-        let changed = self.engine.raft().change_membership_if(change, true, [guard]);
+        let changed = self.engine.raft().change_membership_if(change, retain, [guard]);
         match timeout_at(deadline, self.passing_joint(changed)).await {
             Err(_) => Err(ChangeError::Unknown("it was not committed in time".to_owned())),
             Ok(Ok(_)) => Ok(()),

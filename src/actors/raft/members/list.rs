@@ -1,7 +1,6 @@
 //! The members as a node knows them, and where they are reached.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
@@ -9,9 +8,6 @@ use openraft::async_runtime::WatchReceiver as _;
 use super::RaftMembers;
 use crate::rpc::peer::Lane;
 use crate::types::{Member, MemberRole, NodeId, NodeStatus};
-
-/// How long a member may take to send its status.
-const STATUS_MAX: Duration = Duration::from_millis(500);
 
 impl RaftMembers {
     /// The members as this node knows them: the membership's voters and learners, with the
@@ -52,11 +48,24 @@ impl RaftMembers {
         members.into_values().collect()
     }
 
+    /// Returns the peer addresses of a member or a joining node: the listed one, then the others at
+    /// which it is looked for.
+    pub(in crate::actors) fn addresses_of(&self, node: NodeId) -> Vec<String> {
+        let Some(member) = self.list().into_iter().find(|member| member.id == node) else {
+            return Vec::new();
+        };
+        let mut addresses = self.engine.peers().addresses_of(node);
+        addresses.retain(|address| *address != member.peer_addr);
+        addresses.insert(0, member.peer_addr);
+        addresses
+    }
+
     /// The statuses of the other members that answer soon.
     pub(in crate::actors::raft) async fn statuses(&self) -> Vec<NodeStatus> {
         let me = self.engine.node().node_id;
         let asked = self.list().into_iter().filter(|member| member.id != me).map(async |member| {
-            self.connection(member.id, &member.peer_addr, Lane::Control).status(STATUS_MAX).await
+            let peer = self.connection(member.id, &member.peer_addr, Lane::Control);
+            peer.status(peer.quick_limit()).await
         });
         join_all(asked).await.into_iter().flatten().collect()
     }

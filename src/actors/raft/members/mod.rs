@@ -17,7 +17,7 @@ pub(in crate::actors) use self::changes::{ChangeError, MembershipChange, Members
 use super::election::Election;
 use super::engine::{Engine, Leadership, NodeDescription};
 use super::replication::{FollowerGauges, Replication};
-use crate::rpc::peer::{Lane, PeerConnection};
+use crate::rpc::peer::{Lane, Occupant, PeerConnection};
 use crate::types::{NodeId, NodeRegistry, PeerAddress};
 
 /// Consensus, for whoever looks at the members or changes them.
@@ -120,13 +120,9 @@ impl RaftMembers {
         self.engine.peers().peer(node_id, peer_addr, lane)
     }
 
-    /// A connection to a node at this very address, whatever it has published.
-    pub(in crate::actors) fn connection_at(
-        &self,
-        node_id: NodeId,
-        peer_addr: &str,
-    ) -> PeerConnection {
-        self.engine.peers().peer_at(node_id, peer_addr, Lane::Control)
+    /// Returns who responds as `node_id` at this very address.
+    pub(in crate::actors) async fn occupant(&self, node_id: NodeId, peer_addr: &str) -> Occupant {
+        self.engine.peers().occupant(node_id, peer_addr).await
     }
 
     /// Closes the connections to a node that has left.

@@ -24,8 +24,10 @@ use crate::types::{LogId, RequestError};
 
 /// How long one round may look for a leader and a quorum.
 const ROUND_MAX: Duration = Duration::from_secs(5);
-/// How long one try within a round may take.
-const TRY_MAX: Duration = Duration::from_millis(1_500);
+/// How long one try within a round may take, beyond the round trips to the leader and to its quorum.
+const TRY_MARGIN: Duration = Duration::from_millis(300);
+/// The least time for one try.
+const TRY_MIN: Duration = Duration::from_millis(1_500);
 
 /// The linearizable reads of this node.
 pub struct Reads {
@@ -85,15 +87,16 @@ impl Reads {
         if planted(Fault::StaleReadIndex) {
             return Ok(None);
         }
+        let try_max = TRY_MIN.max(self.replication.round_trip_max() * 2 + TRY_MARGIN);
         loop {
             let tried = match self.engine.leadership() {
-                Leadership::Local => match timeout(TRY_MAX, self.confirm_leadership()).await {
+                Leadership::Local => match timeout(try_max, self.confirm_leadership()).await {
                     Ok(confirmed) => confirmed,
                     Err(_) => Err("no quorum answered".to_owned()),
                 },
                 Leadership::Remote { node_id, addr } => {
                     let peer = self.engine.peers().peer(node_id, &addr, Lane::Control);
-                    peer.read_index(TRY_MAX).await.map_err(|error: PeerCallError| error.to_string())
+                    peer.read_index(try_max).await.map_err(|error: PeerCallError| error.to_string())
                 }
                 Leadership::Unknown => Err("no leader is known".to_owned()),
             };

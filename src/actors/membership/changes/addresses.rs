@@ -1,0 +1,131 @@
+//! Changes the addresses of a member.
+//!
+//! A member has two peer addresses, and is looked for at both. The *listed* one is in the replicated
+//! state, and is what was last asked for. The *fallback* is in the Raft membership, and is where the
+//! member was last found. They differ between `member update` and the member's restart.
+//!
+//! # What must stay true
+//! - The fallback changes only when the member does not respond there, and only to an address at
+//!   which it does. So no change, not even to a wrong address, cuts a running member off.
+//! - The fallback is set before the listed address, which may be the one in use, is replaced.
+
+use std::collections::BTreeSet;
+
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesOrdered;
+use tokio::time::Instant;
+
+use super::rules::{self, Refusal};
+use super::voters::{change, member, refused, roles, settled};
+use crate::actors::membership::context::{StepContext, propose_any};
+use crate::actors::raft::MembershipChange;
+use crate::rpc::peer::Occupant;
+use crate::types::{
+    ClusterResponse, Member, MemberRole, NodeId, Operation, PeerAddress, RequestError,
+};
+
+/// Changes the addresses of a member, on the leader. None leaves an address as it is.
+pub async fn update_addresses(
+    context: &StepContext,
+    node: &str,
+    peer_addr: Option<String>,
+    client_addr: Option<String>,
+    deadline: Instant,
+) -> Result<ClusterResponse, RequestError> {
+    let node_id = member(context, node)?;
+    let members = context.members.list();
+    let known = members.iter().find(|member| member.id == node_id);
+    let known = known.ok_or_else(|| refused(format!("member {node_id} has just left")))?;
+    let client_addr = client_addr.unwrap_or_else(|| known.client_addr.clone());
+    let peer_addr = peer_addr.unwrap_or_else(|| known.peer_addr.clone());
+    if client_addr.is_empty() && known.role == MemberRole::Joining {
+        return Err(Refusal::Joining(node_id).into());
+    }
+    if client_addr.is_empty() {
+        return Err(refused(format!(
+            "member {node_id} has not published a client address yet; give --client-addr"
+        )));
+    }
+    let address = PeerAddress { name: known.name.clone(), peer_addr: peer_addr.clone() };
+    let operation = Operation::RegisterMember { node_id, address, client_addr };
+    crate::machine::validate(&operation)?;
+    if peer_addr != known.peer_addr {
+        check_move(context, &members, known, &peer_addr).await?;
+    }
+    keep_reachable(context, known, &peer_addr, deadline).await?;
+    propose_any(&context.raft, operation, deadline).await?;
+    Ok(ClusterResponse::Done { node_id })
+}
+
+/// A member may move to wherever it responds. Elsewhere, the address must be free.
+async fn check_move(
+    context: &StepContext,
+    members: &[Member],
+    moving: &Member,
+    to: &str,
+) -> Result<(), RequestError> {
+    let registry = context.members.node_registry();
+    let is_older = |it: &&Member| registry.format_of(it.id) < context.members.reads_format();
+    let older = members.iter().find(is_older).filter(|_| moving.role == MemberRole::Voter);
+    let owner = members.iter().find(|member| member.peer_addr == to);
+    let is_joining = moving.role == MemberRole::Joining;
+    if older.is_none() && owner.is_none() && !is_joining || responds(context, moving.id, to).await {
+        return Ok(());
+    }
+    if is_joining {
+        return Err(Refusal::Joining(moving.id).into());
+    }
+    if let Some(Member { id, name, .. }) = owner {
+        return Err(refused(format!(
+            "member {id} ({name}) is already at {to}; choose another address, or move it first"
+        )));
+    }
+    // An older release has no fallback: it finds only the members at their listed addresses.
+    let roles = roles(context, &context.members.view());
+    let others = members.iter().filter(|it| it.id != moving.id && roles.voters.contains(&it.id));
+    let asked =
+        others.map(async |it| responds(context, it.id, &it.peer_addr).await.then_some(it.id));
+    let found: BTreeSet<_> = join_all(asked).await.into_iter().flatten().collect();
+    rules::check_quorum(&roles.voters, &roles, &found, false).map_err(|_| {
+        refused(format!(
+            "member {} runs an older release, and would find no quorum at the listed addresses; \
+             restart the members that were updated at their new addresses, or upgrade it first",
+            older.map_or("", |member| &member.name)
+        ))
+    })
+}
+
+/// Makes the fallback an address at which the member responds, if there is one.
+async fn keep_reachable(
+    context: &StepContext,
+    member: &Member,
+    new: &str,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    let view = context.members.view();
+    let Some(fallback) = view.nodes.get(&member.id) else { return Ok(()) };
+    let mut addresses = vec![fallback.peer_addr.clone(), member.peer_addr.clone(), new.to_owned()];
+    addresses.dedup();
+    if addresses.len() == 1 {
+        return Ok(());
+    }
+    let ask = |at: String| async move { responds(context, member.id, &at).await.then_some(at) };
+    let mut asked: FuturesOrdered<_> = addresses.into_iter().map(ask).collect();
+    while let Some(found) = asked.next().await {
+        let Some(peer_addr) = found else { continue };
+        if peer_addr != fallback.peer_addr {
+            let address = PeerAddress { name: member.name.clone(), peer_addr };
+            let set = MembershipChange::SetAddress(member.id, address);
+            change(context, &settled(context)?, set, deadline).await?;
+        }
+        break;
+    }
+    Ok(())
+}
+
+async fn responds(context: &StepContext, node: NodeId, address: &str) -> bool {
+    let is_own = node == context.members.node().node_id;
+    let expected = if is_own { Occupant::ThisProcess } else { Occupant::OtherProcess };
+    context.members.occupant(node, address).await == expected
+}

@@ -1,0 +1,192 @@
+//! Decides which changes of the members are refused. Pure.
+//!
+//! Every front end sends the same requests to the leader, which checks each of them here: first
+//! against the roles of its arguments, then against the quorum that it leaves.
+
+use std::collections::BTreeSet;
+
+use crate::types::NodeId;
+
+/// What an operator asks for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Change {
+    Promote(NodeId),
+    Demote(NodeId),
+    Remove(NodeId),
+    Replace {
+        old: NodeId,
+        new: NodeId,
+    },
+    /// Transfer leadership.
+    Lead(NodeId),
+}
+
+/// The roles of the members. Whoever is no voter is a learner.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Roles {
+    pub(super) voters: BTreeSet<NodeId>,
+    pub(super) joining: BTreeSet<NodeId>,
+    pub(super) leaving: BTreeSet<NodeId>,
+}
+
+/// Why a change is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("node {0} is joining; wait for it, or cancel it with 'chainfire member cancel {0}'")]
+    Joining(NodeId),
+    #[error("member {0} is being removed; choose another")]
+    Leaving(NodeId),
+    #[error("a member cannot replace itself")]
+    Itself,
+    #[error("member {new} votes already; remove {old} instead")]
+    BothVote { old: NodeId, new: NodeId },
+    #[error("member {old} does not vote; promote {new} and remove {old} instead")]
+    NeitherVotes { old: NodeId, new: NodeId },
+    #[error(
+        "member {old} is a learner and member {new} a voter; name the voter to remove first: \
+         'chainfire member replace id:{new} id:{old}'"
+    )]
+    Reversed { old: NodeId, new: NodeId },
+    #[error("member {0} does not vote; promote it first")]
+    NotAVoter(NodeId),
+    #[error("member {0} does not answer or is untrusted; see 'chainfire doctor'")]
+    CannotLead(NodeId),
+    #[error(
+        "member {0} does not answer or is untrusted, so it could not vote; start it first, or give \
+         --force"
+    )]
+    CannotVote(NodeId),
+    #[error("no voter would be left; a cluster needs at least one")]
+    NoVoter,
+    #[error(
+        "{needed} of the {voters} voters would have to be alive and {alive} are; start the missing \
+         nodes first, or give --force to do it nevertheless, which may stop the cluster"
+    )]
+    NoQuorum { voters: usize, needed: usize, alive: usize },
+}
+
+/// Returns the voters after a change whose arguments have the right roles. A change that has been
+/// made already leaves them as they are, so that it can be repeated.
+pub(super) fn voters_after(change: Change, roles: &Roles) -> Result<BTreeSet<NodeId>, Refusal> {
+    let (loses, gains) = match change {
+        Change::Promote(node) | Change::Lead(node) => (None, Some(node)),
+        Change::Demote(node) | Change::Remove(node) => (Some(node), None),
+        Change::Replace { old, new } => (Some(old), Some(new)),
+    };
+    if let Some(node) = loses.into_iter().chain(gains).find(|it| roles.joining.contains(it)) {
+        return Err(Refusal::Joining(node));
+    }
+    if let Some(node) = gains.filter(|node| roles.leaving.contains(node)) {
+        return Err(Refusal::Leaving(node));
+    }
+    let votes = |node| roles.voters.contains(&node);
+    match change {
+        Change::Lead(node) if !votes(node) => return Err(Refusal::NotAVoter(node)),
+        Change::Replace { old, new } => match (votes(old), votes(new)) {
+            _ if old == new => return Err(Refusal::Itself),
+            (true, false) => {}
+            (false, true) if roles.leaving.contains(&old) => {}
+            (false, true) => return Err(Refusal::Reversed { old, new }),
+            (true, true) => return Err(Refusal::BothVote { old, new }),
+            (false, false) => return Err(Refusal::NeitherVotes { old, new }),
+        },
+        _ => {}
+    }
+    Ok(roles.voters.iter().copied().filter(|node| Some(*node) != loses).chain(gains).collect())
+}
+
+/// Refuses new voters that are not alive, and voters of whom no majority is alive, now or when those
+/// who are leaving have left.
+pub(super) fn check_quorum(
+    voters: &BTreeSet<NodeId>,
+    roles: &Roles,
+    alive: &BTreeSet<NodeId>,
+    force: bool,
+) -> Result<(), Refusal> {
+    for voters in [voters, &(voters - &roles.leaving)] {
+        if voters.is_empty() {
+            return Err(Refusal::NoVoter);
+        }
+        let needed = voters.len() / 2 + 1;
+        let alive = voters.intersection(alive).count();
+        if alive < needed && !force {
+            return Err(Refusal::NoQuorum { voters: voters.len(), needed, alive });
+        }
+    }
+    match voters.difference(&roles.voters).find(|node| !alive.contains(node)) {
+        Some(node) if !force => Err(Refusal::CannotVote(*node)),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(ids: &[NodeId]) -> BTreeSet<NodeId> {
+        ids.iter().copied().collect()
+    }
+
+    #[test]
+    fn each_argument_must_have_the_role_that_the_change_expects() {
+        use Change::{Demote, Lead, Promote, Remove};
+        // 4 and 5 are learners, 6 joins, and the learner 7 leaves.
+        let roles = Roles { voters: set(&[1, 2, 3]), joining: set(&[6]), leaving: set(&[7]) };
+        let replace = |old, new| Change::Replace { old, new };
+        for (change, expected) in [
+            (Promote(4), Ok(&[1, 2, 3, 4][..])),
+            (Promote(1), Ok(&[1, 2, 3])),
+            (Promote(6), Err(Refusal::Joining(6))),
+            (Promote(7), Err(Refusal::Leaving(7))),
+            (Demote(1), Ok(&[2, 3])),
+            (Demote(4), Ok(&[1, 2, 3])),
+            (Demote(6), Err(Refusal::Joining(6))),
+            (Remove(3), Ok(&[1, 2])),
+            (Remove(7), Ok(&[1, 2, 3])),
+            (Remove(6), Err(Refusal::Joining(6))),
+            (Lead(2), Ok(&[1, 2, 3])),
+            (Lead(4), Err(Refusal::NotAVoter(4))),
+            (replace(3, 4), Ok(&[1, 2, 4])),
+            (replace(7, 3), Ok(&[1, 2, 3])),
+            (replace(4, 3), Err(Refusal::Reversed { old: 4, new: 3 })),
+            (replace(2, 3), Err(Refusal::BothVote { old: 2, new: 3 })),
+            (replace(4, 5), Err(Refusal::NeitherVotes { old: 4, new: 5 })),
+            (replace(3, 3), Err(Refusal::Itself)),
+            (replace(3, 6), Err(Refusal::Joining(6))),
+            (replace(6, 3), Err(Refusal::Joining(6))),
+            (replace(3, 7), Err(Refusal::Leaving(7))),
+        ] {
+            assert_eq!(voters_after(change, &roles), expected.map(set), "{change:?}");
+        }
+    }
+
+    #[test]
+    fn a_majority_of_the_voters_afterwards_must_be_alive() {
+        let roles =
+            |leaving| Roles { voters: set(&[1, 2, 3, 4]), leaving, joining: BTreeSet::new() };
+        for (voters, leaving, alive, force, allowed) in [
+            (&[1, 2, 3][..], &[][..], &[1, 2][..], false, true),
+            (&[1, 2], &[], &[1, 2, 9], false, true),
+            (&[1, 2], &[], &[1], false, false),
+            (&[1, 3], &[], &[1, 2], false, false),
+            (&[1, 3], &[], &[1, 2], true, true),
+            (&[1], &[], &[1], false, true),
+            (&[1, 2, 3, 4], &[], &[1, 2], false, false),
+            // One of three is away and another is leaving: one would be left of two.
+            (&[1, 2, 4], &[2], &[1, 2], false, false),
+            (&[1, 2, 4], &[4], &[1, 2], false, true),
+            (&[1, 2, 4], &[9], &[1, 2], false, true),
+            // 5 would become a voter.
+            (&[1, 2, 5], &[], &[1, 2], false, false),
+            (&[1, 2, 5], &[], &[1, 2], true, true),
+            (&[1, 2, 5], &[], &[1, 5], false, true),
+        ] {
+            let checked = check_quorum(&set(voters), &roles(set(leaving)), &set(alive), force);
+            assert_eq!(checked.is_ok(), allowed, "{voters:?} {leaving:?} {alive:?}");
+        }
+        for (voters, leaving) in [(set(&[]), set(&[])), (set(&[1]), set(&[1]))] {
+            let checked = check_quorum(&voters, &roles(leaving), &set(&[1]), true);
+            assert_eq!(checked, Err(Refusal::NoVoter));
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Finds out whether a node starts at an address at which its cluster looks for it.
+//!
+//! If it does not, its data directory may be a copy (see `claims`). Addresses are compared by where
+//! they lead, not by their text: `localhost` and `127.0.0.1` are the same place.
+
+use std::net::{SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::error::StartError;
+use crate::actors::Trust;
+use crate::config::NodeConfig;
+use crate::net::socket::lookup_host;
+use crate::rpc::peer::{Occupant, PeerConnections};
+use crate::types::{Distrust, NodeId};
+
+/// How long the start waits for a name to be resolved.
+const RESOLVE_MAX: Duration = Duration::from_secs(1);
+/// The pause between two attempts of a node to connect to itself.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Returns whether a known address of the node is its own. `bound` is its peer listener, which is not
+/// served yet.
+///
+/// # Errors
+/// Another process runs under its ID at a known address.
+pub(super) async fn is_at_home(
+    config: &NodeConfig,
+    bound: SocketAddr,
+    node_id: NodeId,
+    peers: &PeerConnections,
+) -> Result<bool, StartError> {
+    let more = config.etcd_mode.iter().flat_map(|mode| mode.more_peers.iter().copied());
+    let listeners: Vec<_> = more.chain([bound]).collect();
+    let mut is_at_home = false;
+    for addr in peers.addresses_of(node_id) {
+        if addr == config.advertised_peer(bound) || resolves_to(&addr, &listeners).await {
+            is_at_home = true;
+        } else if peers.occupant(node_id, &addr).await == Occupant::OtherProcess {
+            let path = config.data_dir.display().to_string();
+            return Err(StartError::OriginalRuns { path, node_id, addr });
+        }
+    }
+    Ok(is_at_home)
+}
+
+/// Lets a node vote as soon as it reaches itself at a known address. That shows what no name
+/// resolution does, such as a forwarded port.
+pub(super) async fn look_for_itself(node_id: NodeId, peers: PeerConnections, trust: Trust) {
+    while trust.reasons().contains(&Distrust::Unclaimed) {
+        for address in peers.addresses_of(node_id) {
+            if peers.occupant(node_id, &address).await == Occupant::ThisProcess {
+                return trust.regain(Distrust::Unclaimed.name());
+            }
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+async fn resolves_to(address: &str, listeners: &[SocketAddr]) -> bool {
+    let Ok(Ok(places)) = timeout(RESOLVE_MAX, lookup_host(address)).await else { return false };
+    places.into_iter().any(|place| listeners.iter().any(|listener| accepts(*listener, place)))
+}
+
+/// Returns whether a connection to `place` arrives at `listener`.
+fn accepts(listener: SocketAddr, place: SocketAddr) -> bool {
+    // The route to an address of this machine starts at that address. No packet is sent.
+    let source = || {
+        let socket = UdpSocket::bind((listener.ip(), 0))?;
+        socket.connect(place).and_then(|()| socket.local_addr())
+    };
+    let is_local = || {
+        place.ip().is_loopback() || source().is_ok_and(|it| it.ip().to_canonical() == place.ip())
+    };
+    listener == place
+        || listener.port() == place.port() && listener.ip().is_unspecified() && is_local()
+}
