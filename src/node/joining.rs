@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::discovery::Discovery;
@@ -30,14 +31,16 @@ use crate::rpc::transport::{
 use crate::storage::detached;
 use crate::storage::{Identity, Joining, StorageError};
 use crate::types::{
-    ClusterId, ClusterRequest, ClusterResponse, JoinRequest, JoinTarget, JoinTicket, LogId,
-    MembershipStatus, NodeId, RequestError,
+    ClusterId, ClusterRequest, ClusterResponse, JoinRequest, JoinTarget, JoinTicket, LogId, Member,
+    MemberRole, MembershipStatus, NodeId, RequestError,
 };
 
 /// How long the node asks members before it gives up.
 const ASK_MAX: Duration = Duration::from_secs(120);
 /// How long one member may take to answer.
 const CALL_MAX: Duration = Duration::from_secs(10);
+/// How long a node that must be announced waits for its contacts to learn of the announcement.
+const ANNOUNCEMENT_WAIT: Duration = Duration::from_secs(3);
 /// The pause between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -69,6 +72,9 @@ pub(super) async fn identity(
             // A member refuses the state of another cluster before a join begins.
             let options =
                 ConnectOptions { cluster_id: held.map(|it| it.0), ..introduction.clone() };
+            if config.etcd_mode.is_some() {
+                await_announcement(&joining.contacts, &options, &request).await?;
+            }
             let asked = ClusterRequest::Join { request, held: held.and_then(|it| it.1) };
             let (given, unusable) =
                 ask_to_join(&joining.contacts, &options, discovery, asked).await?;
@@ -140,6 +146,48 @@ fn begin(config: &NodeConfig, is_detached: bool) -> Result<Option<Joining>, Stor
     };
     joining.write(directory)?;
     Ok(Some(joining))
+}
+
+/// Waits until a member lists this node as added. On etcd a node cannot add itself, and tools rely on
+/// that: kubeadm removes a member and empties its directory while its pod is still being restarted.
+async fn await_announcement(
+    contacts: &[String],
+    options: &ConnectOptions,
+    me: &JoinRequest,
+) -> Result<(), JoinError> {
+    let JoinRequest { name, peer_addr, .. } = me;
+    let is_me = |it: &Member| it.role == MemberRole::Joining && it.peer_addr == *peer_addr;
+    let started = Instant::now();
+    loop {
+        let lists = join_all(contacts.iter().map(|contact| members(contact, options))).await;
+        if lists.iter().flatten().flatten().any(is_me) {
+            return Ok(());
+        }
+        if lists.iter().any(Result::is_ok) && started.elapsed() >= ANNOUNCEMENT_WAIT {
+            let reason = format!(
+                "no member was added at {peer_addr}; run 'etcdctl member add {name} --peer-urls \
+                 URL' first, after 'etcdctl member remove' if this member has lost its data"
+            );
+            return Err(JoinError::Refused(RequestError::Refused { reason }));
+        }
+        let is_final = |it: &Result<_, AskError>| matches!(it, Err(AskError::NotThere(_)));
+        match lists.last() {
+            Some(Err(AskError::NotThere(reason))) if lists.iter().all(is_final) => {
+                return Err(JoinError::NotThere(reason.clone()));
+            }
+            _ if started.elapsed() < ASK_MAX => sleep(PAUSE).await,
+            _ => return Err(JoinError::NoResponse("no member responds".to_owned())),
+        }
+    }
+}
+
+/// Returns the members as one of them knows them.
+async fn members(contact: &str, options: &ConnectOptions) -> Result<Vec<Member>, AskError> {
+    let connection = connect_store(contact, options).await?;
+    match timeout(CALL_MAX, connection.client.members(call_context(CALL_MAX))).await {
+        Ok(Ok(members)) => Ok(members?),
+        Ok(Err(_)) | Err(_) => Err(AskError::Later(format!("{contact} did not respond"))),
+    }
 }
 
 async fn ask_to_join(

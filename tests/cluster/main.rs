@@ -26,6 +26,7 @@ mod early_transfer;
 mod etcd_clients;
 mod etcd_command;
 mod etcd_limits;
+mod etcd_members;
 mod etcd_monitoring;
 mod etcd_sizes;
 mod etcd_streams;
