@@ -21,6 +21,7 @@ mod bad_input;
 mod bounded;
 mod defragmenting;
 mod distances;
+mod doctor;
 mod du_and_search;
 mod early_transfer;
 mod etcd_clients;

@@ -5,13 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::finding::Finding;
-use super::health;
-use crate::cli::failure::is_rejection;
-use crate::client::Error;
-use crate::types::member_health::MemberHealth;
-use crate::types::{
-    ActorFailure, ActorHealth, Distrust, KeyRecord, Member, MemberRole, NodeStatus,
-};
+use super::survey::Survey;
+use super::{health, members};
+use crate::types::{ActorFailure, ActorHealth, KeyRecord, Member, NodeStatus};
 
 /// A member with more entries than this to apply is behind.
 const LAG_MAX: u64 = 2_000;
@@ -26,31 +22,11 @@ const FAILURE_AGE_MAX: u64 = 3_600;
 /// A key that ends sooner should be replaced now.
 const KEY_ENDS_WITHIN: Duration = Duration::from_secs(14 * 86_400);
 
-/// What the members said.
-pub(super) struct Asked {
-    pub(super) members: Vec<Member>,
-    /// By client address.
-    pub(super) each: Vec<(String, Result<NodeStatus, Error>)>,
-    /// By client address, of the members that report them.
-    pub(super) actors: Vec<(String, Vec<ActorHealth>)>,
-    /// Their backups and certificates.
-    pub(super) health: Result<Vec<MemberHealth>, Error>,
-    /// The access keys, as far as the caller may see them.
-    pub(super) keys: Vec<KeyRecord>,
-    /// This machine's clock when the members were asked, since 1970.
-    pub(super) now: Duration,
-    /// How long they took to answer.
-    pub(super) took: Duration,
-}
-
 /// Looks at everything that is known.
-pub(super) fn examine(asked: &Asked) -> Vec<Finding> {
-    let statuses: Vec<&NodeStatus> =
-        asked.each.iter().filter_map(|(_, status)| status.as_ref().ok()).collect();
-    let mut findings = vec![quorum(&asked.members, &statuses)];
-    findings.extend(asked.each.iter().filter_map(silent));
+pub(super) fn examine(asked: &Survey) -> Vec<Finding> {
+    let statuses: Vec<&NodeStatus> = asked.answers().map(|(_, status)| status).collect();
+    let mut findings = members::examine(asked);
     findings.extend(asked.members.iter().filter_map(address));
-    findings.extend(statuses.iter().filter_map(|status| distrust(status)));
     // Of members that say nothing, nothing is known.
     if !statuses.is_empty() {
         findings.extend([versions(&statuses), lag(&statuses), space(&statuses)]);
@@ -67,39 +43,6 @@ pub(super) fn examine(asked: &Asked) -> Vec<Finding> {
     findings
 }
 
-fn quorum(members: &[Member], statuses: &[&NodeStatus]) -> Finding {
-    let voters: BTreeSet<_> =
-        members.iter().filter(|member| member.role == MemberRole::Voter).map(|it| it.id).collect();
-    let answering = statuses.iter().filter(|status| voters.contains(&status.node_id)).count();
-    let (all, needed) = (voters.len(), voters.len() / 2 + 1);
-    let found = format!("{answering} of {all} voters reachable, {needed} required");
-    let leads = statuses.iter().any(|status| status.leader_id.is_some());
-    if answering < needed {
-        let advice =
-            "start the other voters; if they are permanently lost, see docs/operations/backup.md";
-        return Finding::failed("quorum", found, advice);
-    }
-    if !leads {
-        return Finding::failed("quorum", format!("{found}; no leader"), "check their logs");
-    }
-    match answering - needed {
-        0 if all > 1 => {
-            let advice = "start the other voters, or add members: one more failure loses quorum";
-            Finding::warning("quorum", found, advice)
-        }
-        spare => Finding::ok("quorum", format!("{found}; fault tolerance {spare}")),
-    }
-}
-
-fn silent((address, status): &(String, Result<NodeStatus, Error>)) -> Option<Finding> {
-    let error = status.as_ref().err()?;
-    let advice = match is_rejection(error) {
-        true => "check --credentials, the --tls-* options and the node's certificate",
-        false => "start the node, or remove it with 'chainfire member remove'",
-    };
-    Some(Finding::failed("member", format!("{address} is unreachable: {error}"), advice))
-}
-
 /// Finds addresses that no other machine can connect to.
 fn address(member: &Member) -> Option<Finding> {
     let is_nowhere = |address: &str| {
@@ -110,14 +53,6 @@ fn address(member: &Member) -> Option<Finding> {
     let found = format!("{} advertises {wrong}, which is not routable", member.name);
     let advice = "start it with --advertise-peer and --advertise-client";
     Some(Finding::failed("address", found, advice))
-}
-
-fn distrust(status: &NodeStatus) -> Option<Finding> {
-    let reasons: Vec<_> = status.untrusted.iter().map(Distrust::name).collect();
-    let found = format!("{} is untrusted: {}", status.name, reasons.join(", "));
-    let advice =
-        "it repairs itself from its peers; if this persists, see docs/operations/repair.md";
-    (!reasons.is_empty()).then(|| Finding::failed("data", found, advice))
 }
 
 fn actors(members: &[(String, Vec<ActorHealth>)]) -> Vec<Finding> {
@@ -172,20 +107,25 @@ fn versions(statuses: &[&NodeStatus]) -> Finding {
             Finding::warning("version", found, advice)
         }
         0 | 1 => Finding::ok("version", found),
-        _ => Finding::warning("version", found, "upgrade the other members, one at a time"),
+        _ => {
+            let each = statuses.iter().map(|it| format!("{} runs {}", it.name, it.version));
+            let found = Vec::from_iter(each).join(", ");
+            Finding::warning("version", found, "upgrade the older members, one at a time")
+        }
     }
 }
 
 fn lag(statuses: &[&NodeStatus]) -> Finding {
     let newest = statuses.iter().map(|status| status.last_log_index).max().unwrap_or(0);
-    let behind = |status: &&&NodeStatus| newest.saturating_sub(status.applied_index) > LAG_MAX;
-    match statuses.iter().find(behind) {
-        None => Finding::ok("lag", format!("no member is more than {LAG_MAX} entries behind")),
-        Some(slow) => {
-            let entries = newest - slow.applied_index;
-            let found = format!("{} is {entries} entries behind", slow.name);
-            Finding::warning("lag", found, "check its disk, CPU and network")
+    let behind = statuses.iter().filter_map(|status| {
+        let entries = newest.saturating_sub(status.applied_index);
+        (entries > LAG_MAX).then(|| format!("{} is {entries} entries behind", status.name))
+    });
+    match Vec::from_iter(behind).join("; ") {
+        none if none.is_empty() => {
+            Finding::ok("lag", format!("no member is more than {LAG_MAX} entries behind"))
         }
+        found => Finding::warning("lag", found, "check its disk, CPU and network"),
     }
 }
 
@@ -201,12 +141,19 @@ fn space(statuses: &[&NodeStatus]) -> Finding {
     let Some(fullest) = statuses.iter().max_by_key(|status| used(status)) else {
         return Finding::ok("space", "unknown");
     };
-    let found = format!("{} uses {}% of its space", fullest.name, used(fullest));
+    let is_named = |status: &&&NodeStatus| {
+        let is_tight =
+            status.space.is_full || status.space.is_short() || used(status) > SPACE_USED_MAX;
+        is_tight || status.node_id == fullest.node_id
+    };
+    let named = statuses.iter().filter(is_named);
+    let found = named.map(|status| format!("{} uses {}% of its space", status.name, used(status)));
+    let found = Vec::from_iter(found).join("; ");
     let advice = "free disk space, delete keys and compact, or raise storage.quota_bytes (docs/operations/run.md)";
     if statuses.iter().any(|status| status.space.is_full) {
         return Finding::failed("space", format!("{found}, and writes are refused"), advice);
     }
-    if fullest.space.is_short() {
+    if statuses.iter().any(|status| status.space.is_short()) {
         let advice = "free space on its disk, or it will fall behind";
         return Finding::failed("space", found, advice);
     }
@@ -226,7 +173,10 @@ fn clocks(statuses: &[&NodeStatus], now: Duration, took: Duration) -> Finding {
     let Some(worst) = statuses.iter().max_by_key(|status| difference(status)) else {
         return Finding::ok("clock", "unknown");
     };
-    let found = format!("{} differs from this machine by {:.1?}", worst.name, difference(worst));
+    let off = statuses.iter().filter(|status| difference(status) > CLOCK_DIFFERENCE_MAX);
+    let off =
+        off.map(|it| format!("{} differs from this machine by {:.1?}", it.name, difference(it)));
+    let found = Vec::from_iter(off).join("; ");
     let advice = "synchronize the clocks, for example with NTP";
     match difference(worst) {
         difference if difference > CLOCK_DIFFERENCE_REFUSED => {
@@ -264,11 +214,11 @@ mod tests {
     use super::*;
     use crate::client::Failure;
     use crate::types::access::KeyLimits;
-    use crate::types::{ClusterId, NodeRole, SpaceUse, TaskHealth};
+    use crate::types::{ClusterId, Distrust, MemberRole, NodeRole, SpaceUse, TaskHealth};
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
-    fn healthy() -> Asked {
+    fn healthy() -> Survey {
         let member = |id: u64| Member {
             id,
             name: format!("n{id}"),
@@ -300,9 +250,13 @@ mod tests {
         };
         let each = (1..=3).map(|id| (format!("10.0.0.{id}:4601"), Ok(status(id)))).collect();
         let members = (1..=3).map(member).collect();
-        Asked {
+        Survey {
+            cluster_id: ClusterId(1),
             members,
             each,
+            unreached: BTreeSet::new(),
+            unserved: Default::default(),
+            joins: Vec::new(),
             actors: Vec::new(),
             health: Ok(Vec::new()),
             keys: Vec::new(),
@@ -312,7 +266,7 @@ mod tests {
     }
 
     /// What is not as it should be, after somebody has planted a trouble.
-    fn troubles(plant: impl FnOnce(&mut Asked)) -> Vec<(&'static str, Level)> {
+    fn troubles(plant: impl FnOnce(&mut Survey)) -> Vec<(&'static str, Level)> {
         let mut asked = healthy();
         plant(&mut asked);
         let findings = examine(&asked).into_iter().filter(|finding| finding.level != Level::Ok);
@@ -320,8 +274,74 @@ mod tests {
         findings.map(|finding| (finding.check, finding.level)).collect()
     }
 
-    fn change(asked: &mut Asked, place: usize, change: impl FnOnce(&mut NodeStatus)) {
+    fn change(asked: &mut Survey, place: usize, change: impl FnOnce(&mut NodeStatus)) {
         change(asked.each[place].1.as_mut().expect("it answers"));
+    }
+
+    #[test]
+    fn each_state_of_a_member_is_reported_under_its_name() {
+        use Level::{Failed, Warning};
+        type Plant = fn(&mut Survey);
+        let cases: [(Plant, Level, &str); 14] = [
+            (
+                |it| it.each[2].1 = Err(Failure::NoEndpoint.into()),
+                Failed,
+                "n3 (10.0.0.3:4601) is un",
+            ),
+            (|it| it.unreached = [3].into(), Failed, "n3 is running, but the leader does not"),
+            (|it| it.unserved = [(3, "late".into())].into(), Failed, "n3 cannot serve"),
+            (|it| change(it, 2, |it| it.leader_id = None), Failed, "n3 knows no leader"),
+            (|it| it.members[2].role = MemberRole::Learner, Level::Ok, "n3 is a learner"),
+            (|it| it.members[2].role = MemberRole::Joining, Warning, "n3 is joining"),
+            (
+                |it| it.members.truncate(2),
+                Failed,
+                "n3 (10.0.0.3:4601) is running, but node 3 is not",
+            ),
+            (
+                |it| change(it, 2, |it| it.cluster_id = ClusterId(2)),
+                Failed,
+                "n3 (10.0.0.3:4601) belongs",
+            ),
+            (|it| change(it, 2, |it| it.name = "x".into()), Failed, "n3 is not at 10.0.0.3:4601"),
+            (
+                |it| it.each.push(("h:1".into(), Err(Failure::NoEndpoint.into()))),
+                Failed,
+                "h:1 is un",
+            ),
+            (
+                |it| {
+                    (it.members[2].client_addr, it.each[2].1) =
+                        (String::new(), Err(Failure::NoEndpoint.into()))
+                },
+                Failed,
+                "n3 (10.0.0.3:4602) has not published",
+            ),
+            (
+                |it| {
+                    (it.members[2].role, it.members[2].name) = (MemberRole::Joining, String::new())
+                },
+                Warning,
+                "node 3 (10.0.0.3:4602) was announced",
+            ),
+            (
+                |it| (1..3).for_each(|place| change(it, place, |it| it.applied_index = 0)),
+                Warning,
+                "n2 is 50000 entries behind; n3 is 50000",
+            ),
+            (
+                |it| (1..3).for_each(|place| change(it, place, |it| it.space.used_bytes = 90)),
+                Warning,
+                "n2 uses 90% of its space; n3 uses",
+            ),
+        ];
+        for (plant, level, text) in cases {
+            let mut survey = healthy();
+            plant(&mut survey);
+            let findings = examine(&survey);
+            let is_it = |it: &Finding| it.level == level && it.found.starts_with(text);
+            assert!(findings.iter().any(is_it), "{text}: {findings:#?}");
+        }
     }
 
     #[test]
@@ -339,7 +359,7 @@ mod tests {
         let leaderless = troubles(|asked| {
             (0..3).for_each(|place| change(asked, place, |status| status.leader_id = None));
         });
-        assert_eq!(leaderless, [("quorum", Failed)]);
+        assert_eq!(leaderless, ["quorum", "member", "member", "member"].map(|it| (it, Failed)));
         let lagging = troubles(|asked| change(asked, 1, |status| status.applied_index = 1));
         assert_eq!(lagging, [("lag", Warning)]);
         let nearly_full = troubles(|asked| change(asked, 1, |it| it.space.used_bytes = 90));
@@ -361,7 +381,7 @@ mod tests {
         let damaged = troubles(|asked| {
             change(asked, 1, |it| it.untrusted = vec![Distrust::StateDiffers { index: 1 }]);
         });
-        assert_eq!(damaged, [("data", Failed)]);
+        assert_eq!(damaged, [("quorum", Warning), ("data", Failed)]);
         let actor = |change: fn(&mut ActorHealth)| {
             let task = TaskHealth { is_permanent: true, running: 1, ..TaskHealth::default() };
             let mut actor =

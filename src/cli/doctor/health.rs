@@ -1,9 +1,10 @@
-//! What is wrong with the members' backups and certificates.
+//! What is wrong with the members' backups, certificates and cluster keys.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::finding::Finding;
-use crate::types::member_health::{BackupHealth, CertificateHealth, MemberHealth};
+use crate::types::member_health::{BackupHealth, CertificateHealth, KeyIds, MemberHealth};
 
 const DAY_SECONDS: u64 = 86_400;
 /// A certificate that expires sooner must be replaced now, as in the alert
@@ -16,8 +17,11 @@ pub(super) fn examine(members: &[MemberHealth], now: Duration) -> Vec<Finding> {
     let backups = all().filter_map(|(name, health)| Some(backup(name, health.backup.as_ref()?)));
     let mut findings: Vec<_> = backups.collect();
     if findings.is_empty() && !members.is_empty() && all().count() == members.len() {
-        findings.push(Finding::ok("backup", "none are scheduled; see docs/operations/backup.md"));
+        let advice = "set backup.directory on a member; see docs/operations/backup.md";
+        findings.push(Finding::warning("backup", "none are scheduled", advice));
     }
+    let keys = all().filter_map(|(name, it)| Some((&name[..], it.cluster_key.as_ref()?)));
+    findings.extend(rotation(&Vec::from_iter(keys)));
     findings.extend(all().filter_map(|(name, health)| {
         let first = health.certificates.iter().min_by_key(|it| it.not_after_seconds)?;
         Some(certificate(name, first, now.as_secs()))
@@ -50,6 +54,18 @@ fn backup(name: &str, backup: &BackupHealth) -> Finding {
     }
 }
 
+/// Reports members whose cluster key files differ, grouped by file.
+fn rotation(keys: &[(&str, &KeyIds)]) -> Option<Finding> {
+    let mut steps: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (name, ids) in keys {
+        steps.entry((&ids.used, &ids.accepted)).or_default().push(*name);
+    }
+    let groups = Vec::from_iter(steps.values().map(|names| names.join(", ")));
+    let found = format!("members are at different steps of a rotation: {}", groups.join("; "));
+    let advice = "copy the newest cluster key file to the others and restart them, one at a time";
+    (groups.len() > 1).then(|| Finding::warning("cluster key", found, advice))
+}
+
 fn certificate(name: &str, certificate: &CertificateHealth, now_seconds: u64) -> Finding {
     let CertificateHealth { listener, not_after_seconds } = certificate;
     let left = not_after_seconds.saturating_sub(now_seconds);
@@ -74,6 +90,19 @@ fn span(seconds: u64) -> String {
 mod tests {
     use super::super::finding::Level;
     use super::*;
+
+    #[test]
+    fn members_at_different_steps_of_a_rotation_are_named() {
+        let ids = |accepted: Option<&str>| KeyIds {
+            file_id: crate::types::ClusterId(1),
+            used: "old".to_owned(),
+            accepted: accepted.map(str::to_owned),
+        };
+        let (before, after) = (ids(None), ids(Some("new")));
+        assert_eq!(rotation(&[("a", &after), ("b", &after)]), None);
+        let finding = rotation(&[("a", &before), ("b", &after), ("c", &before)]).expect("one");
+        assert!(finding.found.ends_with(": a, c; b"), "{finding:?}");
+    }
 
     #[test]
     fn an_overdue_backup_and_a_certificate_in_its_last_week_fail() {

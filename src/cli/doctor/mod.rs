@@ -7,18 +7,20 @@ mod finding;
 mod health;
 #[cfg(feature = "server")]
 mod machine;
+mod members;
+mod survey;
 
 use std::path::PathBuf;
 
 use clap::Args;
 
-use self::cluster::{Asked, examine};
+use self::cluster::examine;
 use self::finding::{Finding, Level};
+use self::survey::{Survey, survey};
 use super::failure::CommandError;
 use super::global::Global;
 use super::terminal::Terminal;
 use crate::client::Request as _;
-use crate::clock;
 use crate::types::NodeStatus;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::import::{IN_PROGRESS, Mark, Step};
@@ -37,7 +39,7 @@ pub(super) async fn run(
     arguments: DoctorArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let mut findings = match ask(global).await {
+    let mut findings = match survey(global).await {
         Ok(asked) => {
             let import = unfinished_import(global, &asked).await;
             examine(&asked).into_iter().chain(import).collect()
@@ -67,38 +69,13 @@ pub(super) async fn run(
     }
 }
 
-/// Asks every member that any endpoint knows.
-async fn ask(global: &Global) -> Result<Asked, CommandError> {
-    let client = global.client_for_one()?.connect().await?;
-    let members = client.cluster().members().await?;
-    let addresses = members.iter().map(|member| member.client_addr.clone());
-    let addresses = addresses.filter(|address| !address.is_empty()).collect();
-    let (before, started) = (clock::wall(), clock::monotonic());
-    let each = global.at(addresses).client_for_one()?.build()?.cluster().status_of_each().await;
-    // Only those who manage users may list the keys.
-    let keys = client.access().keys().await.unwrap_or_default();
-    let took = started.elapsed();
-    // Older releases close the connection at a call that they do not know.
-    let is_current = |status: &NodeStatus| status.reads_format > COMMAND_FORMAT_FIRST;
-    let current = each.iter().filter(|(_, status)| status.as_ref().is_ok_and(is_current));
-    let current: Vec<_> = current.map(|(address, _)| address.clone()).collect();
-    let (mut actors, mut health) = (Vec::new(), Ok(Vec::new()));
-    if !current.is_empty() {
-        let cluster = global.at(current).client_for_one()?.build()?.cluster();
-        let asked = cluster.actors_of_each().await;
-        health = cluster.member_health().await;
-        actors.extend(
-            asked.into_iter().filter_map(|(address, actors)| Some((address, actors.ok()?))),
-        );
-    }
-    Ok(Asked { members, each, actors, health, keys, now: before, took })
-}
-
 /// Only an administrator learns of one.
-async fn unfinished_import(global: &Global, asked: &Asked) -> Option<Finding> {
-    let mut statuses = asked.each.iter().filter_map(|(_, status)| status.as_ref().ok());
-    statuses.find(|it| it.written_format > COMMAND_FORMAT_FIRST && it.leader_id.is_some())?;
-    let client = global.client_for_one().ok()?.connect().await.ok()?;
+async fn unfinished_import(global: &Global, asked: &Survey) -> Option<Finding> {
+    let serves =
+        |it: &NodeStatus| it.leader_id.is_some() && !asked.unserved.contains_key(&it.node_id);
+    let (address, _) =
+        asked.answers().find(|(_, it)| it.written_format > COMMAND_FORMAT_FIRST && serves(it))?;
+    let client = survey::client(global, address).ok()?;
     let status = Step::Status.to_put().send(&client, global.timeout).await.ok()?;
     Mark::decode(&status.prev_kv?.value)?
         .is_importing

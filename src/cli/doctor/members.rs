@@ -1,0 +1,175 @@
+//! Names each member that is not well, and each endpoint that is no member. Pure.
+
+use std::collections::BTreeSet;
+
+use super::finding::Finding;
+use super::survey::{Answer, Survey, answered};
+use crate::cli::failure::is_rejection;
+use crate::client::Error;
+use crate::types::{Distrust, JoinPhase, Member, MemberRole, NodeStatus};
+
+const CHECK_CREDENTIALS: &str =
+    "check --credentials, the --tls-* options and the node's certificate";
+
+pub(super) fn examine(survey: &Survey) -> Vec<Finding> {
+    let mut findings = vec![quorum(survey)];
+    findings.extend(survey.members.iter().filter_map(|member| state(survey, member)));
+    findings.extend(survey.each.iter().filter_map(|answer| stranger(survey, answer)));
+    findings
+}
+
+fn has_leader(survey: &Survey) -> bool {
+    let serves = |status: &NodeStatus| !survey.unserved.contains_key(&status.node_id);
+    survey.answers().any(|(_, status)| status.leader_id.is_some() && serves(status))
+}
+
+fn quorum(survey: &Survey) -> Finding {
+    let voters = || survey.members.iter().filter(|member| member.role == MemberRole::Voter);
+    let leads = has_leader(survey);
+    let counts = |member: &&Member| {
+        let is_trusted = survey.answer_of(member).is_some_and(|(_, it)| it.untrusted.is_empty());
+        is_trusted && !(leads && survey.unreached.contains(&member.id))
+    };
+    let (answering, all) = (voters().filter(counts).count(), voters().count());
+    let needed = all / 2 + 1;
+    let found = format!("{answering} of {all} voters reachable, {needed} required");
+    if answering < needed {
+        let advice = match survey.answers().count() {
+            1 => {
+                "start the other voters. If they have left, this node was removed without learning \
+                 of it: add a current member to --endpoints. If they are permanently lost, see \
+                 docs/operations/backup.md"
+            }
+            _ => {
+                "start the other voters; if they are permanently lost, see docs/operations/backup.md"
+            }
+        };
+        return Finding::failed("quorum", found, advice);
+    }
+    if !leads {
+        let advice = "check their logs, and that they reach each other's peer addresses";
+        return Finding::failed("quorum", format!("{found}; no leader"), advice);
+    }
+    match answering - needed {
+        0 if all > 1 => {
+            let advice = "start the other voters, or add members: one more failure loses quorum";
+            Finding::warning("quorum", found, advice)
+        }
+        spare => Finding::ok("quorum", format!("{found}; fault tolerance {spare}")),
+    }
+}
+
+/// Returns the worst that there is to say of a member; nothing of a healthy voter.
+fn state(survey: &Survey, member: &Member) -> Option<Finding> {
+    let Member { id, name, peer_addr, .. } = member;
+    if member.role == MemberRole::Joining {
+        return Some(joining(survey, member));
+    }
+    let Some((_, status)) = survey.answer_of(member) else { return Some(silent(survey, member)) };
+    if !status.untrusted.is_empty() {
+        let reasons = Vec::from_iter(status.untrusted.iter().map(Distrust::name)).join(", ");
+        let advice =
+            "it repairs itself from its peers; if this persists, see docs/operations/repair.md";
+        return Some(Finding::failed("data", format!("{name} is untrusted: {reasons}"), advice));
+    }
+    let network = "check the network between the members, their peer addresses and their logs";
+    let cut_off = if survey.unreached.contains(id) {
+        Some(format!("{name} is running, but the leader does not reach it at {peer_addr}"))
+    } else if status.leader_id.is_none() {
+        Some(format!("{name} knows no leader"))
+    } else {
+        survey.unserved.get(id).map(|error| format!("{name} cannot serve requests: {error}"))
+    };
+    if let Some(found) = cut_off {
+        return Some(Finding::failed("member", found, network));
+    }
+    if let Some(Err(error)) = at_client_address(survey, member) {
+        let found = format!("{name} is unreachable at its client address: {error}");
+        return Some(Finding::warning("address", found, "check its --advertise-client"));
+    }
+    (member.role == MemberRole::Learner)
+        .then(|| Finding::ok("member", format!("{name} is a learner, and does not vote")))
+}
+
+fn at_client_address<'a>(
+    survey: &'a Survey,
+    member: &Member,
+) -> Option<&'a Result<NodeStatus, Error>> {
+    survey.each.iter().find(|(address, _)| *address == member.client_addr).map(|(_, it)| it)
+}
+
+fn silent(survey: &Survey, member: &Member) -> Finding {
+    let Member { name, client_addr, peer_addr, .. } = member;
+    let start = "start the node, or remove it with 'chainfire member remove'. If its process runs, \
+                 it may be repairing its data: see its log or /readyz";
+    let mut health = survey.health.iter().flatten();
+    let has_peers = health.any(|it| it.member.id == member.id && it.is_reachable);
+    let (found, advice) = match at_client_address(survey, member) {
+        None => (format!("{name} ({peer_addr}) has not published a client address"), start),
+        Some(Ok(other)) => {
+            (format!("{name} is not at {client_addr}, where {} answers", other.name), start)
+        }
+        Some(Err(error)) => {
+            let advice = match (is_rejection(error), has_peers) {
+                (true, _) => CHECK_CREDENTIALS,
+                (false, true) => "its peers reach it; check the network and its --advertise-client",
+                (false, false) => start,
+            };
+            (format!("{name} ({client_addr}) is unreachable: {error}"), advice)
+        }
+    };
+    Finding::failed("member", found, advice)
+}
+
+fn joining(survey: &Survey, member: &Member) -> Finding {
+    let Member { id, name, peer_addr, .. } = member;
+    if name.is_empty() {
+        let found = format!("node {id} ({peer_addr}) was announced and has not started");
+        let advice = "start it, or withdraw it with 'chainfire member cancel'";
+        return Finding::warning("member", found, advice);
+    }
+    let join = survey.joins.iter().rfind(|it| it.join.node_id == *id);
+    let stage = join.map_or(String::new(), |join| format!(" ({})", join.stage));
+    if let Some(Err(error)) = at_client_address(survey, member)
+        && !is_rejection(error)
+    {
+        let found = format!("{name} is joining{stage} and unreachable: {error}");
+        let advice = "start the node, or cancel its join with 'chainfire member cancel'";
+        return Finding::failed("member", found, advice);
+    }
+    let advice = match join.map(|it| it.join.progress.phase) {
+        Some(JoinPhase::Waiting) => "add it with 'chainfire member add'",
+        _ => "follow its progress with 'chainfire join status'",
+    };
+    Finding::warning("member", format!("{name} is joining{stage}"), advice)
+}
+
+/// Reports an address at which no member answers, unless it is that of a member.
+fn stranger(survey: &Survey, (address, status): &Answer) -> Option<Finding> {
+    let status = match status {
+        Ok(status) if survey.member_of(status).is_some() => return None,
+        Ok(status) => status,
+        Err(_) if survey.members.iter().any(|it| it.client_addr == *address) => return None,
+        Err(error) => {
+            let advice = match is_rejection(error) {
+                true => "it may belong to another cluster; check --endpoints and the credentials",
+                false => "start the node, or correct --endpoints",
+            };
+            let found = format!("{address} is unreachable: {error}");
+            return Some(Finding::failed("endpoint", found, advice));
+        }
+    };
+    let NodeStatus { name, node_id, cluster_id, .. } = status;
+    let is_taken = survey.members.iter().any(|member| member.id == *node_id);
+    if *cluster_id == survey.cluster_id && !is_taken {
+        let found = format!("{name} ({address}) is running, but node {node_id} is not a member");
+        let advice = "it was probably removed and has not learned of it; stop it";
+        return Some(Finding::failed("member", found, advice));
+    }
+    let ours = answered(&survey.each).filter_map(|(_, status)| survey.member_of(status));
+    let ours = Vec::from_iter(BTreeSet::from_iter(ours.map(|it| &it.name[..]))).join(", ");
+    let found = format!("{name} ({address}) belongs to another cluster than {ours}: {cluster_id}");
+    let advice = "correct --endpoints. If these nodes should be one cluster, stop their clients, \
+                  save a snapshot of each, and restore with one --initial-cluster for all";
+    Some(Finding::failed("cluster", found, advice))
+}

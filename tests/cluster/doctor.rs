@@ -1,0 +1,71 @@
+//! What `doctor` reports about members and endpoints.
+
+use chainfire::types::JoinTarget;
+
+use crate::distances::behind_proxies;
+use crate::harness::{Cluster, Link, chainfire, eventually, free_address};
+
+/// Waits until one run of `doctor` has all these findings, each as `level: found`.
+async fn wait_found(endpoints: &str, expected: &[&str]) {
+    eventually(&expected.join(", "), async || {
+        let output = chainfire(&["--endpoints", endpoints, "--timeout=2s", "-o", "json", "doctor"]);
+        let all: Vec<serde_json::Value> = serde_json::from_slice(&output.stdout).expect("JSON");
+        let has_failed = all.iter().any(|it| it["level"] == "failed");
+        assert_eq!(output.status.success(), !has_failed);
+        let line = |it: &serde_json::Value| format!("{}: {}", it["level"], it["found"]);
+        let lines = Vec::from_iter(all.iter().map(|it| line(it).replace('"', "")));
+        eprintln!("{lines:#?}");
+        expected.iter().all(|text| lines.iter().any(|line| line.starts_with(text))).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn endpoints_of_different_clusters_fail() {
+    let (one, other) = (Cluster::of_one(), Cluster::of_one());
+    let found = format!("failed: n1 ({}) belongs to another cluster", other.endpoints());
+    wait_found(&format!("{},{}", one.endpoints(), other.endpoints()), &[&found]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_are_cut_off_announced_or_waiting_are_named() {
+    let (mut cluster, proxies) = behind_proxies(Link::Open).await;
+    let endpoints = cluster.endpoints();
+    let healthy = ["ok: 3 of 3 voters reachable", "warning: none are scheduled"];
+    wait_found(&endpoints, &healthy).await;
+    let absent = free_address().to_string();
+    cluster.client().cluster().expect(&absent, JoinTarget::Voter).await.expect("announced");
+    let waiting = cluster.add_joining("n5");
+    cluster.nodes[waiting].set_bootstrap_from(&endpoints);
+    cluster.nodes[waiting].start();
+    cluster.nodes[waiting].wait_logged("waits to be added").await;
+    let follower = (cluster.leader().await + 1) % 3;
+    proxies[follower].set(Link::Cut);
+    let expected = [
+        &format!("failed: n{} is running, but the leader does not reach it", follower + 1),
+        &format!("warning: node 4 ({absent}) was announced"),
+        "warning: n5 is joining (waiting)",
+        "warning: 2 of 3 voters reachable",
+    ];
+    wait_found(&endpoints, &expected).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_node_whose_known_members_have_left_is_named() {
+    let mut cluster = Cluster::start(3);
+    cluster.client().put("key", "value").await.expect("acknowledged");
+    cluster.wait_converged().await;
+    cluster.nodes[0].kill();
+    cluster.client().cluster().remove("n1").await.expect("removed");
+    let new = cluster.join("n4");
+    for place in [1, 2] {
+        let name = &cluster.nodes[place].name;
+        cluster.client_of(new).cluster().remove(name).await.expect("removed");
+        cluster.nodes[place].kill();
+    }
+    cluster.nodes[0].start();
+    let (removed, current) = (cluster.nodes[0].client, cluster.nodes[new].client);
+    let found = format!("failed: n1 ({removed}) is running, but node 1 is not a member");
+    wait_found(&format!("{removed},{current}"), &[&found, "ok: 1 of 1 voters"]).await;
+    cluster.nodes[0].wait_logged("or this node was removed").await;
+}
