@@ -84,6 +84,12 @@ pub enum Kind {
     Replace,
     MoveLeader,
     Defragment,
+    /// `member update`, and then a restart at that address.
+    UpdateAddress,
+    /// `member update` to an address at which nobody ever listens.
+    WrongAddress,
+    /// A restart at another address, without `member update`.
+    MoveUnannounced,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,6 +132,9 @@ impl Kind {
         Self::Defragment,
     ];
 
+    /// Drawn apart from the others, so that they meet every kind.
+    const MOVES: [Self; 3] = [Self::UpdateAddress, Self::WrongAddress, Self::MoveUnannounced];
+
     fn changes_members(self) -> bool {
         matches!(self, Self::Join | Self::JoinAsLearner | Self::Remove | Self::Replace)
     }
@@ -135,7 +144,7 @@ impl Kind {
         use Kind::{Defragment, MoveLeader, Panic, ResetConnections, WallClockJump};
         let is_event =
             matches!(self, ResetConnections | Panic | WallClockJump | MoveLeader | Defragment);
-        !is_event && !self.changes_members()
+        !is_event && !self.changes_members() && !Self::MOVES.contains(&self)
     }
 }
 
@@ -280,7 +289,22 @@ fn faults(rng: &mut Rng) -> Vec<Fault> {
         }
         _ => {}
     }
+    add_moves(&mut faults);
     faults
+}
+
+/// Adds changes of addresses to a quarter of the plans.
+fn add_moves(faults: &mut Vec<Fault>) {
+    let rng = &mut Rng::new(faults.first().map_or(0, |fault| !fault.choices));
+    if !rng.chance(25) {
+        return;
+    }
+    for _ in 0..rng.between(1, 5) {
+        let (at, kind) = (rng.between(FAULTS_FROM, FAULTS_UNTIL), *rng.one_of(&Kind::MOVES));
+        let target = *rng.one_of(&[Target::Leader, Target::Any, Target::All]);
+        add(faults, rng, at, None, kind, target);
+    }
+    faults.sort_by_key(|fault| fault.at);
 }
 
 fn add(

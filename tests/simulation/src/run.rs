@@ -154,6 +154,7 @@ impl Run {
             self.cluster.begin_fault(&fault);
         }
         self.run_until(begun + DURATION);
+        self.cluster.abandon_updates();
         self.until("the end of the faults", |cluster| {
             (!cluster.has_passing_faults()).then_some(())
         });
@@ -182,8 +183,11 @@ impl Run {
     fn judge(&mut self, watchers: Watchers) {
         self.until("the end of every join and removal", |cluster| {
             cluster.retire_orphans();
-            let is_settled =
-                |node: &Node| node.is_ready() && matches!(node.role, Role::Voter | Role::Learner);
+            let is_settled = |node: &Node| {
+                node.is_ready()
+                    && node.moving.is_none()
+                    && matches!(node.role, Role::Voter | Role::Learner)
+            };
             (!cluster.has_faults() && cluster.nodes.iter().all(is_settled)).then_some(())
         });
         let endpoints = self.cluster.endpoints.clone();

@@ -121,6 +121,9 @@ impl Cluster {
                     .iter_mut()
                     .filter(|it| it.slot == slot)
                     .for_each(|it| panic_in(it, rng)),
+                Kind::UpdateAddress | Kind::WrongAddress | Kind::MoveUnannounced => {
+                    self.begin_move(kind, slot, rng);
+                }
                 _ => return self.operate(kind, *rng.one_of(slots), rng),
             }
         }
@@ -160,7 +163,8 @@ impl Cluster {
     }
 
     pub(super) fn is_faulty(&self, slot: usize) -> bool {
-        self.faults_of(slot).next().is_some()
+        let has_moved = |node: &Node| node.slot == slot && node.has_moved_unannounced();
+        self.faults_of(slot).next().is_some() || self.nodes.iter().any(has_moved)
     }
 
     fn has(&self, slot: usize, kinds: &[Kind]) -> bool {

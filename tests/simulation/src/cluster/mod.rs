@@ -2,6 +2,7 @@
 
 mod faults;
 mod invariants;
+mod moves;
 pub mod node;
 mod operator;
 
@@ -11,6 +12,7 @@ use chainfire_torture::endpoints::Endpoints;
 
 use crate::plan::Plan;
 use crate::system::executor::Executor;
+use crate::system::network::PEER_PORTS;
 use crate::system::{MILLISECOND, Nanos, isolation, scheduler};
 use crate::timeline::{abort, count, say};
 use faults::Active;
@@ -35,6 +37,8 @@ pub struct Cluster {
     leadership: (u64, usize),
     /// Counts the nodes, for their names.
     named: usize,
+    /// The last port that a member was to move to.
+    last_port: u16,
 }
 
 impl Cluster {
@@ -56,6 +60,7 @@ impl Cluster {
             changes,
             leadership,
             named,
+            last_port: PEER_PORTS.start,
         };
         for slot in 0..cluster.plan.members {
             cluster.add_node(
@@ -86,6 +91,7 @@ impl Cluster {
         self.observe();
         self.end_faults();
         self.follow_changes();
+        self.follow_moves();
         for place in (0..self.nodes.len()).rev() {
             self.supervise(place);
         }
@@ -129,18 +135,15 @@ impl Cluster {
         }
     }
 
-    /// Ends the removed nodes that cannot learn of it, because every member that they know has left.
+    /// Ends the removed nodes that cannot learn of it, because every member that they know has left or moved.
     pub fn retire_orphans(&mut self) {
-        let members = self.nodes.iter().filter(|node| node.role != Role::Removed);
-        let members: Vec<_> = members.filter_map(|node| node.id).collect();
-        let is_orphan = |node: &Node| {
-            let known = node
-                .handles()
-                .filter(|_| node.role == Role::Removed)
-                .map(|it| it.raft.member_ids());
-            known.is_some_and(|known| known.iter().all(|id| !members.contains(id)))
+        let is_orphan = |node: &Node, all: &[Node]| {
+            let mut members = all.iter().filter(|it| it.role != Role::Removed);
+            node.role == Role::Removed
+                && node.handles().is_some()
+                && !members.any(|member| node.lists(member, member.peer_port))
         };
-        while let Some(place) = self.nodes.iter().position(is_orphan) {
+        while let Some(place) = self.nodes.iter().position(|it| is_orphan(it, &self.nodes)) {
             self.kill(place);
             self.nodes.remove(place);
             count("removed node that knew no member", 1);

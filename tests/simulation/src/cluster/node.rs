@@ -9,6 +9,7 @@ use chainfire::config::NodeConfig;
 use chainfire::types::NodeId;
 use tokio::sync::oneshot;
 
+use super::moves::Move;
 use crate::system::Nanos;
 use crate::system::executor::Executor;
 use crate::system::isolation::{ROOT, release_files};
@@ -43,6 +44,9 @@ pub struct Node {
     pub id: Option<NodeId>,
     /// Whether it is a founder or has applied a snapshot under that ID.
     pub is_seeded: bool,
+    /// Where it listens for peers, from its next start on.
+    pub peer_port: u16,
+    pub moving: Option<Move>,
     /// Its own settings, in TOML.
     settings: String,
     /// Each start has the directory under a new name, which the threads of earlier ones do not know.
@@ -72,7 +76,11 @@ pub fn client_address(slot: usize) -> String {
 }
 
 pub fn peer_address(slot: usize) -> String {
-    format!("{}:{PEER_PORT}", address(machine_of(slot)))
+    peer_address_at(slot, PEER_PORT)
+}
+
+pub fn peer_address_at(slot: usize, port: u16) -> String {
+    format!("{}:{port}", address(machine_of(slot)))
 }
 
 pub fn disk_of(slot: usize) -> PathBuf {
@@ -97,6 +105,8 @@ impl Node {
             excused: Vec::new(),
             id: None,
             is_seeded: role == Role::Voter,
+            peer_port: PEER_PORT,
+            moving: None,
             settings,
             starts: 0,
             process: None,
@@ -131,6 +141,15 @@ impl Node {
         let exit = executor.spawn(machine_of(self.slot), serve(config, Arc::clone(&seen), stopped));
         self.process = Some(Process { seen, stop: Some(stop), exit });
         self.excused.clear();
+    }
+
+    /// Has it listen for peers at `port` from its next start on.
+    pub fn move_to(&mut self, port: u16) {
+        let (old, new) =
+            (peer_address_at(self.slot, self.peer_port), peer_address_at(self.slot, port));
+        let kept = self.settings.lines().filter(|line| !line.starts_with("initial_cluster"));
+        self.settings = Vec::from_iter(kept).join("\n").replace(&old, &new);
+        self.peer_port = port;
     }
 
     pub fn ask_to_stop(&mut self) {

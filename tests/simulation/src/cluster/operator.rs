@@ -36,7 +36,9 @@ impl Cluster {
         let voters =
             self.nodes.iter().filter(stays).filter(|node| node.role == Role::Voter).count();
         let is_taken = |change: &Change| change.old == name || change.new.as_ref() == Some(&name);
-        let is_free = !self.changes.iter().any(is_taken);
+        // A node that moved unannounced needs the members that it knows, and their quorum.
+        let is_free = !self.changes.iter().any(is_taken)
+            && !self.nodes.iter().any(Node::has_moved_unannounced);
         match kind {
             Kind::Join | Kind::JoinAsLearner => self.join_somehow(kind == Kind::JoinAsLearner, rng),
             Kind::Remove
@@ -62,7 +64,7 @@ impl Cluster {
         }
     }
 
-    fn client(&self) -> Client {
+    pub(super) fn client(&self) -> Client {
         self.executor.enter(|| self.endpoints.client_of_all(10_000, 3_000, true))
     }
 

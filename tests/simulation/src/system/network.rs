@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::Range;
 
 use chainfire::rpc::transport::limits::PEER_UNACKNOWLEDGED_MAX;
 use turmoil_net::{
@@ -34,6 +35,8 @@ struct Flow {
 }
 
 pub const PEER_PORT: u16 = 4602;
+/// The ports that members move to.
+pub const PEER_PORTS: Range<u16> = 5000..6000;
 const SMALL_BYTES: usize = 4_096;
 
 pub struct Network {
@@ -130,7 +133,8 @@ impl Network {
             *timeout = NEVER;
             let (from, to, segment) = parts(packet);
             let (sender, other) = if segment.payload.is_empty() { (to, from) } else { (from, to) };
-            if other.port() == PEER_PORT && !segment.flags.syn {
+            let is_peer = other.port() == PEER_PORT || PEER_PORTS.contains(&other.port());
+            if is_peer && !segment.flags.syn {
                 self.sockets.deliver(reset(sender, other));
             }
         }

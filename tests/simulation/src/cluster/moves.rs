@@ -1,0 +1,136 @@
+//! Members that change their peer addresses, in the ways that the manual allows.
+
+use chainfire::client::Error;
+use chainfire::types::NodeId;
+use chainfire_torture::random::Rng;
+use tokio::sync::oneshot;
+
+use super::Cluster;
+use super::node::{Node, Role, peer_address_at};
+use crate::plan::Kind;
+use crate::system::network::PEER_PORTS;
+use crate::system::{Nanos, SECOND, scheduler};
+use crate::timeline::{count, say};
+
+/// The operator restarts a member this long after it lists its new address.
+const RESTART_AFTER: Nanos = 3 * SECOND;
+
+/// How far the move of one node is.
+pub enum Move {
+    /// `member update` to an address that the node will never have.
+    Mistake(oneshot::Receiver<Result<NodeId, Error>>),
+    /// `member update` was sent. The node has been ready for its restart since `since`.
+    Updated { port: u16, is_graceful: bool, since: Nanos },
+    /// It is not yet ready at its new address. Without an update, it does not vote until then.
+    Restarting { was_updated: bool },
+}
+
+impl Node {
+    pub(super) fn has_moved_unannounced(&self) -> bool {
+        matches!(self.moving, Some(Move::Restarting { was_updated: false }))
+    }
+
+    /// Returns whether this node lists the member `other` at `port`.
+    pub(super) fn lists(&self, other: &Self, port: u16) -> bool {
+        let members = self.handles().map(|handles| handles.members.list()).unwrap_or_default();
+        let address = peer_address_at(other.slot, port);
+        members.iter().any(|it| Some(it.id) == other.id && it.peer_addr == address)
+    }
+
+    /// A node that publishes its configured address undoes an update.
+    fn is_publishing(&self) -> bool {
+        let Some(handles) = self.handles() else { return true };
+        let mut tasks = handles.tasks.owners().into_iter().flat_map(|(_, tasks)| tasks.statuses());
+        tasks.any(|task| task.running > 0 && ["publish", "announce"].contains(&task.name))
+    }
+
+    fn is_settled(&self) -> bool {
+        matches!(self.role, Role::Voter | Role::Learner)
+    }
+}
+
+impl Cluster {
+    pub(super) fn begin_move(&mut self, kind: Kind, slot: usize, rng: &mut Rng) {
+        let Some(place) = self.nodes.iter().position(|node| node.slot == slot) else { return };
+        let node = &self.nodes[place];
+        let is_free = node.is_settled() && node.moving.is_none();
+        let may_move = kind != Kind::MoveUnannounced || self.others_can_accept(node);
+        if !is_free || !may_move || self.nodes.iter().any(Node::has_moved_unannounced) {
+            return say(&node.name, "cannot move now");
+        }
+        self.last_port += 1;
+        let (port, is_graceful) = (self.last_port, rng.chance(50));
+        assert!(PEER_PORTS.contains(&port), "a run has few moves");
+        if kind == Kind::MoveUnannounced {
+            return self.restart_at(place, port, is_graceful, false);
+        }
+        let address = Some(peer_address_at(slot, port));
+        let request = self.client().cluster().update(&self.nodes[place].name, address, None);
+        let sent = self.executor.spawn(0, request.into_future());
+        self.nodes[place].moving = Some(match kind {
+            Kind::WrongAddress => Move::Mistake(sent),
+            _ => Move::Updated { port, is_graceful, since: scheduler::now() },
+        });
+    }
+
+    /// Returns whether the others have a quorum without `node`, and it knows where they are.
+    fn others_can_accept(&self, node: &Node) -> bool {
+        let voters = || self.nodes.iter().filter(|it| it.role == Role::Voter);
+        (node.role == Role::Learner || voters().count() >= 3)
+            && self.changes.is_empty()
+            && self.nodes.iter().all(|it| it.moving.is_none())
+            && !self.is_faulty(node.slot)
+            && node.is_ready()
+            && voters().all(|voter| node.lists(voter, voter.peer_port))
+    }
+
+    pub(super) fn follow_moves(&mut self) {
+        let now = scheduler::now();
+        for place in 0..self.nodes.len() {
+            let moving = self.nodes[place].moving.take();
+            let node = &self.nodes[place];
+            self.nodes[place].moving = match moving {
+                Some(Move::Mistake(mut sent)) => {
+                    sent.try_recv().is_err().then_some(Move::Mistake(sent))
+                }
+                Some(Move::Updated { .. }) if !node.is_settled() => None,
+                Some(Move::Updated { port, is_graceful, since }) => {
+                    let is_steady = node.is_serving() && !self.is_faulty(node.slot);
+                    let is_ready = is_steady && node.lists(node, port) && !node.is_publishing();
+                    if is_ready && now >= since + RESTART_AFTER {
+                        self.restart_at(place, port, is_graceful, true);
+                        continue;
+                    }
+                    let since = if is_ready { since } else { now };
+                    Some(Move::Updated { port, is_graceful, since })
+                }
+                Some(Move::Restarting { was_updated }) if node.is_serving() && node.is_ready() => {
+                    count(if was_updated { "move after an update" } else { "unannounced move" }, 1);
+                    self.last_disturbed = now;
+                    None
+                }
+                moving => moving,
+            };
+        }
+    }
+
+    fn restart_at(&mut self, place: usize, port: u16, is_graceful: bool, was_updated: bool) {
+        let node = &mut self.nodes[place];
+        say(&node.name, format_args!("moves to port {port}"));
+        node.move_to(port);
+        node.moving = Some(Move::Restarting { was_updated });
+        match is_graceful {
+            true => node.ask_to_stop(),
+            false => self.kill(place),
+        }
+        self.endpoints.world.leadership_moves();
+        self.last_disturbed = scheduler::now();
+    }
+
+    /// Leaves the members that were updated and have not restarted where they are.
+    pub fn abandon_updates(&mut self) {
+        for node in &mut self.nodes {
+            node.moving.take_if(|moving| !matches!(moving, Move::Restarting { .. }));
+        }
+    }
+}
