@@ -23,6 +23,7 @@ const CORRIDORS: &[(&str, &[&str])] = &[(
         "durable_file",
         "fatal",
         "hooks",
+        "damage_report",
         "page_faults",
         "read_ahead",
         "writeback",

@@ -18,20 +18,15 @@ use super::memory::deletes::StagedDeletes;
 use super::memory::sessions::SharedSessions;
 use super::options::StateOptions;
 use super::read::view::View;
-use super::records::epoch::EpochDirectory;
-use super::records::tables::Tables;
-use super::records::verify::verify;
-use super::records::write::TableWriter;
 use super::shared::head::Applied;
 use super::shared::space::{Space, make_space, measure};
 use super::shared::state_core::StateCore;
 use super::shared::stats::{StateStats, stats};
 use super::snapshots::export::export;
 use super::snapshots::install::{discard_prepared, prepare};
-use super::snapshots::load::{Loaded, load};
+use super::snapshots::load::{Loaded, load_current};
 use crate::machine::{StateView as _, Visits};
 use crate::runtime::blocking;
-use crate::storage::environment::Durability;
 use crate::storage::layout::meta::removable_revision;
 use crate::storage::log::LogReader;
 use crate::storage::snapshot::{Draft, SnapshotFile, SnapshotStore};
@@ -83,27 +78,8 @@ impl StateStore {
         hooks: Arc<dyn StorageHooks>,
         purged: Option<u64>,
     ) -> Result<Self, StorageError> {
-        let epoch = EpochDirectory::open(&directory.state_path())?;
-        if directory.is_suspect() && epoch.is_named() {
-            tracing::warn!("the last run crashed; verifying the state");
-            verify(&epoch.path())?;
-        }
-        directory.clear_suspicion()?;
-        let tables =
-            Arc::new(Tables::open(&epoch.path(), options.map_bytes, Durability::EveryCommit)?);
-        if !epoch.is_named() {
-            TableWriter::begin(&tables)?.commit()?;
-            epoch.make_current()?;
-        }
-        tables.damage().tell(Arc::clone(&hooks));
-        let Loaded { head, sessions, flush } = load(tables, epoch)?;
         // Before snapshots that are ahead of the state are deleted: they may be the only copy.
-        let next = head.position.applied.map_or(0, |applied| applied.index + 1);
-        if let Some(purged) = purged.filter(|purged| *purged >= next) {
-            let reason = format!("it lacks entries {next} to {purged}, which the log has purged");
-            let path = flush.epoch.path();
-            return Err(StorageError::Corrupt { what: "the database", path, reason });
-        }
+        let Loaded { head, sessions, flush } = load_current(directory, &options, &hooks, purged)?;
         let snapshots = SnapshotStore::open(
             directory.snapshots_path(),
             directory.identity().cluster_id,

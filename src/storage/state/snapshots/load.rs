@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use heed::RoTxn;
 
-use crate::storage::StorageError;
+use crate::storage::environment::Durability;
 use crate::storage::layout::leases::{StoredLeases, decode_leased_key};
 use crate::storage::layout::members::{decode_member, decode_node};
 use crate::storage::layout::meta::StateMeta;
@@ -16,11 +16,15 @@ use crate::storage::state::memory::change_hash::RecentHashes;
 use crate::storage::state::memory::key_counts::KeyCounts;
 use crate::storage::state::memory::leases::LeaseTable;
 use crate::storage::state::memory::sessions::SessionTable;
+use crate::storage::state::options::StateOptions;
 use crate::storage::state::records::backfill::Backfill;
 use crate::storage::state::records::epoch::EpochDirectory;
 use crate::storage::state::records::tables::Tables;
+use crate::storage::state::records::verify::verify;
+use crate::storage::state::records::write::TableWriter;
 use crate::storage::state::shared::head::{Head, Position};
 use crate::storage::state::shared::state_core::FlushState;
+use crate::storage::{DataDir, StorageError, StorageHooks};
 use crate::types::AccessTables;
 
 /// What an epoch's tables hold, in memory.
@@ -28,6 +32,35 @@ pub(crate) struct Loaded {
     pub(crate) head: Head,
     pub(crate) sessions: SessionTable,
     pub(crate) flush: FlushState,
+}
+
+/// Opens and loads the current epoch, which must have the entry `purged`.
+pub(crate) fn load_current(
+    directory: &DataDir,
+    options: &StateOptions,
+    hooks: &Arc<dyn StorageHooks>,
+    purged: Option<u64>,
+) -> Result<Loaded, StorageError> {
+    let epoch = EpochDirectory::open(&directory.state_path())?;
+    if directory.is_suspect() && epoch.is_named() {
+        tracing::warn!("the last run crashed; verifying the state");
+        verify(&epoch.path())?;
+    }
+    directory.clear_suspicion()?;
+    let tables = Arc::new(Tables::open(&epoch.path(), options.map_bytes, Durability::EveryCommit)?);
+    if !epoch.is_named() {
+        TableWriter::begin(&tables)?.commit()?;
+        epoch.make_current()?;
+    }
+    tables.damage().tell(Arc::clone(hooks));
+    let loaded = load(tables, epoch)?;
+    let next = loaded.head.position.applied.map_or(0, |applied| applied.index + 1);
+    if let Some(purged) = purged.filter(|purged| *purged >= next) {
+        let reason = format!("it lacks entries {next} to {purged}, which the log has purged");
+        let path = loaded.flush.epoch.path();
+        return Err(StorageError::Corrupt { what: "the database", path, reason });
+    }
+    Ok(loaded)
 }
 
 /// Reads what is kept in memory.

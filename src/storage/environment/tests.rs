@@ -1,0 +1,59 @@
+//! Opening and reopening an environment.
+
+use heed::types::Str;
+use heed::{CommitOrAbort, Database};
+
+use super::*;
+
+fn options(durability: Durability) -> EnvironmentOptions {
+    EnvironmentOptions {
+        map_bytes: 1,
+        readers_max: 8,
+        databases_max: 1,
+        durability,
+        read_ahead: false,
+    }
+}
+
+fn table(environment: &Environment) -> Database<'static, Str, Str> {
+    let txn = environment.write().unwrap();
+    environment
+        .heed()
+        .create_databases_and_commit(txn, |opener, txn| {
+            let table = opener.create_database(txn, Some("t"))?;
+            Ok::<_, heed::Error>(CommitOrAbort::<_, ()>::Commit(table))
+        })
+        .unwrap()
+        .unwrap_commit()
+}
+
+#[test]
+fn what_was_committed_is_there_after_a_reopen() {
+    for durability in [Durability::EveryCommit, Durability::OnDemand] {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("env");
+        let environment = Environment::open(&path, &options(durability)).unwrap();
+        let written = table(&environment);
+        let mut txn = environment.write().unwrap();
+        written.put(&mut txn, "key", "value").unwrap();
+        txn.commit().unwrap();
+        environment.sync().unwrap();
+        assert_eq!(environment.map_bytes(), MAP_GRANULARITY_BYTES);
+        assert!(environment.file_bytes().unwrap() > 0);
+        drop(environment);
+
+        let environment = Environment::open(&path, &options(durability)).unwrap();
+        let read = table(&environment);
+        let txn = environment.read().unwrap();
+        assert_eq!(read.get(&txn, "key").unwrap(), Some("value"));
+    }
+}
+
+#[test]
+fn a_second_open_in_this_process_is_an_error() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = options(Durability::EveryCommit);
+    let _first = Environment::open(directory.path(), &options).unwrap();
+    let message = Environment::open(directory.path(), &options).unwrap_err().to_string();
+    assert!(message.contains("already open in this program"), "{message}");
+}
