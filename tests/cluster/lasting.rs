@@ -219,14 +219,22 @@ async fn a_removed_node_that_does_not_know_the_leader_exits() {
 async fn a_leader_whose_log_hangs_hands_over_when_nothing_commits_without_it() {
     let (mut cluster, holds) = led_by_a_node_with_holds().await;
     cluster.wait_converged().await;
+    let term = cluster.status_of(1).await.expect("it answers").term;
     cluster.nodes[2].kill();
     holds.hold("log.before_commit");
     let follower = cluster.client_of(1);
     let put = follower.put("during", "x").timeout(Duration::from_secs(60));
     let handed_over = async {
-        // With n3 down no election can succeed either, so the attempt is what shows.
         cluster.nodes[0].wait_logged("storage is stalled").await;
+        // n2 has stood for election. With n3 down it needs the vote of n1, and so its disk.
+        eventually("n2 is in a later term", async || {
+            cluster.status_of(1).await.filter(|status| status.term > term)
+        })
+        .await;
         holds.release("log.before_commit");
     };
     tokio::join!(put.into_future(), handed_over).0.expect("put");
+    assert_eq!(cluster.leader().await, 1, "n2 has taken over");
+    let found = cluster.client_of(0).get("during").await.expect("read");
+    assert_eq!(found.expect("it is there").value, "x");
 }
