@@ -4,11 +4,17 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use crate::bounded::Bounded;
+
+/// With a longer list of users, the owner is shown by number.
+const PASSWD_BYTES_MAX: u64 = 16 << 20;
+
 /// Warns when a file belongs to neither root nor the user of this process.
 pub(super) fn warn_if_foreign(path: &Path) {
     let Ok(uid) = fs::metadata(path).map(|file| file.uid()) else { return };
     if uid != 0 && uid != rustix::process::geteuid().as_raw() {
-        let owner = describe(uid, &fs::read_to_string("/etc/passwd").unwrap_or_default());
+        let users = fs::File::open("/etc/passwd").map(|file| Bounded::new(file, PASSWD_BYTES_MAX));
+        let owner = describe(uid, &users.and_then(std::io::read_to_string).unwrap_or_default());
         tracing::warn!(
             path = %path.display(),
             "the cluster key is owned by {owner}, who can read and replace it; chown it to root \

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
+use crate::bounded::{Bounded, is_too_long};
 use crate::entropy;
 
 /// Largest key file, in bytes.
@@ -85,18 +86,21 @@ pub(crate) fn read(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
         return Err(KeyFileError::ReadableByOthers { path: path.to_owned(), mode });
     }
     let mut text = Zeroizing::new(String::new());
-    file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text).map_err(failed)?;
-    check_length(path, &text)?;
-    Ok(text)
+    match Bounded::new(file, FILE_BYTES_MAX).read_to_string(&mut text) {
+        Ok(_) => Ok(text),
+        Err(error) if is_too_long(&error) => Err(too_long(path)),
+        Err(error) => Err(failed(error)),
+    }
 }
 
 /// Refuses a text that cannot be read back whole.
 fn check_length(path: &Path, text: &str) -> Result<(), KeyFileError> {
-    if text.len() as u64 <= FILE_BYTES_MAX {
-        return Ok(());
-    }
+    if text.len() as u64 <= FILE_BYTES_MAX { Ok(()) } else { Err(too_long(path)) }
+}
+
+fn too_long(path: &Path) -> KeyFileError {
     let reason = "a key file is limited to 64 KiB; remove the lines that are no longer needed";
-    Err(KeyFileError::Malformed { path: path.to_owned(), reason })
+    KeyFileError::Malformed { path: path.to_owned(), reason }
 }
 
 /// Why `text` did not parse, without quoting it. Key files have no version number: one that has

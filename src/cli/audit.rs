@@ -1,7 +1,7 @@
 //! `audit verify`: whether the lines of an audit log follow from each other.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::io::BufReader;
 use std::path::PathBuf;
 
 use clap::Subcommand;
@@ -27,10 +27,8 @@ pub(super) fn run(command: &AuditCommand, terminal: &mut Terminal) -> Result<(),
     let mut follower = Follower::default();
     for path in files {
         let unreadable = |source| CommandError::File { path: path.clone(), source };
-        let lines = BufReader::new(File::open(path).map_err(unreadable)?).lines();
-        for (number, line) in (1..).zip(lines) {
-            follower.check(path, number, &line.map_err(unreadable)?)?;
-        }
+        let file = BufReader::new(File::open(path).map_err(unreadable)?);
+        follower.read(path, file).map_err(unreadable)??;
     }
     if let unchained @ 1.. = follower.unchained() {
         terminal.line(format!("{unchained} lines precede the hash chain and are not verified"))?;

@@ -12,6 +12,7 @@ use super::global::Global;
 use super::json::{PutJson, print_pair};
 use super::lease::lease_id;
 use super::terminal::Terminal;
+use crate::bounded::{Bounded, is_too_long};
 use crate::types::limits::REQUEST_BYTES_MAX;
 use crate::types::{LeaseId, OperationError};
 
@@ -77,12 +78,13 @@ pub(super) async fn run(
 /// The whole input, which must be no longer than a value can be.
 fn value_from(input: impl Read) -> Result<Bytes, CommandError> {
     let mut value = Vec::new();
-    input.take(REQUEST_BYTES_MAX as u64 + 1).read_to_end(&mut value)?;
-    if value.len() > REQUEST_BYTES_MAX {
-        let (bytes, max) = (value.len() as u64, REQUEST_BYTES_MAX as u64);
-        let error = OperationError::RequestTooLarge { bytes, max };
+    let max = REQUEST_BYTES_MAX as u64;
+    let read = Bounded::new(input, max).read_to_end(&mut value);
+    if read.as_ref().is_err_and(is_too_long) {
+        let error = OperationError::RequestTooLarge { bytes: max + 1, max };
         return Err(CommandError::Client(error.into()));
     }
+    read?;
     // Whatever should have written the value has failed, or there is nobody who writes.
     if value.is_empty() {
         let advice =

@@ -1,12 +1,13 @@
 //! Where answers go: standard output, buffered, and progress on standard error.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, BufRead as _, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::fields::write_fields;
 use super::global::{Global, OutputFormat};
+use crate::bounded::Bounded;
 use crate::clock;
 
 /// How often progress is told where there is no terminal.
@@ -63,6 +64,9 @@ impl Terminal {
     }
 }
 
+/// The longest answer to a question.
+const ANSWER_BYTES_MAX: u64 = 4_096;
+
 /// Asks a question that is answered with yes or no. Returns none unless the user is at a terminal.
 pub(super) fn confirm(question: &str) -> io::Result<Option<bool>> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
@@ -70,7 +74,7 @@ pub(super) fn confirm(question: &str) -> io::Result<Option<bool>> {
     }
     write!(io::stderr(), "{question} [y/N] ")?;
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
+    Bounded::new(io::stdin().lock(), ANSWER_BYTES_MAX).read_line(&mut answer)?;
     Ok(Some(["y", "yes"].contains(&answer.trim().to_lowercase().as_str())))
 }
 

@@ -21,7 +21,6 @@ mod sections;
 mod validate;
 
 use std::fs::File;
-use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -41,6 +40,7 @@ pub use sections::{
     RaftConfig, SnapshotConfig, StorageConfig, TlsConfig, TlsSection,
 };
 
+use crate::bounded::{Bounded, is_too_long};
 use crate::types::command_format::newest_command_format;
 
 /// The port of the client listener, unless told.
@@ -257,13 +257,13 @@ impl NodeConfig {
     pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
         let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
         let file = File::open(path).map_err(unreadable)?;
-        let mut text = String::new();
-        // One byte beyond the limit tells "too large" from "just fits".
-        let read = file.take(CONFIG_FILE_BYTES_MAX + 1).read_to_string(&mut text);
-        if read.map_err(unreadable)? as u64 > CONFIG_FILE_BYTES_MAX {
-            let max = CONFIG_FILE_BYTES_MAX;
-            return Err(ConfigError::FileTooLarge { path: path.to_owned(), max });
-        }
+        let max = CONFIG_FILE_BYTES_MAX;
+        let text = match std::io::read_to_string(Bounded::new(file, max)) {
+            Err(error) if is_too_long(&error) => {
+                return Err(ConfigError::FileTooLarge { path: path.to_owned(), max });
+            }
+            read => read.map_err(unreadable)?,
+        };
         Self::from_toml(&text).map_err(|reason| ConfigError::Malformed {
             path: path.to_owned(),
             line: reason.0,

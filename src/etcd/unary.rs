@@ -23,6 +23,7 @@ use super::failure::Failure;
 use super::message::{FRAME_HEAD_BYTES, Framed, Responses};
 use super::methods::UnaryHandler;
 use super::received::Received;
+use crate::bounded::{Bounded, is_too_long};
 use crate::telemetry::GrpcCall;
 
 /// Serves a call.
@@ -97,9 +98,9 @@ async fn read(body: &mut Received, bytes_max: usize, is_gzip: bool) -> Result<By
         return Ok(message);
     }
     let mut whole = Vec::new();
-    let read = GzDecoder::new(&message[..]).take(bytes_max as u64 + 1).read_to_end(&mut whole);
+    let read = Bounded::new(GzDecoder::new(&message[..]), bytes_max as u64).read_to_end(&mut whole);
+    check_length(whole.len() + usize::from(read.as_ref().is_err_and(is_too_long)), bytes_max)?;
     read.map_err(|_| broken("grpc: failed to decompress the received message"))?;
-    check_length(whole.len(), bytes_max)?;
     body.take(whole.len())?;
     Ok(whole.into())
 }

@@ -4,11 +4,15 @@
 //! directory is synced. A crash at any moment leaves the old version or the new one.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use super::StorageError;
+use crate::bounded::{Bounded, is_too_long};
+
+/// Far longer than any of these files.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The end of the name of a file still being written; what carries it may be removed at start.
 pub(crate) const UNFINISHED_SUFFIX: &str = ".unfinished";
@@ -36,10 +40,14 @@ pub(crate) fn overwrite(file: &File, bytes: &[u8], offset: u64) -> io::Result<()
     if IS_DSYNC_DURABLE { Ok(()) } else { file.sync_data() }
 }
 
-/// The bytes at `path`; none when there is no such file.
+/// The bytes at `path`; none when there is no such file. Of a file that damage has made too long,
+/// only the start is returned: it fails its checksum, and the caller handles it like other damage.
 pub(crate) fn read(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
-    match fs::read(path) {
-        Ok(contents) => Ok(Some(contents)),
+    let mut contents = Vec::new();
+    let file = File::open(path).map(|file| Bounded::new(file, FILE_BYTES_MAX));
+    match file.and_then(|mut file| file.read_to_end(&mut contents)) {
+        Ok(_) => Ok(Some(contents)),
+        Err(error) if is_too_long(&error) => Ok(Some(contents)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(StorageError::io("read", path, source)),
     }

@@ -32,7 +32,7 @@ pub(super) fn refuse(path: &Path) -> Result<(), StorageError> {
     only_newer(Identity::read(&path.join(IDENTITY)))?;
     only_newer(Joining::read(path))?;
     for (name, newest) in ENVELOPES {
-        let bytes = fs::read(path.join(name)).unwrap_or_default();
+        let bytes = super::durable_file::read(&path.join(name)).ok().flatten().unwrap_or_default();
         let opened = envelope::unwrap_body(newest, &bytes);
         only_newer(opened.map_err(|error| StorageError::envelope(name, path, &error)))?;
     }

@@ -2,6 +2,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 
+mod endless;
+
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

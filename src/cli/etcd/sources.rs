@@ -1,15 +1,18 @@
 //! Reads etcd's flags from the arguments, the environment and a YAML file.
 
+mod yaml;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::Read as _;
+use std::io;
 use std::str::FromStr;
 
-use yaml_rust2::{Yaml, YamlLoader};
+use yaml_rust2::Yaml;
 
 use super::FlagError;
 use super::flags::{Treatment, treatment};
+use crate::bounded::Bounded;
 
 /// The largest configuration file, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -61,6 +64,20 @@ pub(super) fn read(
     Ok(given)
 }
 
+/// Reads a configuration file, and its values as URLs.
+#[cfg(fuzzing)]
+pub(in crate::cli) fn fuzz(text: &str) {
+    let mut given = Given::default();
+    match given.read_yaml(text) {
+        Ok(()) => {
+            // Any outcome is right; a panic is not.
+            let _ = given.check();
+            given.values.keys().for_each(|flag| drop(super::urls::urls(&given, flag)));
+        }
+        Err(reason) => assert!(!reason.contains('\n'), "{reason:?}"),
+    }
+}
+
 fn text(value: &OsString) -> Result<String, FlagError> {
     value.clone().into_string().map_err(|value| FlagError::Positional(value.display().to_string()))
 }
@@ -105,15 +122,12 @@ impl Given {
     }
 
     fn read_file(&mut self, path: &str) -> Result<(), String> {
-        let mut text = String::new();
-        let read =
-            File::open(path).and_then(|it| it.take(FILE_BYTES_MAX + 1).read_to_string(&mut text));
-        if read.map_err(|error| error.to_string())? as u64 > FILE_BYTES_MAX {
-            return Err("the file is larger than 1 MiB".to_owned());
-        }
-        let documents = YamlLoader::load_from_str(text.trim_start_matches('\u{feff}'));
-        let documents = documents.map_err(|error| error.to_string())?;
-        match &documents[..] {
+        let file = File::open(path).map(|file| Bounded::new(file, FILE_BYTES_MAX));
+        self.read_yaml(&file.and_then(io::read_to_string).map_err(|error| error.to_string())?)
+    }
+
+    fn read_yaml(&mut self, text: &str) -> Result<(), String> {
+        match &yaml::load(text.trim_start_matches('\u{feff}'))?[..] {
             [] => Ok(()),
             [document] => self.read_mapping("", document),
             _ => Err("the file has several YAML documents".to_owned()),
@@ -133,8 +147,9 @@ impl Given {
                     return Err(format!("unknown key {key}; write {}", key.replace('_', "-")));
                 }
                 key => {
-                    let value =
-                        scalar(value).ok_or_else(|| format!("the value of {key} is a mapping"))?;
+                    let value = scalar(value).ok_or_else(|| {
+                        format!("the value of {} is a mapping", key.escape_debug())
+                    })?;
                     self.set_if_known(&format!("{prefix}{key}"), value, &format!("key {key}"));
                 }
             }

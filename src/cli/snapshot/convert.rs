@@ -10,6 +10,7 @@ use zeroize::Zeroizing;
 
 use super::input::KeyArgument;
 use crate::auth::SecretKey;
+use crate::bounded::Bounded;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::output::{Output, open_collected};
@@ -57,7 +58,7 @@ impl AccessArguments {
 fn read_password(path: &Path) -> Result<SecretKey, CommandError> {
     let failed = |source| CommandError::File { path: path.to_owned(), source };
     let file = File::open(path).map_err(failed)?;
-    let text = io::read_to_string(io::Read::take(file, 4_096)).map_err(failed)?;
+    let text = io::read_to_string(Bounded::new(file, 4_096)).map_err(failed)?;
     let text = Zeroizing::new(text);
     let password = text.trim_end_matches(['\r', '\n']);
     if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains('\n') {

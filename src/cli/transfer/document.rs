@@ -21,7 +21,7 @@ const NO_VALUES: &str = "no key has a value, as with --keys-only; to import empt
 
 /// Which program wrote a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Document {
+pub(in crate::cli) enum Document {
     /// An array of entries.
     Consul,
     /// An object with the pairs in `kvs`.
@@ -49,7 +49,7 @@ type Sink<'a> = &'a mut dyn FnMut(u64, ImportedPair) -> bool;
 
 impl Document {
     /// Recognises a document by its first bytes. None means JSON Lines.
-    pub(super) fn of(start: &[u8]) -> Option<Self> {
+    pub(in crate::cli) fn of(start: &[u8]) -> Option<Self> {
         let start: Vec<u8> = start.iter().copied().filter(|it| !it.is_ascii_whitespace()).collect();
         match &start[..] {
             [b'[', ..] => Some(Self::Consul),
@@ -63,7 +63,11 @@ impl Document {
     }
 
     /// Passes each pair to `sink`. The error has its line.
-    pub(super) fn read(self, input: impl BufRead, sink: Sink<'_>) -> Result<(), (u64, String)> {
+    pub(in crate::cli) fn read(
+        self,
+        input: impl BufRead,
+        sink: Sink<'_>,
+    ) -> Result<(), (u64, String)> {
         let position = Position::default();
         let mut json =
             serde_json::Deserializer::from_reader(Counted { input, position: &position });

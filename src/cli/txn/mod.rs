@@ -2,7 +2,7 @@
 
 pub(super) mod syntax;
 
-use std::io::{BufRead, BufReader, IsTerminal, Read, Stdin, Write, stderr, stdin};
+use std::io::{BufRead, BufReader, IsTerminal, Stdin, Write, stderr, stdin};
 
 use clap::Args;
 
@@ -10,11 +10,14 @@ use super::failure::CommandError;
 use super::global::Global;
 use super::json::{TxnJson, print_pair};
 use super::terminal::Terminal;
+use crate::bounded::{Bounded, is_too_long};
 use crate::types::limits::REQUEST_BYTES_MAX;
 use crate::types::{TxnOperationResponse, TxnRequest, TxnResponse};
 
-/// The longest line, in bytes: a put of the largest value, every byte escaped.
-const LINE_BYTES_MAX: u64 = 4 * REQUEST_BYTES_MAX as u64 + 4_096;
+/// The longest input. Every byte of a request may be written as `\xHH`.
+const INPUT_BYTES_MAX: u64 = 4 * REQUEST_BYTES_MAX as u64 + (1 << 20);
+/// What a line counts at least, because it takes more memory once it is parsed.
+const LINE_BYTES_MIN: u64 = 128;
 
 /// The three lists, as they are asked for.
 const COMPARES: &str = "compares:";
@@ -47,7 +50,8 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     // Larger than the buffer inside `Stdin`, which therefore stays empty.
     let input = BufReader::with_capacity(64 * 1_024, stdin());
-    let mut lines = Lines { input, line: 0, interactive: arguments.interactive };
+    let mut lines =
+        Lines { input, left_bytes: INPUT_BYTES_MAX, line: 0, interactive: arguments.interactive };
     let request = TxnRequest {
         compares: lines.list(COMPARES, syntax::compare)?,
         success: lines.list(SUCCESS, syntax::request)?,
@@ -67,6 +71,8 @@ pub(super) async fn run(
 /// The lines of the input.
 struct Lines<R> {
     input: R,
+    /// What is left of [`INPUT_BYTES_MAX`].
+    left_bytes: u64,
     line: u64,
     interactive: bool,
 }
@@ -97,10 +103,13 @@ impl<R: BufRead> Lines<R> {
     fn next(&mut self) -> Result<Option<String>, CommandError> {
         let mut line = Vec::new();
         self.line += 1;
-        self.input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
-        if line.len() as u64 == LINE_BYTES_MAX {
-            return Err(self.malformed("the line exceeds the maximum request size; shorten it"));
+        let read = Bounded::new(&mut self.input, self.left_bytes).read_until(b'\n', &mut line);
+        if read.as_ref().is_err_and(is_too_long) {
+            return Err(
+                self.malformed("the transaction exceeds the maximum request size; shorten it")
+            );
         }
+        self.left_bytes = self.left_bytes.saturating_sub(LINE_BYTES_MIN.max(read? as u64));
         let line = String::from_utf8(line)
             .map_err(|_| self.malformed("invalid UTF-8; write other bytes as \\xHH"))?;
         let line = line.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']);
@@ -176,7 +185,12 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<TxnRequest, CommandError> {
-        let mut lines = Lines { input: text.as_bytes(), line: 0, interactive: false };
+        let mut lines = Lines {
+            input: text.as_bytes(),
+            left_bytes: INPUT_BYTES_MAX,
+            line: 0,
+            interactive: false,
+        };
         Ok(TxnRequest {
             compares: lines.list(COMPARES, syntax::compare)?,
             success: lines.list(SUCCESS, syntax::request)?,

@@ -9,12 +9,13 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{Error, InconsistentKeys, RootCertStore};
 
 use crate::auth::{KeyFileError, read_private_file};
+use crate::bounded::Bounded;
 
 /// Some editors begin a file with it. The PEM parser would skip the block that follows.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Largest file of certificates that is read, in bytes. A bigger one is a mistaken path.
-const CERTIFICATES_BYTES_MAX: u64 = 1_024 * 1_024;
+const CERTIFICATES_BYTES_MAX: u64 = 16 * 1_024 * 1_024;
 
 /// A certificate, those that lead from it to its CA after it in the same file, and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,7 +104,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileErro
     let unreadable = |source| TlsFileError::Unreadable { path: path.to_owned(), source };
     let mut text = Vec::new();
     let file = File::open(path).map_err(unreadable)?;
-    file.take(CERTIFICATES_BYTES_MAX).read_to_end(&mut text).map_err(unreadable)?;
+    Bounded::new(file, CERTIFICATES_BYTES_MAX).read_to_end(&mut text).map_err(unreadable)?;
     // Concatenated files each bring their own byte order mark.
     let text = String::from_utf8_lossy(&text).replace(BYTE_ORDER_MARK, "");
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();

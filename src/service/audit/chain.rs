@@ -5,14 +5,18 @@
 //! ```
 //!
 //! A line that is changed, removed or put in breaks the chain from there on. Who can write the file can
-//! also compute a new chain for all of it, so note the last value elsewhere from time to time. Pure.
+//! also compute a new chain for all of it, so note the last value elsewhere from time to time.
 
 use std::fmt::Write;
+use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 
 use crate::auth::hex;
+use crate::bounded::{Bounded, is_too_long};
 use crate::sha256::Sha256;
 
+/// The longest line that is verified. A line names only a few keys, and shortens them.
+const LINE_BYTES_MAX: u64 = 16 << 20;
 /// What stands between a line and its chain.
 const FIELD: &str = ",\"chain\":\"";
 /// What stands after it.
@@ -67,6 +71,14 @@ pub enum Broken {
         /// Its number, from 1.
         line: u64,
     },
+    /// A line is longer than any that a node writes.
+    #[error("{}, line {line}: no line end within {LINE_BYTES_MAX} bytes; the file is damaged from here on, or is not an audit log", file.display())]
+    TooLong {
+        /// The file.
+        file: PathBuf,
+        /// Its number, from 1.
+        line: u64,
+    },
     /// A line does not follow from the one before.
     #[error("{}, line {line}: it does not follow from the line before; one of them was changed, or lines between them are missing", file.display())]
     NoLink {
@@ -86,6 +98,33 @@ pub struct Follower {
 }
 
 impl Follower {
+    /// Checks every line of `file`, whose contents are `input`, in bounded memory.
+    ///
+    /// # Errors
+    /// The outer error is that of reading; the inner one names the first damaged line.
+    pub fn read(&mut self, file: &Path, mut input: impl BufRead) -> io::Result<Result<(), Broken>> {
+        let mut bytes = Vec::new();
+        for line in 1.. {
+            bytes.clear();
+            let checked =
+                match Bounded::new(&mut input, LINE_BYTES_MAX).read_until(b'\n', &mut bytes) {
+                    Ok(0) => break,
+                    Ok(_) => match str::from_utf8(&bytes) {
+                        Ok(text) => self.check(file, line, text.lines().next().unwrap_or_default()),
+                        Err(_) => Err(Broken::NoLine { file: file.to_owned(), line }),
+                    },
+                    Err(error) if is_too_long(&error) => {
+                        Err(Broken::TooLong { file: file.to_owned(), line })
+                    }
+                    Err(error) => return Err(error),
+                };
+            if checked.is_err() {
+                return Ok(checked);
+            }
+        }
+        Ok(Ok(()))
+    }
+
     /// Checks the next line of `file`. The first line of all is only trusted: what was before it is
     /// not there.
     ///
@@ -136,10 +175,16 @@ mod tests {
 
     fn follow(lines: &[String]) -> Result<u64, Broken> {
         let mut follower = Follower::default();
-        for (number, line) in (1..).zip(lines) {
-            follower.check(Path::new("log"), number, line)?;
-        }
+        follower.read(Path::new("log"), lines.join("\n").as_bytes()).unwrap()?;
         Ok(follower.end().0)
+    }
+
+    #[test]
+    fn the_limit_is_for_each_line_and_not_for_the_file() {
+        let long = format!("{{\"a\":\"{}\"", "x".repeat(9 << 20));
+        assert_eq!(follow(&log(&[&long, &long])), Ok(2));
+        let lines = log(&["{\"a\":1", &long.repeat(2)]);
+        assert_eq!(follow(&lines), Err(Broken::TooLong { file: "log".into(), line: 2 }));
     }
 
     #[test]

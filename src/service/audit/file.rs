@@ -33,10 +33,14 @@ impl AuditFile {
     }
 
     /// Returns the last line without its line break; none when there is none. What a crash has cut off
-    /// after it is removed. While the file is empty, it is that of the file before.
+    /// after it is removed; a longer tail is damage, and is kept and ended. While the file is empty, it is that of the file before.
     pub(super) fn last_line(&mut self) -> io::Result<Option<String>> {
         let (line, whole) = last_line(&self.file)?;
-        if whole < self.file.metadata()?.len() {
+        let unended_bytes = self.file.metadata()?.len().saturating_sub(whole);
+        if unended_bytes >= LAST_LINE_BYTES_MAX {
+            tracing::warn!(path = %self.path.display(), "the end of the audit log is damaged");
+            self.file.write_all(b"\n")?;
+        } else if unended_bytes > 0 {
             self.file.set_len(whole)?;
         }
         if line.is_some() {

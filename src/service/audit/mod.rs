@@ -25,6 +25,8 @@ pub mod chain;
 pub(super) mod change;
 mod changes;
 mod file;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 mod line;
 mod queue;
 mod record;
@@ -268,14 +270,23 @@ mod tests {
         let read = |name: &str| std::fs::read_to_string(directory.path().join(name)).unwrap();
         assert!(read("audit.jsonl").contains("\"y\"") && !read("audit.jsonl").contains("unsigned"));
         assert!(read("audit-refused.jsonl").contains("unsigned"));
-        // A file to which nothing can be written.
-        let path = directory.path().join("full.log");
-        std::os::unix::fs::symlink("/dev/full", &path).unwrap();
-        let full = AuditLog::start(path, &config, NodeMetrics::new(), &Default::default());
-        let Ok(full) = full else { return };
-        full.record(record("x"));
-        while full.check().is_ok() {
-            std::thread::yield_now();
-        }
+        // Nothing can be written while a directory has taken the place of the file.
+        let path = directory.path().join("replaced.log");
+        let log = AuditLog::start(path.clone(), &config, NodeMetrics::new(), &Default::default())
+            .unwrap();
+        let record_until = |is_refused: bool| {
+            let started = crate::clock::monotonic();
+            while log.check().is_err() != is_refused {
+                assert!(started.elapsed().as_secs() < 60, "gave up: is_refused = {is_refused}");
+                log.record(record("x"));
+                std::thread::yield_now();
+            }
+        };
+        std::fs::remove_file(&path).unwrap();
+        std::fs::create_dir(&path).unwrap();
+        record_until(true);
+        assert!(log.check().unwrap_err().to_string().contains("audit.required"));
+        std::fs::remove_dir(&path).unwrap();
+        record_until(false);
     }
 }

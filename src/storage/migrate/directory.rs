@@ -124,8 +124,9 @@ fn unless_missing(
 /// The old record is one field shorter, so a current one never decodes as it. Errors in the file
 /// are left to its reader.
 fn convert_joining(path: &Path) -> Result<(), StorageError> {
-    match fs::read(path.join(JOINING)).map(|bytes| envelope::unseal(1, &bytes)) {
-        Ok(Ok((nonce, contacts, waits, given, discarded))) => {
+    let bytes = durable_file::read(&path.join(JOINING)).ok().flatten();
+    match bytes.map(|bytes| envelope::unseal(1, &bytes)) {
+        Some(Ok((nonce, contacts, waits, given, discarded))) => {
             Joining { nonce, contacts, waits, given, empties: false, discarded }.write(path)
         }
         _ => Ok(()),

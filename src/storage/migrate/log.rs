@@ -10,12 +10,14 @@
 //! Integers are little-endian, and a record starts at a block boundary.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::File;
+use std::io::Read as _;
 use std::path::Path;
 
 use serde::de::DeserializeOwned;
 
 use super::commands::{MARK, OldCommand};
+use crate::bounded::Bounded;
 use crate::consensus::entry_to_openraft;
 use crate::storage::log::LogBuilder;
 use crate::storage::pages::{read_record, read_table, verify_pages};
@@ -24,6 +26,7 @@ use crate::types::{LogEntry, LogEntryPayload, LogId};
 
 /// The files of the journal.
 pub(super) const SEGMENTS: [&str; 2] = ["journal.0", "journal.1"];
+const SEGMENT_BYTES_MAX: u64 = 8 << 20;
 const BLOCK_BYTES: usize = 4_096;
 const HEADER_BYTES: usize = 28;
 
@@ -98,7 +101,10 @@ fn read_journal(old: &Path) -> Result<Vec<Vec<u8>>, StorageError> {
     };
     let (mut records, mut segment_bytes) = (BTreeMap::new(), None);
     for path in SEGMENTS.map(|name| old.join(name)) {
-        let segment = fs::read(&path).map_err(|source| StorageError::io("read", &path, source))?;
+        let mut segment = Vec::new();
+        let file = File::open(&path).map(|file| Bounded::new(file, SEGMENT_BYTES_MAX));
+        let read = file.and_then(|mut file| file.read_to_end(&mut segment));
+        read.map_err(|source| StorageError::io("read", &path, source))?;
         if *segment_bytes.get_or_insert(segment.len()) != segment.len() {
             return Err(corrupt(old, "a journal segment is truncated"));
         }
@@ -118,7 +124,7 @@ fn read_journal(old: &Path) -> Result<Vec<Vec<u8>>, StorageError> {
 }
 
 /// The number and body of the record at the start of `bytes`, if a complete one is there.
-fn find_record(bytes: &[u8], salt: u64) -> Option<(u64, &[u8])> {
+pub(super) fn find_record(bytes: &[u8], salt: u64) -> Option<(u64, &[u8])> {
     let (length, rest) = bytes.strip_prefix(b"CFJ1")?.split_first_chunk()?;
     let (number, rest) = rest.strip_prefix(&salt.to_le_bytes())?.split_first_chunk()?;
     let (checksum, rest) = rest.split_first_chunk::<4>()?;

@@ -31,7 +31,7 @@ const PAGE_SIZES: [u64; 5] = [4_096, 8_192, 16_384, 32_768, 65_536];
 /// Deeper trees do not fit into any file.
 const DEPTH_MAX: usize = 32;
 /// Longest page with its overflow. etcd's longest value is 1.5 MiB, unless somebody has changed that.
-const PAGE_BYTES_MAX: u64 = 256 * 1_024 * 1_024;
+pub(super) const PAGE_BYTES_MAX: u64 = 256 * 1_024 * 1_024;
 
 const NO_BUCKET: &str = "a bucket is missing";
 

@@ -3,6 +3,7 @@
 //! This walks the file's pages and decodes its records by itself, so that a mistake of the reader
 //! (`bolt`, `saved`) shows as a difference. It knows a delete by its version, not by its mark.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::mem;
@@ -11,10 +12,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::bolt::PAGE_BYTES_MAX;
 use super::fields::{field, fields};
 use super::pair::{KeyDigest, PairDigest, key_digest, pair_digest};
 use super::saved::Saved;
 use crate::cli::failure::CommandError;
+use crate::etcd::database::bolt::fnv_1a;
 use crate::runtime::blocking;
 use crate::types::KeyRange;
 use crate::types::import::KeyChange;
@@ -90,7 +93,7 @@ impl Expected {
     }
 }
 
-fn visit_records(file: &File, visit: &mut dyn FnMut(KeyChange)) -> Option<()> {
+pub(super) fn visit_records(file: &File, visit: &mut dyn FnMut(KeyChange)) -> Option<()> {
     let (pages, root) = Pages::open(file)?;
     let mut bucket = Vec::new();
     pages.descend(&pages.read(root)?, 0, &mut |name, value| {
@@ -117,6 +120,8 @@ fn visit_records(file: &File, visit: &mut dyn FnMut(KeyChange)) -> Option<()> {
 struct Pages<'a> {
     file: &'a File,
     page_bytes: u64,
+    /// How many more pages may be read: a tree without a cycle has each of them once.
+    left: Cell<u64>,
 }
 
 impl<'a> Pages<'a> {
@@ -125,16 +130,20 @@ impl<'a> Pages<'a> {
         let page_bytes = number::<4>(&read_at(file, 0, 32)?, 24)?;
         let roots = [0, page_bytes].into_iter().filter_map(|at| {
             let meta = read_at(file, at + 16, 64)?;
-            (number::<4>(&meta, 0)? == MAGIC).then_some(())?;
+            let is_intact = number::<8>(&meta, 56)? == fnv_1a(&meta[..56]);
+            (number::<4>(&meta, 0)? == MAGIC && is_intact).then_some(())?;
             Some((number::<8>(&meta, 48)?, number::<8>(&meta, 16)?))
         });
-        Some((Self { file, page_bytes }, roots.max()?.1))
+        let left = Cell::new(file.metadata().ok()?.len().checked_div(page_bytes)?);
+        Some((Self { file, page_bytes, left }, roots.max()?.1))
     }
 
     fn read(&self, id: u64) -> Option<Vec<u8>> {
         let at = id.checked_mul(self.page_bytes)?;
         let mut page = read_at(self.file, at, self.page_bytes)?;
-        let overflow_bytes = number::<4>(&page, 12)?.checked_mul(self.page_bytes)?;
+        let overflow = number::<4>(&page, 12)?;
+        self.left.set(self.left.get().checked_sub(1 + overflow)?);
+        let overflow_bytes = Some(overflow * self.page_bytes).filter(|it| *it <= PAGE_BYTES_MAX)?;
         // Page by page, so that a damaged length ends at the end of the file.
         for offset in (0..overflow_bytes).step_by(page.len()) {
             page.extend(read_at(self.file, at + self.page_bytes + offset, self.page_bytes)?);

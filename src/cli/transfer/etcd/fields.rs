@@ -1,13 +1,16 @@
 //! The top-level fields of a protobuf message, without its schema.
 
 /// A field: its number, and its value as a number or as bytes. The other form is 0 or empty.
+/// etcd's messages have about ten. Parsed, a field of two bytes takes 32.
+const FIELDS_MAX: usize = 1_024;
+
 pub(super) type Field<'a> = (u64, u64, &'a [u8]);
 
 /// Splits a message into its fields; none when it is malformed.
 pub(super) fn fields(mut message: &[u8]) -> Option<Vec<Field<'_>>> {
     let mut found = Vec::new();
     while !message.is_empty() {
-        let tag = varint(&mut message)?;
+        let tag = varint(&mut message).filter(|_| found.len() < FIELDS_MAX)?;
         let (number, length) = match tag & 7 {
             0 => (varint(&mut message)?, 0),
             1 => (0, 8),

@@ -33,18 +33,28 @@ pub(super) fn writes_after(directory: &Path, applied: u64) -> io::Result<usize> 
     paths.sort();
     let (mut writes, mut has_records) = (BTreeSet::new(), false);
     for path in paths {
-        let mut file = BufReader::new(File::open(path)?);
-        while let Some(record) = next_record(&mut file)? {
-            has_records = true;
-            let Some((index, is_write)) = entry(&record) else { continue };
-            // A new leader has replaced these.
-            writes.split_off(&index);
-            if is_write && index > applied {
-                writes.insert(index);
-            }
-        }
+        has_records |= add_writes(BufReader::new(File::open(path)?), applied, &mut writes)?;
     }
     if has_records { Ok(writes.len()) } else { Err(io::Error::other("the WAL has no records")) }
+}
+
+/// Adds the indexes of the writes after `applied` in one file. Returns whether it has a record.
+pub(super) fn add_writes(
+    mut file: impl Read,
+    applied: u64,
+    writes: &mut BTreeSet<u64>,
+) -> io::Result<bool> {
+    let mut has_records = false;
+    while let Some(record) = next_record(&mut file)? {
+        has_records = true;
+        let Some((index, is_write)) = entry(&record) else { continue };
+        // A new leader has replaced these.
+        writes.split_off(&index);
+        if is_write && index > applied {
+            writes.insert(index);
+        }
+    }
+    Ok(has_records)
 }
 
 fn next_record(file: &mut impl Read) -> io::Result<Option<Vec<u8>>> {

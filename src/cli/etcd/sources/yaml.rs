@@ -1,0 +1,99 @@
+//! Parses YAML within bounded memory and stack.
+//!
+//! The library's loader recurses into collections and copies what an alias refers to. So a small
+//! file could overflow the stack or expand to gigabytes. A first pass over the parser's events, which
+//! does neither, measures the document.
+
+use std::collections::HashMap;
+
+use yaml_rust2::parser::Parser;
+use yaml_rust2::{Event, Yaml, YamlLoader};
+
+/// The deepest nesting of collections. etcd's configuration has three levels.
+const DEPTH_MAX: usize = 32;
+/// The largest size of all nodes, with every copy for an anchor or alias.
+const EXPANDED_BYTES_MAX: usize = 4 << 20;
+/// What a node counts in addition to its text.
+const NODE_BYTES: usize = 16;
+
+/// Returns the documents in `text`, or a message of one line.
+pub(super) fn load(text: &str) -> Result<Vec<Yaml>, String> {
+    measure(text)?;
+    YamlLoader::load_from_str(text).map_err(|error| one_line(&error))
+}
+
+fn measure(text: &str) -> Result<(), String> {
+    let mut parser = Parser::new_from_str(text);
+    // The anchor and the size so far of each collection that is open.
+    let mut open: Vec<(usize, usize)> = Vec::new();
+    let (mut anchors, mut total) = (HashMap::new(), 0);
+    loop {
+        let (event, place) = parser.next_token().map_err(|error| one_line(&error))?;
+        let (anchor, bytes, added) = match event {
+            Event::StreamEnd => return Ok(()),
+            Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
+                if open.len() == DEPTH_MAX {
+                    return Err(format!(
+                        "line {}: nested more than {DEPTH_MAX} levels deep",
+                        place.line()
+                    ));
+                }
+                open.push((anchor, NODE_BYTES));
+                continue;
+            }
+            Event::SequenceEnd | Event::MappingEnd => {
+                let (anchor, bytes) = open.pop().unwrap_or_default();
+                (anchor, bytes, NODE_BYTES)
+            }
+            Event::Scalar(text, _, anchor, _) => {
+                (anchor, NODE_BYTES + text.len(), NODE_BYTES + text.len())
+            }
+            Event::Alias(anchor) => {
+                let bytes = anchors.get(&anchor).copied().unwrap_or(NODE_BYTES);
+                (0, bytes, bytes)
+            }
+            _ => continue,
+        };
+        total += added;
+        // 0 means that the node has no anchor.
+        if anchor > 0 {
+            anchors.insert(anchor, bytes);
+            total += bytes;
+        }
+        if total > EXPANDED_BYTES_MAX {
+            return Err(format!(
+                "line {}: the file expands to more than {EXPANDED_BYTES_MAX} bytes; use fewer aliases and values",
+                place.line()
+            ));
+        }
+        if let Some((_, parent)) = open.last_mut() {
+            *parent += bytes;
+        }
+    }
+}
+
+/// The parser's messages may quote the input.
+fn one_line(error: &impl ToString) -> String {
+    error.to_string().replace(char::is_control, " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn aliases_and_long_lists_are_loaded() {
+        let documents = load("a: &tls {cert-file: x}\nb: *tls\n").unwrap();
+        assert_eq!(documents[0]["b"]["cert-file"].as_str(), Some("x"));
+        let list = format!("a:\n{}", "- https://member.example.com:2380\n".repeat(30_000));
+        assert_eq!(load(&list).unwrap()[0]["a"].as_vec().map(Vec::len), Some(30_000));
+    }
+
+    #[test]
+    fn aliases_that_multiply_and_deep_nesting_are_refused() {
+        let levels = (1..40).map(|it| format!("a{it}: &a{it} [*a{0}, *a{0}]\n", it - 1));
+        let doubling = format!("a0: &a0 x\n{}", levels.collect::<String>());
+        assert!(load(&doubling).unwrap_err().contains("expands to more than"));
+        assert!(load(&"- ".repeat(400_000)).unwrap_err().contains("levels deep"));
+    }
+}
