@@ -5,7 +5,7 @@
 //! corpus directory it was given: the seeds are always of the current format.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Lays the seeds into the corpus directory named on the command line, if there is one.
 pub fn plant(seeds: impl IntoIterator<Item = Vec<u8>>) {
@@ -15,4 +15,11 @@ pub fn plant(seeds: impl IntoIterator<Item = Vec<u8>>) {
         let path = corpus.join(format!("seed-{number}"));
         fs::write(&path, seed).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     }
+}
+
+/// Calls `read` with the path of a temporary file that holds `bytes` and that only its owner may read.
+pub fn with_file<T>(bytes: &[u8], read: impl FnOnce(&Path) -> T) -> T {
+    let file = tempfile::NamedTempFile::new().expect("a temporary file");
+    fs::write(file.path(), bytes).expect("a writable file");
+    read(file.path())
 }

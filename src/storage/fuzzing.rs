@@ -5,6 +5,7 @@
 //! there is an encoder, a decoded value must survive being encoded and decoded again.
 
 use std::fmt::Debug;
+use std::path::Path;
 
 use super::Identity;
 use super::directory::format::{line, parse_line};
@@ -15,9 +16,10 @@ use super::layout::members::{decode_member, encode_member};
 use super::layout::meta::{LAYOUT_VERSION, StateMeta, decode_meta, encode_meta};
 use super::layout::responses::{decode_response, encode_response};
 use super::layout::sessions::{decode_session, encode_session};
-use super::layout::{LayoutError, Table};
-use super::snapshot::format::{CHUNK_HEADER_BYTES, ChunkHeader};
-use super::snapshot::{RecordCounts, SnapshotHeader, SnapshotReader, SnapshotWriter};
+use super::layout::{LayoutError, Table, access, leases, meta, node_registry, signatures};
+use super::pages::{PageCursor, PageFile};
+use super::snapshot::format::{CHUNK_HEADER_BYTES, ChunkHeader, DIGEST_BYTES};
+use super::snapshot::{RecordCounts, SnapshotFile, SnapshotHeader, SnapshotReader, SnapshotWriter};
 use crate::types::{ClusterId, MembershipConfig};
 
 /// The one version of every envelope so far.
@@ -70,6 +72,21 @@ pub fn state_records(bytes: &[u8]) {
         decodes_to_the_same(bytes, decode_session, encode_session);
         decodes_to_the_same(bytes, decode_member, encode_member);
         decodes_to_the_same(bytes, decode_response, encode_response);
+        decodes_to_the_same(bytes, meta::decode_backfill, meta::encode_backfill);
+        decodes_to_the_same(bytes, meta::decode_tables, meta::encode_tables);
+        decodes_to_the_same(bytes, signatures::decode_signature, signatures::encode_signature);
+        let (decode, encode) =
+            (node_registry::decode_node_registry, node_registry::encode_node_registry);
+        decodes_to_the_same(bytes, decode, encode);
+    });
+    // The first byte is the length of a key, which says what kind of record follows.
+    let Some((length, rest)) = bytes.split_first() else { return };
+    let Some((key, value)) = rest.split_at_checked(usize::from(*length)) else { return };
+    // Any outcome is right; a panic is not.
+    let _ = (leases::decode_leased_key(key), signatures::decode_signature_key(key));
+    tried_twice(value, |value| {
+        let _ = access::load(&mut Default::default(), key, value);
+        let _ = leases::StoredLeases::default().add(key, value);
     });
 }
 
@@ -82,23 +99,8 @@ pub fn state_records_seeds() -> Vec<Vec<u8>> {
 /// are right.
 pub fn snapshot(bytes: &[u8]) {
     read_to_the_end(bytes);
-    let header = SnapshotHeader {
-        cluster_id: ClusterId(1),
-        last_log_id: None,
-        membership_log_id: None,
-        membership: MembershipConfig::default(),
-        revision: 1,
-        compact_revision: 0,
-        layout_version: LAYOUT_VERSION,
-        hash: crate::types::StateHash::EMPTY,
-        records: RecordCounts::default(),
-    };
-    let Ok((mut file, _, digest)) =
-        SnapshotWriter::new(Vec::new(), &header).and_then(|w| w.finish())
-    else {
-        unreachable!("a vector takes every byte")
-    };
-    file.truncate(file.len() - digest.len() - CHUNK_HEADER_BYTES);
+    let mut file = empty_snapshot();
+    file.truncate(file.len() - DIGEST_BYTES - CHUNK_HEADER_BYTES);
     let mut rest = bytes;
     while let Some((chunk, after)) = rest.split_first_chunk::<CHUNK_HEADER_BYTES>() {
         let Some((mut chunk, _)) = ChunkHeader::decode(chunk) else { break };
@@ -124,6 +126,44 @@ pub fn snapshot_seeds() -> Vec<Vec<u8>> {
     let mut bytes = chunk.encode(&stored).to_vec();
     bytes.extend_from_slice(&stored);
     vec![bytes]
+}
+
+/// A file as a database of LMDB and as a snapshot.
+pub fn database_file(path: &Path) {
+    // Any outcome is right; a panic is not.
+    if let Ok(Some(file)) = PageFile::open(path) {
+        let _ = file.verify(&mut |_, _, _| Ok(()));
+        let mut cursor = PageCursor::default();
+        while let Ok(Some(_)) = file.check_part(&mut cursor, 1) {}
+    }
+    let _ = SnapshotFile::open(path).and_then(|file| file.verify(|_| {}));
+}
+
+/// A snapshot, and the same one behind a bbolt meta page.
+pub fn database_file_seeds() -> Vec<Vec<u8>> {
+    let mut embedded = vec![0; 512];
+    embedded[16..20].copy_from_slice(&super::snapshot::BOLT_MAGIC.to_le_bytes());
+    // One page of 512 bytes.
+    (embedded[25], embedded[56]) = (2, 1);
+    embedded.extend(empty_snapshot());
+    embedded.resize(embedded.len().next_multiple_of(512) + DIGEST_BYTES, 0);
+    vec![empty_snapshot(), embedded]
+}
+
+fn empty_snapshot() -> Vec<u8> {
+    let header = SnapshotHeader {
+        cluster_id: ClusterId(1),
+        last_log_id: None,
+        membership_log_id: None,
+        membership: MembershipConfig::default(),
+        revision: 1,
+        compact_revision: 0,
+        layout_version: LAYOUT_VERSION,
+        hash: crate::types::StateHash::EMPTY,
+        records: RecordCounts::default(),
+    };
+    let written = SnapshotWriter::new(Vec::new(), &header).and_then(SnapshotWriter::finish);
+    written.expect("a vector takes every byte").0
 }
 
 fn read_to_the_end(bytes: &[u8]) {

@@ -25,6 +25,8 @@ use super::logging::{self, FILTER_VARIABLE, LogFormat};
 use crate::etcd::ETCD_VERSION;
 use crate::node;
 use config::Plan;
+#[cfg(fuzzing)]
+pub(super) use sources::fuzz as fuzz_configuration;
 
 /// Why a command line cannot be used.
 #[derive(Debug, thiserror::Error)]

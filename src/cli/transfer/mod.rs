@@ -11,7 +11,7 @@ mod export;
 mod import;
 pub(super) mod line;
 
-#[cfg(all(fuzzing, feature = "etcd"))]
-pub(super) use etcd::fuzz_snapshot;
 pub(super) use export::{ExportArguments, run as export};
 pub(super) use import::{ImportArguments, run as import};
+#[cfg(all(fuzzing, feature = "etcd"))]
+pub(super) use {document::Document, etcd::fuzz_snapshot as etcd_fuzzing};

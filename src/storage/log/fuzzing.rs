@@ -3,9 +3,10 @@
 
 use std::path::Path;
 
-use super::{entry_layout, meta_layout};
+use super::{LogBuilder, entry_layout, meta_layout};
 use crate::consensus::entry_to_openraft;
 use crate::storage::fuzzing::{body, tried_twice};
+use crate::storage::names::DATABASE;
 use crate::types::{LogEntry, LogEntryPayload, LogId, MembershipConfig};
 
 /// A log entry: what decodes encodes to the same entry.
@@ -64,4 +65,12 @@ pub fn records(bytes: &[u8]) {
         let _ = meta_layout::decode::<meta_layout::FormatRecord>(path, bytes);
         let _ = meta_layout::decode::<meta_layout::LogRecord>(path, bytes);
     });
+}
+
+/// The database file of an empty log.
+pub fn database_seed() -> Vec<u8> {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let log = LogBuilder::create(directory.path(), 1 << 16).and_then(LogBuilder::finish);
+    log.expect("an empty log fits");
+    std::fs::read(directory.path().join(DATABASE)).expect("a database")
 }

@@ -12,6 +12,8 @@
 
 pub(super) mod commands;
 mod directory;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 mod log;
 pub(super) mod records;
 mod sessions;

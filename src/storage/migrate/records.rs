@@ -29,7 +29,7 @@ pub(super) const OLD_LAYOUT: u8 = 1;
 /// The envelope version of the `state` record while part of the history is in `backlog.snap`.
 const META_WITH_BACKLOG: u8 = 2;
 /// The first byte of an access key's key in the `access` table.
-const ACCESS_KEY: u8 = 3;
+pub(super) const ACCESS_KEY: u8 = 3;
 
 #[derive(Deserialize)]
 struct OldMeta {

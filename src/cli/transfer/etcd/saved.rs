@@ -287,11 +287,8 @@ fn unreadable(path: &Path, error: &BoltError) -> CommandError {
     CommandError::Etcd(format!("{}: {error}", path.display()))
 }
 
-/// Reads bytes that may be a snapshot.
 #[cfg(fuzzing)]
-pub(in crate::cli) fn fuzz(bytes: &[u8]) {
-    let _ = Contents::read(std::io::Cursor::new(bytes));
-}
+pub(in crate::cli) mod fuzz;
 
 #[cfg(test)]
 mod tests {

@@ -1,0 +1,26 @@
+//! The fuzz target's entry point into the formats of release 0.1. Compiled for fuzzing only.
+
+use super::commands::{MARK, OldCommand};
+use super::{log, records};
+use crate::storage::fuzzing::tried_twice;
+use crate::storage::layout::Table;
+use crate::storage::layout::meta::META_KEY;
+use crate::storage::layout::node_registry::ROSTER_KEY;
+
+/// Reads bytes as a command, a journal record and each record that is converted.
+pub fn old_formats(bytes: &[u8]) {
+    // Any outcome is right; a panic is not.
+    OldCommand::decode(&[&[MARK], bytes].concat());
+    log::find_record(bytes, 0);
+    tried_twice(bytes, |bytes| {
+        let records = [
+            (Table::Sessions, &b""[..]),
+            (Table::Meta, META_KEY),
+            (Table::Meta, ROSTER_KEY),
+            (Table::Access, &[records::ACCESS_KEY]),
+        ];
+        for (table, key) in records {
+            let _ = records::convert(table, key, bytes);
+        }
+    });
+}
