@@ -163,7 +163,7 @@ spec:
         - name: tls
           secret: {secretName: chainfire-tls, defaultMode: 0440}
   volumeClaimTemplates:
-    # Three times the quota, plus 3.5 GiB.
+    # Three times the quota, plus 4 GiB.
     - metadata:
         name: data
       spec:

@@ -20,7 +20,7 @@ use crate::types::{NodeId, SpaceUse};
 /// How many times the state must fit.
 const COPIES: u64 = 3;
 /// The most that is set aside for the pages that LMDB copies in a transaction.
-const COPIED_PAGES_BYTES_MAX: u64 = 512 << 20;
+const COPIED_PAGES_BYTES_MAX: u64 = 256 << 20;
 /// Less than this share of the limit is not worth a compaction or an early flush.
 pub(crate) const NEGLIGIBLE_PARTS: u64 = 256;
 
@@ -196,8 +196,8 @@ mod tests {
 
     #[test]
     fn the_limits_are_those_in_the_manual() {
-        let limits = [128 * MIB, GIB, 8 * GIB, 29 * GIB].map(|it| divide(&empty(it)).limit / MIB);
-        assert_eq!(limits, [17, 159, 1_865, 8_192]);
+        let limits = [128 * MIB, GIB, 8 * GIB, 28 * GIB].map(|it| divide(&empty(it)).limit / MIB);
+        assert_eq!(limits, [17, 159, 1_947, 8_192]);
     }
 
     #[test]

@@ -81,7 +81,7 @@ pub const SPACE_USED_BYTES: Metric = gauge(
      that are not written yet.",
 );
 
-/// The least of the quota, half of the map, and what the disk has less a reserve.
+/// The least of the quota, a third of the map, and the share of the disk.
 pub const SPACE_LIMIT_BYTES: Metric = gauge(
     "chainfire_space_limit_bytes",
     Unit::Bytes,
