@@ -1,8 +1,10 @@
-//! The steps of an import from etcd and its progress record: what decodes encodes to the same.
+//! The requests of an import from etcd: what decodes encodes to the same.
 #![no_main]
 
+use chainfire::types::Operation;
 use chainfire::types::Revision;
-use chainfire::types::import::{KeyChange, Mark, Step};
+use chainfire::types::import::{ImportRequest, KeyChange, Step};
+use chainfire::types::legacy::operations::envelope;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(
@@ -11,8 +13,10 @@ fuzz_target!(
         if let Some(step) = Step::decode(bytes) {
             assert_eq!(Step::decode(&step.to_put().value), Some(step));
         }
-        if let Some(mark) = Mark::decode(bytes) {
-            assert_eq!(Mark::decode(&mark.encode()), Some(mark));
+        let put = Operation::Put(envelope(bytes.to_vec().into()));
+        if let Some(request) = ImportRequest::from_put(&put) {
+            let put = request.to_put().map(Operation::Put);
+            assert_eq!(put.as_ref().and_then(ImportRequest::from_put), Some(request));
         }
     }
 );
@@ -26,6 +30,8 @@ fn seeds() -> Vec<Vec<u8>> {
         Step::Changes { next, has_gaps: true, changes: vec![change] },
         Step::Finish { next, leases: vec![7] },
     ];
-    let mark = Mark { is_importing: true, next, source: vec![7] }.encode();
-    steps.iter().map(|step| step.to_put().value).chain([mark]).map(Vec::from).collect()
+    let piece = ImportRequest::Piece { offset: 1, is_last: true, bytes: "piece".into() };
+    let password = ImportRequest::Password { user: "user".into(), hash: Some("hash".into()) };
+    let requests = steps.into_iter().map(ImportRequest::Step).chain([piece, password]);
+    requests.filter_map(|request| Some(request.to_put()?.value.into())).collect()
 }

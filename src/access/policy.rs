@@ -18,9 +18,9 @@
 use std::fmt;
 
 use crate::types::access::{AccessOperation, AccessRequest};
-use crate::types::import::is_step;
 use crate::types::{
-    ClusterRequest, KeyRange, Operation, PutRequest, RangeRequest, TxnOperation, TxnRequest,
+    ClusterRequest, KeyRange, LogOperation, Operation, PutRequest, RangeRequest, TxnOperation,
+    TxnRequest,
 };
 
 /// Anything that a client may ask for, before it is authorised.
@@ -28,6 +28,12 @@ use crate::types::{
 pub enum Action<'a> {
     /// A command that goes through the log.
     Operation(&'a Operation),
+    /// Any request of an exact import.
+    Import,
+    /// `etcdctl auth enable` or `disable`.
+    SetAuthEnabled(bool),
+    /// Giving the store its ID.
+    InitializeStore,
     /// A read of a range.
     Range(&'a RangeRequest),
     /// A transaction that only reads.
@@ -96,7 +102,7 @@ pub fn visit_required_permissions<'a, E>(
     visit: &mut impl FnMut(RequiredPermission<'a>) -> Result<(), E>,
 ) -> Result<(), E> {
     match action {
-        Action::Operation(Operation::Put(request)) if is_step(request) => {
+        Action::Import | Action::SetAuthEnabled(_) | Action::InitializeStore => {
             visit(RequiredPermission::Administer)
         }
         Action::Operation(Operation::Put(request)) => visit_put(request, visit),
@@ -227,7 +233,17 @@ fn visit_cluster<'a, E>(
     }
 }
 
-impl Action<'_> {
+impl<'a> Action<'a> {
+    /// Returns the action of proposing `operation`.
+    pub fn of(operation: &'a LogOperation) -> Self {
+        match operation {
+            LogOperation::Base(operation) => Self::Operation(operation),
+            LogOperation::Import(_) => Self::Import,
+            LogOperation::SetAuthEnabled(is_enabled) => Self::SetAuthEnabled(*is_enabled),
+            LogOperation::InitializeStore(_) => Self::InitializeStore,
+        }
+    }
+
     /// Returns whether a machine that holds the cluster's key file, but is not a member yet, may
     /// ask this: to join, and to replace the member that it was.
     pub fn is_for_joining_nodes(self) -> bool {
@@ -249,6 +265,7 @@ impl Action<'_> {
         let is_about_that = matches!(
             self,
             Action::Access(_)
+                | Action::SetAuthEnabled(_)
                 | Action::Cluster(_)
                 | Action::Operation(Operation::Access(_) | Operation::Cluster(_))
         );
@@ -258,7 +275,11 @@ impl Action<'_> {
     /// Returns whether the action changes anything.
     pub fn is_mutation(self) -> bool {
         match self {
-            Action::Operation(_) | Action::Defragment => true,
+            Action::Operation(_)
+            | Action::Import
+            | Action::SetAuthEnabled(_)
+            | Action::InitializeStore
+            | Action::Defragment => true,
             Action::Cluster(ClusterRequest::Joins | ClusterRequest::MembershipStatus { .. }) => {
                 false
             }

@@ -57,6 +57,8 @@ mod error;
 mod follow;
 mod gathering;
 mod handle;
+#[cfg(feature = "cli")]
+mod import;
 mod lease;
 mod lock;
 mod mirror;

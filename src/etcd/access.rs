@@ -22,7 +22,8 @@ use super::wire::etcdserverpb::{
 };
 use crate::actors::Keyring;
 use crate::entropy;
-use crate::types::access::{ETCD_AUTH_ENABLED, Listing, NewPassword, ROOT};
+use crate::types::access::{Listing, NewPassword, ROOT};
+use crate::types::legacy::roles::AUTH_ENABLED;
 use crate::types::{
     AccessOperation, AccessRequest, AccessResponse, KeyRange, Permission, PermissionKind, Role,
     User,
@@ -102,8 +103,7 @@ pub(super) async fn enable(
         if api.lacks_root(context).await {
             return Err(Failure::NO_ROOT);
         }
-        let name = ETCD_AUTH_ENABLED.to_owned();
-        api.change_access(context, AccessOperation::AddRole { name }).await?;
+        api.service.set_auth_enabled(context.caller()?, true, context.within).await?;
     }
     Ok(AuthEnableResponse { header: api.header_now() })
 }
@@ -117,8 +117,7 @@ pub(super) async fn disable(
     api.trusted.ok_or(Failure::CANNOT_DISABLE)?;
     api.service.catch_up(context.within).await;
     if !api.is_open() {
-        let name = ETCD_AUTH_ENABLED.to_owned();
-        api.change_access(context, AccessOperation::RemoveRole { name }).await?;
+        api.service.set_auth_enabled(context.caller()?, false, context.within).await?;
     }
     Ok(AuthDisableResponse { header: api.header_now() })
 }
@@ -273,7 +272,7 @@ pub(super) async fn role_list(
 ) -> Result<AuthRoleListResponse, Failure> {
     let roles = api.roles(context, Listing::default()).await?;
     let mut roles: Vec<_> = roles.into_iter().map(|role| role.name).collect();
-    roles.retain(|name| name != ETCD_AUTH_ENABLED);
+    roles.retain(|name| name != AUTH_ENABLED);
     roles.push(ROOT.to_owned());
     roles.sort();
     Ok(AuthRoleListResponse { header: api.header_now(), roles })

@@ -9,13 +9,13 @@
 use std::collections::BTreeSet;
 
 use crate::types::access::{
-    ETCD_AUTH_ENABLED, KEY_NETWORKS_MAX, KEYS_PER_USER_MAX, KeyLimits, Network,
-    PERMISSIONS_PER_ROLE_MAX, Password, ROLES_MAX, ROLES_PER_USER_MAX, ROOT, Resealed,
-    SEALED_SECRET_BYTES_MAX, TEMPORARY_KEYS_PER_USER_MAX, USERS_MAX, is_key_id,
+    KEY_NETWORKS_MAX, KEYS_PER_USER_MAX, KeyLimits, Network, PERMISSIONS_PER_ROLE_MAX, Password,
+    ROLES_MAX, ROLES_PER_USER_MAX, ROOT, Resealed, SEALED_SECRET_BYTES_MAX,
+    TEMPORARY_KEYS_PER_USER_MAX, USERS_MAX, is_key_id,
 };
 use crate::types::{
     AccessEdit, AccessError, AccessKey, AccessOperation, AccessOperationResponse, AccessTables,
-    KeyRange, Role, User,
+    KeyRange, OperationError, OperationResponse, Role, User,
 };
 
 use super::key_rules::validate_key_range;
@@ -25,25 +25,26 @@ type Edits = Result<Vec<AccessEdit>, AccessError>;
 
 /// Returns the response to a change of `tables`, and the edits that it makes. There are none when
 /// the tables are already as requested.
-pub(super) fn change(
+pub(super) fn apply(
     tables: &AccessTables,
     operation: &AccessOperation,
-) -> Result<(AccessOperationResponse, Option<Change>), AccessError> {
+) -> Result<(OperationResponse, Vec<Change>), OperationError> {
     let edits = edits(tables, operation)?;
     let key_id = match operation {
         AccessOperation::CreateKey { key, .. } => key.id.clone(),
         _ => String::new(),
     };
     if edits.is_empty() {
-        return Ok((AccessOperationResponse { auth_revision: tables.revision, key_id }, None));
+        let response = AccessOperationResponse { auth_revision: tables.revision, key_id };
+        return Ok((OperationResponse::Access(response), Vec::new()));
     }
     let revision = tables.revision + 1;
     let next = tables.edited(revision, &edits);
     if tables.has_administrator() && !next.has_administrator() {
-        return Err(AccessError::LastAdministrator);
+        return Err(AccessError::LastAdministrator.into());
     }
     let response = AccessOperationResponse { auth_revision: revision, key_id };
-    Ok((response, Some(Change::SetAccess { revision, edits })))
+    Ok((OperationResponse::Access(response), vec![Change::SetAccess { revision, edits }]))
 }
 
 /// Checks everything that can be checked without the tables.
@@ -58,11 +59,6 @@ pub(super) fn validate(operation: &AccessOperation, rules: Rules) -> Result<(), 
         AccessOperation::GrantRole { user, role } | AccessOperation::RevokeRole { user, role } => {
             validate_name("user", user, rules)?;
             validate_name("role", role, rules)
-        }
-        AccessOperation::AddRole { name } | AccessOperation::RemoveRole { name }
-            if name == ETCD_AUTH_ENABLED && !rules.is_first_format() =>
-        {
-            Ok(())
         }
         AccessOperation::AddRole { name } | AccessOperation::RemoveRole { name } => {
             validate_name("role", name, rules)

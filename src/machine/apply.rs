@@ -7,8 +7,11 @@
 
 use std::sync::Arc;
 
-use crate::types::import::{IN_PROGRESS, is_held_back, is_step};
-use crate::types::{Command, Operation, OperationError, OperationResponse};
+use crate::types::command_format::COMMAND_FORMAT_2;
+use crate::types::import::{IN_PROGRESS, is_held_back};
+use crate::types::{
+    Command, LogCommand, LogOperation, Operation, OperationError, OperationResponse,
+};
 
 use super::access;
 use super::budget::Budget;
@@ -16,7 +19,7 @@ use super::compact::compact;
 use super::conclusion::Conclusion;
 use super::delete_range::delete_range;
 use super::draft::Draft;
-use super::failure::{Failure, settle_command};
+use super::failure::settle_command;
 use super::import;
 use super::lease;
 use super::node_registry;
@@ -24,6 +27,7 @@ use super::permission;
 use super::put::put;
 use super::session::{self, Admission};
 use super::staged_delete;
+use super::store_records;
 use super::txn::txn;
 use super::wording;
 use super::{ApplyLimits, Change, Rules, StateView, StoredResponse};
@@ -70,6 +74,19 @@ pub fn apply_in<V: StateView>(
     command: &Command,
     limits: &ApplyLimits,
 ) -> Result<Applied, V::Error> {
+    apply_logged(format, view, &command.clone().into(), limits)
+}
+
+/// Like [`apply_in`], for any command of the log.
+///
+/// # Errors
+/// As for [`apply`].
+pub fn apply_logged<V: StateView>(
+    format: u8,
+    view: &V,
+    command: &LogCommand,
+    limits: &ApplyLimits,
+) -> Result<Applied, V::Error> {
     let now_ms = command.leader_time_ms.max(view.leader_time_ms());
     let writer = match session::admit(view, command, now_ms, limits)? {
         Admission::Apply(writer) => writer,
@@ -78,7 +95,11 @@ pub fn apply_in<V: StateView>(
         }
     };
     let rules = Rules::of_format(format);
-    let refusal = rules.validate(&command.operation).err();
+    let encoded = command.operation.base().filter(|_| format == COMMAND_FORMAT_2);
+    let decoded = encoded.and_then(LogOperation::from_format_2);
+    let decoded = decoded.map(|operation| LogCommand { operation, ..command.clone() });
+    let command = decoded.as_ref().unwrap_or(command);
+    let refusal = rules.validate_logged(&command.operation).err();
     let executed = match refusal.or_else(|| permission::refusal(view, command, rules)) {
         Some(refusal) => Err(refusal),
         None => execute(view, command, now_ms, limits, rules)?,
@@ -99,38 +120,43 @@ type Executed = Result<(OperationResponse, Vec<Change>), OperationError>;
 /// Does what a command asks, which must be valid and permitted.
 fn execute<V: StateView>(
     view: &V,
-    command: &Command,
+    command: &LogCommand,
     now_ms: u64,
     limits: &ApplyLimits,
     rules: Rules,
 ) -> Result<Executed, V::Error> {
-    if is_held_back(&command.operation) && view.access().is_importing() {
-        return Ok(Err(OperationError::PermissionDenied { reason: IN_PROGRESS.to_owned() }));
+    match &command.operation {
+        LogOperation::Base(operation) => {
+            execute_base(view, command, operation, now_ms, limits, rules)
+        }
+        LogOperation::Import(step) => {
+            let by = (&command.principal, now_ms);
+            settle_command(import::apply(view, step.clone(), by, &limits.leases, rules))
+        }
+        LogOperation::SetAuthEnabled(is_enabled) => {
+            Ok(store_records::set_auth_enabled(&view.access(), *is_enabled, rules))
+        }
+        LogOperation::InitializeStore(id) => Ok(Ok(store_records::initialize(view, *id))),
     }
-    if let Operation::Put(request) = &command.operation
-        && is_step(request)
-    {
-        let step = import::validate(&request.value, rules).map_err(Failure::Refused);
-        let by = (&command.principal, now_ms);
-        return settle_command(step.and_then(|step| import::apply(view, step, by, &limits.leases)));
+}
+
+fn execute_base<V: StateView>(
+    view: &V,
+    command: &LogCommand,
+    operation: &Operation,
+    now_ms: u64,
+    limits: &ApplyLimits,
+    rules: Rules,
+) -> Result<Executed, V::Error> {
+    if is_held_back(operation) && view.access().is_importing() {
+        return Ok(Err(OperationError::PermissionDenied { reason: IN_PROGRESS.to_owned() }));
     }
     if let Err(refusal) = lease::check_attaches(view, command, limits, rules) {
         return Ok(Err(refusal));
     }
-    execute_request(view, command, now_ms, limits, rules)
-}
-
-/// Executes any operation but a step of an import.
-fn execute_request<V: StateView>(
-    view: &V,
-    command: &Command,
-    now_ms: u64,
-    limits: &ApplyLimits,
-    rules: Rules,
-) -> Result<Executed, V::Error> {
     let mut draft = Draft::new(view);
     let mut budget = Budget::of_command(limits, rules);
-    let response = match &command.operation {
+    let response = match operation {
         Operation::Put(request) => {
             put(&mut draft, request, &mut budget).map(OperationResponse::Put)
         }
@@ -171,12 +197,7 @@ fn execute_request<V: StateView>(
             return Ok(Ok((OperationResponse::RegisterMember, vec![change])));
         }
         Operation::Access(operation) => {
-            let changed = access::change(&view.access(), operation);
-            return Ok(changed
-                .map(|(response, change)| {
-                    (OperationResponse::Access(response), change.into_iter().collect())
-                })
-                .map_err(OperationError::from));
+            return Ok(access::apply(&view.access(), operation));
         }
         Operation::Cluster(operation) => {
             let changed = node_registry::change(&view.node_registry(), operation, now_ms);

@@ -1,13 +1,13 @@
 //! What recording the response to a command needs.
 
-use crate::types::Command;
+use crate::types::LogCommand;
 
 use super::{ApplyLimits, StoredResponse};
 
 /// An executed command, with what is needed to record it.
 #[derive(Clone, Copy)]
 pub(super) struct Conclusion<'a> {
-    pub(super) command: &'a Command,
+    pub(super) command: &'a LogCommand,
     pub(super) now_ms: u64,
     pub(super) response: &'a StoredResponse,
     pub(super) limits: &'a ApplyLimits,

@@ -10,17 +10,21 @@ use bytes::Bytes;
 use postcard::ser_flavors::Flavor;
 
 use crate::types::access::Password;
-use crate::types::{AccessKey, AccessOperation, Command, Operation};
+use crate::types::{AccessKey, AccessOperation, LogCommand, Operation};
 
 /// Odd multipliers without a pattern in their bits.
 const MULTIPLIERS: [u64; 2] = [0x9e37_79b9_7f4a_7c15, 0xd6e8_feb8_6659_fd93];
 
 /// Returns the fingerprint of a command: of its principal and its operation.
-pub(super) fn fingerprint(command: &Command) -> u64 {
+pub(super) fn fingerprint(command: &LogCommand) -> u64 {
     let principal = command.principal.0.as_str();
-    match &command.operation {
+    // A retry may be written in a newer format than its first attempt.
+    if let Some(operation) = command.operation.to_format_2() {
+        return of(&(principal, &operation));
+    }
+    match command.operation.base() {
         // Each attempt draws a new access key, so only the user that the key is for is hashed.
-        Operation::Access(AccessOperation::CreateKey { key, .. }) => {
+        Some(Operation::Access(AccessOperation::CreateKey { key, .. })) => {
             let key = AccessKey {
                 id: String::new(),
                 user: key.user.clone(),
@@ -36,7 +40,7 @@ pub(super) fn fingerprint(command: &Command) -> u64 {
             ))
         }
         // Each attempt seals the password anew, so only whose it is is hashed.
-        Operation::Access(AccessOperation::SetPassword { user, password, adds_user }) => {
+        Some(Operation::Access(AccessOperation::SetPassword { user, password, adds_user })) => {
             let (user, adds_user) = (user.clone(), *adds_user);
             let password = password.as_ref().map(|_| Password {
                 user: user.clone(),
@@ -46,7 +50,7 @@ pub(super) fn fingerprint(command: &Command) -> u64 {
             let asked = AccessOperation::SetPassword { user, password, adds_user };
             of(&(principal, &Operation::Access(asked)))
         }
-        operation => of(&(principal, operation)),
+        _ => of(&(principal, &command.operation)),
     }
 }
 
@@ -150,13 +154,13 @@ mod tests {
     use super::*;
     use crate::types::{CompactRequest, Principal, PutRequest};
 
-    fn command(user: &str, operation: Operation) -> Command {
-        Command {
+    fn command(user: &str, operation: Operation) -> LogCommand {
+        LogCommand {
             request_id: None,
             principal: Principal(user.to_owned()),
             auth_revision: 0,
             leader_time_ms: 0,
-            operation,
+            operation: operation.into(),
         }
     }
 

@@ -21,15 +21,15 @@ use super::failure::{Failure, Outcome};
 use super::key_rules::validate_key;
 use super::lease::validate_grant;
 use super::range::range;
+use super::store_records::set_import;
 use super::{Change, LeaseLimits, Rules, StateView};
 
 /// The highest revision or version, which leaves room to count on within etcd's signed numbers.
 const REVISION_MAX: u64 = 1 << 62;
 
-/// Decodes a step, and checks everything that can be checked without the state.
-pub(super) fn validate(value: &[u8], rules: Rules) -> Result<Step, OperationError> {
-    let step = Step::decode(value).ok_or_else(|| invalid("it cannot be decoded"))?;
-    let is_within_limits = match &step {
+/// Checks everything that can be checked without the state.
+pub(super) fn validate(step: &Step, rules: Rules) -> Result<(), OperationError> {
+    let is_within_limits = match step {
         Step::Begin { source, .. } => source.len() <= SOURCE_MEMBERS_MAX,
         Step::Leases { granted, removed } => {
             for &(id, ttl_seconds) in granted {
@@ -45,11 +45,8 @@ pub(super) fn validate(value: &[u8], rules: Rules) -> Result<Step, OperationErro
         }
         Step::Advance { revision, .. } => *revision <= REVISION_MAX,
         Step::Finish { .. } | Step::Abandon => true,
-        Step::Status | Step::Password { .. } | Step::Piece { .. } => {
-            return Err(invalid("it does not belong in the log"));
-        }
     };
-    if is_within_limits { Ok(step) } else { Err(invalid("it exceeds a limit, or repeats an ID")) }
+    if is_within_limits { Ok(()) } else { Err(invalid("it exceeds a limit, or repeats an ID")) }
 }
 
 fn validate_change(change: &KeyChange, rules: Rules) -> Result<(), OperationError> {
@@ -71,6 +68,7 @@ pub(super) fn apply<V: StateView>(
     step: Step,
     (owner, now_ms): (&Principal, u64),
     limits: &LeaseLimits,
+    rules: Rules,
 ) -> Outcome<(OperationResponse, Vec<Change>), V::Error> {
     let tables = view.access();
     let mut mark = Mark::of(&tables).unwrap_or_default();
@@ -105,12 +103,10 @@ pub(super) fn apply<V: StateView>(
             mark = Mark::default();
             delete_all(view)?
         }
-        Step::Advance { .. } | Step::Status | Step::Password { .. } | Step::Piece { .. } => {
-            return Err(invalid("it does not advance the store").into());
-        }
+        Step::Advance { .. } => return Err(invalid("it does not advance the store").into()),
     };
-    changes.push(Change::SetAccess { revision: tables.revision + 1, edits: mark.edits(&tables) });
     let revision = mark.next.main.max(view.revision());
+    changes.push(set_import(&tables, mark, rules));
     Ok((OperationResponse::Put(PutResponse { revision, prev_kv: None }), changes))
 }
 
@@ -242,6 +238,6 @@ fn follows(previous: Option<VersionMeta>, next: Option<VersionMeta>) -> bool {
     }
 }
 
-fn invalid(reason: impl std::fmt::Display) -> OperationError {
+pub(super) fn invalid(reason: impl std::fmt::Display) -> OperationError {
     AccessError::Invalid { what: format!("import step: {reason}") }.into()
 }

@@ -19,9 +19,9 @@
 use crate::access::{Action, Grants};
 use crate::types::limits::{LEASE_TTL_SECONDS_MAX, LEASE_TTL_SECONDS_MIN};
 use crate::types::{
-    Command, DeleteRangeRequest, GrantLeaseRequest, GrantLeaseResponse, KeyRange, Lease, LeaseId,
-    Operation, OperationError, OperationResponse, RenewLeasesResponse, StagedDelete, TxnOperation,
-    TxnRequest,
+    DeleteRangeRequest, GrantLeaseRequest, GrantLeaseResponse, KeyRange, Lease, LeaseId,
+    LogCommand, Operation, OperationError, OperationResponse, RenewLeasesResponse, StagedDelete,
+    TxnOperation, TxnRequest,
 };
 
 use super::draft::Draft;
@@ -49,7 +49,7 @@ pub(super) fn validate_grant(
 /// Grants a lease for at least the time that was asked for.
 pub(super) fn grant<V: StateView>(
     view: &V,
-    command: &Command,
+    command: &LogCommand,
     request: GrantLeaseRequest,
     now_ms: u64,
     limits: &LeaseLimits,
@@ -104,7 +104,7 @@ pub(super) fn expire<V: StateView>(
 /// Ends a lease for a client, which must be allowed to write every key attached to it.
 pub(super) fn revoke<V: StateView>(
     view: &V,
-    command: &Command,
+    command: &LogCommand,
     id: LeaseId,
     limits: &ApplyLimits,
     rules: Rules,
@@ -121,14 +121,14 @@ pub(super) fn revoke<V: StateView>(
 /// its foreign leases together may have only as many as one command deletes at once.
 pub(super) fn check_attaches<V: StateView>(
     view: &V,
-    command: &Command,
+    command: &LogCommand,
     limits: &ApplyLimits,
     rules: Rules,
 ) -> Result<(), OperationError> {
     let mut leases = Vec::new();
-    match &command.operation {
-        Operation::Put(put) => leases.push(put.lease),
-        Operation::Txn(txn) => collect_leases(txn, &mut leases),
+    match command.operation.base() {
+        Some(Operation::Put(put)) => leases.push(put.lease),
+        Some(Operation::Txn(txn)) => collect_leases(txn, &mut leases),
         _ => {}
     }
     leases.sort_unstable();
@@ -157,7 +157,7 @@ fn collect_leases(txn: &TxnRequest, leases: &mut Vec<LeaseId>) {
 /// Returns how many keys it looked at: fewer than `max`, or the command is refused.
 fn check_may_write_keys<V: StateView>(
     view: &V,
-    command: &Command,
+    command: &LogCommand,
     id: LeaseId,
     max: u64,
     rules: Rules,

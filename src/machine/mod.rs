@@ -39,13 +39,14 @@ mod session;
 mod signature;
 mod sorted;
 mod staged_delete;
+mod store_records;
 mod txn;
 mod validate;
 mod view;
 mod visits;
 mod wording;
 
-pub use apply::{Applied, apply, apply_in, apply_within};
+pub use apply::{Applied, apply, apply_in, apply_logged, apply_within};
 pub use event::events;
 pub use folders::{FolderEntry, FolderRequest, FolderResponse, folder_within};
 pub use limits::{ApplyLimits, LeaseLimits, ResponseBytes, SessionLimits, SignatureLimits};

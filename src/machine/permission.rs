@@ -9,7 +9,7 @@
 //! signed it, so it passes when its user has any active key.
 
 use crate::access::{Action, Grants};
-use crate::types::{Command, OperationError, Principal};
+use crate::types::{LogCommand, OperationError, Principal};
 
 use super::{Rules, StateView};
 
@@ -17,7 +17,7 @@ use super::{Rules, StateView};
 /// the refusal, too, must be the same on every member.
 pub(super) fn refusal<V: StateView>(
     view: &V,
-    command: &Command,
+    command: &LogCommand,
     rules: Rules,
 ) -> Option<OperationError> {
     let tables = view.access();
@@ -36,7 +36,7 @@ pub(super) fn refusal<V: StateView>(
         let reason = format!("user {name} has no longer an active key");
         return Some(OperationError::PermissionDenied { reason });
     };
-    let granted = grants.check(Action::Operation(&command.operation));
+    let granted = grants.check(Action::of(&command.operation));
     granted.err().map(|_| {
         let reason = format!("the permission of user {name} was revoked");
         OperationError::PermissionDenied { reason }

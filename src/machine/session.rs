@@ -42,7 +42,7 @@ use crate::types::limits::{
     SESSION_TTL_MS, SESSIONS_EXPIRED_PER_COMMAND_MAX,
 };
 use crate::types::{
-    AccessOperation, ClientId, Command, Operation, OperationError, Principal, RequestId,
+    AccessOperation, ClientId, LogCommand, Operation, OperationError, Principal, RequestId,
     RequestName, SignedRequest,
 };
 
@@ -97,7 +97,7 @@ pub fn due_ms(last_active_ms: u64, window_ms: u64) -> u64 {
 /// Decides whether a write is applied, at the replicated time `now_ms`.
 pub(super) fn admit<V: StateView>(
     view: &V,
-    command: &Command,
+    command: &LogCommand,
     now_ms: u64,
     limits: &ApplyLimits,
 ) -> Result<Admission, V::Error> {
@@ -149,7 +149,7 @@ fn resume<V: StateView>(
     view: &V,
     id: RequestId,
     session: &SessionLookup,
-    command: &Command,
+    command: &LogCommand,
     fingerprint: u64,
     now_ms: u64,
     limits: &SessionLimits,
@@ -186,7 +186,7 @@ fn resume<V: StateView>(
 fn begin<V: StateView>(
     view: &V,
     id: RequestId,
-    command: &Command,
+    command: &LogCommand,
     fingerprint: u64,
     now_ms: u64,
     limits: &SessionLimits,
@@ -241,7 +241,7 @@ struct Room {
 /// be. Refuses the write when there is none.
 fn room_for_an_outcome<V: StateView>(
     view: &V,
-    command: &Command,
+    command: &LogCommand,
     now_ms: u64,
     kept: ResponseBytes,
     limits: &SessionLimits,
@@ -384,8 +384,8 @@ fn record<V: StateView>(
 }
 
 /// Returns the user that a command has removed.
-fn removed_user<'a>(command: &'a Command, response: &StoredResponse) -> Option<&'a str> {
-    match (&command.operation, response) {
+fn removed_user<'a>(command: &'a LogCommand, response: &StoredResponse) -> Option<&'a str> {
+    match (command.operation.base()?, response) {
         (Operation::Access(AccessOperation::RemoveUser { name }), Ok(_)) => Some(name),
         _ => None,
     }

@@ -5,11 +5,12 @@
 //! [`apply`](super::apply()) checks again, because the entries in the log were accepted by an
 //! earlier leader, which may have run another release.
 
-use crate::types::import::is_step;
+use crate::types::command_format::COMMAND_FORMAT_2;
+use crate::types::legacy::operations::is_envelope;
 use crate::types::limits::{TXN_DEPTH_MAX, TXN_OPERATIONS_MAX, TXN_TOTAL_MAX};
 use crate::types::{
-    Compare, CompareTarget, DeleteRangeRequest, KeyRange, Operation, OperationError, PutRequest,
-    RangeRequest, TxnOperation, TxnRequest,
+    AccessError, Compare, CompareTarget, DeleteRangeRequest, KeyRange, LogOperation, Operation,
+    OperationError, PutRequest, RangeRequest, TxnOperation, TxnRequest,
 };
 
 use super::duplicate::refuse_duplicate_keys;
@@ -35,13 +36,29 @@ pub fn validate_txn(request: &TxnRequest) -> Result<(), OperationError> {
 }
 
 impl Rules {
+    /// Checks any operation of the log.
+    pub fn validate_logged(self, operation: &LogOperation) -> Result<(), OperationError> {
+        match operation {
+            LogOperation::Base(operation) => self.validate(operation),
+            _ if self.format < operation.format() => {
+                let what = format!("operation for command format {}", self.format);
+                Err(AccessError::Invalid { what }.into())
+            }
+            LogOperation::Import(step) => {
+                // Only an administrator sends one, so the node's own limit does not apply.
+                validate_size(step.encoded_bytes(), Self::of_format(COMMAND_FORMAT_2))?;
+                import::validate(step, self)
+            }
+            LogOperation::SetAuthEnabled(_) | LogOperation::InitializeStore(_) => Ok(()),
+        }
+    }
+
     /// Checks the operation of a command.
     pub fn validate(self, operation: &Operation) -> Result<(), OperationError> {
         match operation {
-            Operation::Put(request) if is_step(request) && !self.is_first_format() => {
-                // Only an administrator sends one, so the node's own limit does not apply.
-                validate_size(put_bytes(request), Self::of_format(self.format))?;
-                import::validate(&request.value, self).map(drop)
+            // Those that carry a step have been decoded by now.
+            Operation::Put(request) if self.format == COMMAND_FORMAT_2 && is_envelope(request) => {
+                Err(import::invalid("it cannot be decoded"))
             }
             Operation::Put(request) => {
                 validate_put(request, self)?;

@@ -21,11 +21,12 @@ use crate::auth::password::PASSWORD_BYTES_MAX;
 use crate::machine::StateView;
 use crate::runtime::blocking;
 use crate::types::access::{AccessPage, CreatedKey, KeyRecord, Listing, NewPassword, WhoAmI};
-use crate::types::import::is_mark;
+use crate::types::command_format::COMMAND_FORMAT_VERSION;
+use crate::types::legacy::roles::is_import_mark;
 use crate::types::{
     AccessError, AccessKey, AccessOperation, AccessOperationResponse, AccessRequest,
-    AccessResponse, AccessTables, KeyRange, Operation, OperationError, OperationResponse,
-    RequestError, RequestId, User,
+    AccessResponse, AccessTables, KeyRange, LogOperation, Operation, OperationError,
+    OperationResponse, RequestError, RequestId, User,
 };
 use crate::{clock, entropy};
 
@@ -136,7 +137,9 @@ impl Session {
         action: Action<'_>,
         deadline: Instant,
     ) -> Result<AccessOperationResponse, RequestError> {
-        let operation = Operation::Access(operation);
+        // Clients of release 0.3 ask for `auth enable` by a change of roles.
+        let operation =
+            LogOperation::from(Operation::Access(operation)).into_format(COMMAND_FORMAT_VERSION);
         validate_request_id(&request_id)?;
         match self.propose(Some(request_id), operation, Some(action), deadline).await? {
             OperationResponse::Access(response) => Ok(response),
@@ -230,7 +233,7 @@ fn list(tables: &AccessTables, request: &AccessRequest) -> Result<AccessResponse
                 }
                 None => tables.roles.range(after(listing)).map(|(_, role)| role).collect(),
             };
-            let roles = roles.into_iter().filter(|role| !is_mark(&role.name));
+            let roles = roles.into_iter().filter(|role| !is_import_mark(&role.name));
             let roles = roles.map(|role| (**role).clone());
             Ok(AccessResponse::Roles(page(revision, roles)))
         }

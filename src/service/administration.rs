@@ -18,8 +18,8 @@ use crate::access::Action;
 use crate::machine::StateView as _;
 use crate::rpc::sizes::WireSize as _;
 use crate::types::{
-    AccessRequest, AccessResponse, ClusterRequest, ClusterResponse, Operation, OperationError,
-    RequestError, RequestId, SignedRequest, TxnRequest,
+    AccessRequest, AccessResponse, ClusterRequest, ClusterResponse, LogOperation, Operation,
+    OperationError, RequestError, RequestId, SignedRequest, TxnRequest,
 };
 
 impl FrontEnd {
@@ -70,6 +70,32 @@ impl FrontEnd {
             let (response, changes) = attempts.run(deadline, ask, |_| 0).await?;
             session.remember(signed.filter(|_| changes), deadline).await;
             Ok(response)
+        };
+        self.run(&session, self.calls.access, 0, within, work).await
+    }
+
+    /// Does what `etcdctl auth enable` or `disable` asks, with the retries of [`access`](Self::access).
+    ///
+    /// # Errors
+    /// As for [`Session::access`].
+    pub async fn set_auth_enabled(
+        &self,
+        caller: Caller,
+        is_enabled: bool,
+        within: Duration,
+    ) -> Result<(), RequestError> {
+        let signed = caller.signed;
+        let session = self.session(caller);
+        let attempts = Attempts { session: &session, names: &self.names, within };
+        let ask = async |request_id, until| {
+            session.refuse_replayed(signed, until).await?;
+            let operation = LogOperation::SetAuthEnabled(is_enabled);
+            session.propose(Some(request_id), operation, None, until).await
+        };
+        let work = async |deadline| {
+            attempts.run(deadline, ask, |_| 0).await?;
+            session.remember(signed, deadline).await;
+            Ok(())
         };
         self.run(&session, self.calls.access, 0, within, work).await
     }

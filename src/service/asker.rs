@@ -21,15 +21,26 @@ pub(super) struct Asker {
     /// The access key that signs its requests; none without authentication.
     access_key_id: Option<String>,
     caller: Arc<AuditCaller>,
-    /// The id shown in audit lines of requests that have no id of their own.
-    line_id: Option<RequestId>,
+    origin: Origin,
+}
+
+/// How a caller's requests arrive.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// Over a connection of the native protocol.
+    Connection,
+    /// As a single request to the HTTP or etcd front end.
+    FrontEnd {
+        /// The ID that audit lines show when the request has none of its own.
+        line_id: RequestId,
+    },
 }
 
 impl Asker {
     pub(super) fn new(
         user: Option<SessionUser>,
         remote: Option<SocketAddr>,
-        line_id: Option<RequestId>,
+        origin: Origin,
     ) -> Self {
         let (principal, access_key_id) = match user {
             Some(SessionUser { principal, access_key_id }) => (principal, Some(access_key_id)),
@@ -41,7 +52,7 @@ impl Asker {
             user: trusted.unwrap_or(&principal.0).to_owned(),
             peer: remote,
         });
-        Self { principal, access_key_id, caller, line_id }
+        Self { principal, access_key_id, caller, origin }
     }
 
     pub(super) fn principal(&self) -> &Principal {
@@ -78,9 +89,11 @@ impl Asker {
         Ok(revision)
     }
 
-    /// Whether it calls over a connection of Chainfire's own protocol.
-    pub(super) fn is_native(&self) -> bool {
-        self.line_id.is_none()
+    fn line_id(&self) -> Option<RequestId> {
+        match self.origin {
+            Origin::Connection => None,
+            Origin::FrontEnd { line_id } => Some(line_id),
+        }
     }
 
     /// Keeps a half-imported store from everybody but an administrator's native client, which may
@@ -95,7 +108,7 @@ impl Asker {
             && match action {
                 Action::Operation(operation) => is_held_back(operation),
                 Action::Range(_) | Action::ReadTxn(_) | Action::Snapshot => {
-                    !self.is_native() || !self.may(backend, Action::Snapshot)
+                    self.origin != Origin::Connection || !self.may(backend, Action::Snapshot)
                 }
                 _ => false,
             };
@@ -140,7 +153,7 @@ impl Asker {
         (request_id, name): (Option<RequestId>, Option<RequestName>),
     ) {
         let Some(took) = slow.is_slow(began) else { return };
-        let id = request_id.or(self.line_id).map_or_else(String::new, |id| id.to_string());
+        let id = request_id.or(self.line_id()).map_or_else(String::new, |id| id.to_string());
         let user = &self.principal.0;
         let part = SlowPart { name: what, trace: name, is_whole: true, took };
         slow.write(part, format_args!("user={user:?} request_id={id}"));
@@ -156,7 +169,7 @@ impl Asker {
     ) -> AuditRecord {
         AuditRecord {
             caller: Arc::clone(&self.caller),
-            request_id: request_id.or(self.line_id),
+            request_id: request_id.or(self.line_id()),
             action: action_name(action),
             target: target(action),
             decision,

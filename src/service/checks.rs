@@ -6,8 +6,7 @@ use tokio::time::timeout;
 
 use super::session::Session;
 use crate::machine::Rules;
-use crate::types::import::is_step;
-use crate::types::{Operation, OperationError, RequestError, RequestId};
+use crate::types::{LogOperation, Operation, RequestError, RequestId};
 
 /// How long a new cluster may take to switch to the newest command format.
 const FORMAT_WAIT: Duration = Duration::from_secs(2);
@@ -15,14 +14,16 @@ const FORMAT_WAIT: Duration = Duration::from_secs(2);
 impl Session {
     /// Checks an operation by the rules of this front end, and by those of the format that the cluster
     /// writes.
-    pub(super) async fn validate(&self, operation: &Operation) -> Result<(), RequestError> {
-        self.rules.validate(operation)?;
+    pub(super) async fn validate(&self, operation: &LogOperation) -> Result<(), RequestError> {
+        self.rules.validate_logged(operation)?;
         let (written, needed) = (self.backend.raft.written_format(), self.rules.format);
         if written >= needed {
             return Ok(());
         }
-        let Err(refusal) = Rules::of_format(written).validate(operation) else { return Ok(()) };
-        if self.has_newest_format().await {
+        let Err(refusal) = Rules::of_format(written).validate_logged(operation) else {
+            return Ok(());
+        };
+        if self.writes_format(needed).await {
             return Ok(());
         }
         let reason = format!(
@@ -32,9 +33,9 @@ impl Session {
         Err(RequestError::Refused { reason })
     }
 
-    /// Returns whether the cluster writes the format of this front end's rules, or does so soon.
-    pub(super) async fn has_newest_format(&self) -> bool {
-        let (mut registry, needed) = (self.backend.raft.node_registry(), self.rules.format);
+    /// Returns whether the cluster writes at least the format `needed`, or does so soon.
+    pub(super) async fn writes_format(&self, needed: u8) -> bool {
+        let mut registry = self.backend.raft.node_registry();
         let switched =
             async { registry.wait_for(|it| it.written_format() >= needed).await.is_ok() };
         Box::pin(timeout(FORMAT_WAIT, switched)).await == Ok(true)
@@ -66,8 +67,6 @@ pub(super) fn refuse_not_for_clients(operation: &Operation) -> Result<(), Reques
         Operation::RegisterMember { .. } | Operation::Cluster(_) => Err(RequestError::Invalid {
             reason: "only nodes publish what they are; use 'chainfire member'".to_owned(),
         }),
-        // To the other front ends, a step of an import is what it looks like.
-        Operation::Put(put) if is_step(put) => Err(OperationError::EmptyKey.into()),
         Operation::Put(_)
         | Operation::DeleteRange(_)
         | Operation::Txn(_)

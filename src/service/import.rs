@@ -1,65 +1,95 @@
-//! The steps of an exact import from etcd, as a native connection sends them.
+//! The requests of an exact import from etcd, as a native connection sends them.
 //!
-//! Most go to the log as they are. This node answers `Status` itself, seals the hash of a
+//! Steps go to the log as they are. This node answers `Status` itself, seals the hash of a
 //! `Password`, and collects the pieces of a step that is longer than a request.
 
-use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::checks::validate_request_id;
 use super::session::Session;
 use crate::access::Action;
 use crate::auth::{SecretKey, password};
 use crate::entropy;
 use crate::machine::StateView as _;
-use crate::types::import::{Mark, Step, envelope};
+use crate::rpc::api::WriteRequest;
+use crate::types::command_format::COMMAND_FORMAT_2;
+use crate::types::import::{ImportRequest, ImportResponse, Mark, Step};
 use crate::types::limits::REQUEST_BYTES_CEILING;
 use crate::types::{
-    AccessOperation, KeyValue, Operation, OperationResponse, PutRequest, PutResponse, RequestError,
-    RequestId,
+    AccessOperation, LogOperation, Operation, OperationResponse, RequestError, RequestId,
 };
 
 impl Session {
-    /// Executes the step that `put` carries.
-    pub(super) async fn import(
+    /// Like [`write`](Self::write), but also accepts an import request
+    /// [inside a put](crate::types::legacy::operations).
+    pub async fn write_native(
         &self,
-        request_id: RequestId,
-        put: PutRequest,
+        write: WriteRequest,
         deadline: Instant,
     ) -> Result<OperationResponse, RequestError> {
-        let (step, operation) = (Step::decode(&put.value), Operation::Put(put));
-        self.may_or_refuse(Action::Operation(&operation))?;
-        if !self.has_newest_format().await {
+        let Some(request) = ImportRequest::from_put(&write.operation) else {
+            return self.write(write, deadline).await;
+        };
+        // Boxed, because it is rare and large.
+        let response = Box::pin(self.import(write.request_id, request, deadline)).await?;
+        Ok(OperationResponse::Put(response.into_put_response()))
+    }
+
+    /// Executes a request of an import, only once for each request ID.
+    pub async fn import(
+        &self,
+        request_id: RequestId,
+        request: ImportRequest,
+        deadline: Instant,
+    ) -> Result<ImportResponse, RequestError> {
+        validate_request_id(&request_id)?;
+        self.may_or_refuse(Action::Import)?;
+        if !self.writes_format(COMMAND_FORMAT_2).await {
             let reason = "an exact import requires that every member is upgraded and 'chainfire \
                           upgrade finish' has run";
             return Err(RequestError::Refused { reason: reason.to_owned() });
         }
-        let operation = match step {
-            Some(Step::Status) => return self.import_status(deadline).await,
-            Some(Step::Password { user, hash }) => self.seal_hash(user, hash)?,
-            Some(Step::Piece { offset, is_last, bytes }) => {
-                let mut pieces = self.import_pieces.lock();
-                if offset > pieces.len() || offset + bytes.len() > REQUEST_BYTES_CEILING {
-                    let reason = "a piece of an import step is missing, or the step is too large";
-                    return Err(RequestError::Invalid { reason: reason.to_owned() });
+        let operation = match request {
+            ImportRequest::Step(step) => LogOperation::Import(step),
+            ImportRequest::Status => return self.import_status(deadline).await,
+            ImportRequest::Password { user, hash } => self.seal_hash(user, hash)?.into(),
+            ImportRequest::Piece { offset, is_last, bytes } => {
+                match self.add_piece(offset, is_last, &bytes)? {
+                    Some(step) => LogOperation::Import(step),
+                    None => return Ok(ImportResponse::default()),
                 }
-                // A retry sends its piece again.
-                pieces.truncate(offset);
-                pieces.extend_from_slice(&bytes);
-                if !is_last {
-                    return Ok(response(0, None));
-                }
-                Operation::Put(envelope(Bytes::copy_from_slice(&pieces)))
             }
-            _ => operation,
+            ImportRequest::EnableAuth => LogOperation::SetAuthEnabled(true),
         };
         let applied = self.propose(Some(request_id), operation, None, deadline).await?;
-        Ok(response(applied.made_revision(), None))
+        Ok(ImportResponse { revision: applied.made_revision(), mark: None })
     }
 
-    async fn import_status(&self, deadline: Instant) -> Result<OperationResponse, RequestError> {
+    /// Collects a piece, and returns the step that the last one completes.
+    fn add_piece(
+        &self,
+        offset: usize,
+        is_last: bool,
+        bytes: &[u8],
+    ) -> Result<Option<Step>, RequestError> {
+        let invalid = || {
+            let reason = "a piece of an import step is missing, or the step is too large";
+            RequestError::Invalid { reason: reason.to_owned() }
+        };
+        let mut pieces = self.import_pieces.lock();
+        if offset > pieces.len() || offset + bytes.len() > REQUEST_BYTES_CEILING {
+            return Err(invalid());
+        }
+        // A retry sends its piece again.
+        pieces.truncate(offset);
+        pieces.extend_from_slice(bytes);
+        is_last.then(|| Step::decode(&pieces).ok_or_else(invalid)).transpose()
+    }
+
+    async fn import_status(&self, deadline: Instant) -> Result<ImportResponse, RequestError> {
         self.backend.raft.read_barrier(deadline).await?;
         let view = self.backend.raft.view()?;
-        Ok(response(view.revision(), Mark::of(&view.access())))
+        Ok(ImportResponse { revision: view.revision(), mark: Mark::of(&view.access()) })
     }
 
     fn seal_hash(&self, user: String, hash: Option<String>) -> Result<Operation, RequestError> {
@@ -73,16 +103,4 @@ impl Session {
         let password = hash.map(seal);
         Ok(Operation::Access(AccessOperation::SetPassword { user, password, adds_user: false }))
     }
-}
-
-fn response(revision: u64, mark: Option<Mark>) -> OperationResponse {
-    let prev_kv = mark.map(|mark| KeyValue {
-        key: Bytes::new(),
-        value: mark.encode(),
-        create_revision: 0,
-        mod_revision: 0,
-        version: 0,
-        lease: 0,
-    });
-    OperationResponse::Put(PutResponse { revision, prev_kv })
 }

@@ -22,6 +22,7 @@ use crate::auth::PEER_KEY_ID;
 use crate::rpc::message::{ServiceRequest as _, ServiceResponse as _};
 use crate::rpc::peer::{AppliedWrite, ForwardedWrite, PeerRequest, PeerResponse};
 use crate::telemetry::NodeMetrics;
+use crate::types::command_format::COMMAND_FORMAT_VERSION;
 use crate::types::{ClusterRequest, NodeId, Principal, RequestError, RequestName};
 
 /// The node at the other end of a connection.
@@ -84,9 +85,10 @@ impl PeerCalls {
     async fn propose(
         &self,
         caller: CallingPeer,
-        write: ForwardedWrite,
+        mut write: ForwardedWrite,
         deadline: Instant,
     ) -> Result<AppliedWrite, RequestError> {
+        write.operation = write.operation.into_format(COMMAND_FORMAT_VERSION);
         let audited = (write.principal != Principal::cluster())
             .then(|| Audited::begin(&self.audit, record(caller, &write)));
         let applied = self.peers.propose(caller.node_id, write, deadline).await;
@@ -191,7 +193,7 @@ fn record(caller: CallingPeer, write: &ForwardedWrite) -> AuditRecord {
         user: write.principal.0.clone(),
         peer: Some(caller.remote),
     };
-    let action = Action::Operation(&write.operation);
+    let action = Action::of(&write.operation);
     AuditRecord {
         caller: Arc::new(caller),
         request_id: match write.request_id {

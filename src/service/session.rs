@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-use super::asker::{Asker, Reader};
+use super::asker::{Asker, Origin, Reader};
 use super::audit::change::{Audited, action_name};
 use super::backend::Backend;
 use super::caller::Caller;
@@ -35,11 +35,10 @@ use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::transport::SessionUser;
 use crate::service::Decision;
 use crate::service::audit::id_of_one_request;
-use crate::types::import::is_step;
 use crate::types::{
-    ClientId, ClusterRequest, ClusterResponse, Defragmented, Member, NodeStatus, Operation,
-    OperationResponse, Principal, RequestError, RequestId, RequestName, SignedRequest, TxnRequest,
-    TxnResponse, Written,
+    ClientId, ClusterRequest, ClusterResponse, Defragmented, LogOperation, Member, NodeStatus,
+    Operation, OperationResponse, Principal, RequestError, RequestId, RequestName, SignedRequest,
+    TxnRequest, TxnResponse, Written,
 };
 
 /// How often the clock is looked at while a key waits for its end: somebody may set it.
@@ -88,7 +87,7 @@ impl Session {
         user: Option<SessionUser>,
         remote: Option<SocketAddr>,
     ) -> Self {
-        let asker = Arc::new(Asker::new(user, remote, None));
+        let asker = Arc::new(Asker::new(user, remote, Origin::Connection));
         let long_reads = Arc::new(Semaphore::new(CONNECTION_LONG_READS_MAX));
         Self {
             backend,
@@ -112,7 +111,7 @@ impl Session {
     ) -> Self {
         let Caller { user, remote, request_id, signed: _ } = caller;
         let line_id = id_of_one_request(request_id);
-        let asker = Arc::new(Asker::new(user, Some(remote), Some(line_id)));
+        let asker = Arc::new(Asker::new(user, Some(remote), Origin::FrontEnd { line_id }));
         let (client, import_pieces) = Default::default();
         Self { backend, asker, long_reads, reads_stale, rules, client, import_pieces }
     }
@@ -224,16 +223,8 @@ impl Session {
     ) -> Result<OperationResponse, RequestError> {
         let WriteRequest { request_id, operation } = request;
         validate_request_id(&request_id)?;
-        match operation {
-            Operation::Put(put) if is_step(&put) && self.asker.is_native() => {
-                // It is rare and large.
-                Box::pin(self.import(request_id, put, deadline)).await
-            }
-            operation => {
-                refuse_not_for_clients(&operation)?;
-                self.propose(Some(request_id), operation, None, deadline).await
-            }
-        }
+        refuse_not_for_clients(&operation)?;
+        self.propose(Some(request_id), operation.into(), None, deadline).await
     }
 
     /// Lets the state drop the responses before `request_id`, by a write that changes nothing.
@@ -242,7 +233,7 @@ impl Session {
             request_id: Some(self.own(request_id).into()),
             principal: self.principal().clone(),
             auth_revision: self.backend.auth.view().revision(),
-            operation: Operation::Txn(TxnRequest::default()),
+            operation: Operation::Txn(TxnRequest::default()).into(),
         };
         // Otherwise they are dropped when the session is used again, or expires.
         let _ = self.backend.raft.propose(&write, deadline).await;
@@ -258,7 +249,7 @@ impl Session {
     ) -> Result<Written, RequestError> {
         refuse_not_for_clients(&operation)?;
         let name = signed.map(RequestName::from);
-        match self.propose_as(None, name, operation, None, deadline).await {
+        match self.propose_as(None, name, operation.into(), None, deadline).await {
             Ok(OperationResponse::Again(first)) => Ok(Written { outcome: *first, replayed: true }),
             Ok(response) => Ok(Written { outcome: Ok(response), replayed: false }),
             Err(RequestError::Operation(refusal)) => {
@@ -273,7 +264,7 @@ impl Session {
     pub(super) async fn propose(
         &self,
         request_id: Option<RequestId>,
-        operation: Operation,
+        operation: LogOperation,
         action: Option<Action<'_>>,
         deadline: Instant,
     ) -> Result<OperationResponse, RequestError> {
@@ -286,12 +277,12 @@ impl Session {
         &self,
         request_id: Option<RequestId>,
         name: Option<RequestName>,
-        operation: Operation,
+        operation: LogOperation,
         action: Option<Action<'_>>,
         deadline: Instant,
     ) -> Result<OperationResponse, RequestError> {
         self.validate(&operation).await?;
-        let action = action.unwrap_or(Action::Operation(&operation));
+        let action = action.unwrap_or(Action::of(&operation));
         self.backend.raft.trust().check_serves()?;
         self.know_rights(action, deadline).await?;
         let permit = self.permit(request_id, action)?;
@@ -302,9 +293,11 @@ impl Session {
             operation,
         };
         let began = clock::monotonic();
-        let what = action_name(Action::Operation(&write.operation));
+        let what = action_name(Action::of(&write.operation));
         let response = match write.operation {
-            Operation::Access(_) => Box::pin(self.backend.auth.change(write, deadline)).await,
+            LogOperation::Base(Operation::Access(_)) | LogOperation::SetAuthEnabled(_) => {
+                Box::pin(self.backend.auth.change(write, deadline)).await
+            }
             _ => self.backend.raft.propose(&write, deadline).await,
         };
         self.asker.log_if_slow(self.backend.raft.slow_log(), began, what, (request_id, name));

@@ -2,10 +2,13 @@
 
 use std::fmt;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
-use super::command_format::{COMMAND_FORMAT_FIRST, newest_command_format};
+use super::command_format::{
+    COMMAND_FORMAT_2, COMMAND_FORMAT_4, COMMAND_FORMAT_FIRST, newest_command_format,
+};
 
 // Public because release 8844516 has them at this path.
 pub use super::{Principal, command_format::COMMAND_FORMAT_VERSION};
@@ -110,9 +113,8 @@ impl From<SignedRequest> for RequestName {
     }
 }
 
-/// What a log entry has the state machine do, before encoding.
-///
-/// On disk: one byte, the [format](super::command_format), then this in postcard.
+/// A command whose operation every release knows. It has the same encoding as a
+/// [`LogCommand`](super::LogCommand), which nodes use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
     /// Identifies the write. None for commands that the cluster proposes itself, which must be
@@ -160,29 +162,45 @@ impl Command {
 
     /// Encodes the command in a format that can express it.
     pub fn encode_in(&self, format: u8) -> bytes::Bytes {
-        let written = match &self.operation {
-            Operation::Put(put) => put.key.len() + put.value.len(),
-            _ => 0,
-        };
-        let mut buffer = Vec::with_capacity(ENCODED_BYTES + written);
-        buffer.push(format);
-        let bytes = postcard::to_extend(self, buffer)
-            .expect("a vector takes every byte and no field refuses to be serialised");
-        bytes.into()
+        encode_versioned(format, self, Some(&self.operation))
     }
 
     /// Decodes a command. Trailing bytes are an error.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandDecodeError> {
-        let (version, body) = bytes.split_first().ok_or(CommandDecodeError::Empty)?;
-        if *version > newest_command_format() {
-            return Err(CommandDecodeError::NewerFormat { found: *version });
-        }
-        if *version < COMMAND_FORMAT_FIRST {
-            return Err(CommandDecodeError::Malformed);
-        }
-        match postcard::take_from_bytes(body) {
-            Ok((command, [])) => Ok(command),
-            _ => Err(CommandDecodeError::Malformed),
-        }
+        decode_versioned(bytes).map(|(command, _)| command)
+    }
+}
+
+/// Encodes a command behind its format. `operation` sizes the buffer.
+pub(super) fn encode_versioned(
+    format: u8,
+    command: &impl Serialize,
+    operation: Option<&Operation>,
+) -> bytes::Bytes {
+    let written = match operation {
+        Some(Operation::Put(put)) => put.key.len() + put.value.len(),
+        _ => 0,
+    };
+    let mut buffer = Vec::with_capacity(ENCODED_BYTES + written);
+    buffer.push(format);
+    let bytes = postcard::to_extend(command, buffer)
+        .expect("a vector takes every byte and no field refuses to be serialised");
+    bytes.into()
+}
+
+/// Decodes a command and its format.
+pub(super) fn decode_versioned<C: DeserializeOwned>(
+    bytes: &[u8],
+) -> Result<(C, u8), CommandDecodeError> {
+    let (&format, body) = bytes.split_first().ok_or(CommandDecodeError::Empty)?;
+    if format > newest_command_format() {
+        return Err(CommandDecodeError::NewerFormat { found: format });
+    }
+    if ![COMMAND_FORMAT_FIRST, COMMAND_FORMAT_2, COMMAND_FORMAT_4].contains(&format) {
+        return Err(CommandDecodeError::Malformed);
+    }
+    match postcard::take_from_bytes(body) {
+        Ok((command, [])) => Ok((command, format)),
+        _ => Err(CommandDecodeError::Malformed),
     }
 }

@@ -11,13 +11,22 @@
 //! |---|---|
 //! | 1 | A refusal is stored for retries, and hashed, with its wording. That wording must not change. |
 //! | 2 | A refusal is stored and hashed without its wording. The hash covers the format. Keys, requests, transactions, names and lease IDs have wider limits. |
+//! | 4 | Import steps, `auth enable` and the store ID have their own operations and records. |
+//!
+//! There is no command format 3: from 4 on, a command format has the number of its data format.
 
 /// The newest version of the command encoding that this release reads. The first byte of a command
 /// in the log is the version that it is written in.
-pub const COMMAND_FORMAT_VERSION: u8 = 2;
+pub const COMMAND_FORMAT_VERSION: u8 = COMMAND_FORMAT_4;
 
 /// The oldest version, which every release reads.
 pub const COMMAND_FORMAT_FIRST: u8 = 1;
+
+/// The version that release 0.3 introduced.
+pub const COMMAND_FORMAT_2: u8 = 2;
+
+/// The version that release 0.4 introduced.
+pub const COMMAND_FORMAT_4: u8 = 4;
 
 const _: () = assert!(COMMAND_FORMAT_FIRST <= COMMAND_FORMAT_VERSION);
 

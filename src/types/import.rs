@@ -1,41 +1,24 @@
-//! The steps of an exact import from etcd, and the mark that they leave in the state.
-//!
-//! [`Operation`] is released and cannot grow, so a step travels inside a put that command format 1
-//! always refuses:
-//!
-//! ```text
-//!   key: empty | lease: i64::MIN | all three flags set | value: [version: u8 = 1][postcard of Step]
-//! ```
-//!
-//! The mark is a role with a reserved name, which no user can be granted. The key of its only
-//! permission is the postcard of [`Mark`].
+//! The requests and steps of an exact import from etcd.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    AccessEdit, AccessTables, KeyRange, LeaseId, Operation, Permission, PermissionKind, PutRequest,
-    Revision, Role,
-};
+pub use super::import_mark::{CLOSED, Mark};
+use super::{LeaseId, Operation, Revision};
 
-/// The role that exists from the first step of an import to the last.
-const IMPORTING: &str = "@etcd-importing";
-/// The role that records where the last import ended.
-const IMPORTED: &str = "@etcd-imported";
-const VERSION: u8 = 1;
+/// The version of a step that travels in [pieces](ImportRequest::Piece).
+const STEP_VERSION: u8 = 1;
 
 /// Most changes or leases in one step. *Replicated.*
 pub const STEP_ITEMS_MAX: usize = 8_192;
 /// Most member IDs in a mark. *Replicated.*
 pub const SOURCE_MEMBERS_MAX: usize = 32;
-/// The sub-revision of a [`Mark`] whose main revision takes no more changes.
-pub const CLOSED: u32 = u32::MAX;
 
 /// Why other requests are refused during an import.
 pub const IN_PROGRESS: &str = "an import from etcd is in progress or was interrupted; run \
     'chainfire import' again to finish it, or 'chainfire import --abandon'";
 
-/// One request of an import. Append only.
+/// One step of an import, as the log stores it. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     /// Mark a store as importing. It must be empty, or unchanged since an earlier import.
@@ -78,7 +61,14 @@ pub enum Step {
     },
     /// Delete every key, and open the store for clients.
     Abandon,
-    /// Ask for the mark, which is the value of the response's previous pair. Never in the log.
+}
+
+/// What an importer asks of a node. Append only.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ImportRequest {
+    /// Apply a step.
+    Step(Step),
+    /// Return the [`Mark`].
     Status,
     /// Set a password by its bcrypt hash. The node seals it and proposes an access operation.
     Password {
@@ -87,8 +77,8 @@ pub enum Step {
         /// The hash as etcd stores it; none = the user has no password.
         hash: Option<String>,
     },
-    /// A piece of the value of a step that is too long for one request. The connection collects
-    /// the pieces. Never in the log.
+    /// A piece of an [encoded](Step::encode) step that is too long for one request. The connection
+    /// collects the pieces.
     Piece {
         /// Where it belongs.
         offset: usize,
@@ -97,6 +87,17 @@ pub enum Step {
         /// The bytes.
         bytes: Bytes,
     },
+    /// Do what `etcdctl auth enable` does.
+    EnableAuth,
+}
+
+/// The response to an [`ImportRequest`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportResponse {
+    /// The store's main revision after a step or at a status request; otherwise 0.
+    pub revision: u64,
+    /// In response to a status request: the mark of the last import, if there was one.
+    pub mark: Option<Mark>,
 }
 
 /// A version of a key, or its deletion, with etcd's revisions.
@@ -116,53 +117,30 @@ pub struct KeyChange {
     pub lease: LeaseId,
 }
 
-/// How far an import is.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
-    /// Whether it has not finished.
-    pub is_importing: bool,
-    /// The store's main revision after the last step, and the next sub-revision or [`CLOSED`].
-    pub next: Revision,
-    /// The IDs of etcd's members.
-    pub source: Vec<u64>,
-}
-
 impl Step {
-    /// Returns the put that carries it.
-    pub fn to_put(&self) -> PutRequest {
-        let body = postcard::to_extend(self, vec![VERSION]).expect("a step is plain data");
-        envelope(body.into())
+    /// Encodes it, to be sent in pieces.
+    pub fn encode(&self) -> Bytes {
+        postcard::to_extend(self, vec![STEP_VERSION]).expect("a step is plain data").into()
     }
 
-    /// Decodes the value of a put that [carries a step](is_step).
-    pub fn decode(value: &[u8]) -> Option<Self> {
-        let (step, rest) = postcard::take_from_bytes(value.strip_prefix(&[VERSION])?).ok()?;
+    /// Returns the length of [`encode`](Self::encode)'s result.
+    pub fn encoded_bytes(&self) -> usize {
+        let size = postcard::ser_flavors::Size::default();
+        1 + postcard::serialize_with_flavor(self, size).expect("a step is plain data")
+    }
+
+    /// Reads what [`encode`](Self::encode) wrote.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (step, rest) = postcard::take_from_bytes(bytes.strip_prefix(&[STEP_VERSION])?).ok()?;
         rest.is_empty().then_some(step)
     }
-}
-
-/// Returns the put that carries an encoded step.
-pub fn envelope(value: Bytes) -> PutRequest {
-    let (key, lease) = (Bytes::new(), LeaseId::MIN);
-    PutRequest { key, value, lease, prev_kv: true, ignore_value: true, ignore_lease: true }
-}
-
-/// Returns whether a put carries a step.
-pub fn is_step(put: &PutRequest) -> bool {
-    let has_flags = put.prev_kv && put.ignore_value && put.ignore_lease;
-    put.key.is_empty() && put.lease == LeaseId::MIN && has_flags
-}
-
-/// Returns whether a put carries [`Step::Abandon`], which a full store must accept.
-pub fn is_abandon(put: &PutRequest) -> bool {
-    is_step(put) && *put == Step::Abandon.to_put()
 }
 
 /// Returns whether an operation must wait for the end of an import.
 pub fn is_held_back(operation: &Operation) -> bool {
     match operation {
-        Operation::Put(put) => !is_step(put),
-        Operation::DeleteRange(_)
+        Operation::Put(_)
+        | Operation::DeleteRange(_)
         | Operation::Txn(_)
         | Operation::Compact(_)
         | Operation::GrantLease(_)
@@ -173,54 +151,5 @@ pub fn is_held_back(operation: &Operation) -> bool {
         | Operation::Cluster(_)
         | Operation::ContinueDelete { .. }
         | Operation::RenewLeases { .. } => false,
-    }
-}
-
-/// Returns whether a role is the mark of an import, which listings leave out.
-pub fn is_mark(role: &str) -> bool {
-    role == IMPORTING || role == IMPORTED
-}
-
-impl Mark {
-    /// Returns the mark of the last import, if there was one.
-    pub fn of(tables: &AccessTables) -> Option<Self> {
-        let role = tables.roles.get(IMPORTING).or_else(|| tables.roles.get(IMPORTED))?;
-        Self::decode(&role.permissions.first()?.range.key)
-    }
-
-    /// Returns its bytes.
-    pub fn encode(&self) -> Bytes {
-        postcard::to_stdvec(self).expect("a mark is plain data").into()
-    }
-
-    /// Reads what [`encode`](Self::encode) wrote.
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        postcard::from_bytes(bytes).ok()
-    }
-
-    /// Returns the edits that store it.
-    pub fn edits(&self, tables: &AccessTables) -> Vec<AccessEdit> {
-        let (name, other) =
-            if self.is_importing { (IMPORTING, IMPORTED) } else { (IMPORTED, IMPORTING) };
-        let range = KeyRange::single(self.encode());
-        let permissions = vec![Permission { kind: PermissionKind::Read, range }];
-        let mut edits = vec![AccessEdit::SetRole(Role { name: name.to_owned(), permissions })];
-        if tables.roles.contains_key(other) {
-            edits.push(AccessEdit::RemoveRole(other.to_owned()));
-        }
-        edits
-    }
-}
-
-impl AccessTables {
-    /// Returns whether an import has begun and not finished.
-    pub fn is_importing(&self) -> bool {
-        self.roles.contains_key(IMPORTING)
-    }
-
-    /// Returns whether the first user was created. An import raises the revision also in a cluster
-    /// that runs without authentication.
-    pub fn is_bootstrapped(&self) -> bool {
-        self.revision > 0 && (!self.users.is_empty() || Mark::of(self).is_none())
     }
 }

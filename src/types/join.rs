@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::command_format::COMMAND_FORMAT_FIRST;
-use super::{Claim, LogId, NodeId, StartClaim};
+use super::{Claim, LogId, NodeId, StartClaim, StoreId};
 
 #[doc(hidden)]
 #[allow(deprecated)]
@@ -195,6 +195,10 @@ pub struct NodeRegistry {
     pub etcd_urls: BTreeMap<NodeId, String>,
     /// The newest command format that may be written; see [`written_format`](Self::written_format).
     pub format_in_use: u8,
+    /// The store's ID; none until the cluster writes command format 4 and its leader has drawn one.
+    /// Older versions of the record lack it, so the storage layout encodes it separately.
+    #[serde(skip)]
+    pub store_id: Option<StoreId>,
 }
 
 impl NodeRegistry {

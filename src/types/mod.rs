@@ -33,13 +33,17 @@ pub mod event;
 mod health;
 #[doc(hidden)]
 pub mod import;
+mod import_mark;
 #[doc(hidden)]
 pub mod join;
 #[doc(hidden)]
 pub mod key_range;
 #[doc(hidden)]
 pub mod lease;
+#[doc(hidden)]
+pub mod legacy;
 pub mod limits;
+mod log_operation;
 #[doc(hidden)]
 pub mod member_health;
 mod member_word;
@@ -62,6 +66,8 @@ pub mod space;
 pub mod staged_delete;
 #[doc(hidden)]
 pub mod state_hash;
+mod store_id;
+mod store_records;
 #[doc(hidden)]
 pub mod watch;
 
@@ -111,6 +117,8 @@ pub use join::{ClusterOperation, ClusterOperationResponse, JoinTicket, NodeRegis
 #[doc(hidden)]
 pub use lease::{GrantLeaseRequest, Lease, RenewLeasesResponse, drawn_lease_id};
 #[doc(hidden)]
+pub use log_operation::{LogCommand, LogOperation};
+#[doc(hidden)]
 pub use membership_call::{ClusterRequest, ClusterResponse, MembershipStatus};
 #[doc(hidden)]
 pub use operation::Operation;
@@ -126,6 +134,8 @@ pub use revision::{Revision, VersionMeta};
 pub use staged_delete::StagedDelete;
 #[doc(hidden)]
 pub use state_hash::StateHash;
+#[doc(hidden)]
+pub use store_id::StoreId;
 #[doc(hidden)]
 pub use watch::{CreateWatch, WatchId, WatchUpdate};
 

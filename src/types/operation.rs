@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::command_format::COMMAND_FORMAT_FIRST;
 use super::{AccessOperation, ClusterOperation, GrantLeaseRequest, KeyRange, LeaseId, PeerAddress};
 
-/// A command that goes through the log. Append only: the position of a variant is its number on
-/// disk.
+/// An operation that every release knows. The position of a variant is its number on disk. This type
+/// is released: new operations go into [`LogOperation`](super::LogOperation).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
     /// Store one pair.

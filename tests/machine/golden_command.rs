@@ -255,8 +255,10 @@ fn what_is_not_a_command_is_named() {
     let bytes = command(Operation::Put(put())).encode();
     assert_eq!(Command::decode(&[]), Err(CommandDecodeError::Empty));
     let mut newer = bytes.to_vec();
+    newer[0] = 5;
+    assert_eq!(Command::decode(&newer), Err(CommandDecodeError::NewerFormat { found: 5 }));
     newer[0] = 3;
-    assert_eq!(Command::decode(&newer), Err(CommandDecodeError::NewerFormat { found: 3 }));
+    assert_eq!(Command::decode(&newer), Err(CommandDecodeError::Malformed));
     for length in 1..bytes.len() {
         let refused = Command::decode(&bytes[..length]);
         assert_eq!(refused, Err(CommandDecodeError::Malformed), "{length} bytes");

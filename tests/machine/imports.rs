@@ -1,7 +1,8 @@
 //! The steps of an exact import from etcd.
 
 use chainfire::machine::{ApplyLimits, StateView, StoredResponse, apply_in};
-use chainfire::types::import::{CLOSED, KeyChange, Mark, Step, envelope};
+use chainfire::types::import::{CLOSED, KeyChange, Mark, Step};
+use chainfire::types::legacy::operations::envelope;
 use chainfire::types::{Command, Operation, OperationError, Principal, Revision};
 
 use crate::support::memory_view::MemoryView;

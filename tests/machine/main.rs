@@ -21,6 +21,7 @@ mod puts_and_deletes;
 mod ranges;
 mod sessions;
 mod signatures;
+mod store_records;
 #[path = "../support/mod.rs"]
 mod support;
 mod txns;

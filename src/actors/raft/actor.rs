@@ -69,6 +69,7 @@ impl Actor for RaftActor {
         tasks.run_loop("proposals", writes.clone().submit_queued());
         tasks.run_loop("staged-deletes", writes.clone().drive_deletes());
         tasks.run_loop("space", writes.clone().watch_space());
+        tasks.run_loop("store-id", raft.clone().initialize_store());
         tasks.run_loop("read-index", reads.clone().serve_read_rounds());
         tasks.run_loop("round-trips", replication.clone().warn_of_distances());
         tasks.run_loop("candidacy", election.clone().stand_while_trusted());

@@ -34,6 +34,7 @@ mod read;
 mod replication;
 mod start;
 mod status;
+mod store_id;
 #[cfg(test)]
 mod test_support;
 mod write;

@@ -20,10 +20,9 @@ use self::survey::{Survey, survey};
 use super::failure::CommandError;
 use super::global::Global;
 use super::terminal::Terminal;
-use crate::client::Request as _;
 use crate::types::NodeStatus;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
-use crate::types::import::{IN_PROGRESS, Mark, Step};
+use crate::types::import::{IN_PROGRESS, ImportRequest};
 
 /// `doctor`.
 #[derive(Clone, Debug, Args)]
@@ -73,11 +72,13 @@ pub(super) async fn run(
 async fn unfinished_import(global: &Global, asked: &Survey) -> Option<Finding> {
     let serves =
         |it: &NodeStatus| it.leader_id.is_some() && !asked.unserved.contains_key(&it.node_id);
-    let (address, _) =
+    let (address, node) =
         asked.answers().find(|(_, it)| it.written_format > COMMAND_FORMAT_FIRST && serves(it))?;
     let client = survey::client(global, address).ok()?;
-    let status = Step::Status.to_put().send(&client, global.timeout).await.ok()?;
-    Mark::decode(&status.prev_kv?.value)?
+    let status =
+        client.import(&ImportRequest::Status, node.written_format, global.timeout).await.ok()?;
+    status
+        .mark?
         .is_importing
         .then(|| Finding::failed("import", "the cluster serves no applications", IN_PROGRESS))
 }

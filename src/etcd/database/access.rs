@@ -233,7 +233,7 @@ fn bcrypt_hash(password: &SecretKey) -> String {
 mod tests {
     use super::*;
     use crate::auth::SealedFor;
-    use crate::types::access::{ETCD_AUTH_ENABLED, KeyLimits, Password};
+    use crate::types::access::{KeyLimits, Password};
     use crate::types::{AccessEdit, Role, User};
 
     const IMPORTED: &str = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
@@ -317,8 +317,7 @@ mod tests {
         let (tables, options) = (tables(&key), options(Authentication::AsEnabled, Some(&key)));
         let open = Access::of(&tables, &options);
         assert!(!open.report.auth_enabled && !open.users.contains_key(ROOT));
-        let role = Role { name: ETCD_AUTH_ENABLED.into(), permissions: Vec::new() };
-        let closed = Access::of(&tables.edited(10, &[AccessEdit::SetRole(role)]), &options);
+        let closed = Access::of(&tables.edited(10, &[AccessEdit::SetAuthEnabled(true)]), &options);
         assert!(closed.report.auth_enabled);
         assert_eq!(closed.roles.keys().collect::<Vec<_>>(), ["app", ROOT]);
     }

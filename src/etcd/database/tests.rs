@@ -12,9 +12,7 @@ use crate::storage::layout::keys::{KeyRecord, encode_key_record};
 use crate::storage::layout::meta::{META_KEY, StateMeta, encode_meta};
 use crate::storage::layout::version::{LiveVersion, Pointers, VersionRecord, encode_revision};
 use crate::storage::snapshot::{RecordCounts, SnapshotWriter};
-use crate::types::{
-    AccessEdit, ClusterId, KeyRange, Permission, PermissionKind, Role, StagedDelete,
-};
+use crate::types::{AccessEdit, ClusterId, KeyRange, StagedDelete};
 
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
@@ -199,9 +197,10 @@ fn damage_anywhere_is_found_and_not_taken_for_a_file_of_etcd() {
 
 #[test]
 fn an_unfinished_import_is_refused() {
-    let range = KeyRange::prefix(Mark { is_importing: true, ..Mark::default() }.encode());
-    let permissions = vec![Permission { kind: PermissionKind::Read, range }];
-    let mark = AccessEdit::SetRole(Role { name: "@etcd-importing".into(), permissions });
-    let snapshot = with_access(&[(2, "a", Some(0))], 2, vec![], &[mark]);
-    assert!(matches!(plan(&snapshot), Err(DatabaseError::Importing)));
+    let mark = Mark { is_importing: true, ..Mark::default() };
+    let role = crate::types::legacy::roles::store_import_mark(&Default::default(), &mark);
+    for edits in [role, vec![AccessEdit::SetImport(mark)]] {
+        let snapshot = with_access(&[(2, "a", Some(0))], 2, vec![], &edits);
+        assert!(matches!(plan(&snapshot), Err(DatabaseError::Importing)));
+    }
 }

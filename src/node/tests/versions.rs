@@ -1,6 +1,7 @@
 //! A cluster of two releases, seen on whole nodes in one process: some say that they read the next
 //! format of commands.
 
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,10 +9,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::config::NodeConfig;
-use crate::node::Node;
+use crate::node::{Node, restore_new_cluster, save_from_data_dir};
 use crate::rpc::peer::ForwardedWrite;
-use crate::types::command_format::{COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION};
-use crate::types::{ClusterRequest, Operation, PutRequest};
+use crate::types::command_format::{
+    COMMAND_FORMAT_2, COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION,
+};
+use crate::types::{ClusterRequest, Operation, PutRequest, StoreId};
 
 /// Far above what any wait here takes.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -101,7 +104,7 @@ async fn what_a_new_release_adds_is_written_when_every_member_reads_it_and_not_b
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_cluster_starts_in_the_newest_format_and_an_upgraded_one_waits() {
     let directory = tempfile::tempdir().expect("a directory");
-    for first in [COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION] {
+    for first in [COMMAND_FORMAT_FIRST, COMMAND_FORMAT_2, COMMAND_FORMAT_VERSION] {
         for (number, reads) in [first, COMMAND_FORMAT_VERSION].into_iter().enumerate() {
             let mut config = config(directory.path(), &format!("from-{first}"), reads);
             let address = format!("127.0.0.1:{}", number + 1);
@@ -115,6 +118,55 @@ async fn a_new_cluster_starts_in_the_newest_format_and_an_upgraded_one_waits() {
             drop(members);
             node.shutdown().await;
         }
+    }
+}
+
+async fn store_id(node: &Node) -> StoreId {
+    let members = &node.handles().members;
+    until("the store has an ID", || members.node_registry().store_id.is_some()).await;
+    members.node_registry().store_id.expect("it was waited for")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_id_comes_with_the_upgrade_and_is_new_after_each_bootstrap_and_restore() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let parent = directory.path();
+    let old = start(config(parent, "old", COMMAND_FORMAT_2)).await;
+    until("format 2", || old.handles().raft.written_format() == COMMAND_FORMAT_2).await;
+    old.shutdown().await;
+    let upgraded = config(parent, "old", COMMAND_FORMAT_VERSION);
+    let node = start(upgraded.clone()).await;
+    let registry = || node.handles().members.node_registry();
+    until("published", || registry().format_of(1) == COMMAND_FORMAT_VERSION).await;
+    assert_eq!(registry().store_id, None);
+    let finish = node.handles().membership.execute(ClusterRequest::FinishUpgrade, soon());
+    finish.await.expect("finished");
+    let first = store_id(&node).await;
+    node.shutdown().await;
+
+    let node = start(upgraded.clone()).await;
+    assert_eq!(store_id(&node).await, first, "after a restart");
+    let joined = start(joining(parent, "joined", COMMAND_FORMAT_VERSION, &node)).await;
+    assert_eq!(store_id(&joined).await, first, "on a new member");
+    joined.shutdown().await;
+    node.shutdown().await;
+
+    let (file, mut seen) = (parent.join("saved"), vec![first]);
+    Box::pin(save_from_data_dir(&upgraded.data_dir, &file)).await.expect("saved");
+    let key = std::fs::read(upgraded.data_dir.join(CLUSTER_KEY_FILE)).expect("a key");
+    for restores in [true, true, false, false] {
+        std::fs::remove_dir_all(&upgraded.data_dir).expect("removed");
+        if restores {
+            restore_new_cluster(&file, &upgraded.data_dir, "old", None, 0).expect("restored");
+            let path = upgraded.data_dir.join(CLUSTER_KEY_FILE);
+            std::fs::write(&path, &key).expect("written");
+            std::fs::set_permissions(path, PermissionsExt::from_mode(0o600)).expect("private");
+        }
+        let node = start(upgraded.clone()).await;
+        let id = store_id(&node).await;
+        assert!(!seen.contains(&id), "{id} is among {seen:?}");
+        seen.push(id);
+        node.shutdown().await;
     }
 }
 

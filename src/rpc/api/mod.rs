@@ -16,6 +16,7 @@ pub use snapshot::{
 pub use watch::{WatchRequest, WatchResponse};
 
 use crate::rpc::message::service_table;
+use crate::types::import::{ImportRequest, ImportResponse};
 use crate::types::member_health::MemberHealth;
 use crate::types::{
     AccessRequest, AccessResponse, ActorHealth, ClusterRequest, ClusterResponse, Defragmented,
@@ -51,6 +52,7 @@ service_table!(StoreRequest => StoreResponse {
     Actors()                        "actors"        Reads,
     Health()                        "health"        Reads,
     Console()                       "console"       Reads,
+    Import(request_id, request)     "import"        Changes,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -100,4 +102,9 @@ pub trait Store {
     async fn health() -> Result<Vec<MemberHealth>, RequestError>;
     /// Returns the asked node's HTTP address, `SCHEME://HOST:PORT`; none when it serves no console.
     async fn console() -> Result<Option<String>, RequestError>;
+    /// Executes a request of an exact import from etcd, once.
+    async fn import(
+        request_id: RequestId,
+        request: ImportRequest,
+    ) -> Result<ImportResponse, RequestError>;
 }

@@ -3,9 +3,29 @@
 use super::{
     SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest, WriteRequest,
 };
-use crate::rpc::sizes::{WireSize, counts_nothing, together};
+use crate::rpc::sizes::{PART_BYTES, WireSize, counts_nothing, together};
+use crate::types::RequestId;
+use crate::types::import::{ImportRequest, ImportResponse};
 
-counts_nothing!(SnapshotOpenRequest, SnapshotOpened, SnapshotReadRequest);
+counts_nothing!(
+    SnapshotOpenRequest,
+    SnapshotOpened,
+    SnapshotReadRequest,
+    RequestId,
+    ImportResponse
+);
+
+impl WireSize for ImportRequest {
+    fn wire_bytes(&self) -> usize {
+        PART_BYTES
+            + match self {
+                Self::Step(step) => step.encoded_bytes(),
+                Self::Password { user, hash } => user.len() + hash.wire_bytes(),
+                Self::Piece { bytes, .. } => bytes.len(),
+                Self::Status | Self::EnableAuth => 0,
+            }
+    }
+}
 
 impl WireSize for SnapshotPiece {
     fn wire_bytes(&self) -> usize {

@@ -13,9 +13,9 @@ use crate::rpc::message::{CallError, service_table};
 use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, counts_nothing};
 use crate::types::member_health::NodeHealth;
 use crate::types::{
-    ClusterRequest, ClusterResponse, LogEntry, LogEntryPayload, LogId, MembershipConfig, NodeId,
-    NodeStatus, Operation, OperationResponse, Principal, RateSample, RequestError, RequestName,
-    StateHash, Vote,
+    ClusterRequest, ClusterResponse, LogEntry, LogEntryPayload, LogId, LogOperation,
+    MembershipConfig, NodeId, NodeStatus, OperationResponse, Principal, RateSample, RequestError,
+    RequestName, StateHash, Vote,
 };
 
 /// Entries for a follower's log; without entries, a heartbeat.
@@ -103,12 +103,13 @@ pub struct ForwardedWrite {
     /// The revision of the access tables with which that node authorised the request.
     pub auth_revision: u64,
     /// What to write.
-    pub operation: Operation,
+    pub operation: LogOperation,
 }
 
 impl ForwardedWrite {
     /// A command that the cluster proposes itself: it has no id, and nobody's rights limit it.
-    pub fn of_cluster(operation: Operation) -> Self {
+    pub fn of_cluster(operation: impl Into<LogOperation>) -> Self {
+        let operation = operation.into();
         Self { request_id: None, principal: Principal::cluster(), auth_revision: 0, operation }
     }
 }
@@ -293,7 +294,11 @@ impl WireSize for LogEntry {
 
 impl WireSize for ForwardedWrite {
     fn wire_bytes(&self) -> usize {
-        self.operation.wire_bytes()
+        match &self.operation {
+            LogOperation::Base(operation) => operation.wire_bytes(),
+            LogOperation::Import(step) => step.encoded_bytes() + PART_BYTES,
+            LogOperation::SetAuthEnabled(_) | LogOperation::InitializeStore(_) => PART_BYTES,
+        }
     }
 }
 

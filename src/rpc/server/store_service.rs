@@ -52,7 +52,7 @@ impl Service for StoreService {
         let (session, deadline) = (&*self.session, Instant::now() + remaining(&context));
         Ok(match request {
             Request::Write { request } => {
-                Response::Write(Box::pin(session.write(request, deadline)).await)
+                Response::Write(Box::pin(session.write_native(request, deadline)).await)
             }
             Request::Range { request } => Response::Range(session.range(request, deadline).await),
             Request::ReadTxn { request, serializable } => {
@@ -86,6 +86,9 @@ impl Service for StoreService {
             Request::Health {} => Response::Health(Box::pin(session.health()).await),
             Request::Rates {} => Response::Rates(session.rates()),
             Request::Console {} => Response::Console(session.console()),
+            Request::Import { request_id, request } => {
+                Response::Import(Box::pin(session.import(request_id, request, deadline)).await)
+            }
             Request::Watch { request } => {
                 Response::Watch(Box::pin(self.watcher.watch(request, deadline)).await)
             }

@@ -60,7 +60,10 @@ impl Drop for Audited<'_> {
 /// Returns the name of an action, in one word.
 pub(in crate::service) fn action_name(action: Action<'_>) -> &'static str {
     match action {
-        Action::Operation(Operation::Put(put)) if crate::types::import::is_step(put) => "import",
+        Action::Import => "import",
+        Action::SetAuthEnabled(true) => "auth_enable",
+        Action::SetAuthEnabled(false) => "auth_disable",
+        Action::InitializeStore => "initialize_store",
         Action::Operation(Operation::Put(_)) => "put",
         Action::Operation(Operation::DeleteRange(_)) => "delete_range",
         Action::Operation(Operation::Txn(_)) => "txn",
@@ -163,6 +166,9 @@ pub(in crate::service) fn target(action: Action<'_>) -> String {
         Action::Cluster(request) => cluster_target(request),
         Action::Operation(_) | Action::Range(_) | Action::ReadTxn(_) => keys(action),
         Action::Access(AccessRequest::WhoAmI)
+        | Action::Import
+        | Action::SetAuthEnabled(_)
+        | Action::InitializeStore
         | Action::Snapshot
         | Action::ReadAudit
         | Action::Defragment

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! key:   [kind: u8][name]      kind 0 revision (no name) | 1 user | 2 role | 3 access key | 4 password
-//! value: envelope of u64 | `User` | `Role` | `AccessKey` | `Password`
+//!                              | 5 import progress (no name) | 6 `auth enable` (no name)
+//! value: envelope of u64 | `User` | `Role` | `AccessKey` | `Password` | `Mark` | bool
 //! ```
 //!
 //! The secret in an access key's record is encrypted; no record holds one in the clear.
@@ -22,6 +23,8 @@ const USER: u8 = 1;
 const ROLE: u8 = 2;
 const KEY: u8 = 3;
 const PASSWORD: u8 = 4;
+const IMPORT: u8 = 5;
+const AUTH_ENABLED: u8 = 6;
 
 /// A record's key, and its value; no value = the record goes.
 pub(crate) type Encoded = (Vec<u8>, Option<Vec<u8>>);
@@ -52,6 +55,12 @@ pub(crate) fn encode_edit(edit: &AccessEdit) -> Encoded {
             (record_key(PASSWORD, &password.user), Some(envelope::seal(VERSION, password)))
         }
         AccessEdit::RemovePassword(user) => (record_key(PASSWORD, user), None),
+        AccessEdit::SetImport(mark) => {
+            (record_key(IMPORT, ""), Some(envelope::seal(VERSION, mark)))
+        }
+        AccessEdit::SetAuthEnabled(is_enabled) => {
+            (record_key(AUTH_ENABLED, ""), Some(envelope::seal(VERSION, is_enabled)))
+        }
     }
 }
 
@@ -85,6 +94,14 @@ pub(crate) fn load(tables: &mut AccessTables, key: &[u8], value: &[u8]) -> Resul
             is_named(&password.user)?;
             tables.passwords.insert(password.user.clone(), Arc::new(password));
         }
+        IMPORT => {
+            is_named("")?;
+            tables.import = Some(envelope::unseal(VERSION, value)?);
+        }
+        AUTH_ENABLED => {
+            is_named("")?;
+            tables.auth_enabled = Some(envelope::unseal(VERSION, value)?);
+        }
         _ => return Err(LayoutError::Field { field: "kind" }),
     }
     Ok(())
@@ -95,9 +112,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::types::{AccessKey, KeyRange, Permission, PermissionKind, Role, User};
+    use crate::types::import::Mark;
+    use crate::types::{AccessKey, KeyRange, Permission, PermissionKind, Revision, Role, User};
 
-    fn edits() -> [AccessEdit; 4] {
+    fn edits() -> [AccessEdit; 6] {
         let roles = BTreeSet::from(["r".to_owned()]);
         let range = KeyRange::between("a", "b");
         let permissions = vec![Permission { kind: PermissionKind::ReadWrite, range }];
@@ -120,16 +138,24 @@ mod tests {
                 version: 300,
                 sealed_hash: bytes::Bytes::from_static(&[9, 8]),
             }),
+            AccessEdit::SetImport(Mark {
+                is_importing: true,
+                next: Revision::new(300, 4),
+                source: vec![7],
+            }),
+            AccessEdit::SetAuthEnabled(true),
         ]
     }
 
     #[test]
     fn the_bytes_are_pinned() {
-        let pinned: [(&[u8], &[u8]); 4] = [
+        let pinned: [(&[u8], &[u8]); 6] = [
             (b"\x01u", b"\x01u\x01\x01r\x01"),
             (b"\x02r", b"\x01r\x01\x02\x01a\x01b"),
             (b"\x03K1", b"\x02K1\x01u\xac\x02\x00\x02\x09\x08\x00\x00\x00\x00\x00"),
             (b"\x04u", b"\x01u\xac\x02\x02\x09\x08"),
+            (b"\x05", b"\x01\xac\x02\x04\x01\x07"),
+            (b"\x06", b"\x01"),
         ];
         for (edit, (key, body)) in edits().iter().zip(pinned) {
             let (found, value) = encode_edit(edit);
@@ -153,7 +179,7 @@ mod tests {
             assert_eq!(refused, Err(LayoutError::Field { field: "name" }));
         }
         assert_eq!(loaded, written);
-        let refused = load(&mut loaded, &[5], &[]);
+        let refused = load(&mut loaded, &[7], &[]);
         assert_eq!(refused, Err(LayoutError::Field { field: "kind" }));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! key:   "roster"
-//! value: envelope of `NodeRegistry`
+//! value: envelope 1 of `NodeRegistry`, or, once the store has an ID, envelope 2 of both
 //! ```
 //!
 //! It is one record that is always written whole: it is small, because joins are bounded, and it
@@ -12,20 +12,29 @@ use super::LayoutError;
 use crate::storage::envelope;
 use crate::types::NodeRegistry;
 
-/// The newest version of the record, and the one written.
-const VERSION: u8 = 1;
+/// The version without a store ID, which releases before 0.4 read.
+const VERSION_WITHOUT_ID: u8 = 1;
+/// The newest version of the record.
+const VERSION: u8 = 2;
 
 /// The record's key.
 pub(crate) const ROSTER_KEY: &[u8] = b"roster";
 
 /// The record's value.
 pub(crate) fn encode_node_registry(node_registry: &NodeRegistry) -> Vec<u8> {
-    envelope::seal(VERSION, node_registry)
+    match node_registry.store_id {
+        None => envelope::seal(VERSION_WITHOUT_ID, node_registry),
+        Some(store_id) => envelope::seal(VERSION, &(node_registry, store_id)),
+    }
 }
 
 /// [`encode_node_registry`] back.
 pub(crate) fn decode_node_registry(bytes: &[u8]) -> Result<NodeRegistry, LayoutError> {
-    Ok(envelope::unseal(VERSION, bytes)?)
+    if envelope::unwrap_body(VERSION, bytes)?.0 == VERSION_WITHOUT_ID {
+        return Ok(envelope::unseal(VERSION_WITHOUT_ID, bytes)?);
+    }
+    let (node_registry, store_id) = envelope::unseal(VERSION, bytes)?;
+    Ok(NodeRegistry { store_id: Some(store_id), ..node_registry })
 }
 
 #[cfg(test)]
@@ -34,7 +43,7 @@ mod tests {
 
     use super::*;
     use crate::types::{
-        Claim, JoinPhase, JoinProgress, JoinRecord, JoinRequest, JoinTarget, LogId,
+        Claim, JoinPhase, JoinProgress, JoinRecord, JoinRequest, JoinTarget, LogId, StoreId,
     };
 
     #[test]
@@ -75,6 +84,7 @@ mod tests {
             claims: BTreeMap::from([(2, Claim { counter: 3, nonce: 300 })]),
             etcd_urls: BTreeMap::from([(2, "u".into())]),
             format_in_use: 6,
+            store_id: None,
         };
         let bytes = encode_node_registry(&node_registry);
         let expected = [
@@ -87,6 +97,11 @@ mod tests {
             &[6],
         ];
         assert_eq!(bytes[envelope::ENVELOPE_BYTES..], expected.concat());
-        assert_eq!(decode_node_registry(&bytes), Ok(node_registry));
+        assert_eq!((bytes[0], decode_node_registry(&bytes)), (1, Ok(node_registry.clone())));
+
+        let with_id = NodeRegistry { store_id: Some(StoreId(300)), ..node_registry };
+        let bytes = encode_node_registry(&with_id);
+        assert_eq!(bytes[envelope::ENVELOPE_BYTES..], [expected.concat(), vec![0xac, 2]].concat());
+        assert_eq!((bytes[0], decode_node_registry(&bytes)), (2, Ok(with_id)));
     }
 }

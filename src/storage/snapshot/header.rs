@@ -7,7 +7,7 @@ use crate::storage::envelope::{self, EnvelopeError};
 use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
 use crate::storage::layout::meta::StateMeta;
-use crate::types::command_format::{COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION};
+use crate::types::command_format::{COMMAND_FORMAT_2, COMMAND_FORMAT_4, COMMAND_FORMAT_VERSION};
 use crate::types::state_hash::UNHASHED;
 use crate::types::{ClusterId, LogId, MembershipConfig, StateHash};
 
@@ -26,7 +26,7 @@ pub struct SnapshotHeader {
     pub revision: u64,
     /// The oldest readable main revision; 0 = never compacted.
     pub compact_revision: u64,
-    /// The data format that a reader must know: one more than the command format of its cluster.
+    /// The data format that a reader must know, which follows from the command format of its cluster.
     pub layout_version: u8,
     /// Records in each table, in the order of the file.
     pub(crate) records: RecordCounts,
@@ -38,7 +38,7 @@ pub struct SnapshotHeader {
 /// Returns the data format of a state whose cluster writes `command_format`. What a format adds, be it
 /// a table, a key in `meta` or a field, stays out of snapshots until the upgrade to it is finished.
 pub(crate) const fn data_format(command_format: u8) -> u8 {
-    command_format.saturating_add(1)
+    if command_format < COMMAND_FORMAT_4 { command_format + 1 } else { command_format }
 }
 
 /// The tables of data format 2. Later ones are listed only when they have records, because that
@@ -116,10 +116,11 @@ impl SnapshotHeader {
 
     /// Returns the `format_in_use` of the cluster's node registry: 0 until an upgrade was finished.
     pub(crate) fn format_in_use(&self) -> u8 {
-        self.layout_version
-            .checked_sub(1)
-            .filter(|format| *format > COMMAND_FORMAT_FIRST)
-            .unwrap_or(0)
+        match self.layout_version {
+            format if format >= COMMAND_FORMAT_4 => format,
+            format if format == data_format(COMMAND_FORMAT_2) => COMMAND_FORMAT_2,
+            _ => 0,
+        }
     }
 
     /// Whether `meta` is the position this header describes.

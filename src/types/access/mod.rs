@@ -32,10 +32,6 @@ pub use super::deprecated::{AccessAnswer, AccessReply, Asked, Grants, KeySpan, N
 /// The first user of a cluster, and the role that grants everything.
 pub const ROOT: &str = "root";
 
-/// A role without permissions that records `etcdctl auth enable`. While it exists, `chainfire etcd`
-/// gives no caller full rights without a user.
-pub const ETCD_AUTH_ENABLED: &str = "@etcd-auth-enabled";
-
 /// Longest name of a user or role, in bytes.
 pub const NAME_BYTES_MAX: usize = 256;
 /// Longest id of an access key, in bytes.

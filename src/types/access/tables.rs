@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{AccessKey, ETCD_AUTH_ENABLED, Password, ROOT, Role, User};
+use super::{AccessKey, Password, ROOT, Role, User};
+use crate::types::import_mark::Mark;
 
 /// Users, roles and keys at one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +22,12 @@ pub struct AccessTables {
     pub keys: BTreeMap<String, Arc<AccessKey>>,
     /// The passwords by user.
     pub passwords: BTreeMap<String, Arc<Password>>,
+    /// The progress of the last import, which closes the store to applications while it runs. Read it
+    /// with [`Mark::of`]: older formats keep it elsewhere.
+    pub import: Option<Mark>,
+    /// What `etcdctl auth enable` or `disable` has set. Read it with
+    /// [`is_etcd_auth_enabled`](Self::is_etcd_auth_enabled): older formats keep it elsewhere.
+    pub auth_enabled: Option<bool>,
 }
 
 /// One record that changes.
@@ -42,6 +49,10 @@ pub enum AccessEdit {
     SetPassword(Password),
     /// A user's password is gone.
     RemovePassword(String),
+    /// The progress of an import is set.
+    SetImport(Mark),
+    /// `etcdctl auth enable` or `disable` takes effect.
+    SetAuthEnabled(bool),
 }
 
 impl AccessTables {
@@ -67,14 +78,11 @@ impl AccessTables {
                     next.passwords.insert(password.user.clone(), Arc::new(password));
                 }
                 AccessEdit::RemovePassword(user) => drop(next.passwords.remove(&user)),
+                AccessEdit::SetImport(mark) => next.import = Some(mark),
+                AccessEdit::SetAuthEnabled(is_enabled) => next.auth_enabled = Some(is_enabled),
             }
         }
         next
-    }
-
-    /// Returns whether `etcdctl auth enable` is in effect.
-    pub fn is_etcd_auth_enabled(&self) -> bool {
-        self.roles.contains_key(ETCD_AUTH_ENABLED)
     }
 
     /// A user's keys.

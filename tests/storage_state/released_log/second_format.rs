@@ -1,7 +1,7 @@
 //! What release 0.3 added, in its command format: wider limits, exact imports and `auth enable`.
 
 use chainfire::machine::StateView as _;
-use chainfire::types::import::{CLOSED, KeyChange, Step, envelope};
+use chainfire::types::import::{CLOSED, KeyChange, Step};
 use chainfire::types::{
     AccessOperation, Command, GrantLeaseRequest, KeyRange, Operation, PutRequest, Revision,
 };
@@ -76,12 +76,14 @@ async fn import(log: &mut Log) {
         changes((22, 1), false, vec![version("d", [24, 23, 1])]),
         changes((22, 1), false, vec![leased(99, version("d", [23, 23, 1]))]),
         Step::Advance { next: Revision::new(22, 1), revision: 22 },
-        Step::Status,
     ];
     write(log, steps([Step::Abandon])).await;
     expect(log, steps(accepted), true).await;
-    expect(log, steps(refused), false).await;
-    let undecodable = Operation::Put(envelope("?".into()));
+    let envelope = |value: &'static str| {
+        Operation::Put(PutRequest { value: value.into(), ..Step::Abandon.to_put() })
+    };
+    let (status, undecodable) = (envelope("\x01\x06"), envelope("?"));
+    expect(log, steps(refused).chain([status]), false).await;
     expect(
         log,
         [undecodable, put("k", "v"), delete(KeyRange::all()), compact(21), grant(1)],

@@ -7,14 +7,14 @@
 
 use super::RaftMembers;
 use crate::types::command_format::{COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION};
-use crate::types::{NodeId, NodeRegistry, Operation, RequestError};
+use crate::types::{LogOperation, NodeId, NodeRegistry, RequestError};
 
 impl RaftMembers {
     /// Returns the format in which an operation is to be written.
     ///
     /// # Errors
     /// The upgrade that brings it is not finished.
-    pub fn format_for(&self, operation: &Operation) -> Result<u8, RequestError> {
+    pub fn format_for(&self, operation: &LogOperation) -> Result<u8, RequestError> {
         self.check_format(operation.format())?;
         Ok(self.engine.node_registry().written_format().min(COMMAND_FORMAT_VERSION))
     }

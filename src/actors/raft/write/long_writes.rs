@@ -153,7 +153,7 @@ mod tests {
             request_id: Some(id.into()),
             principal: Principal(user.to_owned()),
             auth_revision: 0,
-            operation: Operation::Put(PutRequest { value, ..PutRequest::default() }),
+            operation: Operation::Put(PutRequest { value, ..PutRequest::default() }).into(),
         }
     }
 

@@ -30,7 +30,7 @@ use crate::consensus::{EncodedCommands, Told, TypeConfig};
 use crate::rpc::peer::{AppliedWrite, ForwardedWrite, Lane, PeerCallError};
 use crate::telemetry::SlowPart;
 use crate::types::entry_commands::join_commands;
-use crate::types::{Command, NodeId, OperationResponse, RequestError};
+use crate::types::{LogCommand, NodeId, OperationResponse, RequestError};
 
 /// How long the response to a forwarded write waits until this node has applied the write too. One that
 /// lags far behind, because it installs a snapshot for example, does not hold up the response.
@@ -56,11 +56,17 @@ impl Writes {
                     let peer = self.engine.peers().peer(node_id, &addr, Lane::Append);
                     let _awaits = self.replication.await_commits();
                     let left = deadline.saturating_duration_since(Instant::now());
+                    // The leader may run an older release until the upgrade is finished.
+                    let mut write = write.clone();
+                    if write.operation.base().is_none() {
+                        let format = self.members.format_for(&write.operation)?;
+                        write.operation = write.operation.into_format(format);
+                    }
                     // Boxed: a call to a peer is large, and every write would carry room for it.
                     let answered = Box::pin(async {
                         tokio::select! {
                             biased;
-                            answered = peer.propose(write.clone(), left) => answered,
+                            answered = peer.propose(write, left) => answered,
                             lost = self.replaced(node_id) => Err(lost),
                         }
                     })
@@ -184,8 +190,8 @@ impl Writes {
         }
     }
 
-    fn command(&self, write: &ForwardedWrite) -> Command {
-        Command {
+    fn command(&self, write: &ForwardedWrite) -> LogCommand {
+        LogCommand {
             request_id: write.request_id,
             principal: write.principal.clone(),
             auth_revision: write.auth_revision,

@@ -13,10 +13,11 @@ use tokio::time::{Instant, sleep};
 
 use super::Writes;
 use crate::storage::budget::{self, Peer, is_near};
+use crate::types::import::Step;
 use crate::types::limits::DELETE_KEYS_AT_ONCE_MAX;
 use crate::types::{
-    KeyRange, NodeId, NodeRole, NodeStatus, Operation, RequestError, SpaceUse, TxnOperation,
-    TxnRequest,
+    KeyRange, LogOperation, NodeId, NodeRole, NodeStatus, Operation, RequestError, SpaceUse,
+    TxnOperation, TxnRequest,
 };
 
 /// How often space is measured, and the leader asks the other members.
@@ -107,7 +108,7 @@ impl Writes {
     /// Returns when an operation has space, or refuses it. For the leader.
     pub(super) async fn await_space(
         &self,
-        operation: &Operation,
+        operation: &LogOperation,
         deadline: Instant,
     ) -> Result<(), RequestError> {
         while let Some(((node_id, space), since)) = self.shortage().filter(|_| adds(operation)) {
@@ -129,6 +130,7 @@ impl Writes {
             }
             sleep(WAIT_POLL).await;
         }
+        let Some(operation) = operation.base() else { return Ok(()) };
         self.check_tombstones(operation).await
     }
 
@@ -192,11 +194,11 @@ fn deleted_ranges(request: &TxnRequest, ranges: &mut Vec<KeyRange>) {
 }
 
 /// Whether an operation can make the state larger for good.
-fn adds(operation: &Operation) -> bool {
+fn adds(operation: &LogOperation) -> bool {
     match operation {
-        Operation::Put(put) => !crate::types::import::is_abandon(put),
-        Operation::GrantLease(_) => true,
-        Operation::Txn(request) => txn_adds(request),
+        LogOperation::Base(Operation::Put(_) | Operation::GrantLease(_)) => true,
+        LogOperation::Base(Operation::Txn(request)) => txn_adds(request),
+        LogOperation::Import(step) => *step != Step::Abandon,
         _ => false,
     }
 }
@@ -236,7 +238,7 @@ mod tests {
             (Operation::Compact(CompactRequest { revision: 1 }), false),
             (Operation::ContinueDelete { revision: 1, keys: 1 }, false),
         ] {
-            assert_eq!(adds(&operation), expected, "{operation:?}");
+            assert_eq!(adds(&operation.clone().into()), expected, "{operation:?}");
         }
     }
 }

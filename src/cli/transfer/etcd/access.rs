@@ -10,8 +10,9 @@ use super::job::Job;
 use crate::cli::failure::CommandError;
 use crate::client::{Access, Error, Failure};
 use crate::types::Permission;
-use crate::types::access::{ETCD_AUTH_ENABLED, ROOT};
-use crate::types::import::Step;
+use crate::types::access::ROOT;
+use crate::types::import::ImportRequest;
+use crate::types::legacy::roles::AUTH_ENABLED;
 
 /// The users and roles that exist here.
 struct Present {
@@ -38,8 +39,8 @@ pub(super) async fn copy(job: &mut Job<'_>, accounts: &Accounts) -> Result<(), C
     let users = access.users().await?.into_iter().map(|user| (user.name, user.roles));
     let roles = access.roles().await?.into_iter().map(|role| (role.name, role.permissions));
     let present = Present { users: users.collect(), roles: roles.collect() };
-    if is_exact && accounts.is_enabled && !present.roles.contains_key(ETCD_AUTH_ENABLED) {
-        access.add_role(ETCD_AUTH_ENABLED).await?;
+    if is_exact && accounts.is_enabled {
+        job.request(&ImportRequest::EnableAuth).await?;
     }
     (job.summary.users, job.summary.roles) = (0, 0);
     for (name, wanted) in &accounts.roles {
@@ -65,8 +66,11 @@ pub(super) async fn copy(job: &mut Job<'_>, accounts: &Accounts) -> Result<(), C
                 access.grant_role(name, role).await?;
             }
             if is_exact {
-                job.send(&Step::Password { user: name.clone(), hash: account.hash.clone() })
-                    .await?;
+                job.request(&ImportRequest::Password {
+                    user: name.clone(),
+                    hash: account.hash.clone(),
+                })
+                .await?;
             }
             Ok(())
         };
@@ -104,7 +108,7 @@ async fn copy_role(
 async fn prune(job: &Job<'_>, accounts: &Accounts, present: Present) -> Result<(), CommandError> {
     let (access, Present { mut users, mut roles }) = (job.client.access(), present);
     users.retain(|name, _| !accounts.users.contains_key(name));
-    roles.retain(|name, _| !accounts.roles.contains_key(name) && name != ETCD_AUTH_ENABLED);
+    roles.retain(|name, _| !accounts.roles.contains_key(name) && name != AUTH_ENABLED);
     for key in access.keys().await? {
         for role in users.remove(&key.user).unwrap_or_default() {
             roles.remove(&role);

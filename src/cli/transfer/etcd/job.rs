@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use serde::Serialize;
+use tokio::sync::OnceCell;
 
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::terminal::Terminal;
-use crate::client::{Client, Error, Failure, Request as _};
-use crate::types::import::Step;
+use crate::client::{Client, Error, Failure};
+use crate::types::KeyRange;
+use crate::types::import::{ImportRequest, ImportResponse, Step};
 use crate::types::limits::REQUEST_BYTES_MAX;
-use crate::types::{KeyRange, PutResponse};
 
 /// The least time that a step may take: it may carry megabytes to a slow disk.
 const STEP_TIMEOUT_MIN: Duration = Duration::from_secs(60);
@@ -25,6 +26,8 @@ pub(super) struct Job<'a> {
     pub(super) global: &'a Global,
     pub(super) terminal: &'a mut Terminal,
     pub(super) client: Client,
+    /// The command format that the cluster writes, once it is known.
+    pub(super) format: OnceCell<u8>,
     pub(super) range: KeyRange,
     pub(super) follows: bool,
     pub(super) prunes: bool,
@@ -147,25 +150,26 @@ impl Job<'_> {
         CommandError::Import { written, source: Box::new(source) }
     }
 
-    /// Sends a step of an exact import, in pieces if it is longer than a request.
-    pub(super) async fn send(&self, step: &Step) -> Result<PutResponse, Error> {
-        let timeout = match step {
-            Step::Status => self.global.timeout,
+    /// Sends a request of an exact import.
+    pub(super) async fn request(&self, request: &ImportRequest) -> Result<ImportResponse, Error> {
+        let timeout = match request {
+            ImportRequest::Status => self.global.timeout,
             _ => self.global.timeout.max(STEP_TIMEOUT_MIN),
         };
-        let put = step.to_put();
-        if put.value.len() <= REQUEST_BYTES_MAX {
-            return put.send(&self.client, timeout).await;
+        let ask = async || self.client.cluster().status().await.map(|it| it.written_format);
+        self.client.import(request, *self.format.get_or_try_init(ask).await?, timeout).await
+    }
+
+    /// Sends a step of an exact import, in pieces if it is longer than a request.
+    pub(super) async fn send(&self, step: &Step) -> Result<ImportResponse, Error> {
+        if step.encoded_bytes() <= REQUEST_BYTES_MAX {
+            return self.request(&ImportRequest::Step(step.clone())).await;
         }
-        let (mut offset, mut attempts) = (0, 1);
+        let (encoded, mut offset, mut attempts) = (step.encode(), 0, 1);
         loop {
-            let end = put.value.len().min(offset + PIECE_BYTES);
-            let (is_last, bytes) = (end == put.value.len(), put.value.slice(offset..end));
-            match (Step::Piece { offset, is_last, bytes })
-                .to_put()
-                .send(&self.client, timeout)
-                .await
-            {
+            let end = encoded.len().min(offset + PIECE_BYTES);
+            let (is_last, bytes) = (end == encoded.len(), encoded.slice(offset..end));
+            match self.request(&ImportRequest::Piece { offset, is_last, bytes }).await {
                 Ok(_) if !is_last => offset = end,
                 Err(Error::Failed(Failure::Invalid { .. })) if attempts < LONG_STEP_ATTEMPTS => {
                     (offset, attempts) = (0, attempts + 1);

@@ -77,6 +77,7 @@ pub(in crate::cli) async fn run(
         is_dry_run: arguments.dry_run,
         summary: Summary::default(),
         unfit: 0,
+        format: Default::default(),
     };
     match source {
         Some(source) => Box::pin(import(&mut job, source, arguments.exact)).await?,

@@ -42,7 +42,7 @@ use crate::storage::state::shared::head::Head;
 use crate::storage::state::shared::state_core::{StateCore, exceeds};
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::entry_commands::commands_of;
-use crate::types::{Command, KeyRange, LogId, MembershipConfig, Operation, StateHash};
+use crate::types::{KeyRange, LogCommand, LogId, MembershipConfig, Operation, StateHash};
 
 /// Commands applied before what is applied is announced, about.
 const ANNOUNCED_COMMANDS: usize = 64;
@@ -219,7 +219,7 @@ impl<'a> Applier<'a> {
         let under_way = (count > 1).then(|| core.whole_entries.begin());
         let mut responses = Vec::with_capacity(count);
         for command in commands_of(commands) {
-            let command = command.and_then(|bytes| Ok((Command::decode(bytes)?, bytes[0])));
+            let command = command.and_then(LogCommand::decode);
             let (command, format) = command.map_err(|source| StorageError::UnreadableCommand {
                 index: log_id.index,
                 source,
@@ -277,11 +277,11 @@ impl<'a> Applier<'a> {
     fn evaluate(
         &self,
         format: u8,
-        command: &Command,
+        command: &LogCommand,
     ) -> Result<(StoredResponse, Effect), StorageError> {
         let limits = &self.core.options.apply_limits;
-        let apply = || machine::apply_in(format, &self.view, command, limits);
-        let is_step = matches!(command.operation, Operation::ContinueDelete { .. });
+        let apply = || machine::apply_logged(format, &self.view, command, limits);
+        let is_step = matches!(command.operation.base(), Some(Operation::ContinueDelete { .. }));
         let started = is_step.then(monotonic);
         let applied = match command.operation.may_take_long() {
             true => in_place(apply)?,

@@ -200,6 +200,7 @@ fn put_node_registry(buffer: &mut Vec<u8>, registry: &NodeRegistry) {
         claims,
         etcd_urls,
         format_in_use,
+        store_id,
     } = registry;
     let joins = Vec::from_iter(joins.iter().map(|(id, join)| {
         let JoinRecord { join_id, node_id, request, started_ms, progress, ended_ms } = join;
@@ -209,6 +210,9 @@ fn put_node_registry(buffer: &mut Vec<u8>, registry: &NodeRegistry) {
         Vec::from_iter(claims.iter().map(|(id, Claim { counter, nonce })| (id, counter, nonce)));
     let nodes = (incarnations, leaving, joins, formats, claims, etcd_urls);
     put_postcard(buffer, &(last_node_id, last_join_id, nodes, format_in_use));
+    if let Some(store_id) = store_id {
+        put_postcard(buffer, store_id);
+    }
 }
 
 fn put_numbers(buffer: &mut Vec<u8>, numbers: &[u64]) {

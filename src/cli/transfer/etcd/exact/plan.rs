@@ -8,7 +8,7 @@ use super::super::pair::{key_digest, of_ours, pair_digest};
 use super::super::saved::{Saved, Selection};
 use crate::cli::failure::CommandError;
 use crate::client::{Error, Failure};
-use crate::types::import::{CLOSED, Mark, Step};
+use crate::types::import::{CLOSED, ImportRequest, Mark};
 use crate::types::{KeyRange, OperationError, Revision};
 
 /// A store that is empty, or as an import left it.
@@ -42,7 +42,7 @@ impl Store {
         job: &Job<'_>,
     ) -> Result<Result<Self, Inexact>, CommandError> {
         let inexact = |reason: &str, is_old| Ok(Err(Inexact { reason: reason.to_owned(), is_old }));
-        let status = match job.send(&Step::Status).await {
+        let status = match job.request(&ImportRequest::Status).await {
             Err(Error::Failed(Failure::PermissionDenied { .. })) => {
                 return inexact("this user does not have the role root", false);
             }
@@ -55,8 +55,7 @@ impl Store {
         if job.range != KeyRange::prefix("") {
             return inexact("--prefix imports a part of etcd's history", false);
         }
-        let mark = status.prev_kv.and_then(|pair| Mark::decode(&pair.value));
-        if let Some(mark) = mark.filter(|mark| mark.next.main == status.revision) {
+        if let Some(mark) = status.mark.filter(|mark| mark.next.main == status.revision) {
             return Ok(Ok(Self { mark, is_imported: true }));
         }
         let first = job.client.range(KeyRange::all()).limit(1).keys_only().skip_count().await?;

@@ -1,0 +1,62 @@
+//! The records that describe the store as a whole: its ID, import progress and `auth enable`.
+//!
+//! Command format 2 keeps the last two in [reserved roles](roles). A new leader may still write that
+//! format just after its predecessor wrote format 4, so a record that exists is used by every format.
+
+use std::sync::Arc;
+
+use super::{Change, Rules, StateView, access};
+use crate::types::command_format::COMMAND_FORMAT_4;
+use crate::types::import::Mark;
+use crate::types::legacy::{operations, roles};
+use crate::types::{
+    AccessEdit, AccessOperationResponse, AccessTables, ClusterOperationResponse, NodeRegistry,
+    OperationError, OperationResponse, StoreId,
+};
+
+/// Gives the store an ID unless it has one, and replaces the reserved roles.
+pub(super) fn initialize(view: &impl StateView, id: StoreId) -> (OperationResponse, Vec<Change>) {
+    let (registry, tables) = (view.node_registry(), view.access());
+    let mut changes = Vec::new();
+    if registry.store_id.is_none() {
+        let next = NodeRegistry { store_id: Some(id), ..NodeRegistry::clone(&registry) };
+        changes.push(Change::SetNodeRegistry(Arc::new(next)));
+    }
+    let edits = roles::migrate(&tables);
+    if !edits.is_empty() {
+        changes.push(Change::SetAccess { revision: tables.revision + 1, edits });
+    }
+    (OperationResponse::Cluster(ClusterOperationResponse::Done), changes)
+}
+
+/// Returns the change that stores the progress of an import.
+pub(super) fn set_import(tables: &AccessTables, mark: Mark, rules: Rules) -> Change {
+    if rules.format < COMMAND_FORMAT_4 && tables.import.is_none() {
+        let edits = roles::store_import_mark(tables, &mark);
+        return Change::SetAccess { revision: tables.revision + 1, edits };
+    }
+    set(tables, AccessEdit::SetImport(mark))
+}
+
+/// Applies `auth enable` or `auth disable`.
+pub(super) fn set_auth_enabled(
+    tables: &AccessTables,
+    is_enabled: bool,
+    rules: Rules,
+) -> Result<(OperationResponse, Vec<Change>), OperationError> {
+    if rules.format < COMMAND_FORMAT_4 && tables.auth_enabled.is_none() {
+        return access::apply(tables, &operations::set_auth(is_enabled));
+    }
+    let differs = tables.is_etcd_auth_enabled() != is_enabled;
+    let change = differs.then(|| set(tables, AccessEdit::SetAuthEnabled(is_enabled)));
+    let auth_revision = tables.revision + u64::from(differs);
+    let response = AccessOperationResponse { auth_revision, key_id: String::new() };
+    Ok((OperationResponse::Access(response), change.into_iter().collect()))
+}
+
+/// Writes a record. No reserved role outlives that, so none can contradict it.
+fn set(tables: &AccessTables, record: AccessEdit) -> Change {
+    let mut edits = roles::migrate(tables);
+    edits.push(record);
+    Change::SetAccess { revision: tables.revision + 1, edits }
+}

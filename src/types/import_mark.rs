@@ -1,0 +1,19 @@
+//! The progress of an exact import from etcd, as the state records it.
+
+use serde::{Deserialize, Serialize};
+
+use super::Revision;
+
+/// The sub-revision of a [`Mark`] whose main revision takes no more changes.
+pub const CLOSED: u32 = u32::MAX;
+
+/// How far an import is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mark {
+    /// Whether it has not finished.
+    pub is_importing: bool,
+    /// The store's main revision after the last step, and the next sub-revision or [`CLOSED`].
+    pub next: Revision,
+    /// The IDs of etcd's members.
+    pub source: Vec<u64>,
+}

@@ -1,0 +1,58 @@
+//! The reserved roles in which command format 2 stores import progress and `auth enable`.
+//!
+//! Each is used only while the state lacks the record that replaces it. No user can be granted one.
+
+use bytes::Bytes;
+
+use crate::types::import::Mark;
+use crate::types::{AccessEdit, AccessTables, KeyRange, Permission, PermissionKind, Role};
+
+/// Exists while `etcdctl auth enable` is in effect.
+pub const AUTH_ENABLED: &str = "@etcd-auth-enabled";
+/// Exists from the first step of an import to the last. The key of its only permission is the mark.
+const IMPORTING: &str = "@etcd-importing";
+/// Holds the mark of a finished import in the same way.
+const IMPORTED: &str = "@etcd-imported";
+
+/// Returns whether a role holds the mark of an import. Listings leave it out.
+pub fn is_import_mark(role: &str) -> bool {
+    role == IMPORTING || role == IMPORTED
+}
+
+pub(in crate::types) fn is_importing(tables: &AccessTables) -> bool {
+    tables.roles.contains_key(IMPORTING)
+}
+
+pub(in crate::types) fn import_mark(tables: &AccessTables) -> Option<Mark> {
+    let role = tables.roles.get(IMPORTING).or_else(|| tables.roles.get(IMPORTED))?;
+    postcard::from_bytes(&role.permissions.first()?.range.key).ok()
+}
+
+pub(super) fn encode_mark(mark: &Mark) -> Bytes {
+    postcard::to_stdvec(mark).expect("a mark is plain data").into()
+}
+
+/// Returns the edits that store a mark as a role.
+pub fn store_import_mark(tables: &AccessTables, mark: &Mark) -> Vec<AccessEdit> {
+    let (name, other) =
+        if mark.is_importing { (IMPORTING, IMPORTED) } else { (IMPORTED, IMPORTING) };
+    let range = KeyRange::single(encode_mark(mark));
+    let permissions = vec![Permission { kind: PermissionKind::Read, range }];
+    let mut edits = vec![AccessEdit::SetRole(Role { name: name.to_owned(), permissions })];
+    edits.extend(removal(tables, other));
+    edits
+}
+
+/// Returns the edits that replace every reserved role by its record.
+pub fn migrate(tables: &AccessTables) -> Vec<AccessEdit> {
+    let import = import_mark(tables).filter(|_| tables.import.is_none());
+    let is_enabled = tables.auth_enabled.is_none() && tables.roles.contains_key(AUTH_ENABLED);
+    let records =
+        [import.map(AccessEdit::SetImport), is_enabled.then_some(AccessEdit::SetAuthEnabled(true))];
+    let roles = [IMPORTING, IMPORTED, AUTH_ENABLED].map(|name| removal(tables, name));
+    records.into_iter().chain(roles).flatten().collect()
+}
+
+fn removal(tables: &AccessTables, name: &str) -> Option<AccessEdit> {
+    tables.roles.contains_key(name).then(|| AccessEdit::RemoveRole(name.to_owned()))
+}

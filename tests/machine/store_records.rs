@@ -1,0 +1,129 @@
+//! The store ID, import progress and `auth enable`, in command formats 2 and 4.
+
+use chainfire::machine::{Applied, ApplyLimits, StateView, apply_logged};
+use chainfire::types::command::CommandDecodeError;
+use chainfire::types::import::{CLOSED, Mark, Step};
+use chainfire::types::{
+    AccessOperation, LogCommand, LogOperation, Operation, OperationError, Principal, Revision,
+    StoreId,
+};
+
+use crate::support::memory_view::MemoryView;
+use crate::support::requests::{command, put};
+
+const ENABLE: LogOperation = LogOperation::SetAuthEnabled(true);
+const DISABLE: LogOperation = LogOperation::SetAuthEnabled(false);
+
+fn begin() -> LogOperation {
+    LogOperation::Import(Step::Begin { revision: 1, source: vec![7] })
+}
+
+fn finish() -> LogOperation {
+    LogOperation::Import(Step::Finish { next: Revision::new(1, CLOSED), leases: Vec::new() })
+}
+
+fn initialize(id: u128) -> LogOperation {
+    LogOperation::InitializeStore(StoreId(id))
+}
+
+fn of_cluster(operation: LogOperation) -> LogCommand {
+    let principal = Principal::cluster();
+    LogCommand { request_id: None, principal, auth_revision: 0, leader_time_ms: 0, operation }
+}
+
+/// Applies a command as the log has it in `format`.
+fn apply_command(store: &mut MemoryView, format: u8, command: LogCommand) -> Applied {
+    let (command, format) = LogCommand::decode(&command.encode_in(format)).unwrap();
+    let Ok(applied) = apply_logged(format, store, &command, &ApplyLimits::default());
+    store.change_all(&applied.changes);
+    applied
+}
+
+fn apply(store: &mut MemoryView, format: u8, operation: LogOperation) -> Applied {
+    let applied = apply_command(store, format, of_cluster(operation));
+    assert!(applied.response.is_ok(), "{applied:?}");
+    applied
+}
+
+fn roles(store: &MemoryView) -> Vec<String> {
+    store.access().roles.keys().cloned().collect()
+}
+
+fn facts(store: &MemoryView) -> (bool, bool, Option<Mark>) {
+    let tables = store.access();
+    (tables.is_etcd_auth_enabled(), tables.is_importing(), Mark::of(&tables))
+}
+
+#[test]
+fn the_first_store_id_stays() {
+    let mut store = MemoryView::new();
+    apply(&mut store, 4, initialize(5));
+    assert_eq!(apply(&mut store, 4, initialize(6)).changes, []);
+    assert_eq!(store.node_registry().store_id, Some(StoreId(5)));
+    assert!(!store.access().is_bootstrapped(), "the first user is still to be created");
+}
+
+#[test]
+fn every_mix_of_formats_has_the_same_meaning_and_format_4_leaves_no_reserved_role() {
+    let operations = [ENABLE, begin(), DISABLE, finish(), ENABLE, begin()];
+    for formats in 0..1 << operations.len() {
+        for initialize_after in 0..operations.len() {
+            let (mut old, mut mixed) = (MemoryView::new(), MemoryView::new());
+            for (index, operation) in operations.iter().enumerate() {
+                let format = if formats >> index & 1 == 1 { 4 } else { 2 };
+                apply(&mut old, 2, operation.clone());
+                apply(&mut mixed, format, operation.clone());
+                assert!(format == 2 || roles(&mixed).is_empty());
+                if index == initialize_after {
+                    apply(&mut mixed, 4, initialize(1));
+                    assert_eq!(roles(&mixed), [""; 0]);
+                }
+                assert_eq!(facts(&mixed), facts(&old), "{formats:b} {initialize_after} {index}");
+            }
+            assert_eq!(roles(&old), ["@etcd-auth-enabled", "@etcd-importing"]);
+            assert_eq!((&old.access().import, old.access().auth_enabled), (&None, None));
+        }
+    }
+}
+
+#[test]
+fn a_retry_in_the_newer_format_gets_the_first_response() {
+    for operation in [begin(), ENABLE, put("k", "v").into()] {
+        let mut store = MemoryView::new();
+        let request_id = command(1, 1, 1, 0, put("", "")).request_id;
+        let write = LogCommand { request_id, ..of_cluster(operation) };
+        let first = apply_command(&mut store, 2, write.clone());
+        let retry = apply_command(&mut store, 4, write);
+        assert!(first.response.is_ok());
+        assert_eq!((retry.response, retry.changes), (first.response, Vec::new()));
+    }
+}
+
+#[test]
+fn format_4_gives_no_meaning_to_the_old_encodings() {
+    let step = Operation::Put(Step::Abandon.to_put());
+    let role = Operation::Access(AccessOperation::AddRole { name: "@etcd-auth-enabled".into() });
+    let [step, role] = [step, role].map(|operation| {
+        let command = of_cluster(operation.into());
+        let Ok(applied) = apply_logged(4, &MemoryView::new(), &command, &ApplyLimits::default());
+        applied.response.unwrap_err()
+    });
+    assert_eq!(step, OperationError::EmptyKey);
+    assert!(role.to_string().contains("no leading @"), "{role}");
+}
+
+#[test]
+fn the_bytes_of_the_new_operations_are_fixed() {
+    let head = [&[4, 0, 8][..], b"@cluster", &[0, 0]].concat();
+    for (operation, bytes) in
+        [(begin(), &[12, 0, 1, 1, 7][..]), (ENABLE, &[13, 1]), (initialize(300), &[14, 0xac, 2])]
+    {
+        let mut encoded = of_cluster(operation.clone()).encode_in(4).to_vec();
+        assert_eq!(encoded, [&head, bytes].concat());
+        assert_eq!(LogCommand::decode(&encoded), Ok((of_cluster(operation), 4)));
+        encoded[0] = 2;
+        assert_eq!(LogCommand::decode(&encoded), Err(CommandDecodeError::Malformed));
+    }
+    let released = command(1, 2, 1, 9, put("k", "v"));
+    assert_eq!(LogCommand::from(released.clone()).encode_in(2), released.encode_in(2));
+}
