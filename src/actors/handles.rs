@@ -34,6 +34,8 @@ pub struct SupervisorArgs {
     pub snapshot_config: SnapshotConfig,
     /// The directory in which received snapshots are collected.
     pub incoming: PathBuf,
+    /// The data directory.
+    pub data_dir: PathBuf,
     /// When and where backups are taken.
     pub backup_config: BackupConfig,
     /// The listeners that speak TLS.

@@ -10,7 +10,7 @@ use super::backup::BackupRecord;
 use super::certificates::TlsListener;
 use crate::clock::{monotonic, wall};
 use crate::runtime::{TaskKind, TaskTree};
-use crate::types::member_health::{KeyIds, NodeHealth};
+use crate::types::member_health::{ForeignBackups, KeyIds, NodeHealth};
 use crate::types::{ActorFailure, ActorHealth, TaskHealth};
 
 /// Most characters that are kept of the reason for a failure.
@@ -51,6 +51,11 @@ impl Health {
             certificates: self.listeners.iter().filter_map(TlsListener::health).collect(),
             cluster_key: self.keys.clone(),
         }
+    }
+
+    /// Returns the backup files that do not expire, if there are any.
+    pub fn foreign_backups(&self) -> Option<ForeignBackups> {
+        self.backup.lock().as_ref()?.foreign.clone()
     }
 
     pub(super) fn started(&self, actor: &'static str) {

@@ -8,7 +8,7 @@
 //! XChaCha20-Poly1305 in the STREAM construction: the nonce of a part is the salt, its number and whether it
 //! is the last one. So no part can be changed, left out, moved or cut off.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Cursor, Read, Write};
 
 use aead_stream::{DecryptorBE32, EncryptorBE32};
 use chacha20poly1305::{Key, XChaCha20Poly1305};
@@ -76,11 +76,27 @@ impl ClusterKey {
     ///
     /// # Errors
     /// The file is not what was sealed under a key of this cluster.
-    pub fn open_file(
+    pub fn open_file(&self, from: impl Read, mut to: impl Write) -> Result<(), OpenSealedError> {
+        let mut opened = self.opened(from)?;
+        loop {
+            to.write_all(opened.part.get_ref())?;
+            if !opened.advance()? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns a reader of what [`seal_file`](Self::seal_file) sealed.
+    #[cfg(feature = "server")]
+    pub(crate) fn read_sealed<R: Read>(
         &self,
-        mut from: impl Read,
-        mut to: impl Write,
-    ) -> Result<(), OpenSealedError> {
+        from: R,
+    ) -> Result<impl Read + use<R>, OpenSealedError> {
+        self.opened(from)
+    }
+
+    /// Finds the key that opens the first part.
+    fn opened<R: Read>(&self, mut from: R) -> Result<Opened<R>, OpenSealedError> {
         let mut head = [0; MAGIC.len() + 1 + SALT_BYTES];
         from.read_exact(&mut head).map_err(|_| OpenSealedError::Format)?;
         if let Some(&[found, ..]) = head.strip_prefix(MAGIC)
@@ -104,22 +120,47 @@ impl ClusterKey {
             .into_iter()
             .map(|key| DecryptorBE32::<XChaCha20Poly1305>::new(&Key::from(*key), &salt.into()));
         for mut stream in streams {
-            let Some(first) = &first else {
-                match stream.decrypt_last(&parts.last[..]) {
-                    Ok(only) => return Ok(to.write_all(&only)?),
-                    Err(_) => continue,
-                }
+            let opened = match &first {
+                Some(first) => stream.decrypt_next(&first[..]).map(|part| (part, Some(stream))),
+                None => stream.decrypt_last(&parts.last[..]).map(|part| (part, None)),
             };
-            let Ok(opened) = stream.decrypt_next(&first[..]) else { continue };
-            to.write_all(&opened)?;
-            while let Some(part) = parts.next_before_last()? {
-                let opened = stream.decrypt_next(&part[..]);
-                to.write_all(&opened.map_err(|_| OpenSealedError::DoesNotOpen)?)?;
+            if let Ok((part, stream)) = opened {
+                return Ok(Opened { parts, stream, part: Cursor::new(part) });
             }
-            let last = stream.decrypt_last(&parts.last[..]);
-            return Ok(to.write_all(&last.map_err(|_| OpenSealedError::DoesNotOpen)?)?);
         }
         Err(OpenSealedError::DoesNotOpen)
+    }
+}
+
+/// The contents of a sealed file, a part at a time.
+struct Opened<R> {
+    parts: Parts<R>,
+    /// None after the last part.
+    stream: Option<DecryptorBE32<XChaCha20Poly1305>>,
+    part: Cursor<Vec<u8>>,
+}
+
+impl<R: Read> Opened<R> {
+    /// Decrypts the next part. Returns false after the last one.
+    fn advance(&mut self) -> Result<bool, OpenSealedError> {
+        let Some(mut stream) = self.stream.take() else { return Ok(false) };
+        let part = match self.parts.next_before_last()? {
+            Some(part) => stream.decrypt_next(&part[..]).inspect(|_| self.stream = Some(stream)),
+            None => stream.decrypt_last(&self.parts.last[..]),
+        };
+        self.part = Cursor::new(part.map_err(|_| OpenSealedError::DoesNotOpen)?);
+        Ok(true)
+    }
+}
+
+impl<R: Read> Read for Opened<R> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let read = self.part.read(bytes)?;
+            if read > 0 || bytes.is_empty() || !self.advance().map_err(io::Error::other)? {
+                return Ok(read);
+            }
+        }
     }
 }
 
@@ -181,6 +222,9 @@ mod tests {
             let parts = bytes.div_ceil(PART_BYTES).max(1);
             assert_eq!(sealed.len(), 28 + bytes + parts * TAG_BYTES);
             assert_eq!(opened(&key, &sealed).expect("it opens"), content);
+            let mut read = Vec::new();
+            key.opened(&sealed[..]).expect("it opens").read_to_end(&mut read).expect("read");
+            assert_eq!(read, content);
             assert!(bytes < 99 || !sealed.windows(32).any(|window| window == &content[..32]));
         }
     }

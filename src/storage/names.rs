@@ -21,6 +21,8 @@ pub(crate) const STOPPED: &str = "STOPPED";
 pub(crate) const DISTRUSTED: &str = "DISTRUSTED";
 /// Where the other members were last reached.
 pub(crate) const PEERS: &str = "PEERS";
+/// Which scheduled backups the store descends from.
+pub(crate) const BACKUPS: &str = "BACKUPS";
 /// Holds a byte for each death by a fault.
 pub(crate) const FAULT: &str = "FAULT";
 /// Holds disk space back for when the disk is full.

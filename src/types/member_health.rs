@@ -1,5 +1,8 @@
 //! What members report of their backups, certificates and cluster keys.
 
+use std::fmt;
+use std::path::Path;
+
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterId, Member};
@@ -37,6 +40,47 @@ pub struct BackupHealth {
     pub is_overdue: bool,
     /// Why the last attempt failed, or the next one will.
     pub error: Option<String>,
+}
+
+/// Files in a node's backup directory that its store is not known to descend from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ForeignBackups {
+    /// The backup directory.
+    pub directory: String,
+    /// How many there are.
+    pub count: u64,
+    /// The names of the last few.
+    pub names: Vec<String>,
+}
+
+impl ForeignBackups {
+    /// What to do about them.
+    pub const ADVICE: &str = "they are never deleted and do not count as backups. If this store \
+        has lost data, restore the last of them; otherwise archive them in another directory. See \
+        docs/operations/backup.md";
+    const NAMES_MAX: usize = 24;
+
+    /// Takes the names in ascending order. Returns none if there are none.
+    pub fn new(directory: &Path, names: impl Iterator<Item = String>) -> Option<Self> {
+        let mut names: Vec<_> = names.collect();
+        let (directory, count) = (directory.display().to_string(), names.len() as u64);
+        names.drain(..names.len().saturating_sub(Self::NAMES_MAX));
+        (count > 0).then_some(Self { directory, count, names })
+    }
+}
+
+impl fmt::Display for ForeignBackups {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { directory, count, names } = self;
+        let more = if *count > names.len() as u64 { "..., " } else { "" };
+        write!(
+            f,
+            "{directory} has {count} backups that are unreadable or that this store does not \
+             descend from: {more}{}",
+            names.join(", ")
+        )
+    }
 }
 
 /// The certificate of a listener.

@@ -1,6 +1,7 @@
 //! Backups: saved online, looked at, restored as a new cluster, and refused when they are damaged.
 
 mod formats;
+mod retention;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

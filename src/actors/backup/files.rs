@@ -4,19 +4,27 @@
 //! - A file has its name `NODE-DATE.snap` when it is complete, verified and on the disk.
 //! - `.NODE-pending` exists from before a backup is taken until the command has accepted it.
 //! - Files of other nodes and other programs in the directory are left alone.
+//! - No backup is overwritten, and only those that `lineage` lets expire are deleted.
 
-use std::fs::{self, File, OpenOptions};
+use std::error::Error;
+use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+
+use super::catalog::Catalog;
+use super::lineage::{self, Backup, Lineage, Store};
 use super::target::check_directory;
-use crate::auth::sealed_file::OpenSealedError;
+use crate::auth::sealed_file::{OpenSealedError, is_sealed};
 use crate::auth::{AmzDate, ClusterKey};
 use crate::clock::wall;
+use crate::config::BackupConfig;
 use crate::entropy;
 use crate::storage::SnapshotFile;
+use crate::storage::contents::read_node_registry;
 
 const SUFFIX: &str = ".snap";
 const SEALED_SUFFIX: &str = ".sealed";
@@ -25,6 +33,8 @@ const FINISHED: &[&str] = &[SUFFIX, SEALED_SUFFIX];
 const UNFINISHED: &str = ".unfinished";
 /// How much is copied at a time.
 const PART_BYTES: usize = 1_024 * 1_024;
+/// A snapshot's header and digest alone are longer.
+const BACKUP_BYTES_MIN: u64 = 64;
 
 /// The files of one node in the directory of backups.
 pub(super) struct Files {
@@ -33,34 +43,108 @@ pub(super) struct Files {
     prefix: String,
     /// How many are kept.
     keep: usize,
-    /// Seals them, if that is wanted.
-    seal: Option<ClusterKey>,
+    /// Opens sealed files, also after sealing was switched off.
+    key: Option<ClusterKey>,
+    /// Whether new files are sealed.
+    seals: bool,
+    data_dir: PathBuf,
+    /// Loaded at its first use, which is on a thread that may block.
+    catalog: Mutex<Option<Catalog>>,
+}
+
+/// What the directory holds of this node.
+#[derive(Default)]
+pub(super) struct Listing {
+    pub(super) backups: Vec<Backup>,
+    /// Whether files are left out, because their lineage is not known yet.
+    pub(super) is_partial: bool,
 }
 
 impl Files {
     pub(super) fn new(
+        config: &BackupConfig,
         directory: PathBuf,
         node: &str,
-        keep: usize,
-        seal: Option<ClusterKey>,
+        key: Option<ClusterKey>,
+        data_dir: PathBuf,
     ) -> Self {
-        Self { directory, prefix: format!("{node}-"), keep, seal }
+        let (prefix, keep) =
+            (format!("{node}-"), usize::try_from(config.keep).unwrap_or(usize::MAX));
+        Self {
+            directory,
+            prefix,
+            keep,
+            key,
+            seals: config.seal,
+            data_dir,
+            catalog: Mutex::default(),
+        }
     }
 
-    /// Returns when the newest backup was begun, since 1970, and its path.
-    pub(super) fn newest(&self) -> Option<(Duration, PathBuf)> {
-        let (date, path) = self.list(FINISHED).ok()?.pop()?;
-        Some((Duration::from_secs(date.unix_seconds()), path))
+    /// Lists the backups. With `store`, it reads those whose lineage is not known yet.
+    ///
+    /// # Errors
+    /// The directory cannot take a backup.
+    pub(super) fn survey(&self, store: Option<&Store>) -> Result<Listing, String> {
+        check_directory(&self.directory)?;
+        self.backups(store).map_err(|error| format!("{}: {error}", self.directory.display()))
     }
 
-    /// Fails when the directory cannot take a backup.
-    pub(super) fn check(&self) -> Result<(), String> {
-        check_directory(&self.directory)
+    fn backups(&self, store: Option<&Store>) -> io::Result<Listing> {
+        let (found, mut listing) = (self.list(FINISHED)?, Listing::default());
+        let mut catalog = self.catalog();
+        catalog.retain(|name| found.binary_search_by(|(it, _)| it.as_str().cmp(name)).is_ok());
+        for (name, date) in found {
+            let path = self.directory.join(&name);
+            // It was removed meanwhile, or is a broken link.
+            let Ok(file) = fs::metadata(&path) else { continue };
+            let lineage = catalog.get(&name, (&file).into()).or_else(|| {
+                let lineage = self.read_lineage(&path, &file, store?).unwrap_or_else(|error| {
+                    tracing::warn!(path = %path.display(), %error, "a backup cannot be read");
+                    Lineage::Unreadable
+                });
+                catalog.insert(name.clone(), (&file).into(), lineage);
+                Some(lineage)
+            });
+            listing.is_partial |= lineage.is_none();
+            listing.backups.extend(lineage.map(|lineage| Backup { name, date, lineage }));
+        }
+        Ok(listing)
     }
 
-    /// Returns the newest backup, if the command has not accepted it.
+    fn read_lineage(
+        &self,
+        path: &Path,
+        metadata: &Metadata,
+        store: &Store,
+    ) -> Result<Lineage, Box<dyn Error>> {
+        if !metadata.is_file() {
+            return Err("it is not a regular file".into());
+        } else if metadata.len() < BACKUP_BYTES_MIN {
+            return Ok(Lineage::Empty);
+        }
+        let input = BufReader::with_capacity(PART_BYTES, File::open(path)?);
+        let found = match self.key.as_ref().filter(|_| is_sealed(input.get_ref())) {
+            Some(key) => read_node_registry(key.read_sealed(input)?, store.cluster_id)?,
+            None => read_node_registry(input, store.cluster_id)?,
+        };
+        Ok(found.map_or(Lineage::Foreign, |(index, registry)| store.lineage_of(index, &registry)))
+    }
+
+    fn catalog(&self) -> MappedMutexGuard<'_, Catalog> {
+        let load = || Catalog::load(&self.data_dir);
+        MutexGuard::map(self.catalog.lock(), |catalog| catalog.get_or_insert_with(load))
+    }
+
+    /// Returns the key if new files are sealed. The configuration is checked for having one.
+    fn seal(&self) -> Option<&ClusterKey> {
+        self.key.as_ref().filter(|_| self.seals)
+    }
+
+    /// Returns the last backup, if the command has not accepted it.
     pub(super) fn pending(&self) -> Option<PathBuf> {
-        self.marker().exists().then(|| Some(self.newest()?.1))?
+        let listing = self.marker().exists().then(|| self.backups(None).ok())??;
+        Some(self.directory.join(&lineage::last(&listing.backups, wall())?.name))
     }
 
     /// Records whether the command still has to accept the newest backup.
@@ -78,36 +162,49 @@ impl Files {
         self.directory.join(format!(".{}pending", self.prefix))
     }
 
-    /// Adds a backup, and removes those that are too many, and what a crash left unfinished.
+    /// Adds a backup, and removes those that have expired, and what a crash left unfinished.
     pub(super) fn add(&self, snapshot: &SnapshotFile) -> Result<PathBuf, String> {
-        let remove = |paths: &[(AmzDate, PathBuf)]| -> io::Result<()> {
-            paths.iter().try_for_each(|(_, path)| fs::remove_file(path))
-        };
         let old = |error: io::Error| format!("an old file cannot be removed: {error}");
-        self.list(&[UNFINISHED]).and_then(|left| remove(&left)).map_err(old)?;
-        let suffix = if self.seal.is_some() { SEALED_SUFFIX } else { SUFFIX };
-        let name = format!("{}{}{suffix}", self.prefix, AmzDate::from_unix(wall()));
-        let path = self.directory.join(name);
+        let remove = |name: &str| fs::remove_file(self.directory.join(name)).map_err(old);
+        self.list(&[UNFINISHED]).map_err(old)?.iter().try_for_each(|(name, _)| remove(name))?;
+        let earlier = self.backups(None).map_err(old)?.backups;
+        let name = self.free_name();
+        let path = self.directory.join(&name);
         self.copy(snapshot, &path)?;
-        let taken = self.list(FINISHED).map_err(old)?;
-        remove(&taken[..taken.len().saturating_sub(self.keep)]).map_err(old)?;
+        let file = fs::metadata(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let index = snapshot.header().last_log_id.map_or(0, |last| last.index);
+        self.catalog().insert(name, (&file).into(), Lineage::Ancestor { index });
+        let expired = lineage::expired(&earlier, self.keep.saturating_sub(1), wall());
+        expired.iter().try_for_each(|backup| remove(&backup.name))?;
         Ok(path)
     }
 
-    /// Lists the files of this node with one of the suffixes, the oldest first.
-    fn list(&self, suffixes: &[&str]) -> io::Result<Vec<(AmzDate, PathBuf)>> {
+    /// Returns the name for a new backup. The present one is taken if the clock was set back.
+    fn free_name(&self) -> String {
+        let suffix = if self.seal().is_some() { SEALED_SUFFIX } else { SUFFIX };
+        let mut date = wall();
+        loop {
+            let name = format!("{}{}{suffix}", self.prefix, AmzDate::from_unix(date));
+            if fs::symlink_metadata(self.directory.join(&name)).is_err() {
+                return name;
+            }
+            date += Duration::from_secs(1);
+        }
+    }
+
+    /// Returns the name and date of this node's files with one of the suffixes, ordered by name.
+    fn list(&self, suffixes: &[&str]) -> io::Result<Vec<(String, Duration)>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
-            let path = entry?.path();
-            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            let name = entry?.file_name().into_string().unwrap_or_default();
             let dated = name.strip_prefix(&self.prefix);
             let date =
                 dated.and_then(|rest| suffixes.iter().find_map(|suffix| rest.strip_suffix(suffix)));
             if let Some(date) = date.and_then(|date| AmzDate::parse(date.as_bytes())) {
-                found.push((date, path));
+                found.push((name, Duration::from_secs(date.unix_seconds())));
             }
         }
-        found.sort_by_key(|(date, _)| date.unix_seconds());
+        found.sort();
         Ok(found)
     }
 }
@@ -152,7 +249,7 @@ impl Files {
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
         let mut from = BufReader::with_capacity(PART_BYTES, snapshot.bytes());
         let mut to = BufWriter::with_capacity(PART_BYTES, file);
-        match &self.seal {
+        match self.seal() {
             Some(key) => key.seal_file(from, &mut to, entropy::draw())?,
             None => drop(io::copy(&mut from, &mut to)?),
         }
@@ -162,7 +259,7 @@ impl Files {
     fn compare(&self, snapshot: &SnapshotFile, path: &Path) -> Result<(), OpenSealedError> {
         let mut from = BufReader::with_capacity(PART_BYTES, File::open(path)?);
         let mut compare = Compare(snapshot.bytes());
-        match &self.seal {
+        match self.seal() {
             Some(key) => key.open_file(from, &mut compare)?,
             None => drop(io::copy(&mut from, &mut compare)?),
         }

@@ -7,14 +7,17 @@
 //! ```
 //!
 //! The directory says how old the newest backup is. So a restart, of the node or of the actor,
-//! neither skips a backup nor takes one more.
+//! neither skips a backup nor takes one more. Files that the store does not descend from neither
+//! count nor expire (`lineage`).
 //!
 //! # On failure
 //! A directory or a command that cannot be used never stops the node, which the cluster may need for
 //! its quorum. Both are checked at the start and then every minute; the log, the metrics and `doctor`
 //! report what is wrong.
 
+mod catalog;
 mod files;
+mod lineage;
 mod record;
 mod target;
 
@@ -28,7 +31,8 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::files::Files;
+use self::files::{Files, Listing};
+use self::lineage::Store;
 pub(super) use self::record::BackupRecord;
 use self::target::check_command;
 use super::handles::NodeHandles;
@@ -38,6 +42,8 @@ use crate::clock::wall;
 use crate::config::BackupConfig;
 use crate::runtime::{Tasks, blocking};
 use crate::telemetry::NodeMetrics;
+use crate::types::NodeRegistry;
+use crate::types::member_health::ForeignBackups;
 
 /// The pause after a failure, and the longest time between two looks at the clock, which may jump.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -61,7 +67,9 @@ pub struct BackupArgs {
     pub handles: NodeHandles,
     /// When and where.
     pub config: BackupConfig,
-    /// Seals the files, if the configuration says so.
+    /// Where the catalog of the files is kept.
+    pub data_dir: PathBuf,
+    /// Opens sealed files, and seals new ones if the configuration says so.
     pub cluster_key: Option<ClusterKey>,
     /// Where backups are counted.
     pub metrics: NodeMetrics,
@@ -91,7 +99,7 @@ impl Actor for BackupActor {
     async fn pre_start(
         &self,
         myself: ActorRef<BackupMessage>,
-        BackupArgs { handles, config, cluster_key, metrics, tasks }: BackupArgs,
+        BackupArgs { handles, config, data_dir, cluster_key, metrics, tasks }: BackupArgs,
     ) -> Result<Self::State, ActorProcessingErr> {
         let Some(directory) = config.directory.clone().filter(|_| config.every_seconds > 0) else {
             if config.directory.is_none() && (config.command.is_some() || config.seal) {
@@ -99,10 +107,8 @@ impl Actor for BackupActor {
             }
             return Ok(None);
         };
-        // Without authentication there are no keys; the configuration is checked for it.
-        let seal = cluster_key.filter(|_| config.seal);
-        let keep = usize::try_from(config.keep).unwrap_or(usize::MAX);
-        let files = Arc::new(Files::new(directory, &handles.raft.node().name, keep, seal));
+        let name = &handles.raft.node().name;
+        let files = Arc::new(Files::new(&config, directory, name, cluster_key, data_dir));
         let myself = Myself::new(myself, tasks);
         let record = Mutex::default();
         let backups = Arc::new(Backups { files, config, handles, metrics, record, myself });
@@ -152,14 +158,19 @@ impl Backups {
         let every = Duration::from_secs(self.config.every_seconds);
         // After a start, the command may still have to accept the newest backup.
         let mut resumes = pause.is_zero() && waiting.is_none() && self.config.command.is_some();
+        // Whatever becomes of a new file, the next one does not follow at once.
+        let rest = if waiting.is_some() { every.min(PAUSE_MAX) } else { Duration::ZERO };
+        let earliest = Instant::now() + rest;
         sleep(pause).await;
         loop {
-            let Some(last) = self.inspect().await else {
+            let store = self.store().await;
+            let is_ready = store.is_some();
+            let Some(Listing { backups, is_partial }) = self.inspect(store).await else {
                 self.metrics.backup_failed();
                 sleep(every.min(PAUSE_MAX)).await;
                 continue;
             };
-            if std::mem::take(&mut resumes) {
+            if !is_partial && std::mem::take(&mut resumes) {
                 waiting = self.on_disk(Files::pending).await;
             }
             if let Some(path) = waiting.take() {
@@ -171,10 +182,13 @@ impl Backups {
                     }
                 }
             }
-            let left = last.saturating_add(every).saturating_sub(wall());
+            let now = wall();
+            let last = lineage::last(&backups, now).and_then(|last| last.begun(now));
+            let due = last.filter(|_| !is_partial).map_or(now, |last| last.saturating_add(every));
+            let left = due.saturating_sub(now).max(earliest - Instant::now());
             if !left.is_zero() {
                 sleep(left.min(PAUSE_MAX)).await;
-            } else if self.handles.check_ready(Instant::now() + READY_TRY_MAX).await.is_err() {
+            } else if !is_ready {
                 sleep(Duration::from_secs(1)).await;
             } else {
                 return BackupMessage::Due;
@@ -182,23 +196,39 @@ impl Backups {
         }
     }
 
-    /// Checks the directory and the command. Returns when the newest backup was begun, since 1970 (0 =
-    /// there is none), unless the directory cannot be used.
-    async fn inspect(&self) -> Option<Duration> {
+    /// Returns the store once the node is ready, and a backup would name its data directory.
+    async fn store(&self) -> Option<Store> {
+        let NodeHandles { raft, members, .. } = &self.handles;
+        self.handles.check_ready(Instant::now() + READY_TRY_MAX).await.ok()?;
+        let (node, registry) = (raft.node(), NodeRegistry::clone(&members.node_registry()));
+        let (cluster_id, applied_index) = (node.cluster_id, raft.progress().applied_index);
+        let is_registered = registry.incarnations.contains_key(&node.node_id);
+        is_registered.then_some(Store { cluster_id, applied_index, registry })
+    }
+
+    /// Checks the directory and the command. Returns the backups, unless the directory cannot be used.
+    async fn inspect(&self, store: Option<Store>) -> Option<Listing> {
         let command = self.config.command.clone();
         let look = move |files: &Files| {
-            (files.check(), command.as_deref().map_or(Ok(()), check_command), files.newest())
+            (files.survey(store.as_ref()), command.as_deref().map_or(Ok(()), check_command))
         };
-        let (directory, command, newest) = self.on_disk(look).await;
-        let (is_usable, last) = (directory.is_ok(), newest.map(|(begun, _)| begun));
-        let error = directory.and(command).err();
+        let (listing, command) = self.on_disk(look).await;
+        let error = listing.as_ref().err().cloned().or(command.err());
+        let (backups, now) = (listing.as_ref().map_or(&[][..], |it| &it.backups), wall());
+        let last = lineage::last(backups, now).and_then(|last| last.begun(now));
+        let names = backups.iter().filter(|it| it.is_protected()).map(|it| it.name.clone());
+        let directory = self.config.directory.as_deref().unwrap_or(Path::new(""));
+        let foreign = ForeignBackups::new(directory, names);
         self.update(|record| {
             if let Some(error) = error.as_ref().filter(|_| error != record.target_error) {
                 tracing::error!(%error, "scheduled backups fail until this is corrected");
             }
-            (record.last, record.target_error) = (last, error);
+            if let Some(files) = foreign.as_ref().filter(|_| foreign != record.foreign) {
+                tracing::warn!("{files}; {}", ForeignBackups::ADVICE);
+            }
+            (record.last, record.target_error, record.foreign) = (last, error, foreign);
         });
-        is_usable.then(|| last.unwrap_or_default())
+        listing.ok()
     }
 
     /// Changes the record, and publishes it.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::member_health::BackupHealth;
+use crate::types::member_health::{BackupHealth, ForeignBackups};
 
 /// A backup is overdue after this many intervals, as in the alert `ChainfireBackupOld`.
 const OVERDUE_INTERVALS: u64 = 2;
@@ -15,6 +15,8 @@ pub(in crate::actors) struct BackupRecord {
     pub(super) started: Duration,
     /// When the newest backup was begun.
     pub(super) last: Option<Duration>,
+    /// The files that do not expire.
+    pub(in crate::actors) foreign: Option<ForeignBackups>,
     /// What is wrong with the directory or the command.
     pub(super) target_error: Option<String>,
     /// Why the last backup was not taken, or not handed on.

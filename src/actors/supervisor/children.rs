@@ -118,7 +118,8 @@ pub(super) static CHILDREN: [Child; 9] = [
         mailbox: None,
         start: |Node { args, handles }, tasks, supervisor| {
             let (config, cluster_key) = (args.backup_config, args.cluster_key);
-            let args = BackupArgs { handles, config, cluster_key, metrics: args.metrics, tasks };
+            let (data_dir, metrics) = (args.data_dir, args.metrics);
+            let args = BackupArgs { handles, config, data_dir, cluster_key, metrics, tasks };
             spawn(BackupActor, args, supervisor)
         },
         #[cfg(test)]

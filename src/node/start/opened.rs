@@ -208,6 +208,7 @@ impl Opened {
             history_config: config.history.clone(),
             snapshot_config: config.snapshot.clone(),
             incoming: self.storage.directory.incoming_path(),
+            data_dir: self.storage.directory.path().to_owned(),
             backup_config: config.backup.clone(),
             certificates: certificates.listeners(),
             registration: Registration {

@@ -4,9 +4,11 @@
 //! chunk is checked and the records are counted, but the file's digest is left to the caller.
 
 mod pairs;
+mod registry;
 mod revisions;
 
 pub use pairs::{CurrentPairs, Pair};
+pub use registry::read_node_registry;
 
 use super::layout::leases::StoredLeases;
 use super::layout::{Table, access};

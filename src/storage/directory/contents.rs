@@ -13,9 +13,9 @@ use super::format::is_made;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::storage::names::{
-    ADMIN, ADMIN_BEFORE, AUDIT, AUDIT_BEFORE, CLAIM, DISTRUSTED, ETCD_MEMBER, FAULT, FORMAT,
-    IDENTITY, INCOMING, JOINING, LOCK, LOG, PEERS, REFUSED, REFUSED_BEFORE, RESERVE, RESTORED,
-    SNAPSHOTS, STATE, STOPPED,
+    ADMIN, ADMIN_BEFORE, AUDIT, AUDIT_BEFORE, BACKUPS, CLAIM, DISTRUSTED, ETCD_MEMBER, FAULT,
+    FORMAT, IDENTITY, INCOMING, JOINING, LOCK, LOG, PEERS, REFUSED, REFUSED_BEFORE, RESERVE,
+    RESTORED, SNAPSHOTS, STATE, STOPPED,
 };
 use crate::storage::{StorageError, durable_file};
 
@@ -23,7 +23,7 @@ use crate::storage::{StorageError, durable_file};
 const SUBDIRECTORIES: [&str; 4] = [LOG, STATE, SNAPSHOTS, INCOMING];
 /// Everything a node makes in its directory; `FORMAT` goes first, so that what is half removed is
 /// no data directory.
-const REMOVED: [&str; 20] = [
+const REMOVED: [&str; 21] = [
     FORMAT,
     IDENTITY,
     CLAIM,
@@ -33,6 +33,7 @@ const REMOVED: [&str; 20] = [
     STATE,
     DISTRUSTED,
     PEERS,
+    BACKUPS,
     SNAPSHOTS,
     INCOMING,
     AUDIT,

@@ -47,7 +47,6 @@ pub(crate) use file::UnpackedChunk;
 pub(crate) use header::RecordCounts;
 pub use header::SnapshotHeader;
 pub(crate) use header::data_format;
-#[cfg(fuzzing)]
 pub(crate) use reader::SnapshotReader;
 pub(crate) use snapshot_store::SnapshotStore;
 pub(crate) use writer::SnapshotWriter;

@@ -1,0 +1,121 @@
+//! Which backups the store descends from, which is the last one, and which expire. Pure.
+//!
+//! # What must stay true
+//! - A backup expires only if it is proven to be an earlier state of this store. The cluster ID is no
+//!   proof: the same member list bootstraps the same ID again after all data was lost.
+//! - Backups are ordered by their log index. Their dates depend on a clock that may jump.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::{ClusterId, NodeRegistry};
+
+/// A date further ahead than this is wrong. A name that is taken moves a date by a second.
+const FUTURE_SLACK: Duration = Duration::from_secs(5);
+
+/// This node's store, after a linearizable read.
+pub(super) struct Store {
+    pub(super) cluster_id: ClusterId,
+    pub(super) applied_index: u64,
+    pub(super) registry: NodeRegistry,
+}
+
+/// What a file is to the store. On disk: variants are only appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Lineage {
+    /// An earlier state of the store.
+    Ancestor { index: u64 },
+    /// Of another store, or later than a state that this store was set back to.
+    Foreign,
+    /// Damaged, of a newer format, or sealed with an unknown key.
+    Unreadable,
+    /// Too short to hold any data.
+    Empty,
+}
+
+impl Store {
+    /// Returns the lineage of a backup of the same cluster ID.
+    pub(super) fn lineage_of(&self, index: u64, theirs: &NodeRegistry) -> Lineage {
+        let ours = &self.registry;
+        // An incarnation is random, and registered in one store only.
+        let is_same_store =
+            theirs.incarnations.iter().any(|(id, it)| ours.incarnations.get(id) == Some(it));
+        if is_same_store && index <= self.applied_index {
+            Lineage::Ancestor { index }
+        } else {
+            Lineage::Foreign
+        }
+    }
+}
+
+/// A file with the name of one of this node's backups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Backup {
+    pub(super) name: String,
+    /// The date in its name, since 1970.
+    pub(super) date: Duration,
+    pub(super) lineage: Lineage,
+}
+
+impl Backup {
+    /// Returns when it was begun, unless its date is in the future.
+    pub(super) fn begun(&self, now: Duration) -> Option<Duration> {
+        (self.date <= now.saturating_add(FUTURE_SLACK)).then_some(self.date)
+    }
+
+    /// Returns whether retention must leave it alone.
+    pub(super) fn is_protected(&self) -> bool {
+        matches!(self.lineage, Lineage::Foreign | Lineage::Unreadable)
+    }
+
+    fn index(&self) -> Option<u64> {
+        match self.lineage {
+            Lineage::Ancestor { index } => Some(index),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the backup of the store's latest state.
+pub(super) fn last(backups: &[Backup], now: Duration) -> Option<&Backup> {
+    let ancestors = backups.iter().filter(|it| it.index().is_some());
+    ancestors.max_by_key(|it| (it.index(), it.begun(now)))
+}
+
+/// Returns the backups to delete so that `keep` remain, apart from the protected ones.
+pub(super) fn expired(backups: &[Backup], keep: usize, now: Duration) -> Vec<&Backup> {
+    let mut own: Vec<_> = backups.iter().filter(|it| !it.is_protected()).collect();
+    own.sort_by_key(|it| (it.index(), it.begun(now)));
+    own.truncate(own.len().saturating_sub(keep));
+    own
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_order_of_backups_does_not_depend_on_the_clock() {
+        let at = Duration::from_secs;
+        let backup =
+            |name: &str, date, lineage| Backup { name: name.into(), date: at(date), lineage };
+        let ancestor = |index| Lineage::Ancestor { index };
+        // The clock was set back from 900 to 100.
+        let backups = [
+            backup("after", 100, ancestor(30)),
+            backup("before", 900, ancestor(20)),
+            backup("copy", 9_000, ancestor(30)),
+            backup("empty", 950, Lineage::Empty),
+            backup("foreign", 960, Lineage::Foreign),
+            backup("unreadable", 1, Lineage::Unreadable),
+        ];
+        for now in [100, 1_000].map(at) {
+            assert_eq!(last(&backups, now).map(|it| &it.name[..]), Some("after"));
+            let names: Vec<_> = expired(&backups, 1, now).iter().map(|it| &it.name[..]).collect();
+            assert_eq!(names, ["empty", "before", "copy"]);
+        }
+        assert_eq!(last(&backups[3..], at(1_000)), None);
+        assert_eq!(backups[1].begun(at(100)), None);
+    }
+}
