@@ -29,6 +29,7 @@ use crate::rpc::transport::{
     ConnectError, ConnectOptions, HandshakeError, call_context, connect_store,
 };
 use crate::storage::detached;
+use crate::storage::directory::{check_ours, create_directories};
 use crate::storage::{Identity, Joining, StorageError};
 use crate::types::{
     ClusterId, ClusterRequest, ClusterResponse, JoinRequest, JoinTarget, JoinTicket, LogId, Member,
@@ -136,6 +137,9 @@ fn begin(config: &NodeConfig, is_detached: bool) -> Result<Option<Joining>, Stor
     if config.contacts().is_empty() || is_a_nodes {
         return Ok(None);
     }
+    // A failed join empties the directory, so it must not begin in somebody else's.
+    create_directories(directory)?;
+    check_ours(directory)?;
     let joining = Joining {
         nonce: entropy::draw(),
         contacts: config.contacts().to_vec(),

@@ -69,3 +69,15 @@ fn metrics_and_probes_have_a_port_that_serves_nothing_else() {
     assert!(get(address, "/metrics").contains("\nchainfire_"));
     assert!(get(address, "/v1/keys/a").starts_with("HTTP/1.1 404"));
 }
+
+#[test]
+fn a_join_leaves_a_directory_of_somebody_else_as_it_is() {
+    let mut cluster = crate::harness::Cluster::of_one();
+    let place = cluster.add_joining("n2");
+    let node = &mut cluster.nodes[place];
+    fs::create_dir_all(node.data_dir.join("member/wal")).expect("made");
+    node.start();
+    assert_eq!(node.wait_exit().code(), Some(1));
+    assert!(node.log().contains("is not empty (member)"), "{}", node.log());
+    assert_eq!(fs::read_dir(&node.data_dir).expect("listed").count(), 1);
+}
