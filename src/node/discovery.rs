@@ -123,23 +123,26 @@ impl Discovery {
 }
 
 /// Renames the data directory of a removed member, so that the next start joins as a new one.
-/// Replaces the directory of an earlier removal.
+/// The directory of an earlier removal gets a number. It may be the only copy of a lost cluster's data.
 pub(super) async fn move_aside(directory: PathBuf) {
     let moved = blocking(move || -> std::io::Result<PathBuf> {
         let directory = directory.canonicalize()?;
         let mut aside = directory.clone().into_os_string();
         aside.push(".removed");
         let aside = PathBuf::from(aside);
-        if Joining::is_made(&aside) {
-            std::fs::remove_dir_all(&aside)?;
+        if aside.exists() {
+            let mut numbered =
+                (1_u32..).map(|number| aside.with_extension(format!("removed.{number}")));
+            let free = numbered.find(|path| !path.exists()).expect("a directory has fewer entries");
+            std::fs::rename(&aside, free)?;
         }
         std::fs::rename(directory, &aside).map(|()| aside)
     });
     match moved.await {
         Ok(aside) => tracing::warn!(
             directory = %aside.display(),
-            "the data of the removed member was moved aside; keep it until the cluster is healthy. \
-             At its next start this node joins as a new member"
+            "the data of the removed member was moved aside; keep it until you have checked that the \
+             cluster has its data. At its next start this node joins as a new member"
         ),
         Err(error) => tracing::error!(%error, "cannot move the data directory aside"),
     }

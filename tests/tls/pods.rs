@@ -165,7 +165,11 @@ fn pods_scale_from_three_to_five_and_back_and_rejoin_with_old_volumes() {
         wait_for("the removal", || set.run(&["member", "remove", name]).ok());
     }
     set.expect_members();
+    let earlier = set.volume(3, "data/node.removed");
+    fs::create_dir(&earlier).expect("made");
+    fs::copy(set.volume(3, "data/node/FORMAT"), earlier.join("FORMAT")).expect("copied");
     assert_eq!(set.launch(3).wait_exit().code(), Some(13));
+    assert!(set.volume(3, "data/node.removed.1/FORMAT").exists(), "an earlier removal's is kept");
     assert!(set.volume(3, "data/node.removed/state").exists());
     set.start(&[3]);
     set.expect_members();
