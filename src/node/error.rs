@@ -87,8 +87,8 @@ pub enum StartError {
     /// The node was interrupted before its first start was complete, and is now told of another
     /// cluster.
     #[error(
-        "{path} was initialized for another initial cluster and never started; remove it and \
-         start again"
+        "{path} was initialized for another initial cluster and never started; start the node with \
+         the --initial-cluster of its first start, or on a new data directory"
     )]
     OtherInitialMembers {
         /// The directory.
@@ -196,9 +196,9 @@ pub enum JoinError {
 pub enum HealError {
     /// There is nobody to take a healthy state from.
     #[error(
-        "{} cannot be used: {reason}; no other member is known to repair it from: restore a backup \
-         ('chainfire snapshot restore FILE --data-dir NEW'), or, if a healthy majority has the \
-         data, move the directory aside and start the node with --join", path.display()
+        "{} cannot be used: {reason}; no other member is known to repair it from: keep this directory \
+         and restore a backup ('chainfire snapshot restore FILE --new-cluster --data-dir NEW'), or, \
+         if a healthy majority has the data, move the directory aside and start the node with --join", path.display()
     )]
     Alone {
         /// The data directory.
