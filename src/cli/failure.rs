@@ -9,15 +9,9 @@ use clap::error::ErrorKind;
 use super::tls::TlsArgumentsError;
 use crate::auth::{CredentialsError, KeyFileError};
 use crate::client::{Error, Failure};
+use crate::rpc::transport::legacy::means_no_quorum;
+use crate::rpc::transport::rejection::{Rejection, Rejections};
 use crate::types::OperationError;
-
-/// The client reports why a node is unavailable as text. These words mark a handshake that failed
-/// on credentials or certificates; such a text has its own advice.
-const AUTHENTICATION_WORDS: [&str; 3] = ["credentials", "certificate", "key's secret"];
-/// The same for a connection on which only one end uses TLS.
-const TLS_WORDS: [&str; 2] = ["speaks TLS", "speak TLS"];
-/// The same for a node that is running, but cannot reach a leader or a quorum.
-const QUORUM_WORDS: [&str; 2] = ["no leader", "no quorum"];
 
 /// Why a command did not do what it was asked. Its text is one line that says what to do next.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +22,14 @@ pub(super) enum CommandError {
     /// The cluster did not do it.
     #[error("{}", describe(.0))]
     Client(#[from] Error),
+    /// A node was reached, and the credentials or the TLS settings were wrong.
+    #[error("{}: {reason}", rejection_label(*rejection))]
+    Rejected {
+        /// Which of them.
+        rejection: Rejection,
+        /// What the client met. It has its own advice.
+        reason: String,
+    },
     /// There is nothing to sign with.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
@@ -97,14 +99,16 @@ pub(super) enum CommandError {
     #[error("etcd: {0}")]
     Etcd(String),
     /// Some endpoints said nothing.
-    #[error("{missing} of {all} endpoints failed: {}", describe(first))]
+    #[error("{missing} of {all} endpoints failed: {first}")]
     Unreachable {
         /// How many.
         missing: usize,
         /// Of how many.
         all: usize,
-        /// Why the first of them did not.
-        first: Error,
+        /// The first of them.
+        endpoint: String,
+        /// Why it did not answer.
+        first: Box<Self>,
     },
     /// Another client held the lock for the whole of `--wait`.
     #[error(
@@ -222,9 +226,38 @@ impl CommandError {
         Self::Usage(format!("{}; see 'chainfire --help'", words.join(" ")))
     }
 
-    /// Whether a node was reached, and the credentials or the TLS settings were wrong.
+    /// Adds the cause to an error of the client that says only "unavailable".
+    pub(super) fn explained(self, rejections: &Rejections) -> Self {
+        let explained = |source: Box<Self>| Box::new(source.explained(rejections));
+        match self {
+            Self::Client(error) => Self::of_client(error, rejections.last()),
+            Self::Unreachable { missing, all, endpoint, first } => {
+                let first = match *first {
+                    Self::Client(error) => Self::of_client(error, rejections.at(&endpoint)),
+                    first => first,
+                };
+                Self::Unreachable { missing, all, endpoint, first: Box::new(first) }
+            }
+            Self::Import { written, source } => Self::Import { written, source: explained(source) },
+            Self::Rollback { done, total, source } => {
+                Self::Rollback { done, total, source: explained(source) }
+            }
+            other => other,
+        }
+    }
+
+    fn of_client(error: Error, rejection: Option<Rejection>) -> Self {
+        match (error, rejection) {
+            (Error::Failed(Failure::Unavailable { reason }), Some(rejection)) => {
+                Self::Rejected { rejection, reason }
+            }
+            (error, _) => Self::Client(error),
+        }
+    }
+
+    /// Whether it is [explained](Self::explained) by the credentials or the TLS settings.
     pub(super) fn is_rejection(&self) -> bool {
-        matches!(self, Self::Client(error) if is_rejection(error))
+        matches!(self, Self::Rejected { .. })
     }
 
     /// The exit code.
@@ -278,24 +311,16 @@ fn is_failed(error: &Error) -> bool {
     }
 }
 
-fn mentions(reason: &str, words: &[&str]) -> bool {
-    words.iter().any(|word| reason.contains(word))
-}
-
-/// Whether a node was reached, and the credentials or the TLS settings were wrong.
-pub(super) fn is_rejection(error: &Error) -> bool {
-    matches!(error, Error::Failed(Failure::Unavailable { reason })
-        if mentions(reason, &AUTHENTICATION_WORDS) || mentions(reason, &TLS_WORDS))
+fn rejection_label(rejection: Rejection) -> &'static str {
+    match rejection {
+        Rejection::Authentication => "authentication failed",
+        Rejection::Tls => "unavailable",
+    }
 }
 
 /// An error of the client in the terms of the command line, with what to do next.
 fn describe(error: &Error) -> String {
     let text = match error {
-        Error::Failed(Failure::Unavailable { reason })
-            if mentions(reason, &AUTHENTICATION_WORDS) =>
-        {
-            format!("authentication failed: {reason}")
-        }
         Error::Failed(Failure::Operation(OperationError::LeaseNotFound { lease })) => {
             format!("lease {lease:016x} does not exist")
         }
@@ -314,8 +339,7 @@ fn next_step(error: &Error) -> &'static str {
         Error::Failed(failure) => failure,
     };
     match failure {
-        Failure::Unavailable { .. } if is_rejection(error) => "",
-        Failure::Unavailable { reason } if mentions(reason, &QUORUM_WORDS) => {
+        Failure::Unavailable { reason } if means_no_quorum(reason) => {
             "; the cluster may have lost quorum: check it with 'chainfire status'"
         }
         Failure::Unavailable { .. } => {
@@ -348,8 +372,6 @@ fn next_step(error: &Error) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::TlsError;
-    use crate::rpc::transport::{HandshakeError, Refusal};
 
     #[test]
     fn exit_codes_tell_failed_from_wrong_and_unknown() {
@@ -385,31 +407,16 @@ mod tests {
     }
 
     #[test]
-    fn wrong_credentials_and_certificates_are_not_blamed_on_stopped_nodes() {
-        let table = [
-            HandshakeError::Refused(Refusal::SignatureDoesNotMatch),
-            HandshakeError::Refused(Refusal::SignatureRequired),
-            HandshakeError::Refused(Refusal::NotAuthenticated),
-            HandshakeError::Unproven,
-            HandshakeError::TlsUnexpected,
-            TlsError::NotTls.into(),
-            TlsError::UnknownIssuer.into(),
-            TlsError::Expired.into(),
-            TlsError::CertificateWanted.into(),
-            TlsError::WrongName { name: "a".into() }.into(),
-            TlsError::CertificateRefused { alert: "UnknownCA".into() }.into(),
-        ];
-        for cause in table {
-            let status =
-                CommandError::Unreachable { missing: 1, all: 1, first: unavailable(&cause) };
-            for error in [CommandError::Client(unavailable(&cause)), status] {
-                assert!(error.line().ends_with(&cause.to_string()), "{error}");
-                assert_eq!(error.code(), 1);
-            }
-        }
-        let wrong_key = CommandError::Client(unavailable(Refusal::SignatureDoesNotMatch));
-        assert!(wrong_key.line().starts_with("authentication failed: "), "{wrong_key}");
-        assert!(!is_rejection(&unavailable(HandshakeError::Timeout)));
+    fn only_a_rejection_is_not_blamed_on_stopped_nodes() {
+        let line = |rejection| {
+            let error = CommandError::of_client(unavailable("certificates:1 said no"), rejection);
+            assert_eq!(error.code(), 1);
+            error.line()
+        };
+        let wrong_key = line(Some(Rejection::Authentication));
+        assert_eq!(wrong_key, "authentication failed: certificates:1 said no");
+        assert_eq!(line(Some(Rejection::Tls)), "unavailable: certificates:1 said no");
+        assert!(line(None).starts_with("unavailable: ") && line(None).contains("--endpoints"));
     }
 
     #[test]

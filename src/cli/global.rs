@@ -10,6 +10,7 @@ use super::tls::TlsArguments;
 use crate::auth::{Credentials, CredentialsError};
 use crate::client::{Client, ClientBuilder, DEFAULT_ENDPOINT};
 use crate::input;
+use crate::rpc::transport::rejection::Rejections;
 
 /// In place of a file of credentials: requests are not signed.
 const NO_CREDENTIALS: &str = "none";
@@ -56,6 +57,9 @@ pub(super) struct Global {
         alias = "write-out"
     )]
     pub(super) output: OutputFormat,
+    /// What every client of this command reports.
+    #[arg(skip)]
+    pub(super) rejections: Rejections,
 }
 
 /// How to write an answer.
@@ -82,6 +86,7 @@ impl Global {
         let named = self.endpoints.iter().map(|it| secure(it).unwrap_or(input::address(it)));
         let builder = Client::builder()
             .endpoints(named.filter(|endpoint| !endpoint.is_empty()))
+            .report_rejections(self.rejections.clone())
             .timeout(self.timeout)
             .connect_timeout(self.timeout.min(Duration::from_secs(2)));
         let builder = match tls {

@@ -47,7 +47,7 @@ pub(super) async fn run(
         }
         match show(global, terminal).await {
             Err(error @ (CommandError::Unreachable { .. } | CommandError::NoQuorum { .. })) => {
-                terminal.line(error.line())?;
+                terminal.line(error.explained(&global.rejections).line())?;
                 terminal.flush()?;
             }
             shown => shown?,
@@ -77,11 +77,8 @@ pub(super) async fn diagnose(
     global: &Global,
     outcome: Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    let Err(error @ CommandError::Client(Error::Failed(Failure::Unavailable { .. }))) = &outcome
-    else {
-        return outcome;
-    };
-    if error.is_rejection() {
+    let outcome = outcome.map_err(|error| error.explained(&global.rejections));
+    if !matches!(outcome, Err(CommandError::Client(Error::Failed(Failure::Unavailable { .. })))) {
         return outcome;
     }
     let global = Global { timeout: global.timeout.min(DIAGNOSIS_TIMEOUT), ..global.clone() };
@@ -120,13 +117,10 @@ async fn check_quorum(global: &Global, each: &Answers) -> Result<(), CommandErro
 /// An error when an endpoint said nothing.
 pub(super) fn all_answered(each: Answers) -> Result<(), CommandError> {
     let all = each.len();
-    let reasons: Vec<_> = each.into_iter().filter_map(|(_, status)| status.err()).collect();
-    match reasons.first() {
-        None => Ok(()),
-        Some(first) => {
-            Err(CommandError::Unreachable { missing: reasons.len(), all, first: first.clone() })
-        }
-    }
+    let mut failed = each.into_iter().filter_map(|(at, status)| Some((at, status.err()?)));
+    let Some((endpoint, first)) = failed.next() else { return Ok(()) };
+    let (missing, first) = (1 + failed.count(), Box::new(first.into()));
+    Err(CommandError::Unreachable { missing, all, endpoint, first })
 }
 
 /// Two tables, so that each fits 80 columns, then a line for each unusual condition.

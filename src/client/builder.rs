@@ -11,6 +11,7 @@ use super::watch::shared::Watches;
 use crate::auth::{CLIENT_SERVICE, Credentials, Signer};
 use crate::net::TlsClient;
 use crate::rpc::transport::ConnectOptions;
+use crate::rpc::transport::rejection::Rejections;
 use crate::types::limits::ADDRESS_BYTES_MAX;
 
 /// The endpoint used when none is given.
@@ -40,6 +41,7 @@ pub struct ClientBuilder {
     follow_leader: bool,
     credentials: Option<Arc<Signer>>,
     tls: Option<TlsClient>,
+    rejections: Rejections,
 }
 
 impl Default for ClientBuilder {
@@ -53,6 +55,7 @@ impl Default for ClientBuilder {
             follow_leader: true,
             credentials: None,
             tls: None,
+            rejections: Rejections::default(),
         }
     }
 }
@@ -122,6 +125,12 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets where the client reports why nodes reject its handshakes.
+    #[cfg(feature = "cli")]
+    pub(crate) fn report_rejections(self, rejections: Rejections) -> Self {
+        Self { rejections, ..self }
+    }
+
     /// Connects to the first endpoint that can be reached; fails when none can.
     pub async fn connect(self) -> Result<Client, Error> {
         let client = self.connect_lazy()?;
@@ -161,7 +170,9 @@ impl ClientBuilder {
             timeout: self.connect_timeout,
         };
         let inner = Inner {
-            pool: Arc::new(Pool::new(endpoints, self.connections, options)),
+            pool: Arc::new(
+                Pool::new(endpoints, self.connections, options).reporting_to(self.rejections),
+            ),
             sessions: Sessions::new(),
             long_sessions: Sessions::new(),
             watches: Watches::default(),

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use super::connection::Connection;
 use super::retry::backoff;
 use crate::entropy;
+use crate::rpc::transport::rejection::{Rejection, Rejections};
 use crate::rpc::transport::{ConnectError, ConnectOptions, HandshakeError, Refusal};
 use crate::types::limits::SHARING_MAX;
 use crate::types::{ClusterId, NodeId};
@@ -49,6 +50,7 @@ pub(super) struct Pool {
     under_way: Arc<AtomicUsize>,
     /// How to connect; the cluster is not known yet.
     options: ConnectOptions,
+    rejections: Rejections,
 }
 
 /// One endpoint.
@@ -114,7 +116,18 @@ impl Pool {
             time_ms: AtomicU64::new(0),
             under_way: Arc::new(AtomicUsize::new(0)),
             options,
+            rejections: Rejections::default(),
         }
+    }
+
+    /// Sets where rejected handshakes are reported.
+    pub(super) fn reporting_to(self, rejections: Rejections) -> Self {
+        Self { rejections, ..self }
+    }
+
+    /// Records that the node at an endpoint has refused a request, and so has accepted the client.
+    pub(super) fn note_refusal(&self, endpoint: usize) {
+        self.rejections.accepted(self.address(endpoint));
     }
 
     /// The latest replicated time that a connection began with, in milliseconds.
@@ -258,7 +271,10 @@ impl Pool {
         let cluster_id = self.cluster_id.get().copied();
         let options = ConnectOptions { cluster_id, ..self.options.clone() };
         let under_way = Arc::clone(&self.under_way);
-        let connection = Connection::open(&endpoint.address, &options, under_way).await?;
+        let connection = Connection::open(&endpoint.address, &options, under_way)
+            .await
+            .inspect_err(|error| self.rejections.failed(&endpoint.address, Rejection::of(error)))?;
+        self.rejections.accepted(&endpoint.address);
         // Two first connections at once may have been to two clusters.
         let found = connection.cluster_id();
         let expected = *self.cluster_id.get_or_init(|| found);

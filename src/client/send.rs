@@ -236,6 +236,7 @@ impl Inner {
             }
             Ok(Ok(Err(refusal))) => {
                 connection.heard();
+                self.pool.note_refusal(endpoint);
                 Err(AttemptError::Refused(refusal))
             }
             Ok(Err(error)) => Err(attempt_error(address, &error)),

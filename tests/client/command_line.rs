@@ -123,6 +123,26 @@ async fn exit_codes_tell_failed_from_wrong_usage_and_unknown() {
 }
 
 #[tokio::test]
+async fn the_words_of_a_refusal_do_not_make_it_an_authentication_failure() {
+    let cluster = Cluster::new(1);
+    let node = Node::start(1, &cluster).await;
+    let reason = "the certificates actor is restarting".to_owned();
+    node.fail_for_ever(Some(Fault::Refuse(RequestError::Unavailable { reason })));
+    // The last attempt may end with its timeout instead.
+    for _ in 0..20 {
+        let said = error(&run(&node, &["get", "k", "--timeout", "500ms"], "").await);
+        assert!(
+            said.starts_with("chainfire: unavailable: ") && said.contains("--timeout"),
+            "{said}"
+        );
+        if said.contains("certificates") {
+            return;
+        }
+    }
+    panic!("the refusal was never reported");
+}
+
+#[tokio::test]
 async fn help_and_version_go_to_standard_output() {
     let help = run_at("h:1", &["--help"], "").await;
     assert!(out(&help).contains("CHAINFIRE_ENDPOINTS"));

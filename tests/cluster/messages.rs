@@ -21,6 +21,19 @@ fn type_all(cluster: &Cluster, typed: &[Typed<'_>]) {
 }
 
 #[test]
+fn missing_credentials_are_not_blamed_on_stopped_nodes() {
+    let cluster = Cluster::start(1);
+    type_all(
+        &cluster,
+        &[
+            ("--credentials none get k", "", 1, "chainfire: authentication failed: "),
+            ("--credentials none status", "", 1, "1 endpoints failed: authentication failed: "),
+            ("--credentials none doctor", "", 1, "check --credentials"),
+        ],
+    );
+}
+
+#[test]
 fn habits_of_etcdctl_do_no_harm() {
     let cluster = Cluster::start(3);
     type_all(

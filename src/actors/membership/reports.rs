@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 
 use super::handle::MembershipHandle;
 use crate::rpc::peer::{Lane, PeerCallError, PeerConnection};
+use crate::rpc::transport::legacy::with_release_number;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::member_health::NodeHealth;
 use crate::types::{Member, MemberRole, NodeId, NodeStatus, RateSample, RequestError};
@@ -36,6 +37,7 @@ impl MembershipHandle {
                 Some(_) if member.role == MemberRole::Joining => (None, None),
                 Some(peer) => ask(&peer).await,
             };
+            let status = status.map(with_release_number);
             NodeReport { unheard: unheard.get(&member.id).copied(), member, status, health }
         });
         join_all(asked).await

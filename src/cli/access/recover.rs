@@ -49,7 +49,7 @@ pub(super) async fn run(
 /// Connects with the cluster key. During a rotation the node may use the file's second secret.
 async fn connect_as_node(global: &Global, key: ClusterKey) -> Result<Access, CommandError> {
     match (connect(global, &key.node_credentials()).await, key.second.clone()) {
-        (Err(error), Some(second)) if error.is_rejection() => {
+        (Err(_), Some(second)) if global.rejections.last().is_some() => {
             let key = ClusterKey { peer_secret: second.peer_secret, ..key };
             connect(global, &key.node_credentials()).await
         }

@@ -254,6 +254,7 @@ mod tests {
             cluster_id: ClusterId(1),
             members,
             each,
+            rejecting: BTreeSet::new(),
             unreached: BTreeSet::new(),
             unserved: Default::default(),
             joins: Vec::new(),

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::finding::Finding;
 use super::survey::{Answer, Survey, answered};
-use crate::cli::failure::is_rejection;
 use crate::client::Error;
 use crate::types::{Distrust, JoinPhase, Member, MemberRole, NodeStatus};
 
@@ -110,7 +109,7 @@ fn silent(survey: &Survey, member: &Member) -> Finding {
             (format!("{name} is not at {client_addr}, where {} answers", other.name), start)
         }
         Some(Err(error)) => {
-            let advice = match (is_rejection(error), has_peers) {
+            let advice = match (survey.rejecting.contains(client_addr), has_peers) {
                 (true, _) => CHECK_CREDENTIALS,
                 (false, true) => "its peers reach it; check the network and its --advertise-client",
                 (false, false) => start,
@@ -131,7 +130,7 @@ fn joining(survey: &Survey, member: &Member) -> Finding {
     let join = survey.joins.iter().rfind(|it| it.join.node_id == *id);
     let stage = join.map_or(String::new(), |join| format!(" ({})", join.stage));
     if let Some(Err(error)) = at_client_address(survey, member)
-        && !is_rejection(error)
+        && !survey.rejecting.contains(&member.client_addr)
     {
         let found = format!("{name} is joining{stage} and unreachable: {error}");
         let advice = "start the node, or cancel its join with 'chainfire member cancel'";
@@ -151,7 +150,7 @@ fn stranger(survey: &Survey, (address, status): &Answer) -> Option<Finding> {
         Ok(status) => status,
         Err(_) if survey.members.iter().any(|it| it.client_addr == *address) => return None,
         Err(error) => {
-            let advice = match is_rejection(error) {
+            let advice = match survey.rejecting.contains(address) {
                 true => "it may belong to another cluster; check --endpoints and the credentials",
                 false => "start the node, or correct --endpoints",
             };

@@ -31,6 +31,8 @@ pub(super) struct Survey {
     pub(super) members: Vec<Member>,
     /// The endpoints, and the client addresses of the members.
     pub(super) each: Vec<Answer>,
+    /// The addresses among them that rejected the credentials or the TLS settings.
+    pub(super) rejecting: BTreeSet<String>,
     /// The members that the leader does not reach.
     pub(super) unreached: BTreeSet<NodeId>,
     /// The members through which a call to the leader failed, and why.
@@ -76,7 +78,7 @@ impl Survey {
 
 /// Fails only when no endpoint answers.
 pub(super) async fn survey(global: &Global) -> Result<Survey, CommandError> {
-    let mut survey = find_members(global).await?;
+    let mut survey = find_members(global).await.map_err(|it| it.explained(&global.rejections))?;
     let (health, unreached, calls, actors, keys) = tokio::join!(
         health(global, &survey),
         unreached(global, &survey),
@@ -126,10 +128,13 @@ async fn find_members(global: &Global) -> Result<Survey, CommandError> {
         each.extend(statuses(global, &addresses).await?);
         took = started.elapsed();
     }
+    let addresses = each.iter().map(|(address, _)| address);
+    let rejecting = addresses.filter(|it| global.rejections.at(it).is_some()).cloned().collect();
     Ok(Survey {
         cluster_id,
         members,
         each,
+        rejecting,
         unreached: BTreeSet::new(),
         unserved: BTreeMap::new(),
         joins: Vec::new(),

@@ -31,7 +31,8 @@ pub(super) fn check(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let asked = runtime
         .block_on(async { Ok(global.client_for_one()?.build()?.cluster().member_health().await?) });
-    let asked = asked.map_err(|error: CommandError| error.to_string());
+    let asked =
+        asked.map_err(|error: CommandError| error.explained(&global.rejections).to_string());
     match judge(asked, global.endpoints != [DEFAULT_ENDPOINT], ids, step) {
         Verdict::Ready => Ok(None),
         Verdict::Unchecked(reason) => {

@@ -48,7 +48,7 @@ pub(super) async fn run(global: &Global) -> Result<(), CommandError> {
             },
             next = next(&mut watcher) => shown = match next {
                 Ok(next) => next,
-                Err(error) => Picture { trouble: Some(error.line()), ..shown },
+                Err(error) => Picture { trouble: Some(error.explained(&global.rejections).line()), ..shown },
             },
         }
     };

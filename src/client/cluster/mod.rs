@@ -13,6 +13,7 @@ use super::call::{Call, Request, unexpected};
 use super::connection::Store;
 use super::error::Error;
 use super::handle::{Client, Inner};
+use crate::rpc::transport::legacy::with_release_number;
 use crate::types::ActorHealth;
 use crate::types::{
     ClusterRequest, ClusterResponse, Defragmented, JoinStatus, JoinTarget, Member, NodeStatus,
@@ -69,7 +70,7 @@ impl Cluster {
     }
 
     /// How the actors and background tasks of the node behind each endpoint are, as for
-    /// [`status_of_each`](Self::status_of_each). A node of release 9167f3d does not answer this.
+    /// [`status_of_each`](Self::status_of_each). A node of release 0.2 does not answer this.
     pub async fn actors_of_each(&self) -> Vec<(String, Result<Vec<ActorHealth>, Error>)> {
         let inner = &self.client.inner;
         let asked = (0..inner.pool.len()).map(|endpoint| async move {
@@ -80,7 +81,7 @@ impl Cluster {
     }
 
     /// Returns an endpoint that serves the console, and where: `SCHEME://HOST:PORT`. The current
-    /// endpoint is asked first. Nodes of release 9167f3d do not report it.
+    /// endpoint is asked first. Nodes of release 0.2 do not report it.
     #[doc(hidden)]
     pub async fn console(&self) -> Result<Option<(String, String)>, Error> {
         let inner = &self.client.inner;
@@ -187,7 +188,7 @@ impl Request for Status {
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<NodeStatus, Error> {
         let ask = |store: Store, context| async move { store.status(context).await };
-        client.inner.read(timeout, ask).await
+        client.inner.read(timeout, ask).await.map(with_release_number)
     }
 }
 
@@ -241,6 +242,6 @@ impl Inner {
     /// Asks the node behind one endpoint for its status, once.
     pub(super) async fn status_of(&self, endpoint: usize) -> Result<NodeStatus, Error> {
         let ask = |store: Store, context| async move { store.status(context).await };
-        self.ask(endpoint, self.timeout, ask).await
+        self.ask(endpoint, self.timeout, ask).await.map(with_release_number)
     }
 }

@@ -27,9 +27,11 @@ mod frame_room;
 mod frames;
 mod greet_signed;
 mod handshake;
+pub mod legacy;
 pub mod limits;
 mod messages;
 mod refusal;
+pub(crate) mod rejection;
 
 pub use accept::{
     AcceptError, Accepted, Greeting, Guard, HandshakePolicy, SessionUser, accept, accept_greeted,

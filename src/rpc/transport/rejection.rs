@@ -1,0 +1,132 @@
+//! Why nodes turn a client's connections down, for the advice of the command line.
+//!
+//! The client's `Failure::Unavailable` is released: it has only a text, and cannot get another
+//! field. So a client reports the typed cause here, where the command line looks it up.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::{ConnectError, HandshakeError, Refusal};
+use crate::net::TlsError;
+
+/// A node was reached, and the handshake failed on settings. Waiting does not help.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rejection {
+    /// One end does not accept the other's credentials or certificate.
+    Authentication,
+    /// Only one end uses TLS, or they cannot agree on how.
+    Tls,
+}
+
+impl Rejection {
+    /// Returns none for an error that says nothing about the settings, such as a closed port.
+    pub(crate) fn of(error: &ConnectError) -> Option<Self> {
+        let ConnectError::Handshake { source, .. } = error else { return None };
+        match source {
+            HandshakeError::Tls(TlsError::Socket(_)) => None,
+            HandshakeError::Tls(TlsError::NotTls | TlsError::Failed { .. })
+            | HandshakeError::TlsUnexpected => Some(Self::Tls),
+            HandshakeError::Tls(_)
+            | HandshakeError::Unproven
+            | HandshakeError::Refused(
+                Refusal::SignatureRequired
+                | Refusal::NotAuthenticated
+                | Refusal::SignatureDoesNotMatch
+                | Refusal::WrongClusterName { .. }
+                | Refusal::TlsRequired
+                | Refusal::OtherCertificate { .. },
+            ) => Some(Self::Authentication),
+            _ => None,
+        }
+    }
+}
+
+/// The rejections that are in force. Clones share them, so several clients can report to one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rejections(Arc<Mutex<Known>>);
+
+#[derive(Debug, Default)]
+struct Known {
+    /// The endpoints that rejected their last handshake.
+    by_endpoint: BTreeMap<String, Rejection>,
+    /// The last rejection, unless a node has accepted a connection or refused a request since.
+    last: Option<Rejection>,
+}
+
+impl Rejections {
+    /// Records a failed handshake.
+    pub(crate) fn failed(&self, endpoint: &str, rejection: Option<Rejection>) {
+        let mut known = self.known();
+        known.last = rejection.or(known.last);
+        match rejection {
+            Some(rejection) => known.by_endpoint.insert(endpoint.to_owned(), rejection),
+            None => known.by_endpoint.remove(endpoint),
+        };
+    }
+
+    /// Records that a node has authenticated the client.
+    pub(crate) fn accepted(&self, endpoint: &str) {
+        let mut known = self.known();
+        known.last = None;
+        known.by_endpoint.remove(endpoint);
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "for the command line"))]
+impl Rejections {
+    /// Returns why an endpoint rejected its last handshake.
+    pub(crate) fn at(&self, endpoint: &str) -> Option<Rejection> {
+        self.known().by_endpoint.get(endpoint).copied()
+    }
+
+    /// Returns the rejection behind a request that has just found no endpoint available.
+    pub(crate) fn last(&self) -> Option<Rejection> {
+        self.known().last
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rejection_is_known_by_its_type_whatever_the_address_says() {
+        use Rejection::{Authentication, Tls};
+        let table = [
+            (HandshakeError::Refused(Refusal::SignatureDoesNotMatch), Some(Authentication)),
+            (HandshakeError::Refused(Refusal::SignatureRequired), Some(Authentication)),
+            (HandshakeError::Refused(Refusal::NotAuthenticated), Some(Authentication)),
+            (HandshakeError::Unproven, Some(Authentication)),
+            (TlsError::UnknownIssuer.into(), Some(Authentication)),
+            (TlsError::Expired.into(), Some(Authentication)),
+            (TlsError::CertificateWanted.into(), Some(Authentication)),
+            (TlsError::WrongName { name: "a".into() }.into(), Some(Authentication)),
+            (TlsError::CertificateRefused { alert: "CA".into() }.into(), Some(Authentication)),
+            (HandshakeError::TlsUnexpected, Some(Tls)),
+            (TlsError::NotTls.into(), Some(Tls)),
+            (TlsError::Socket(std::io::ErrorKind::ConnectionReset.into()).into(), None),
+            (HandshakeError::Refused(Refusal::NotReady), None),
+            (HandshakeError::Timeout, None),
+        ];
+        for (source, rejection) in table {
+            let error = ConnectError::Handshake { address: "certificates:1".into(), source };
+            assert_eq!(Rejection::of(&error), rejection, "{error}");
+        }
+    }
+
+    #[test]
+    fn a_rejection_outlasts_a_stopped_node_but_not_one_that_accepts() {
+        let rejections = Rejections::default();
+        rejections.failed("a", Some(Rejection::Tls));
+        rejections.failed("b", None);
+        assert_eq!((rejections.last(), rejections.at("b")), (Some(Rejection::Tls), None));
+        rejections.accepted("c");
+        assert_eq!((rejections.last(), rejections.at("a")), (None, Some(Rejection::Tls)));
+        rejections.failed("a", None);
+        assert_eq!(rejections.at("a"), None);
+    }
+}
