@@ -38,9 +38,13 @@ impl Store {
     /// Returns the lineage of a backup of the same cluster ID.
     pub(super) fn lineage_of(&self, index: u64, theirs: &NodeRegistry) -> Lineage {
         let ours = &self.registry;
-        // An incarnation is random, and registered in one store only.
-        let is_same_store =
-            theirs.incarnations.iter().any(|(id, it)| ours.incarnations.get(id) == Some(it));
+        let is_same_store = match ours.store_id.zip(theirs.store_id) {
+            Some((ours, theirs)) => ours == theirs,
+            // Before command format 4. An incarnation is random, and registered in one store only.
+            None => {
+                theirs.incarnations.iter().any(|(id, it)| ours.incarnations.get(id) == Some(it))
+            }
+        };
         if is_same_store && index <= self.applied_index {
             Lineage::Ancestor { index }
         } else {
@@ -94,6 +98,29 @@ pub(super) fn expired(backups: &[Backup], keep: usize, now: Duration) -> Vec<&Ba
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::StoreId;
+
+    fn registry(store_id: Option<u128>, incarnations: &[(u64, u128)]) -> NodeRegistry {
+        let incarnations = incarnations.iter().copied().collect();
+        NodeRegistry { store_id: store_id.map(StoreId), incarnations, ..NodeRegistry::default() }
+    }
+
+    #[test]
+    fn an_ancestor_has_the_store_id_or_a_member_in_common_and_is_not_ahead() {
+        let ours = registry(Some(7), &[(2, 20), (4, 40)]);
+        let store = Store { cluster_id: ClusterId(1), applied_index: 100, registry: ours };
+        for (index, theirs, is_ancestor) in [
+            (100, registry(Some(7), &[(1, 10)]), true),
+            (101, registry(Some(7), &[(2, 20)]), false),
+            (50, registry(Some(8), &[(2, 20)]), false),
+            (50, registry(None, &[(1, 10), (2, 20)]), true),
+            (50, registry(None, &[(1, 10), (2, 21)]), false),
+            (50, registry(None, &[]), false),
+        ] {
+            let expected = if is_ancestor { Lineage::Ancestor { index } } else { Lineage::Foreign };
+            assert_eq!(store.lineage_of(index, &theirs), expected, "{index} {theirs:?}");
+        }
+    }
 
     #[test]
     fn the_order_of_backups_does_not_depend_on_the_clock() {
