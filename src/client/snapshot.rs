@@ -7,6 +7,7 @@ use super::connection::Store;
 use super::error::Error;
 use super::handle::Client;
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
+use crate::types::member_health::ForeignBackups;
 
 /// Reads snapshots of the whole store; made by [`Client::snapshot`].
 ///
@@ -34,6 +35,15 @@ impl Snapshot {
     /// the end. The caller checks the piece's checksum.
     pub fn read(&self, digest: [u8; 32], offset_bytes: u64) -> ReadSnapshot {
         Call::new(&self.client, SnapshotReadRequest { digest, offset_bytes })
+    }
+
+    /// Returns the first endpoint's scheduled backups that its store does not descend from. A node
+    /// that does not read command format 4 closes the connection.
+    #[doc(hidden)]
+    pub async fn foreign_backups(&self) -> Result<Option<ForeignBackups>, Error> {
+        let inner = &self.client.inner;
+        let ask = |store: Store, context| async move { store.foreign_backups(context).await };
+        inner.ask(0, inner.timeout, ask).await
     }
 }
 

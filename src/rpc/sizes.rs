@@ -6,7 +6,7 @@
 
 use crate::types::ActorHealth;
 use crate::types::limits::{PAIR_OVERHEAD_BYTES, SHARING_MAX};
-use crate::types::member_health::{MemberHealth, NodeHealth};
+use crate::types::member_health::{ForeignBackups, MemberHealth, NodeHealth};
 use crate::types::{
     AccessRequest, AccessResponse, ClusterRequest, ClusterResponse, Compare, CompareTarget,
     Defragmented, DeleteRangeRequest, KeyRange, KeyValue, Member, NodeStatus, Operation,
@@ -242,6 +242,12 @@ impl WireSize for Vec<RateSample> {
 impl WireSize for Vec<ActorHealth> {
     fn wire_bytes(&self) -> usize {
         self.iter().map(|actor| (4 + actor.tasks.len()) * MESSAGE_BYTES).sum()
+    }
+}
+
+impl WireSize for Option<ForeignBackups> {
+    fn wire_bytes(&self) -> usize {
+        self.as_ref().map_or(0, |files| files.directory.len() + files.names.len() * MESSAGE_BYTES)
     }
 }
 

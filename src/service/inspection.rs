@@ -7,7 +7,7 @@ use crate::actors::NodeReport;
 use crate::rpc::sizes::{MESSAGE_BYTES, WireSize};
 use crate::runtime::blocking;
 use crate::types::ActorHealth;
-use crate::types::member_health::MemberHealth;
+use crate::types::member_health::{ForeignBackups, MemberHealth};
 use crate::types::{NodeId, RateSample, RequestError};
 
 impl WireSize for Vec<NodeReport> {
@@ -33,6 +33,12 @@ impl Session {
     pub fn actors(&self) -> Result<Vec<ActorHealth>, RequestError> {
         self.permit(None, Action::Status)?;
         Ok(self.backend.health.actors())
+    }
+
+    /// Returns this node's backups that its store does not descend from.
+    pub fn foreign_backups(&self) -> Result<Option<ForeignBackups>, RequestError> {
+        self.permit(None, Action::Status)?;
+        Ok(self.backend.health.foreign_backups())
     }
 
     /// Returns what each member reports of its backups, certificates and cluster key.

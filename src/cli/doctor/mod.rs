@@ -2,6 +2,7 @@
 //!
 //! What the nodes and the machine say is collected first; deciding what is wrong with it is pure.
 
+mod backups;
 mod cluster;
 mod finding;
 mod health;
@@ -41,7 +42,8 @@ pub(super) async fn run(
     let mut findings = match survey(global).await {
         Ok(asked) => {
             let import = unfinished_import(global, &asked).await;
-            examine(&asked).into_iter().chain(import).collect()
+            let backups = backups::foreign(global, &asked).await;
+            examine(&asked).into_iter().chain(import).chain(backups).collect()
         }
         Err(error) => {
             let advice = match error.is_rejection() {

@@ -17,7 +17,7 @@ pub use watch::{WatchRequest, WatchResponse};
 
 use crate::rpc::message::service_table;
 use crate::types::import::{ImportRequest, ImportResponse};
-use crate::types::member_health::MemberHealth;
+use crate::types::member_health::{ForeignBackups, MemberHealth};
 use crate::types::{
     AccessRequest, AccessResponse, ActorHealth, ClusterRequest, ClusterResponse, Defragmented,
     Member, NodeStatus, Operation, OperationResponse, RangeRequest, RangeResponse, RateSample,
@@ -53,6 +53,7 @@ service_table!(StoreRequest => StoreResponse {
     Health()                        "health"        Reads,
     Console()                       "console"       Reads,
     Import(request_id, request)     "import"        Changes,
+    ForeignBackups()                "foreign_backups" Reads,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -107,4 +108,6 @@ pub trait Store {
         request_id: RequestId,
         request: ImportRequest,
     ) -> Result<ImportResponse, RequestError>;
+    /// Returns the backups of the asked node that its store does not descend from.
+    async fn foreign_backups() -> Result<Option<ForeignBackups>, RequestError>;
 }

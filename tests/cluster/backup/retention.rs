@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::harness::Cluster;
+use crate::harness::{Cluster, chainfire, eventually};
 
 const OLD: &str = "n1-20200101T000000Z";
 
@@ -48,6 +48,13 @@ impl Site {
         self.cluster.nodes[0].restart();
         self.cluster.nodes[0].wait_logged("a backup was taken").await;
     }
+
+    fn doctor(&self) -> String {
+        let output = chainfire(&["--endpoints", &self.cluster.endpoints(), "-o", "json", "doctor"]);
+        let all: Vec<serde_json::Value> = serde_json::from_slice(&output.stdout).expect("JSON");
+        let warnings = all.iter().filter(|it| it["check"] == "backup" && it["level"] == "warning");
+        warnings.map(|it| it["found"].to_string()).collect()
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,6 +82,7 @@ async fn a_store_that_was_bootstrapped_again_keeps_the_backups_of_the_lost_one()
     assert!(names.len() == 3 && names[0] == cut && !names.contains(&own), "{names:?}");
     assert_eq!(fs::read(site.directory.join(&good)).expect("kept"), bytes);
     site.cluster.nodes[0].wait_logged(&format!("descend from: {cut}, {good};")).await;
+    eventually("doctor names it", async || site.doctor().contains(&good).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -89,6 +97,7 @@ async fn sealed_backups_expire_after_the_members_data_directory_was_replaced() {
     site.restart_and_back_up().await;
     let names = site.names();
     assert!(names.len() == 1 && names[0] != old, "{names:?}");
+    assert_eq!(site.doctor(), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
