@@ -6,19 +6,15 @@
 //! (see `life`).
 
 use std::future::Future;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use futures_util::future::join_all;
 use postcard::experimental::serialized_size;
 use tarpc::client::RpcError;
 use tarpc::context::Context;
-use tokio::time::error::Elapsed;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::Instant;
 
-use super::dialer::Link;
 use super::lane_link::LaneLink;
 use super::messages::{
     AppendRequest, AppendResponse, AppliedWrite, ForwardedWrite, HashReport, PeerClient,
@@ -28,19 +24,15 @@ use super::messages::{
 use super::seed::{SeedReport, SeedRequest, SnapshotStatus};
 use crate::clock::monotonic;
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
+use crate::rpc::transport::is_refused;
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
-use crate::rpc::transport::{call_context, is_refused};
 use crate::types::member_health::NodeHealth;
 use crate::types::{
     ClusterRequest, ClusterResponse, LogId, NodeId, NodeStatus, RateSample, RequestError, Vote,
 };
 
-/// Timers are this coarse.
-const ROUNDING: Duration = Duration::from_millis(2);
 /// How long a busy peer may take for a response that it has in memory.
 const RESPONSE_TIME_MAX: Duration = Duration::from_millis(400);
-/// How much longer than the longest round trip the test of a connection may take.
-const TEST_MARGIN: Duration = Duration::from_millis(100);
 
 /// Why a call on a peer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,7 +60,7 @@ pub enum PeerCallError {
 /// One lane to one peer. Clones share the connection.
 #[derive(Clone)]
 pub struct PeerConnection {
-    link: Arc<LaneLink>,
+    pub(super) link: Arc<LaneLink>,
 }
 
 impl PeerConnection {
@@ -395,122 +387,4 @@ impl PeerConnection {
         }
         result
     }
-
-    /// Waits for `call` until `deadline`, but gives up earlier when the connection appears to be
-    /// dead.
-    async fn response<T>(
-        &self,
-        link: &Link,
-        mut call: impl Future<Output = T> + Unpin,
-        deadline: Instant,
-    ) -> Result<Result<T, Elapsed>, PeerCallError> {
-        let limit = self.link.round_trip().limit();
-        // Only a leader measures round trips, so `limit` may be shorter than one.
-        let test_limit = limit.max(self.round_trip_max() + TEST_MARGIN);
-        loop {
-            let look_at = Instant::now() + limit;
-            if look_at >= deadline {
-                break;
-            }
-            if let Ok(response) = timeout_at(look_at, &mut call).await {
-                return Ok(Ok(response));
-            }
-            if link.is_closed() && link.life().is_retired() {
-                return Err(nothing_heard());
-            }
-            if !link.life().is_silent_for(limit + link.life().transfer_time()) {
-                continue;
-            }
-            let Some(asking) = link.life().begin_asking() else { continue };
-            tokio::select! {
-                biased;
-                response = &mut call => {
-                    asking.asked(true);
-                    return Ok(Ok(response));
-                }
-                lives = Box::pin(shows_life(link, test_limit)) => {
-                    asking.asked(lives);
-                    if !lives {
-                        return Err(nothing_heard());
-                    }
-                }
-            }
-        }
-        let started = Instant::now();
-        let response = timeout_at(deadline, &mut call).await;
-        let waited = started.elapsed();
-        // The time limit of an append already is the usual limit, so a timeout itself is the sign
-        // of silence.
-        if response.is_err() && waited + ROUNDING >= limit && link.life().is_silent_for(waited) {
-            link.life().retire();
-        }
-        Ok(response)
-    }
-
-    async fn exchange<T, E, Sent>(
-        &self,
-        bytes: usize,
-        deadline: Instant,
-        send: impl FnOnce(PeerClient, Context) -> Sent,
-    ) -> Result<T, PeerCallError>
-    where
-        Sent: Future<Output = Result<Result<T, E>, RpcError>>,
-        PeerCallError: From<E>,
-    {
-        let unreachable = |reason: &str| PeerCallError::Unreachable { reason: reason.to_owned() };
-        let Some(_place) = self.link.place(deadline).await else {
-            return Err(unreachable("too many calls are in flight"));
-        };
-        let link = self.link.link(deadline).await.map_err(|reason| unreachable(&reason))?;
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return Err(unreachable("no connection in time"));
-        }
-        // tarpc panics when the response belongs to another method. That is the peer's error, not
-        // ours.
-        let call = send(link.client.clone(), call_context(left));
-        // Boxed, because the future is large and every caller would need room for it.
-        let call = Box::pin(AssertUnwindSafe(call).catch_unwind());
-        let _carried = link.life().carry(bytes);
-        let answered = self.response(&link, call, deadline).await?.map(|answered| {
-            link.life().heard();
-            answered.map_err(|_panic| PeerCallError::Lost {
-                reason: "the peer answered something else".into(),
-            })
-        });
-        match answered {
-            Ok(Err(another)) => Err(another),
-            Ok(Ok(Ok(response))) => response.map_err(PeerCallError::from),
-            // tarpc returns this error only for a message that it could not encode into a frame.
-            Ok(Ok(Err(RpcError::Send(error)))) => Err(unreachable(&error.to_string())),
-            Ok(Ok(Err(RpcError::Server(error))))
-                if error.kind == std::io::ErrorKind::Unsupported =>
-            {
-                Err(PeerCallError::Request(RequestError::Refused { reason: error.detail }))
-            }
-            Ok(Ok(Err(error))) => Err(PeerCallError::Lost { reason: reason_of(&error) }),
-            Err(_elapsed) => Err(PeerCallError::Lost { reason: "no answer in time".into() }),
-        }
-    }
-}
-
-/// Returns whether the peer responds to a call that takes it no time.
-async fn shows_life(link: &Link, limit: Duration) -> bool {
-    timeout(limit, link.client.status(call_context(limit))).await.is_ok_and(|said| said.is_ok())
-}
-
-/// The connection is retired.
-fn nothing_heard() -> PeerCallError {
-    PeerCallError::Lost { reason: "nothing is heard on its connection any more".into() }
-}
-
-/// Formats an error and its causes in one line.
-fn reason_of(error: &RpcError) -> String {
-    let mut reason = error.to_string();
-    let mut source = std::error::Error::source(error);
-    while let Some(cause) = source {
-        reason = format!("{reason}: {cause}");
-        source = cause.source();
-    }
-    reason
 }

@@ -8,6 +8,7 @@ mod backoff;
 mod calls;
 mod connections;
 mod dialer;
+mod exchange;
 mod incarnations;
 mod lane_link;
 mod life;
