@@ -58,9 +58,11 @@ impl Survey {
         self.members.iter().find(is_it).filter(|_| status.cluster_id == self.cluster_id)
     }
 
-    /// Returns an address at which a member answers, and its status.
+    /// Returns an address at which a member answers, and its status. Its own address is preferred,
+    /// because an endpoint may be a load balancer.
     pub(super) fn answer_of(&self, member: &Member) -> Option<(&String, &NodeStatus)> {
-        answered(&self.each).find(|(_, status)| self.member_of(status) == Some(member))
+        let answers = answered(&self.each).filter(|(_, it)| self.member_of(it) == Some(member));
+        answers.max_by_key(|(address, _)| **address == member.client_addr)
     }
 
     /// Returns one answer for each voter and learner that gave one.
