@@ -9,9 +9,9 @@ use clap::error::ErrorKind;
 use super::tls::TlsArgumentsError;
 use crate::auth::{CredentialsError, KeyFileError};
 use crate::client::{Error, Failure};
-use crate::rpc::transport::legacy::means_no_quorum;
 use crate::rpc::transport::rejection::{Rejection, Rejections};
 use crate::types::OperationError;
+use crate::types::legacy::replies::means_no_quorum;
 
 /// Why a command did not do what it was asked. Its text is one line that says what to do next.
 #[derive(Debug, thiserror::Error)]

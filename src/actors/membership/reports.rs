@@ -7,8 +7,8 @@ use futures_util::future::join_all;
 
 use super::handle::MembershipHandle;
 use crate::rpc::peer::{Lane, PeerCallError, PeerConnection};
-use crate::rpc::transport::legacy::with_release_number;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use crate::types::legacy::replies::with_release_number;
 use crate::types::member_health::NodeHealth;
 use crate::types::{Member, MemberRole, NodeId, NodeStatus, RateSample, RequestError};
 

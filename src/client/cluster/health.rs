@@ -10,7 +10,7 @@ use crate::types::member_health::MemberHealth;
 
 impl Cluster {
     /// Asks each endpoint once, and returns the answer in which most members report. It is empty when
-    /// the endpoints that answer run release 9167f3d.
+    /// the endpoints that answer run release 0.2.
     #[doc(hidden)]
     pub async fn member_health(&self) -> Result<Vec<MemberHealth>, Error> {
         let inner = &self.client.inner;

@@ -13,8 +13,8 @@ use super::call::{Call, Request, unexpected};
 use super::connection::Store;
 use super::error::Error;
 use super::handle::{Client, Inner};
-use crate::rpc::transport::legacy::with_release_number;
 use crate::types::ActorHealth;
+use crate::types::legacy::replies::with_release_number;
 use crate::types::{
     ClusterRequest, ClusterResponse, Defragmented, JoinStatus, JoinTarget, Member, NodeStatus,
     RateSample,

@@ -27,7 +27,6 @@ mod frame_room;
 mod frames;
 mod greet_signed;
 mod handshake;
-pub mod legacy;
 pub mod limits;
 mod messages;
 mod refusal;
