@@ -240,7 +240,8 @@ impl<'a> Action<'a> {
             LogOperation::Base(operation) => Self::Operation(operation),
             LogOperation::Import(_) => Self::Import,
             LogOperation::SetAuthEnabled(is_enabled) => Self::SetAuthEnabled(*is_enabled),
-            LogOperation::InitializeStore(_) => Self::InitializeStore,
+            // Apply unwraps a scanned transaction before it checks permissions, and no client sends one.
+            LogOperation::InitializeStore(_) | LogOperation::ScannedTxn(_) => Self::InitializeStore,
         }
     }
 

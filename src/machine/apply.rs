@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::types::command_format::COMMAND_FORMAT_2;
 use crate::types::import::{IN_PROGRESS, is_held_back};
+use crate::types::scanned::Scanned;
 use crate::types::{
     Command, LogCommand, LogOperation, Operation, OperationError, OperationResponse,
 };
@@ -25,6 +26,7 @@ use super::lease;
 use super::node_registry;
 use super::permission;
 use super::put::put;
+use super::scans::Scans;
 use super::session::{self, Admission};
 use super::staged_delete;
 use super::store_records;
@@ -87,6 +89,16 @@ pub fn apply_logged<V: StateView>(
     command: &LogCommand,
     limits: &ApplyLimits,
 ) -> Result<Applied, V::Error> {
+    // A retry may come with other results of its scans, or with none.
+    let unwrapped;
+    let (command, scanned) = match &command.operation {
+        LogOperation::ScannedTxn(txn) => {
+            let operation = Operation::Txn(txn.0.clone()).into();
+            unwrapped = LogCommand { operation, principal: command.principal.clone(), ..*command };
+            (&unwrapped, Some(&txn.1))
+        }
+        _ => (command, None),
+    };
     let now_ms = command.leader_time_ms.max(view.leader_time_ms());
     let writer = match session::admit(view, command, now_ms, limits)? {
         Admission::Apply(writer) => writer,
@@ -102,7 +114,7 @@ pub fn apply_logged<V: StateView>(
     let refusal = rules.validate_logged(&command.operation).err();
     let executed = match refusal.or_else(|| permission::refusal(view, command, rules)) {
         Some(refusal) => Err(refusal),
-        None => execute(view, command, now_ms, limits, rules)?,
+        None => execute(view, command, scanned, now_ms, limits, rules)?,
     };
     let (response, mut changes) = match executed {
         Ok((response, changes)) => (Ok(response), changes),
@@ -121,13 +133,14 @@ type Executed = Result<(OperationResponse, Vec<Change>), OperationError>;
 fn execute<V: StateView>(
     view: &V,
     command: &LogCommand,
+    scanned: Option<&Scanned>,
     now_ms: u64,
     limits: &ApplyLimits,
     rules: Rules,
 ) -> Result<Executed, V::Error> {
     match &command.operation {
         LogOperation::Base(operation) => {
-            execute_base(view, command, operation, now_ms, limits, rules)
+            execute_base(view, command, (operation, scanned), now_ms, limits, rules)
         }
         LogOperation::Import(step) => {
             let by = (&command.principal, now_ms);
@@ -137,13 +150,14 @@ fn execute<V: StateView>(
             Ok(store_records::set_auth_enabled(&view.access(), *is_enabled, rules))
         }
         LogOperation::InitializeStore(id) => Ok(Ok(store_records::initialize(view, *id))),
+        LogOperation::ScannedTxn(_) => unreachable!("it was unwrapped"),
     }
 }
 
 fn execute_base<V: StateView>(
     view: &V,
     command: &LogCommand,
-    operation: &Operation,
+    (operation, scanned): (&Operation, Option<&Scanned>),
     now_ms: u64,
     limits: &ApplyLimits,
     rules: Rules,
@@ -167,9 +181,9 @@ fn execute_base<V: StateView>(
             }
             delete_range(&mut draft, request, &mut budget).map(OperationResponse::DeleteRange)
         }
-        Operation::Txn(request) => {
-            txn(&mut draft, request, &mut budget).map(OperationResponse::Txn)
-        }
+        Operation::Txn(request) => Scans::of(view, scanned, limits.visits_max(rules))
+            .and_then(|mut scans| txn(&mut draft, request, &mut budget, &mut scans))
+            .map(OperationResponse::Txn),
         Operation::ContinueDelete { revision, keys } => {
             return settle_command(staged_delete::go_on(view, *revision, *keys, limits));
         }

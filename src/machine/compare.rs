@@ -3,35 +3,57 @@
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
-use crate::types::{Compare, CompareOperator, CompareTarget, VersionMeta};
+use bytes::Bytes;
+
+use crate::types::{Compare, CompareOperator, CompareTarget, KeyRange, VersionMeta};
 
 use super::failure::{Failure, Outcome};
 use super::selection::visit;
 use super::{StateView, Visits};
 
-/// Returns whether a compare holds for every key of its range at the view's revision.
-///
-/// A range that contains no key is compared as one missing key, as in etcd: its numeric fields are
-/// 0, and a compare of the value is false whatever the operator.
-pub(super) fn holds<V: StateView>(
-    view: &V,
-    compare: &Compare,
-    visits: &Visits<'_>,
-) -> Outcome<bool, V::Error> {
-    let mut outcome = None;
-    visit(view, &compare.range, view.revision(), visits, &mut |_, meta| {
-        let held = holds_for(view, compare, meta, visits);
-        let flow = match held {
-            Ok(true) => visits.so_far(),
-            Ok(false) | Err(_) => ControlFlow::Break(()),
-        };
-        outcome = Some(held);
-        flow
-    })?;
-    outcome.unwrap_or_else(|| Ok(holds_for_missing(compare))).map_err(Failure::State)
+/// What a compare found in a range.
+pub(super) enum Checked {
+    NoKey,
+    AllHeld,
+    FailedAt(Bytes),
 }
 
-fn holds_for<V: StateView>(
+impl Checked {
+    /// Returns whether the compare holds.
+    ///
+    /// A range that contains no key is compared as one missing key, as in etcd: its numeric fields are
+    /// 0, and a compare of the value is false whatever the operator.
+    pub(super) fn holds(&self, compare: &Compare) -> bool {
+        match self {
+            Self::NoKey => holds_for_missing(compare),
+            Self::AllHeld => true,
+            Self::FailedAt(_) => false,
+        }
+    }
+}
+
+/// Checks a compare against the keys of `range` at the view's revision, until one fails.
+pub(super) fn check<V: StateView>(
+    view: &V,
+    compare: &Compare,
+    range: &KeyRange,
+    visits: &Visits<'_>,
+) -> Outcome<Checked, V::Error> {
+    let mut checked = Ok(Checked::NoKey);
+    visit(view, range, view.revision(), visits, &mut |key, meta| {
+        checked = holds_for(view, compare, meta, visits).map(|held| match held {
+            true => Checked::AllHeld,
+            false => Checked::FailedAt(Bytes::copy_from_slice(key)),
+        });
+        match checked {
+            Ok(Checked::AllHeld) => visits.so_far(),
+            _ => ControlFlow::Break(()),
+        }
+    })?;
+    checked.map_err(Failure::State)
+}
+
+pub(super) fn holds_for<V: StateView>(
     view: &V,
     compare: &Compare,
     meta: &VersionMeta,

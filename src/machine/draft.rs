@@ -18,6 +18,7 @@ use crate::types::{
     SignatureKey, StagedDelete, VersionMeta,
 };
 
+use super::failure::{Failure, Outcome};
 use super::view::count_by_scan;
 use super::{
     Change, Forgotten, KeptSignature, LeaseTotals, Session, SessionTotals, SignatureTotals,
@@ -133,6 +134,23 @@ impl<'a, V: StateView> Draft<'a, V> {
         changes.extend(self.writes);
         changes.extend(self.attachments);
         changes
+    }
+
+    /// Returns by how many keys the writes have grown `range`.
+    pub(super) fn count_added(
+        &self,
+        range: &KeyRange,
+        visits: &Visits<'_>,
+    ) -> Outcome<i64, V::Error> {
+        let mut added = 0;
+        for (key, index) in self.newest.range::<[u8], _>(range.bounds()) {
+            if visits.key(key, true).is_break() {
+                break;
+            }
+            let existed = self.base.current(key).map_err(Failure::State)?.is_some();
+            added += i64::from(self.put_of(*index).is_some()) - i64::from(existed);
+        }
+        visits.check().map(|()| added)
     }
 
     /// Returns the version that write number `index` created; none when that write is a delete.

@@ -14,8 +14,9 @@ use super::delete_range::delete_range;
 use super::draft::Draft;
 use super::failure::{Outcome, settle};
 use super::put::put;
+use super::scans::Scans;
 use super::validate::validate_txn;
-use super::{StateView, Visits, compare, range};
+use super::{StateView, Visits};
 use crate::types::limits::TXN_ANSWER_BYTES_MAX;
 
 /// Evaluates a read-only transaction against the view.
@@ -49,7 +50,7 @@ pub fn evaluate_txn<V: StateView>(
     visits: Visits<'_>,
 ) -> Result<Option<Result<TxnResponse, OperationError>>, V::Error> {
     let mut budget = Budget { response: ResponseBudget::of_whole(bytes_max), visits };
-    settle(txn(&mut Draft::new(view), request, &mut budget))
+    settle(txn(&mut Draft::new(view), request, &mut budget, &mut Scans::Plain))
 }
 
 /// Runs a valid transaction in a draft that has no write yet.
@@ -57,9 +58,10 @@ pub(super) fn txn<V: StateView>(
     draft: &mut Draft<'_, V>,
     request: &TxnRequest,
     budget: &mut Budget<'_>,
+    scans: &mut Scans,
 ) -> Outcome<TxnResponse, V::Error> {
-    let decision = decide(draft.base(), request, &budget.visits)?;
-    run(draft, request, decision, budget)
+    let decision = decide(draft.base(), request, &budget.visits, scans)?;
+    run(draft, request, decision, budget, scans)
 }
 
 /// The branch that a transaction takes, and the branches of the transactions nested in it.
@@ -73,10 +75,11 @@ fn decide<V: StateView>(
     view: &V,
     request: &TxnRequest,
     visits: &Visits<'_>,
+    scans: &mut Scans,
 ) -> Outcome<Decision, V::Error> {
     let mut succeeded = true;
     for condition in &request.compares {
-        if !compare::holds(view, condition, visits)? {
+        if !scans.holds(view, condition, visits)? {
             succeeded = false;
             break;
         }
@@ -84,7 +87,7 @@ fn decide<V: StateView>(
     let nested = branch(request, succeeded)
         .iter()
         .filter_map(|operation| match operation {
-            TxnOperation::Txn(nested) => Some(decide(view, nested, visits)),
+            TxnOperation::Txn(nested) => Some(decide(view, nested, visits, scans)),
             _ => None,
         })
         .collect::<Result<_, _>>()?;
@@ -100,6 +103,7 @@ fn run<V: StateView>(
     request: &TxnRequest,
     decision: Decision,
     budget: &mut Budget<'_>,
+    scans: &mut Scans,
 ) -> Outcome<TxnResponse, V::Error> {
     let operations = branch(request, decision.succeeded);
     let mut nested = decision.nested.into_iter();
@@ -107,7 +111,7 @@ fn run<V: StateView>(
     for operation in operations {
         responses.push(match operation {
             TxnOperation::Range(request) => {
-                TxnOperationResponse::Range(range_in_txn(draft, request, budget)?)
+                TxnOperationResponse::Range(range_in_txn(draft, request, budget, scans)?)
             }
             TxnOperation::Put(request) => TxnOperationResponse::Put(put(draft, request, budget)?),
             TxnOperation::DeleteRange(request) => {
@@ -115,7 +119,7 @@ fn run<V: StateView>(
             }
             TxnOperation::Txn(request) => {
                 let decision = nested.next().expect("every nested transaction was decided");
-                TxnOperationResponse::Txn(run(draft, request, decision, budget)?)
+                TxnOperationResponse::Txn(run(draft, request, decision, budget, scans)?)
             }
         });
     }
@@ -128,10 +132,11 @@ fn range_in_txn<V: StateView>(
     draft: &Draft<'_, V>,
     request: &RangeRequest,
     budget: &mut Budget<'_>,
+    scans: &mut Scans,
 ) -> Outcome<RangeResponse, V::Error> {
     let current = draft.base().revision();
     if request.revision > current {
         return Err(OperationError::FutureRevision { requested: request.revision, current }.into());
     }
-    range::evaluate(draft, request, budget)
+    scans.range(draft, request, budget)
 }

@@ -82,6 +82,17 @@ pub trait StateView {
         count_by_scan(self, range, at, visits)
     }
 
+    /// Returns the keys that were put or deleted after main revision `after`, which is not compacted,
+    /// while no staged delete is open. Returns none when there were more than `changes_max` changes. A
+    /// view that cannot list them returns none too, and transactions then scan their ranges again.
+    fn changed_keys(
+        &self,
+        _after: u64,
+        _changes_max: usize,
+    ) -> Result<Option<Vec<Bytes>>, Self::Error> {
+        Ok(None)
+    }
+
     /// Returns the value that the change `revision` stored. A version of this view must name that
     /// change.
     fn value(&self, revision: Revision) -> Result<Bytes, Self::Error>;

@@ -15,12 +15,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::command::{CommandDecodeError, decode_versioned, encode_versioned};
 use super::command_format::{COMMAND_FORMAT_2, COMMAND_FORMAT_4};
 use super::import::Step;
-use super::{Command, Operation, Principal, RequestName, StoreId};
+use super::scanned::Scanned;
+use super::{Command, Operation, Principal, RequestName, StoreId, TxnRequest};
 
 const NAME: &str = "LogOperation";
 const IMPORT: u32 = 12;
 const SET_AUTH_ENABLED: u32 = 13;
 const INITIALIZE_STORE: u32 = 14;
+const SCANNED_TXN: u32 = 15;
 
 /// What a command does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +36,8 @@ pub enum LogOperation {
     /// Give the store its ID unless it has one, and move what older formats kept in
     /// [reserved roles](super::legacy::roles) to its own records.
     InitializeStore(StoreId),
+    /// A long transaction, with what the leader found in its ranges. Only the leader makes one.
+    ScannedTxn(Box<(TxnRequest, Scanned)>),
 }
 
 /// A command as the log stores it: its [format](super::command_format) in one byte, then this in
@@ -58,7 +62,7 @@ impl LogOperation {
         match self {
             Self::Base(operation) => operation.format(),
             Self::Import(_) | Self::SetAuthEnabled(_) => COMMAND_FORMAT_2,
-            Self::InitializeStore(_) => COMMAND_FORMAT_4,
+            Self::InitializeStore(_) | Self::ScannedTxn(_) => COMMAND_FORMAT_4,
         }
     }
 
@@ -66,13 +70,16 @@ impl LogOperation {
     pub fn base(&self) -> Option<&Operation> {
         match self {
             Self::Base(operation) => Some(operation),
-            Self::Import(_) | Self::SetAuthEnabled(_) | Self::InitializeStore(_) => None,
+            Self::Import(_)
+            | Self::SetAuthEnabled(_)
+            | Self::InitializeStore(_)
+            | Self::ScannedTxn(_) => None,
         }
     }
 
     /// Returns whether applying it may visit many keys.
     pub fn may_take_long(&self) -> bool {
-        self.base().is_some_and(Operation::may_take_long)
+        matches!(self, Self::ScannedTxn(_)) || self.base().is_some_and(Operation::may_take_long)
     }
 }
 
@@ -117,6 +124,9 @@ impl Serialize for LogOperation {
             Self::InitializeStore(id) => {
                 to.serialize_newtype_variant(NAME, INITIALIZE_STORE, "InitializeStore", id)
             }
+            Self::ScannedTxn(txn) => {
+                to.serialize_newtype_variant(NAME, SCANNED_TXN, "ScannedTxn", txn)
+            }
         }
     }
 }
@@ -143,6 +153,7 @@ impl<'de> Visitor<'de> for ByNumber {
             IMPORT => body.newtype_variant().map(LogOperation::Import),
             SET_AUTH_ENABLED => body.newtype_variant().map(LogOperation::SetAuthEnabled),
             INITIALIZE_STORE => body.newtype_variant().map(LogOperation::InitializeStore),
+            SCANNED_TXN => body.newtype_variant().map(LogOperation::ScannedTxn),
             _ => Operation::deserialize(EnumAccessDeserializer::new(Numbered { number, body }))
                 .map(LogOperation::Base),
         }

@@ -61,6 +61,8 @@ pub mod response;
 #[doc(hidden)]
 pub mod revision;
 #[doc(hidden)]
+pub mod scanned;
+#[doc(hidden)]
 pub mod space;
 #[doc(hidden)]
 pub mod staged_delete;

@@ -26,6 +26,7 @@ mod leases;
 #[path = "../support/lmdb.rs"]
 mod lmdb;
 mod released_log;
+mod scans;
 #[path = "../support/mod.rs"]
 mod shared_support;
 mod snapshots;

@@ -297,6 +297,7 @@ impl WireSize for ForwardedWrite {
         match &self.operation {
             LogOperation::Base(operation) => operation.wire_bytes(),
             LogOperation::Import(step) => step.encoded_bytes() + PART_BYTES,
+            LogOperation::ScannedTxn(txn) => txn.0.wire_bytes(),
             LogOperation::SetAuthEnabled(_) | LogOperation::InitializeStore(_) => PART_BYTES,
         }
     }

@@ -2,13 +2,14 @@
 //!
 //! `propose` is their way, with `queue` (what comes together goes together), `long_writes` (retries
 //! of long ones) and `counts`. The leader also refuses them when a member is out of `space`, and
-//! drives large `deletes` in steps.
+//! drives large `deletes` in steps. It does the long `scans` of a transaction before proposing it.
 
 mod counts;
 mod deletes;
 mod long_writes;
 mod propose;
 mod queue;
+mod scans;
 mod space;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use self::counts::ProposalCounts;
 pub use self::counts::Proposals;
 use self::long_writes::LongWrites;
 use self::queue::ProposalQueue;
+use self::scans::LongScans;
 use self::space::Limits;
 use super::clock::Timekeeper;
 use super::engine::Engine;
@@ -37,6 +39,7 @@ pub struct Writes {
     queue: ProposalQueue,
     long_writes: LongWrites,
     limits: Limits,
+    scans: LongScans,
     /// The last forwarded write that this node did not apply in time.
     late_for: AtomicU64,
 }
@@ -51,7 +54,7 @@ impl Writes {
         slow: Arc<SlowLog>,
         tasks: Tasks,
     ) -> Self {
-        let (proposals, queue, limits, late_for) = Default::default();
+        let (proposals, queue, limits, scans, late_for) = Default::default();
         let long_writes = LongWrites::new(tasks);
         Self {
             engine,
@@ -63,6 +66,7 @@ impl Writes {
             queue,
             long_writes,
             limits,
+            scans,
             late_for,
         }
     }

@@ -30,7 +30,7 @@ use crate::consensus::{EncodedCommands, Told, TypeConfig};
 use crate::rpc::peer::{AppliedWrite, ForwardedWrite, Lane, PeerCallError};
 use crate::telemetry::SlowPart;
 use crate::types::entry_commands::join_commands;
-use crate::types::{LogCommand, NodeId, OperationResponse, RequestError};
+use crate::types::{LogCommand, LogOperation, NodeId, OperationResponse, RequestError};
 
 /// How long the response to a forwarded write waits until this node has applied the write too. One that
 /// lags far behind, because it installs a snapshot for example, does not hold up the response.
@@ -117,7 +117,11 @@ impl Writes {
             Err(RequestError::Unavailable { reason }) => return Attempt::NotTaken(reason),
             Err(refusal) => return Attempt::Done(Err(refusal)),
         }
-        let command = self.command(write).encode_in(format);
+        let command = match self.scanned(&write.operation, format, deadline).await {
+            Ok(operation) => self.command(write, operation).encode_in(format),
+            Err(RequestError::Unavailable { reason }) => return Attempt::NotTaken(reason),
+            Err(refusal) => return Attempt::Done(Err(refusal)),
+        };
         let bytes = command.len();
         let pending = self.proposals.begin(bytes);
         let may_take_long = write.operation.may_take_long();
@@ -190,13 +194,13 @@ impl Writes {
         }
     }
 
-    fn command(&self, write: &ForwardedWrite) -> LogCommand {
+    fn command(&self, write: &ForwardedWrite, operation: LogOperation) -> LogCommand {
         LogCommand {
             request_id: write.request_id,
             principal: write.principal.clone(),
             auth_revision: write.auth_revision,
             leader_time_ms: self.clock.replicated_time_ms(),
-            operation: write.operation.clone(),
+            operation,
         }
     }
 }

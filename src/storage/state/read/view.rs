@@ -206,6 +206,21 @@ impl StateView for View {
         count(self, range, at, visits)
     }
 
+    fn changed_keys(
+        &self,
+        after: u64,
+        changes_max: usize,
+    ) -> Result<Option<Vec<Bytes>>, StorageError> {
+        const PAGE_BYTES: usize = 1 << 20;
+        let (mut keys, mut next) = (Vec::new(), Some(Revision::new(after + 1, 0)));
+        while let Some(from) = next.filter(|_| keys.len() <= changes_max) {
+            let page = self.events(from, self.revision, PAGE_BYTES)?;
+            keys.extend(page.events.into_iter().map(|(_, event)| event.key));
+            next = page.next;
+        }
+        Ok((keys.len() <= changes_max).then_some(keys))
+    }
+
     fn value(&self, revision: Revision) -> Result<Bytes, StorageError> {
         for generation in self.generations() {
             if let Some(value) = generation.read().value(revision) {

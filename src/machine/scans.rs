@@ -1,0 +1,211 @@
+//! Keeps the range compares and counts of a transaction out of apply.
+//!
+//! The leader evaluates a long transaction on a read view ([`scan_txn`]) and writes the results into
+//! the command. Apply then looks only at the keys that have changed since that revision.
+//!
+//! # What must stay true
+//! - A transaction has the same response and changes with the results as without them.
+//! - Whether the results are used depends only on the replicated state. They are not used while a
+//!   staged delete is open, after a compaction has passed their revision, or after too many changes.
+//! - Results are matched to operations by position, so those after a compare whose outcome has
+//!   changed are dropped.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::vec;
+
+use bytes::Bytes;
+
+use super::budget::Budget;
+use super::compare::{self, Checked};
+use super::draft::Draft;
+use super::failure::{Failure, Outcome, settle_command};
+use super::selection::visit;
+use super::txn::txn;
+use super::{ApplyLimits, Rules, StateView, Visits, range};
+use crate::types::scanned::{ScanResult, Scanned};
+use crate::types::{
+    Compare, KeyRange, OperationError, RangeRequest, RangeResponse, TxnRequest, VersionMeta,
+};
+
+/// Most changes since the scan that apply looks at. *Replicated.*
+const CHANGES_MAX: usize = 65_536;
+/// Most bytes of results in one command.
+const RESULT_BYTES_MAX: usize = 60 * 1_024;
+/// The longest encoding of a result, without its key.
+const RESULT_BYTES: usize = 11;
+
+/// Evaluates a valid transaction within the visits of `limits`, and returns what its scans found.
+///
+/// # Errors
+/// The view's.
+pub fn scan_txn<V: StateView>(
+    view: &V,
+    request: &TxnRequest,
+    limits: &ApplyLimits,
+    rules: Rules,
+) -> Result<Scanned, V::Error> {
+    let mut scans = Scans::Recording { results: Vec::new(), bytes: 0 };
+    let mut budget = Budget::of_command(limits, rules);
+    let response = settle_command(txn(&mut Draft::new(view), request, &mut budget, &mut scans))?;
+    let is_too_long = matches!(response, Err(OperationError::TooManyKeysVisited { .. }));
+    let results = match scans {
+        Scans::Recording { results, .. } if !is_too_long => results,
+        _ => Vec::new(),
+    };
+    Ok(Scanned { revision: view.revision(), is_too_long, results })
+}
+
+/// How a transaction evaluates its compares and counts.
+pub(super) enum Scans {
+    /// By scanning.
+    Plain,
+    /// By scanning, and noting the results.
+    Recording { results: Vec<ScanResult>, bytes: usize },
+    /// From earlier results.
+    Replaying { results: vec::IntoIter<ScanResult>, changed: BTreeMap<Bytes, Changed> },
+}
+
+/// A key that was put or deleted after the scan.
+pub(super) struct Changed {
+    existed: bool,
+    now: Option<VersionMeta>,
+}
+
+impl Scans {
+    /// Returns how to apply a transaction that the leader may have scanned.
+    pub(super) fn of<V: StateView>(
+        view: &V,
+        scanned: Option<&Scanned>,
+        visits_max: u64,
+    ) -> Outcome<Self, V::Error> {
+        let Some(scanned) = scanned else { return Ok(Self::Plain) };
+        if scanned.is_too_long {
+            return Err(OperationError::TooManyKeysVisited { max: visits_max }.into());
+        }
+        let is_readable = (view.compact_revision()..=view.revision()).contains(&scanned.revision);
+        if !is_readable || !view.staged_deletes().is_empty() {
+            return Ok(Self::Plain);
+        }
+        let keys = view.changed_keys(scanned.revision, CHANGES_MAX).map_err(Failure::State)?;
+        let Some(keys) = keys else { return Ok(Self::Plain) };
+        let mut changed = BTreeMap::new();
+        for key in keys {
+            let (range, mut existed) = (KeyRange::single(key.clone()), false);
+            visit(view, &range, scanned.revision, &Visits::unlimited(), &mut |_, _| {
+                existed = true;
+                ControlFlow::Break(())
+            })?;
+            let now = view.current(&key).map_err(Failure::State)?;
+            changed.insert(key, Changed { existed, now });
+        }
+        Ok(Self::Replaying { results: scanned.results.clone().into_iter(), changed })
+    }
+
+    /// Returns whether a compare holds.
+    pub(super) fn holds<V: StateView>(
+        &mut self,
+        view: &V,
+        compare: &Compare,
+        visits: &Visits<'_>,
+    ) -> Outcome<bool, V::Error> {
+        let is_range = is_range(&compare.range);
+        if let Self::Replaying { results, changed } = self
+            && let Some(ScanResult::Compare { held, failed_at }) = results.next()
+        {
+            let holds = match is_range {
+                true => holds_again(view, compare, failed_at, changed, visits)?,
+                false => compare::check(view, compare, &compare.range, visits)?.holds(compare),
+            };
+            if holds != held {
+                *self = Self::Plain;
+            }
+            return Ok(holds);
+        }
+        let checked = compare::check(view, compare, &compare.range, visits)?;
+        let held = checked.holds(compare);
+        let failed_at = match checked {
+            Checked::FailedAt(key) if is_range => Some(key),
+            _ => None,
+        };
+        let key_bytes = failed_at.as_ref().map_or(0, Bytes::len);
+        self.record(ScanResult::Compare { held, failed_at }, key_bytes);
+        Ok(held)
+    }
+
+    /// Reads a range in a draft.
+    pub(super) fn range<V: StateView>(
+        &mut self,
+        draft: &Draft<'_, V>,
+        request: &RangeRequest,
+        budget: &mut Budget<'_>,
+    ) -> Outcome<RangeResponse, V::Error> {
+        let is_counted = request.count_only || !request.skip_count;
+        if matches!(self, Self::Plain) || !is_counted || !is_range(&request.range) {
+            return range::evaluate(draft, request, budget);
+        }
+        let is_current = request.revision == 0;
+        let own = if is_current { draft.count_added(&request.range, &budget.visits)? } else { 0 };
+        if let Self::Replaying { results, changed } = self
+            && let Some(ScanResult::Count(count)) = results.next()
+        {
+            let changed = changed.range::<[u8], _>(request.range.bounds()).filter(|_| is_current);
+            let added =
+                changed.map(|(_, key)| i64::from(key.now.is_some()) - i64::from(key.existed));
+            let count = count.saturating_add_signed(own + added.sum::<i64>());
+            if request.count_only {
+                range::readable_revision(draft, request.revision)?;
+                return Ok(RangeResponse {
+                    revision: draft.revision(),
+                    count,
+                    ..Default::default()
+                });
+            }
+            let uncounted = RangeRequest { skip_count: true, ..request.clone() };
+            return Ok(RangeResponse { count, ..range::evaluate(draft, &uncounted, budget)? });
+        }
+        let response = range::evaluate(draft, request, budget)?;
+        self.record(ScanResult::Count(response.count.saturating_add_signed(-own)), 0);
+        Ok(response)
+    }
+
+    fn record(&mut self, result: ScanResult, key_bytes: usize) {
+        if let Self::Recording { results, bytes } = self {
+            *bytes += RESULT_BYTES + key_bytes;
+            results.extend((*bytes <= RESULT_BYTES_MAX).then_some(result));
+        }
+    }
+}
+
+fn is_range(range: &KeyRange) -> bool {
+    !range.is_single() && !range.is_empty()
+}
+
+/// Returns whether a compare holds that every key before `failed_at` satisfied at the scan.
+fn holds_again<V: StateView>(
+    view: &V,
+    compare: &Compare,
+    failed_at: Option<Bytes>,
+    changed: &BTreeMap<Bytes, Changed>,
+    visits: &Visits<'_>,
+) -> Outcome<bool, V::Error> {
+    for meta in changed.range::<[u8], _>(compare.range.bounds()).filter_map(|(_, key)| key.now) {
+        let holds = compare::holds_for(view, compare, &meta, visits).map_err(Failure::State)?;
+        visits.check::<V::Error>()?;
+        if !holds {
+            return Ok(false);
+        }
+    }
+    if let Some(key) = failed_at {
+        let rest = KeyRange { key, range_end: compare.range.range_end.clone() };
+        if matches!(compare::check(view, compare, &rest, visits)?, Checked::FailedAt(_)) {
+            return Ok(false);
+        }
+    }
+    let mut checked = Checked::NoKey;
+    visit(view, &compare.range, view.revision(), visits, &mut |_, _| {
+        checked = Checked::AllHeld;
+        ControlFlow::Break(())
+    })?;
+    Ok(checked.holds(compare))
+}
