@@ -63,6 +63,8 @@ mod shutdown;
 mod signing;
 mod slow;
 #[cfg(debug_assertions)]
+mod space;
+#[cfg(debug_assertions)]
 mod spare;
 mod strangers;
 mod together;

@@ -2,6 +2,7 @@
 //!
 //! - `plan`: what a seed decides in advance; `run`: one run, from start to verdict
 //! - `cluster`, `clients`: the nodes with their faults and their operator, and the clients
+//! - `space`: fills the store at the end of a run, and empties it
 //! - `system`: time, threads, network and disks
 //! - `command`, `campaign`, `planted`: many runs; `timeline`: what a run prints
 
@@ -19,6 +20,8 @@ mod plan;
 mod planted;
 #[cfg(simulation)]
 mod run;
+#[cfg(simulation)]
+mod space;
 #[cfg(simulation)]
 mod system;
 #[cfg(simulation)]

@@ -19,6 +19,7 @@ use crate::clients::{self, LOCKERS, Probes};
 use crate::cluster::Cluster;
 use crate::cluster::node::{KEY_FILE, Node, Role, client_address, machine_of};
 use crate::plan::Plan;
+use crate::space;
 use crate::system::executor::Executor;
 use crate::system::machine::Machine;
 use crate::system::{MILLISECOND, Nanos, SECOND, scheduler};
@@ -31,6 +32,8 @@ const DURATION: Nanos = 60 * SECOND;
 /// A healthy majority serves within this time, plus so many syncs and round trips.
 const PAUSE_MAX: Nanos = 10 * SECOND;
 const PAUSE_STEPS: u64 = 20;
+/// Plans with values of this size end with a full store.
+const FILL_FROM_BULK_BYTES: usize = 40_000;
 
 struct Run {
     cluster: Cluster,
@@ -67,6 +70,10 @@ pub fn run(plan: Plan, mut rng: Rng) -> ! {
         run.wait_for("a client's end", client);
     }
     run.judge(watchers);
+    // The other plans have logs and transfer rates that are too small for so much data.
+    if run.cluster.plan.bulk_bytes >= FILL_FROM_BULK_BYTES {
+        run.fill_and_empty(&mut rng);
+    }
     say("END", format_args!("packets {:016x}", run.cluster.executor.network.digest));
     timeline::end()
 }
@@ -178,6 +185,16 @@ impl Run {
             say("HEAL", "all");
             self.cluster.heal_all();
         }
+    }
+
+    fn fill_and_empty(&mut self, rng: &mut Rng) {
+        let slots: Vec<_> = self.cluster.nodes.iter().map(|node| node.slot).collect();
+        let endpoints = self.cluster.endpoints.clone();
+        let client =
+            self.cluster.executor.enter(|| endpoints.client(&slots, 100_000, 10_000, true));
+        while !self.complete("a write", space::add_keys(client.clone(), Rng::new(rng.next()))) {}
+        self.complete("a write after the delete", space::delete_keys(client));
+        self.cluster.compare_hashes();
     }
 
     fn judge(&mut self, watchers: Watchers) {

@@ -1,9 +1,12 @@
 //! Three nodes with default settings on disks of 1 GiB take many times that in overwrites of 16 MB
-//! of live data. No node may exit, and no write may fail.
+//! of live data. No node may exit, and no write may fail. Before that, smaller disks are filled with
+//! long keys and emptied again.
 
 use std::time::{Duration, Instant};
 
 use chainfire::Client;
+use chainfire::client::{Error, Failure, Step, Txn};
+use chainfire::types::KeyRange;
 use tokio::task::JoinSet;
 
 use crate::arguments::Arguments;
@@ -20,8 +23,56 @@ const WRITERS: u64 = 32;
 const ROUND_MIB: u64 = 1_024;
 const SAMPLE_EVERY_MS: u64 = 100;
 
-/// Writes `--mib`; returns whether all went well.
+const FILLED_DISK_MIB: u64 = 128;
+/// How long writes may be refused after the delete.
+const RESUME_MAX: Duration = Duration::from_secs(30);
+
+/// Returns whether all went well.
 pub async fn run(arguments: &Arguments) -> Result<bool, String> {
+    let machines = Machines::plain(3, 3).on_mib(FILLED_DISK_MIB);
+    let mut c = Cluster::new(arguments, &machines, World::new(machines.slots, None, true))?;
+    if let Err(error) = fill_and_empty(&mut c, arguments.seed).await {
+        c.surprise(error);
+    }
+    Ok(c.finish(false) && overwrite_all(arguments).await?)
+}
+
+/// Tombstones outweigh values of one byte, and random keys make each flush copy most pages.
+async fn fill_and_empty(c: &mut Cluster, seed: u64) -> Result<(), String> {
+    c.bootstrap().await?;
+    let (client, mut rng) = (c.client_of_all(60_000, 5_000, true), Rng::new(seed));
+    for (order, is_random) in [("ascending", false), ("random", true)] {
+        let mut keys = 0;
+        loop {
+            let numbers = (keys..keys + 128).map(|n| if is_random { rng.next() } else { n });
+            let puts: Vec<_> = numbers.map(|n| Step::put(format!("k/{n:0198}"), "v")).collect();
+            match client.txn(Txn::new().then(puts)).await {
+                Ok(_) => keys += 128,
+                Err(Error::Failed(Failure::NoSpace(_))) if keys > 0 => break,
+                Err(error) => return Err(format!("after {keys} {order} keys: {error}")),
+            }
+        }
+        for slot in 0..c.initial_members {
+            let defragmented =
+                c.client(&[slot], 60_000, 60_000, false).cluster().defragment().await;
+            defragmented.map_err(|error| format!("n{slot} is not defragmented: {error}"))?;
+        }
+        let deleted = client.delete_range(KeyRange::prefix("k/")).await;
+        deleted.map_err(|error| format!("{keys} {order} keys are not deleted: {error}"))?;
+        let until = Instant::now() + RESUME_MAX;
+        while let Err(error) = client.put("again", "1").await {
+            if Instant::now() > until {
+                return Err(format!("writes do not resume after the delete: {error}"));
+            }
+            c.rest(SAMPLE_EVERY_MS).await;
+        }
+        println!("{keys} {order} keys filled disks of {FILLED_DISK_MIB} MiB, and were deleted");
+    }
+    Ok(())
+}
+
+/// Writes `--mib`.
+async fn overwrite_all(arguments: &Arguments) -> Result<bool, String> {
     let machines = Machines::plain(3, 3).on_mib(DISK_MIB);
     let mut c = Cluster::new(arguments, &machines, World::new(machines.slots, None, true))?;
     if let Err(error) = c.bootstrap().await {

@@ -1,0 +1,186 @@
+//! The rule for space, on three members.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use chainfire::client::{Client, Error, Failure, Step, Txn};
+use chainfire::types::{Compare, CompareOperator, CompareTarget, KeyRange};
+use futures_util::future::join_all;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+
+use crate::harness::{Cluster, Holds, Node, eventually, root_credentials};
+use crate::join::{metric, put_all};
+
+const MIB: u64 = 1 << 20;
+
+fn start(config: &str) -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.nodes.iter_mut().for_each(|node| node.set_config(config));
+    cluster.start_all();
+    cluster
+}
+
+fn set_disk(node: &mut Node, bytes: u64) {
+    let disk = format!("{bytes}:{}", node.data_dir.display());
+    node.set_environment(chainfire::failpoint::SMALL_DISK_VARIABLE, &disk);
+}
+
+fn occupied(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| occupied(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.blocks() * 512),
+    }
+}
+
+/// A client that sends no write twice: a refusal after a late attempt would leave the outcome unknown.
+fn patient_client(cluster: &Cluster) -> Client {
+    let client = Client::builder()
+        .endpoints(cluster.nodes.iter().map(|node| node.client.to_string()))
+        .credentials(&root_credentials())
+        .timeout(Duration::from_secs(60))
+        .attempt_timeout(Duration::from_secs(60));
+    client.build().expect("the addresses are valid")
+}
+
+/// Puts keys of 200 bytes with values of one byte, until `keys` are written or a write is refused.
+/// Returns how many were written.
+async fn put_long_keys(client: &Client, is_random: bool, keys: u64) -> u64 {
+    let mut random = StdRng::seed_from_u64(1);
+    for first in (0..keys).step_by(128) {
+        let numbers = (first..first + 128).map(|n| if is_random { random.next_u64() } else { n });
+        let puts: Vec<_> = numbers.map(|n| Step::put(format!("k/{n:0198}"), "v")).collect();
+        match client.txn(Txn::new().then(puts)).timeout(Duration::from_secs(60)).await {
+            Ok(_) => {}
+            Err(Error::Failed(Failure::NoSpace(_))) => return first,
+            Err(error) => panic!("{error}"),
+        }
+    }
+    keys
+}
+
+/// A full map stops a node as a full disk does, and needs no mount.
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_everything_lifts_the_refusal_although_tombstones_outweigh_the_values() {
+    join_all([false, true].map(async |is_random| {
+        let cluster = start("[storage]\nstate_map_bytes = 8388608\n");
+        let client = patient_client(&cluster);
+        let keys = put_long_keys(&client, is_random, 20_000).await;
+        assert!((2_000..20_000).contains(&keys), "{keys} keys");
+        let status = cluster.status_of(cluster.leader().await).await.expect("it runs");
+        assert_eq!(status.compact_revision, 0, "no compaction would have freed anything");
+        let delete = client.delete_range(KeyRange::prefix("k/")).timeout(Duration::from_secs(60));
+        assert_eq!(delete.await.expect("deleted").deleted, keys);
+        eventually("writes resume", async || client.put("again", "1").await.ok()).await;
+        assert_eq!(put_long_keys(&client, is_random, 1_024).await, 1_024);
+        cluster.wait_converged().await;
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_stays_while_current_values_nearly_fill_the_quota() {
+    let cluster = start("[storage]\nquota_bytes = 4194304\n");
+    let client = cluster.client();
+    put_all(&client, 58, 63 << 10).await;
+    let first = client.put("tiny", "0").await.expect("put").revision;
+    eventually("every member has measured it", async || {
+        client.put("tiny", "1").await.expect("put");
+        let statuses = join_all((0..3).map(|place| cluster.status_of(place))).await;
+        let used = statuses.into_iter().map(|status| Some(status?.space.used_bytes));
+        used.min()?.filter(|used| *used > 4 * MIB * 9 / 10)
+    })
+    .await;
+    // Only a write that has to wait for a compaction proves that the compaction actor has looked.
+    let mut overwritten = 0;
+    while cluster.status_of(0).await.expect("it runs").compact_revision == 0 {
+        overwritten += 1;
+        client.put("large", vec![7; 16 << 10]).await.expect("history gives way");
+    }
+    let compacted = cluster.status_of(0).await.expect("it runs").compact_revision;
+    assert!(overwritten >= 8 && compacted > first, "{overwritten} overwrites, at {compacted}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "a pretended disk needs debug assertions")]
+async fn a_member_refuses_a_snapshot_that_does_not_fit_and_catches_up_after_a_delete() {
+    let mut cluster = Cluster::new(3);
+    cluster.nodes.iter_mut().for_each(|node| node.set_config("[raft]\nlog_bytes_max = 2097152\n"));
+    set_disk(&mut cluster.nodes[2], 40 * MIB);
+    cluster.start_all();
+    cluster.wait_converged().await;
+    cluster.nodes[2].kill();
+    let client = cluster.client();
+    put_all(&client, 192, 64 << 10).await;
+    let leader = cluster.leader().await;
+    eventually("the log is purged", async || {
+        (metric(&cluster.nodes[leader], "chainfire_raft_purged_log_index") > 50.0).then_some(())
+    })
+    .await;
+    cluster.nodes[2].start();
+    cluster.nodes[2].wait_logged("the snapshot does not fit").await;
+    let incoming = cluster.nodes[2].data_dir.join("incoming");
+    let parts = fs::read_dir(incoming).expect("listed").flatten();
+    assert_eq!(parts.filter_map(|part| Some(part.metadata().ok()?.len())).sum::<u64>(), 0);
+    client.put("during", "1").await.expect("the majority serves");
+    assert_eq!(cluster.status_of(leader).await.expect("it runs").compact_revision, 0);
+    client.delete_range(KeyRange::all()).await.expect("deleted");
+    cluster.wait_converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "a pretended disk needs debug assertions")]
+async fn a_state_beyond_its_limit_serves_reads_and_takes_the_deletes_that_fit() {
+    let mut cluster = Cluster::new(1);
+    set_disk(&mut cluster.nodes[0], 256 * MIB);
+    cluster.start_all();
+    let client = cluster.client();
+    assert_eq!(put_long_keys(&client, false, 12_288).await, 12_288);
+    assert!(cluster.nodes[0].terminate().success());
+    // Snapshot files count as free space.
+    let directory = &cluster.nodes[0].data_dir;
+    let bytes = occupied(directory) - occupied(&directory.join("snapshots")) + 6 * MIB;
+    set_disk(&mut cluster.nodes[0], bytes);
+    cluster.start_all();
+    assert_eq!(client.prefix("k/").count_only().await.expect("read").count, 12_288);
+    let refused = client.delete_range(KeyRange::prefix("k/")).await.expect_err("it does not fit");
+    assert!(refused.to_string().contains("delete smaller ranges"), "{refused}");
+    for first in (0..12_288).step_by(2_048) {
+        let range =
+            KeyRange::between(format!("k/{first:0198}"), format!("k/{:0198}", first + 2_048));
+        let delete = async || client.delete_range(range.clone()).await.ok();
+        let revision = eventually("a part fits", delete).await.revision;
+        let _compacted_already = client.compact(revision).await;
+    }
+    eventually("writes resume", async || client.put("again", "1").await.ok()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(debug_assertions), ignore = "holding a node needs debug assertions")]
+async fn other_writes_go_on_while_a_transaction_scans_its_ranges() {
+    let mut cluster = Cluster::new(3);
+    let holds = Holds::new(cluster.directory());
+    cluster.nodes.iter_mut().for_each(|node| holds.govern(node));
+    cluster.start_all();
+    let client = cluster.client();
+    assert_eq!(put_long_keys(&client, false, 512).await, 512);
+    holds.hold("txn.scan");
+    let range = KeyRange::prefix("k/");
+    let (target, operator) = (CompareTarget::Version(2), CompareOperator::Less);
+    let unchanged = vec![Compare { range, target, operator }; 128];
+    let scanning = async |key: &'static str| {
+        let txn = Txn::new().when(unchanged.clone()).then([Step::put(key, "1")]);
+        client.txn(txn).timeout(Duration::from_secs(60)).await.expect("applied").succeeded
+    };
+    let meanwhile = async {
+        holds.wait_reached("txn.scan").await;
+        cluster.client().put("k/new", "1").await.expect("apply is free");
+        holds.release("txn.scan");
+    };
+    assert!(tokio::join!(scanning("first"), meanwhile).0);
+    client.put("k/new", "2").await.expect("put");
+    assert!(!scanning("second").await);
+    cluster.wait_converged().await;
+}
