@@ -214,7 +214,7 @@ async fn leader_from(directory: &std::path::Path, index: u64) -> Node {
 async fn an_empty_learner_is_added_to_a_leader_whose_log_is_purged_at_any_index() {
     for carry in [256_u64, 65_536] {
         let directory = tempfile::tempdir().expect("a directory");
-        let leader = leader_from(directory.path(), carry - 6).await;
+        let leader = leader_from(directory.path(), carry - 16).await;
         let raft = &leader.handles().raft;
         let (mut learners, mut purged) = (Vec::new(), 0);
         for node_id in 2.. {
