@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from contents import record, write_all, write_bulk, write_history
-from etcd import authenticated, imported, importing
+from etcd_features import authenticated, imported, importing
 from nodes import Site, address, wait_for
 
 RELEASES = Path(__file__).resolve().parents[1]
