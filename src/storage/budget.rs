@@ -6,12 +6,12 @@
 //! ```
 //!
 //! 1. A member's limit is the lesser of its quota and the size at which the state fits three times
-//!    ([`divide`]). A snapshot install takes the old state, the file and the new state. A
+//!    (`divide`). A snapshot install takes the old state, the file and the new state. A
 //!    defragmentation takes one copy, and so do the tombstones of a delete of everything.
 //! 2. The leader refuses writes that add data once its state reaches its own limit or that of the
-//!    [`strictest`] other member.
+//!    strictest other member.
 //! 3. History gives way before that, but only when its size says that this helps
-//!    ([`history_to_keep`]).
+//!    (`history_to_keep`).
 //!
 //! Database files never shrink, so free pages serve only the database that has them.
 

@@ -87,9 +87,11 @@ impl RaftMembers {
             let space = self.engine.state().space(0);
             // A quota is reached on every member alike.
             let is_short = (space.budget.limit..space.budget.capacity).contains(&space.used_bytes);
+            // A stalled member cannot remove history, so its size says nothing about the others.
+            let needed_bytes = if is_stalled { 0 } else { space.used_bytes };
             if self.engine.leads()
                 && (is_stalled || is_short)
-                && let Some(successor) = self.successor(mark.1, unwritten).await
+                && let Some(successor) = self.successor(mark.1, unwritten, needed_bytes).await
             {
                 let reason =
                     if is_stalled { "storage is stalled" } else { "the disk is nearly full" };
@@ -108,11 +110,16 @@ impl RaftMembers {
     }
 
     /// The voter with space that has applied the most, and at least the entry `least`. It must also
-    /// have the entry `unwritten` on its disk.
-    async fn successor(&self, least: u64, unwritten: Option<u64>) -> Option<NodeId> {
-        let (matched, used_bytes) = (self.view().matched, self.engine.state().space(0).used_bytes);
+    /// have the entry `unwritten` on its disk, and a limit above `needed_bytes`.
+    async fn successor(
+        &self,
+        least: u64,
+        unwritten: Option<u64>,
+        needed_bytes: u64,
+    ) -> Option<NodeId> {
+        let matched = self.view().matched;
         let able = self.statuses().await.into_iter().filter(|status| {
-            let has_space = !status.space.is_short() && status.space.limit_bytes > used_bytes;
+            let has_space = !status.space.is_short() && status.space.limit_bytes > needed_bytes;
             let is_healthy = status.untrusted.is_empty() && has_space;
             is_healthy
                 && status.role == NodeRole::Follower
