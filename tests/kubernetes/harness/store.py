@@ -1,4 +1,4 @@
-"""The cluster under test. Chainfire and etcd differ only in the cluster key and in restoring."""
+"""The cluster under test. Chainfire and etcd differ only in restoring."""
 
 import json
 import re
@@ -13,7 +13,14 @@ from harness.network import Host
 from harness.process import Server, run
 
 CLIENT_PORT, PEER_PORT, METRICS_PORT = 2379, 2380, 2381
-CLUSTER_KEY = "cluster-key.toml"
+
+
+def is_chainfire(binary: str) -> bool:
+    return run(Path(binary).resolve(), "--version").startswith("chainfire")
+
+
+def etcd_version(program: Path) -> str:
+    return re.search(r"etcd Version: (\S+)", run(program, "--version"))[1]
 
 
 class Member:
@@ -27,17 +34,11 @@ class Member:
         self.log = directory / f"{self.name}.log"
         self.kubeadm = Kubeadm(directory / self.name, self.host.address)
         self.kubeadm.create_member_certificates(cluster_pki)
-        self.cluster_key = self.kubeadm.pki / "etcd" / CLUSTER_KEY
         self.command: list[object] = []
         self.server: Server | None = None
 
     def start(self) -> None:
         self.server = Server(self.host.command(*self.command), self.log)
-
-    def save_cluster_key(self) -> None:
-        """Copy the key that a single member generated out of its data directory."""
-        if not self.cluster_key.exists():
-            shutil.copy(self.kubeadm.data / CLUSTER_KEY, self.cluster_key)
 
     def probe(self, path: str) -> tuple[int, str]:
         return self.host.get_local(METRICS_PORT, path)
@@ -57,24 +58,22 @@ class Member:
 class Store:
     """The members, and etcdctl with the API server's certificate."""
 
-    def __init__(self, directory: Path, pki: Path, chainfire: str | None) -> None:
+    def __init__(
+        self, directory: Path, pki: Path, chainfire: str | None, etcd: str = "etcd"
+    ) -> None:
         """Without the path of a Chainfire binary, the members run etcd."""
         self.directory = directory
         self.pki = pki
         self.chainfire = chainfire
         self.members: list[Member] = []
-        target = chainfire or shutil.which("etcd")
-        expect(target, "not found: etcd")
+        target = chainfire or shutil.which(etcd)
+        expect(target, f"not found: {etcd}")
         self.program = directory / "etcd"
         self.program.symlink_to(target)
 
     def bootstrap(self, count: int) -> None:
         self.members = in_parallel(self.create_member, range(1, count + 1))
         extra_args = {"initial-cluster": self.initial_cluster()} if count > 1 else {}
-        if self.chainfire and count > 1:
-            run(self.chainfire, "keygen", "--out", self.directory / "keys")
-            for member in self.members:
-                shutil.copy(self.directory / "keys" / CLUSTER_KEY, member.cluster_key)
         for member in self.members:
             self.configure(member, extra_args)
         self.start_stopped()
@@ -83,9 +82,7 @@ class Store:
         return Member(number, self.directory, self.pki)
 
     def configure(self, member: Member, extra_args: dict[str, str]) -> None:
-        version = None
-        if not self.chainfire:
-            version = re.search(r"etcd Version: (\S+)", run(self.program, "--version"))[1]
+        version = None if self.chainfire else etcd_version(self.program)
         program, *flags = member.kubeadm.etcd_command(extra_args, version)
         member.command = [self.directory / program, *flags]
 
@@ -101,10 +98,7 @@ class Store:
 
     def join(self) -> None:
         """Add a member with the calls of `kubeadm join --control-plane`."""
-        first, member = self.members[0], self.create_member(len(self.members) + 1)
-        if self.chainfire:
-            first.save_cluster_key()
-            shutil.copy(first.cluster_key, member.cluster_key)
+        member = self.create_member(len(self.members) + 1)
         # kubeadm retries both calls: etcd refuses them while the cluster settles.
         add = ("member", "add", member.name, "--learner", f"--peer-urls={member.peer_url}")
         added = wait_for("member add", lambda: self.query(*add))["member"]
@@ -122,8 +116,6 @@ class Store:
         """Destroy every member and its data, and start the same command lines on the backup."""
         for member in self.members:
             member.server.stop()
-            if self.chainfire:
-                member.save_cluster_key()
         for member in self.members:
             shutil.rmtree(member.kubeadm.data)
         self.fill(backup, "--bump-revision=1000000000", "--mark-compacted")
