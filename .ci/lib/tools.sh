@@ -13,20 +13,25 @@ need() {
         cargo-deb) cached from_cargo "$tool" 3.8.0 ;;
         cargo-deny) cached from_conda_or_cargo "$tool" 0.19.0 ;;
         cargo-sbom) cached from_cargo "$tool" 0.10.0 ;;
+        coredns) cached from_conda "$tool" 1.8.4 ;;
         etcd) cached from_debian_suite etcd-server trixie ;;
         etcdctl) cached from_debian_suite etcd-client trixie ;;
         kubernetes) cached from_conda_kubernetes "$tool" 1.34.3 ;;
         kubernetes-validate) cached from_pypi "$tool" 1.37.0 ;;
         mypy) cached from_pypi "$tool" 2.5.0 ;;
         oxlint) need node; cached from_npm "$tool" 1.99.0 ;;
+        pyyaml) cached from_pypi_library "$tool" 6.0.2; export PYTHONPATH="$cache/$tool-6.0.2" ;;
         ruff) cached from_pypi "$tool" 0.17.8 ;;
+        vault) cached from_conda "$tool" 2.0.1 ;;
         # The pinned version is that of Debian 12.
         shellcheck) if has micromamba; then cached from_conda "$tool" 0.9.0; else has "$tool" || from_debian "$tool"; fi ;;
         buildah | chromium | curl | git | openssl) has "$tool" || from_debian "$tool" ;;
         cc | c++ | dpkg-shlibdeps) has "$tool" || from_debian build-essential ;;
+        dig) has dig || from_debian bind9-dnsutils ;;
         ip) has ip || from_debian iproute2 ;;
         nsenter | unshare) has "$tool" || from_debian util-linux ;;
         node) need_node ;;
+        pgrep) has pgrep || from_debian procps ;;
         postgresql) compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || from_debian postgresql ;;
         prometheus | promtool) has "$tool" || from_debian prometheus ;;
         python) python3 -c 'import ensurepip, pip, venv' 2>/dev/null || from_debian python3-venv python3-pip ;;
@@ -83,11 +88,17 @@ from_pypi() {
     ln -s "../venv/bin/$1" "$3/bin/"
 }
 
+from_pypi_library() {
+    need python
+    python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --target "$3" "$1==$2"
+}
+
 from_npm() {
     npm install --global --prefix "$3" --no-audit --no-fund --ignore-scripts "$1@$2"
 }
 
 from_conda() {
+    has micromamba || fail "$1 $2 is installed from conda-forge; put micromamba on PATH and run the step again"
     micromamba create --quiet --yes --prefix "$3" --override-channels --channel conda-forge "$1==$2"
 }
 

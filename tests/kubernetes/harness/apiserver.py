@@ -29,9 +29,10 @@ def resource_versions(listing: dict) -> dict[str, str]:
 class ApiServer:
     """The server, and requests to it as an administrator from any thread."""
 
-    def __init__(self, directory: Path, pki: Path, port: int) -> None:
+    def __init__(self, directory: Path, pki: Path, port: int, host: str = BRIDGE_ADDRESS) -> None:
         self.directory = directory
         self.pki = pki
+        self.host = host
         self.port = port
         self.token = secrets.token_hex(16)
         self.tls = ssl.create_default_context(cafile=pki / "ca.crt")
@@ -52,8 +53,8 @@ class ApiServer:
             "etcd-keyfile": self.pki / "apiserver-etcd-client.key",
             "etcd-compaction-interval": f"{COMPACTION_INTERVAL_S}s",
             "event-ttl": f"{EVENT_TTL_S}s",
-            "advertise-address": BRIDGE_ADDRESS,
-            "bind-address": BRIDGE_ADDRESS,
+            "advertise-address": self.host,
+            "bind-address": self.host,
             "secure-port": self.port,
             "tls-cert-file": self.pki / "apiserver.crt",
             "tls-private-key-file": self.pki / "apiserver.key",
@@ -70,7 +71,7 @@ class ApiServer:
 
     def start_controllers(self) -> list[Server]:
         cluster = {
-            "server": f"https://{BRIDGE_ADDRESS}:{self.port}",
+            "server": f"https://{self.host}:{self.port}",
             "certificate-authority": str(self.pki / "ca.crt"),
         }
         config = {
@@ -102,7 +103,7 @@ class ApiServer:
 
     def connect(self) -> http.client.HTTPSConnection:
         return http.client.HTTPSConnection(
-            BRIDGE_ADDRESS, self.port, timeout=TIMEOUT_S, context=self.tls
+            self.host, self.port, timeout=TIMEOUT_S, context=self.tls
         )
 
     def request(self, method: str, path: str, body: dict | None = None, accept: str = "*/*"):

@@ -1,0 +1,97 @@
+"""Containers without a runtime: a chroot and a PID namespace, on the network of a host.
+
+The mounts belong to the sandbox's mount namespace and disappear with it.
+"""
+
+import json
+import os
+import shutil
+import signal
+import tempfile
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from harness.checks import wait_for
+from harness.network import Host
+from harness.process import Server, run
+
+SCRIPTS = Path(__file__).resolve().parents[3] / "deploy/container"
+
+
+@dataclass
+class Image:
+    """A root file system and its OCI configuration."""
+
+    root: Path
+    config: dict
+
+
+def build_etcd_image(binary: str, directory: Path) -> Image:
+    storage = directory / "storage.conf"
+    storage.write_text(
+        f'[storage]\ndriver = "vfs"\ngraphroot = "{directory}/graph"\nrunroot = "{directory}/run"\n'
+    )
+    env = os.environ | {"CONTAINERS_STORAGE_CONF": str(storage), "TMPDIR": str(directory)}
+    run(SCRIPTS / "build-etcd", "under-test", binary, env=env)
+    name = run("buildah", "from", "--pull-never", "under-test", env=env).strip()
+    config = json.loads(run("buildah", "inspect", name, env=env))["OCIv1"]["config"]
+    return Image(Path(run("buildah", "mount", name, env=env).strip()), config)
+
+
+def image_of_program(name: str, directory: Path) -> Image:
+    # `true` brings the loader, which ldd omits for a position-independent Go program.
+    for program in (name, "true"):
+        run(SCRIPTS / "install-program", shutil.which(program), directory / name, f"/bin/{program}")
+    return Image(directory / name, {"Env": ["PATH=/bin"], "User": "0:0", "WorkingDir": "/"})
+
+
+class Container:
+    """A fresh copy of an image, with the image's user, environment and working directory."""
+
+    def __init__(self, image: Image, host: Host, log: Path, env: Sequence[str] = ()) -> None:
+        self.config = image.config
+        self.log = log
+        self.root = Path(tempfile.mkdtemp(prefix="container-", dir=log.parent))
+        self.server: Server | None = None
+        run("cp", "--archive", "--link", f"{image.root}/.", self.root)
+        (self.root / "proc").mkdir(exist_ok=True)
+        run("mount", "-t", "proc", "proc", self.root / "proc")
+        (self.root / "etc").mkdir(exist_ok=True)
+        (self.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+        for device in ("/dev/null", "/dev/urandom"):
+            self.mount(Path(device), device)
+        user, group = self.config["User"].split(":")
+        self.prefix = host.command(
+            "env", "--ignore-environment", *self.config["Env"], *env, shutil.which("unshare"),
+            "--pid", "--mount-proc", "--kill-child", "--propagation=unchanged",
+            f"--root={self.root}", f"--wd={self.config['WorkingDir']}",
+            f"--setuid={user}", f"--setgid={group}",
+        )  # fmt: skip
+
+    def mount(self, source: Path, path: str, *, read_only: bool = False) -> None:
+        """Bind a file or a directory. A missing source is created as a directory."""
+        target = self.root / path.lstrip("/")
+        if not source.exists():
+            source.mkdir(parents=True)
+        (target if source.is_dir() else target.parent).mkdir(parents=True, exist_ok=True)
+        target.touch()
+        run("mount", "-o", "bind,ro" if read_only else "bind", source, target)
+
+    def start(self, arguments: Sequence[str] = (), entry_point: Sequence[str] = ()) -> None:
+        if not entry_point:
+            entry_point = self.config.get("Entrypoint", ())
+            arguments = arguments or self.config["Cmd"]
+        self.server = Server([*self.prefix, *entry_point, *arguments], self.log)
+
+    def execute(self, *command: object) -> str:
+        return run(*self.prefix, *command).strip()
+
+    def wait_exit(self) -> int:
+        wait_for(f"{self.log.stem} to exit", lambda: not self.server.is_running())
+        return self.server.process.returncode
+
+    def terminate(self) -> None:
+        """Send SIGTERM to process 1, which ignores it unless it has a handler."""
+        os.kill(int(run("pgrep", "--parent", self.server.process.pid)), signal.SIGTERM)
+        self.wait_exit()

@@ -1,0 +1,138 @@
+"""A control plane node: the real kubeadm, and a stand-in for the kubelet.
+
+kubeadm runs in a chroot (`--rootfs`), so it uses its default paths and cannot reset this machine.
+"""
+
+import json
+from pathlib import Path
+
+import yaml
+
+from harness.apiserver import ApiServer
+from harness.checks import TIMEOUT_S, CheckError, expect, wait_for
+from harness.container import Container, Image
+from harness.network import Host
+from harness.process import Server, run
+
+API_NAME, API_PORT = "control-plane.test", 6443
+CRI_SOCKET = "unix:///unused.sock"
+MIRROR_PODS = "/api/v1/namespaces/kube-system/pods"
+
+
+class Node:
+    """Runs the static pods for which it has an image. A pod that exits is not restarted."""
+
+    def __init__(self, number: int, directory: Path, images: dict[str, Image]) -> None:
+        self.name = f"node{number}"
+        self.host = Host(number)
+        self.images = images
+        self.root = directory / self.name
+        self.pki = self.root / "etc/kubernetes/pki"
+        self.pods: dict[str, Container] = {}
+        self.unregistered: list[tuple[str, dict]] = []
+        for name in ("etc", "proc", "tmp", "var/lib/kubelet"):
+            (self.root / name).mkdir(parents=True)
+        run("mount", "-t", "proc", "proc", self.root / "proc")
+
+    def route_api_to(self, node: "Node") -> None:
+        """Stands in for the load balancer of the control plane."""
+        (self.root / "etc/hosts").write_text(f"{node.host.address} {API_NAME}\n")
+
+    def api(self) -> ApiServer:
+        api = ApiServer(self.root, self.pki, API_PORT, self.host.address)
+        administrator = self.pki / "apiserver-kubelet-client"
+        api.tls.load_cert_chain(f"{administrator}.crt", f"{administrator}.key")
+        return api
+
+    def kubeadm(self, command: str, *configuration: dict) -> None:
+        version = {"apiVersion": "kubeadm.k8s.io/v1beta4"}
+        text = yaml.safe_dump_all(version | part for part in configuration)
+        (self.root / "kubeadm.yaml").write_text(text)
+        words = ["kubeadm", *command.split(), "--config=/kubeadm.yaml", f"--rootfs={self.root}"]
+        kubeadm = Server(self.host.command(*words), self.log("kubeadm"))
+
+        def has_finished() -> bool:
+            if command != "reset":
+                self.sync()
+                if not all(pod.server.is_running() for pod in self.pods.values()):
+                    kubeadm.stop()
+            return not kubeadm.is_running()
+
+        wait_for(f"kubeadm {command} on {self.name}", has_finished, 3 * TIMEOUT_S)
+        if kubeadm.process.returncode != 0:
+            servers = [kubeadm, *(pod.server for pod in self.pods.values())]
+            raise CheckError("\n".join(server.log_tail() for server in servers))
+
+    def log(self, program: str) -> Path:
+        return self.root.with_name(f"{self.name}-{program}.log")
+
+    def manifest(self, name: str) -> dict | None:
+        path = self.root / f"etc/kubernetes/manifests/{name}.yaml"
+        return yaml.safe_load(path.read_text()) if path.exists() else None
+
+    def sync(self) -> bool:
+        """Start and register new pods. Return whether everything is registered."""
+        # In order, because an API server exits if its member does not answer.
+        for name in self.images:
+            if name not in self.pods:
+                if not (manifest := self.manifest(name)):
+                    return False
+                self.start_pod(name, manifest)
+        self.unregistered = [
+            request
+            for request in self.unregistered
+            if self.api().status_of("POST", *request) not in (201, 409)
+        ]
+        return not self.unregistered
+
+    def start_pod(self, name: str, manifest: dict) -> None:
+        spec, metadata = manifest["spec"], manifest["metadata"]
+        (container,) = spec["containers"]
+        env = [f"{entry['name']}={entry['value']}" for entry in container.get("env", ())]
+        pod = self.pods[name] = Container(self.images[name], self.host, self.log(name), env)
+        volumes = {volume["name"]: volume["hostPath"]["path"] for volume in spec["volumes"]}
+        for mount in container["volumeMounts"]:
+            source = self.root / volumes[mount["name"]].lstrip("/")
+            pod.mount(source, mount["mountPath"], read_only=mount.get("readOnly", False))
+        pod.start(container.get("args", ()), entry_point=container["command"])
+        # kubeadm finds the members in the annotations of their mirror pods.
+        metadata["name"] += f"-{self.name}"
+        metadata["annotations"]["kubernetes.io/config.mirror"] = name
+        spec["nodeName"] = self.name
+        node = {
+            "name": self.name,
+            "labels": {"kubernetes.io/hostname": self.name},
+            # Without it, `kubeadm reset` deletes the data but does not remove the member.
+            "annotations": {"kubeadm.alpha.kubernetes.io/cri-socket": CRI_SOCKET},
+        }
+        self.unregistered += [("/api/v1/nodes", {"metadata": node}), (MIRROR_PODS, manifest)]
+
+    def passes_probes(self, name: str) -> bool:
+        (container,) = self.manifest(name)["spec"]["containers"]
+        ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+        for kind in ("startupProbe", "livenessProbe", "readinessProbe"):
+            probe = container[kind]["httpGet"]
+            if probe["scheme"] == "HTTP":
+                status, body = self.host.get_local(ports[probe["port"]], probe["path"])
+            else:
+                status, body = self.api().request("GET", probe["path"])
+            expect(status == 200, f"{kind} of {name}: status {status}: {body:.300}")
+        return True
+
+    def wait_ready(self) -> None:
+        self.sync()
+        for name, pod in self.pods.items():
+            pod.server.wait_ready(lambda name=name: self.passes_probes(name))
+        wait_for(f"{self.name} to register", self.sync)
+
+    def etcdctl(self, *arguments: object) -> str:
+        """Run the image's etcdctl, as with `kubectl exec`."""
+        pki = "/etc/kubernetes/pki/etcd"
+        return self.pods["etcd"].execute(
+            "etcdctl", "--endpoints=https://127.0.0.1:2379", f"--cacert={pki}/ca.crt",
+            f"--cert={pki}/peer.crt", f"--key={pki}/peer.key", "--dial-timeout=30s",
+            f"--command-timeout={TIMEOUT_S}s", *arguments,
+        )  # fmt: skip
+
+    def members(self) -> list[dict]:
+        return json.loads(self.etcdctl("member", "list", "--write-out=json"))["members"]
