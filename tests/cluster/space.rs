@@ -80,6 +80,27 @@ async fn deleting_everything_lifts_the_refusal_although_tombstones_outweigh_the_
     .await;
 }
 
+/// Long keys take far more of the tree than its average record, and half of that in branch pages.
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_long_keys_among_short_ones_lifts_the_refusal() {
+    join_all([1_000, 1_900, 1_969].map(async |digits| {
+        let cluster = start("[storage]\nquota_bytes = 3145728\n");
+        let (client, mut random) = (patient_client(&cluster), StdRng::seed_from_u64(7));
+        assert_eq!(put_long_keys(&client, false, 4_608).await, 4_608);
+        let refusal = loop {
+            let put = |_| Step::put(format!("long/{:0<digits$}", random.next_u64()), "v");
+            if let Err(error) = client.txn(Txn::new().then((0..128).map(put))).await {
+                break error;
+            }
+        };
+        assert!(matches!(refusal, Error::Failed(Failure::NoSpace(_))), "{refusal}");
+        let deleted = client.delete_range(KeyRange::prefix("long/")).await.expect("deleted");
+        assert!(deleted.deleted > 0);
+        eventually("writes resume", async || client.put("again", "1").await.ok()).await;
+    }))
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn history_stays_while_current_values_nearly_fill_the_quota() {
     let cluster = start("[storage]\nquota_bytes = 4194304\n");

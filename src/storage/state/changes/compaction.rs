@@ -41,6 +41,8 @@ const STEP_BESIDE_A_FLUSH_MIN: usize = 1_000;
 const STEP_ALONE: usize = 10_000;
 /// The pages that removing one version may copy, in bytes. They are reused two transactions later.
 const COPIED_BYTES: u64 = 32 << 10;
+/// What a record in `keys` takes besides its key.
+const KEY_RECORD_BYTES: u64 = 80;
 /// Versions counted at a time.
 const COUNT_STEP: usize = 50_000;
 /// The count tells revisions apart by this share of the state.
@@ -124,7 +126,8 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
     let seen = look(tables, txn, count.next, last, COUNT_STEP)?;
     // A deleted key also frees its record in `keys`, and that table's pages are partly empty.
     let keys = tables.table(Table::Keys).stat(txn)?;
-    let key_bytes = (keys.leaf_pages * keys.page_size as usize / keys.entries.max(1)) as u64;
+    let pages = keys.branch_pages + keys.leaf_pages + keys.overflow_pages;
+    let average_bytes = (pages * keys.page_size as usize / keys.entries.max(1)) as u64;
     let resolution_bytes = core.measured.space(0).stored_bytes / COUNT_RESOLUTION_PARTS;
     for version in &seen {
         let key = version.previous.map(encode_revision);
@@ -135,6 +138,7 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
         };
         let replaced =
             replaced.flatten().filter(is_live).map_or(0, |bytes| stored_bytes(bytes.len()));
+        let key_bytes = average_bytes.max(key_bytes_max(version.key.len(), keys.page_size));
         let tombstone =
             if version.is_tombstone { stored_bytes(version.bytes) + key_bytes } else { 0 };
         count.add(version.revision, (replaced, tombstone), resolution_bytes);
@@ -142,6 +146,16 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
     }
     *core.measured.history.lock() = count;
     Ok(seen.len() == COUNT_STEP)
+}
+
+/// The most that a key takes of the table `keys`: pages are half full after a split, and long keys
+/// need as many branch pages as leaves. An estimate that is too low could refuse writes for good.
+fn key_bytes_max(key_bytes: usize, page_bytes: u32) -> u64 {
+    let (leaf_bytes, page_bytes) =
+        (2 * (key_bytes as u64 + KEY_RECORD_BYTES), u64::from(page_bytes));
+    let children = (page_bytes / leaf_bytes).max(2);
+    let overflow_bytes = if leaf_bytes >= page_bytes { page_bytes } else { 0 };
+    leaf_bytes * children / (children - 1) + overflow_bytes
 }
 
 /// The versions from `first` on, up to the main revision `last`.

@@ -56,6 +56,14 @@ impl HistoryCount {
         self.marks.push(Mark { last, bytes, tombstone_bytes });
     }
 
+    /// Corrects the estimate of the compacted tombstones, which cannot exceed the whole state.
+    pub(crate) fn limit_tombstones(&mut self, progress: CompactionProgress, state_bytes: u64) {
+        let compacted = self.marks.iter_mut().find(|mark| mark.last.main == progress.target);
+        if let Some(mark) = compacted.filter(|_| progress.complete) {
+            mark.tombstone_bytes = mark.tombstone_bytes.min(state_bytes);
+        }
+    }
+
     /// Returns the bytes of history on the disk, and the part of it that is compacted tombstones.
     pub(crate) fn stored(&self, progress: CompactionProgress) -> (u64, u64) {
         let at = position(progress);

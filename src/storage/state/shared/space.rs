@@ -60,7 +60,7 @@ impl Measured {
 /// Measures what is used and what there may be, and deletes snapshots from a disk that is filling up.
 pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
     let (directory, options) = (core.directory.path(), &core.options);
-    let history = core.measured.history.lock();
+    let mut history = core.measured.history.lock();
     let (stats, room) = (stats(core)?, disk_room(directory)?);
     let reader = core.head().tables.read()?;
     // What is reserved for history that is to follow is not free any more, and counts as used.
