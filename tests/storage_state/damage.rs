@@ -233,3 +233,33 @@ async fn the_scrub_finds_a_branch_page_that_leads_elsewhere() {
     assert!(named.contains("its page ") && named.contains("is damaged"), "{named}");
     store.shutdown();
 }
+
+/// No read notices these flips, but LMDB acts on them when it next writes the page.
+#[tokio::test]
+async fn a_wrong_page_number_or_node_flag_is_found_soon_after_a_start() {
+    let half = |page: &[u8], at: usize| usize::from(u16::from_ne_bytes([page[at], page[at + 1]]));
+    for flips_number in [true, false] {
+        let path = TempDir::new().unwrap();
+        let (store, _watch) = open(path.path(), unhurried()).unwrap();
+        fill(&store).await;
+        store.shutdown();
+        drop(store);
+        let data = data(path.path());
+        let mut contents = fs::read(&data).unwrap();
+        let is_history = |page: &[u8]| {
+            half(page, 10) == 2 && page.windows(MARK.len()).any(|bytes| bytes == MARK.as_bytes())
+        };
+        for page in contents.chunks_exact_mut(4_096).filter(|page| is_history(page)) {
+            page[if flips_number { 3 } else { half(page, 16) + 4 }] ^= 2;
+        }
+        fs::write(&data, contents).unwrap();
+
+        let scrub_rest = Duration::from_secs(3_600);
+        let options = StateOptions { scrub_bytes_per_second: 1 << 40, scrub_rest, ..unhurried() };
+        let (store, told) = open_telling(path.path(), options);
+        until(|| told.damage.load(Ordering::SeqCst) > 0);
+        let named = told.named.lock().unwrap().clone();
+        assert!(named.contains("its page ") && named.contains("is damaged"), "{named}");
+        store.shutdown();
+    }
+}

@@ -98,7 +98,12 @@ impl PageFile {
         let pages_max = bytes_max.max(free_bytes).div_ceil(self.page_bytes()) as u64;
         let mut walk = Walk::new(self, &mut used);
         (walk.from, walk.pages_max) = (cursor.key.as_deref(), pages_max);
-        let next = walk.tree(name, tree, &mut |_, _| Ok(()))?;
+        let next = walk.tree(name, tree, &mut |page, node| match node.data {
+            Data::Here { is_tree: true, .. } => {
+                Err(PageError::Page { page, reason: "a record is a tree" })
+            }
+            _ => Ok(()),
+        })?;
         let read_bytes = walk.pages_read() as usize * self.page_bytes() + free_bytes;
         check_free(&free, &used)?;
         cursor.tables += usize::from(next.is_none());
@@ -124,7 +129,15 @@ impl PageFile {
             }
             Ok(())
         })?;
-        Ok(free)
+        // LMDB frees a page by the number in its header, so a damaged number ends up here.
+        free.sort_unstable();
+        let twice = free.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| &pair[0]);
+        match twice.or(free.iter().find(|page| !(2..=self.meta.last_page).contains(*page))) {
+            Some(&page) => {
+                Err(PageError::Page { page, reason: "it cannot be free, or is free twice" })
+            }
+            None => Ok(free),
+        }
     }
 
     /// The tables, by name.

@@ -1,8 +1,9 @@
 //! The scrub: a slow pass over everything that is stored, so that damage is found before somebody
 //! needs what it is in, and before a second member has some.
 //!
-//! Soon after a start a thread of its own reads the finished snapshots and the log's tables, which
-//! nobody may read for long. After a rest it begins a pass: the pages of LMDB's file, every record of
+//! Soon after a start a thread of its own checks the state's pages, the finished snapshots and the
+//! log's tables, whose damage no read would show.
+//! After a rest it begins a pass: the pages of LMDB's file, every record of
 //! every table, the file of a backlog, the snapshots and the log. Then it rests, and begins anew. It
 //! reads the tables a slice at a time, and no transaction is open between two slices, so no page is
 //! kept from being used again. Its rate leaves the disk and the processor to others.
@@ -46,17 +47,17 @@ pub(crate) fn spawn(core: Arc<StateCore>) -> Result<Option<JoinHandle<()>>, Stor
 }
 
 fn run(core: &StateCore) {
-    // What nobody reads until it is needed is looked at soon after a start; the tables are checked
+    // What nobody reads until it is needed is looked at soon after a start; the records are checked
     // by every read, and a start has other things to do.
     if !core.scrub.rest(FIRST_REST.min(core.options.scrub_rest)) {
         return;
     }
     panic_point();
-    match files(core) {
+    match pages(core).and_then(|pass| if pass == Pass::Complete { files(core) } else { Ok(pass) }) {
         Ok(Pass::Complete) => {}
         Ok(Pass::Stopped) => return,
         Err(error) => {
-            tracing::error!(%error, "the initial scrub of snapshots and log was interrupted")
+            tracing::error!(%error, "the initial scrub was interrupted")
         }
     }
     while core.scrub.rest(core.options.scrub_rest) {
@@ -78,9 +79,7 @@ enum Pass {
 
 fn pass(core: &StateCore) -> Result<Pass, StorageError> {
     // LMDB believes its pages: they are checked before it walks them for the records.
-    let pages =
-        in_slices(core, |tables, cursor| tables.environment().check_pages(cursor, SLICE_BYTES))?;
-    if pages == Pass::Stopped || in_slices(core, records)? == Pass::Stopped {
+    if pages(core)? == Pass::Stopped || in_slices(core, records)? == Pass::Stopped {
         return Ok(Pass::Stopped);
     }
     let reader = core.head().tables.read()?;
@@ -93,6 +92,10 @@ fn pass(core: &StateCore) -> Result<Pass, StorageError> {
         return Ok(Pass::Stopped);
     }
     files(core)
+}
+
+fn pages(core: &StateCore) -> Result<Pass, StorageError> {
+    in_slices(core, |tables, cursor| tables.environment().check_pages(cursor, SLICE_BYTES))
 }
 
 /// Has `slice` read the tables part by part: it moves its cursor on and returns the bytes it has read,
