@@ -18,6 +18,7 @@
 use std::fmt;
 
 use crate::types::access::{AccessOperation, AccessRequest};
+use crate::types::etcd_records::EtcdChange;
 use crate::types::{
     ClusterRequest, KeyRange, LogOperation, Operation, PutRequest, RangeRequest, TxnOperation,
     TxnRequest,
@@ -34,6 +35,8 @@ pub enum Action<'a> {
     SetAuthEnabled(bool),
     /// Giving the store its ID.
     InitializeStore,
+    /// A change of a member's URLs, or of an alarm.
+    Etcd(&'a EtcdChange),
     /// A read of a range.
     Range(&'a RangeRequest),
     /// A transaction that only reads.
@@ -102,7 +105,7 @@ pub fn visit_required_permissions<'a, E>(
     visit: &mut impl FnMut(RequiredPermission<'a>) -> Result<(), E>,
 ) -> Result<(), E> {
     match action {
-        Action::Import | Action::SetAuthEnabled(_) | Action::InitializeStore => {
+        Action::Import | Action::SetAuthEnabled(_) | Action::Etcd(_) | Action::InitializeStore => {
             visit(RequiredPermission::Administer)
         }
         Action::Operation(Operation::Put(request)) => visit_put(request, visit),
@@ -240,6 +243,7 @@ impl<'a> Action<'a> {
             LogOperation::Base(operation) => Self::Operation(operation),
             LogOperation::Import(_) => Self::Import,
             LogOperation::SetAuthEnabled(is_enabled) => Self::SetAuthEnabled(*is_enabled),
+            LogOperation::Etcd(change) => Self::Etcd(change),
             // Apply unwraps a scanned transaction before it checks permissions, and no client sends one.
             LogOperation::InitializeStore(_) | LogOperation::ScannedTxn(_) => Self::InitializeStore,
         }
@@ -279,6 +283,7 @@ impl<'a> Action<'a> {
             Action::Operation(_)
             | Action::Import
             | Action::SetAuthEnabled(_)
+            | Action::Etcd(_)
             | Action::InitializeStore
             | Action::Defragment => true,
             Action::Cluster(ClusterRequest::Joins | ClusterRequest::MembershipStatus { .. }) => {

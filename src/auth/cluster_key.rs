@@ -24,7 +24,7 @@ use serde::Deserialize;
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use super::private_file::{self, KeyFileError};
+use super::private_file::{self, IfExposed, KeyFileError};
 use super::seal::{MasterKey, SealedFor, UnsealError};
 use super::token::TokenKey;
 use super::{Credentials, NODE_KEY_ID, PEER_KEY_ID, PEER_SERVICE, SecretKey, Signer, hex};
@@ -228,6 +228,9 @@ impl ClusterKey {
     /// # Errors
     /// When it was not sealed for this, or under another key.
     pub fn open(&self, sealed: &[u8], of: &SealedFor<'_>) -> Result<SecretKey, UnsealError> {
+        if let Some(hash) = super::shared_key::unsealed_hash(sealed, of) {
+            return Ok(hash);
+        }
         let opened = self.all_keys().find_map(|master| master.open(sealed, of).ok());
         opened.map_or_else(|| self.master_key.open(sealed, of), Ok)
     }
@@ -262,34 +265,41 @@ impl ClusterKey {
     /// # Errors
     /// When the file is missing, readable by others, or not a cluster key file.
     pub fn load(path: &Path) -> Result<Self, KeyFileError> {
-        let text = private_file::read(path)?;
+        Self::load_as(path, IfExposed::Refuse)
+    }
+
+    pub(crate) fn load_as(path: &Path, exposed: IfExposed) -> Result<Self, KeyFileError> {
+        let text = private_file::read_as(path, exposed)?;
         owner::warn_if_foreign(path);
-        let malformed = |reason| KeyFileError::Malformed { path: path.to_owned(), reason };
+        Self::parse(&text)
+            .map_err(|reason| KeyFileError::Malformed { path: path.to_owned(), reason })
+    }
+
+    pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         // The parser's message would quote the line, and so reveal a key.
-        let file: File = toml::from_str(&text).map_err(|error| {
-            malformed(private_file::parse_failure(
-                &text,
+        let file: File = toml::from_str(text).map_err(|error| {
+            private_file::parse_failure(
+                text,
                 "master_key",
                 &error,
                 "not a cluster key file: it needs cluster_name, cluster_id, peer_secret and \
                  master_key; make one with `chainfire keygen`",
-            ))
+            )
         })?;
         if !is_cluster_name(&file.cluster_name) {
-            return Err(malformed("cluster_name must be lower-case letters, digits and dashes"));
+            return Err("cluster_name must be lower-case letters, digits and dashes");
         }
         let cluster_id = hex::decode(file.cluster_id.as_bytes())
-            .ok_or_else(|| malformed("cluster_id must be 32 lower-case hex digits"))?;
+            .ok_or("cluster_id must be 32 lower-case hex digits")?;
         let digits = "peer_secret and master_key must be 64 lower-case hex digits";
-        let pair =
-            |peer: &str, master: &str| parse_pair(peer, master).ok_or_else(|| malformed(digits));
+        let pair = |peer: &str, master: &str| parse_pair(peer, master).ok_or(digits);
         let (peer_secret, mut master_key) = pair(&file.peer_secret, &file.master_key)?;
-        master_key.retired = retired_keys::parse(&text)
-            .ok_or_else(|| malformed("retired_key must be 64 lower-case hex digits in quotes"))?;
+        master_key.retired = retired_keys::parse(text)
+            .ok_or("retired_key must be 64 lower-case hex digits in quotes")?;
         let second = match (file.next, file.previous) {
             (None, None) => None,
             (Some(_), Some(_)) => {
-                return Err(malformed("it may have a section [next] or [previous], not both"));
+                return Err("it may have a section [next] or [previous], not both");
             }
             (next, previous) => {
                 let is_next = next.is_some();
@@ -328,7 +338,7 @@ impl ClusterKey {
         private_file::replace(path, &self.text())
     }
 
-    fn text(&self) -> Zeroizing<String> {
+    pub(crate) fn text(&self) -> Zeroizing<String> {
         let mut text = Zeroizing::new(format!(
             "# The keys of the cluster {name:?}: the same file on every node, and nowhere else.\n\
              cluster_name = {name:?}\ncluster_id = \"{id}\"\n",

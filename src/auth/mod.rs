@@ -69,6 +69,8 @@ pub mod seal;
 #[doc(hidden)]
 pub mod sealed_file;
 #[cfg(feature = "server")]
+mod shared_key;
+#[cfg(feature = "server")]
 mod signed_headers;
 #[cfg(all(feature = "server", any(feature = "cli", feature = "etcd")))]
 pub(crate) mod stored_secrets;
@@ -87,8 +89,10 @@ pub use date::AmzDate;
 #[doc(hidden)]
 pub use encode::{Part, aws_uri_encode};
 pub use private_file::KeyFileError;
+#[cfg(all(feature = "etcd", feature = "cli"))]
+pub(crate) use private_file::replace as replace_private_file;
 #[cfg(feature = "tls")]
-pub(crate) use private_file::read as read_private_file;
+pub(crate) use private_file::{IfExposed, read_as as read_private_file};
 pub use secret::SecretKey;
 pub use sign::{Presign, Signer};
 #[doc(hidden)]

@@ -72,18 +72,35 @@ impl KeyFileError {
     }
 }
 
+/// What becomes of a key file that others can read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IfExposed {
+    Refuse,
+    /// As in etcd. Kubernetes sets the modes in volumes, and its default for a Secret is 0644.
+    #[cfg_attr(not(feature = "server"), expect(dead_code))]
+    Warn,
+}
+
 /// Reads a file that only its owner can read.
 ///
 /// # Errors
 /// [`KeyFileError`], also when the file is missing.
 pub(crate) fn read(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
+    read_as(path, IfExposed::Refuse)
+}
+
+/// Like [`read`], with a choice about the file's mode.
+pub(crate) fn read_as(path: &Path, exposed: IfExposed) -> Result<Zeroizing<String>, KeyFileError> {
     let failed = |source| KeyFileError::Io { action: "read", path: path.to_owned(), source };
     let file = File::open(path).map_err(failed)?;
     let found = file.metadata().map_err(failed)?;
     let mode = found.permissions().mode() & 0o7777;
     let is_handed_over = mode == HANDED_OVER && found.uid() == 0;
     if mode & NOT_THE_OWNERS != 0 && !is_handed_over {
-        return Err(KeyFileError::ReadableByOthers { path: path.to_owned(), mode });
+        if exposed == IfExposed::Refuse {
+            return Err(KeyFileError::ReadableByOthers { path: path.to_owned(), mode });
+        }
+        tracing::warn!(path = %path.display(), "other users can read a key file (mode {mode:04o})");
     }
     let mut text = Zeroizing::new(String::new());
     match Bounded::new(file, FILE_BYTES_MAX).read_to_string(&mut text) {
@@ -132,7 +149,7 @@ pub(super) fn create(path: &Path, text: &str) -> Result<(), KeyFileError> {
 /// # Errors
 /// When it cannot be written. What was there is then as it was.
 #[cfg(feature = "server")]
-pub(super) fn replace(path: &Path, text: &str) -> Result<(), KeyFileError> {
+pub(crate) fn replace(path: &Path, text: &str) -> Result<(), KeyFileError> {
     put(path, text, |unfinished| {
         // Root rotates the keys of a node that runs as another user, which must still read them.
         if let Ok(old) = fs::metadata(path) {

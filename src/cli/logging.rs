@@ -127,7 +127,7 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-fn parse_filter(filter: Option<&str>) -> Result<EnvFilter, LoggingError> {
+pub(super) fn parse_filter(filter: Option<&str>) -> Result<EnvFilter, LoggingError> {
     let text = filter.filter(|text| !text.trim().is_empty()).unwrap_or(DEFAULT_FILTER);
     if text.len() > FILTER_BYTES_MAX {
         let reason = format!("it exceeds {FILTER_BYTES_MAX} bytes");

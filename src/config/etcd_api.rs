@@ -1,11 +1,14 @@
 //! Settings of etcd's API that the section `[etcd]` does not have, and the mode of `chainfire etcd`.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
 use super::{LimitsConfig, NodeConfig};
 use crate::types::limits::{REQUEST_BYTES_MAX, TXN_OPERATIONS_MAX};
+use crate::types::tls_policy::TlsPolicy;
 
 /// Connections of etcd's clients at one time, by default.
 const CONNECTIONS_MAX: u64 = 12_288;
@@ -56,28 +59,61 @@ impl Default for EtcdApiConfig {
 pub struct EtcdMode {
     /// Listeners for etcd's clients, in place of `listen_etcd`.
     pub clients: Vec<ListenUrl>,
-    /// Listeners for peers besides `listen_peer`.
-    pub more_peers: Vec<SocketAddr>,
+    /// Listeners for peers. The first is `listen_peer`.
+    pub peers: Vec<ListenUrl>,
     /// Listeners for metrics and probes, in place of `listen_metrics`.
     pub metrics: Vec<ListenUrl>,
-    /// The URL that etcd's clients are told; none = that of the first listener.
-    pub advertised_url: Option<String>,
+    /// The advertised client URLs; empty = that of the first listener.
+    pub client_urls: Vec<String>,
+    /// The initial peer URLs.
+    pub peer_urls: Vec<String>,
+    /// The addresses that `--initial-cluster` lists with http.
+    pub plain_peers: BTreeSet<String>,
     /// Whether a verified client certificate has full rights until `auth enable`.
     pub trusts_certificates: bool,
-    /// The TLS 1.2 cipher suites that clients may use, by IANA name; none = all that are supported.
-    pub tls12_suites: Option<Vec<String>>,
+    /// Whether whoever reaches a port is trusted, as in etcd.
+    pub trusts_network: bool,
+    /// The rules for clients' TLS.
+    pub client_policy: TlsPolicy,
+    /// The rules for peers' TLS.
+    pub peer_policy: TlsPolicy,
+    /// The CAs of the peers that this member connects to; none = they are not verified.
+    pub peer_ca: Option<PathBuf>,
+    /// The certificate and private key that it connects with, if not those of its listener.
+    pub peer_client_files: Option<(PathBuf, PathBuf)>,
+    /// The origins of `--cors`; empty = all.
+    pub origins: Vec<String>,
+    /// The hosts of `--host-whitelist`; empty = all.
+    pub hosts: Vec<String>,
+    /// The directory for the log, if it is not the data directory.
+    pub wal_dir: Option<PathBuf>,
+    /// Whether the node removes all other members before it starts.
+    pub forces_new_cluster: bool,
+    /// Whether `member remove` skips the quorum check.
+    pub forces_removals: bool,
 }
 
 /// An address to listen on, with its scheme.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenUrl {
     /// The address.
     pub address: SocketAddr,
-    /// Whether the scheme is `https`.
+    /// A Unix socket in its place.
+    pub path: Option<PathBuf>,
+    /// Whether the scheme is `https` or `unixs`.
     pub has_tls: bool,
 }
 
 impl NodeConfig {
+    /// Returns whether members may pass the cluster key to each other.
+    pub(crate) fn shares_key(&self) -> bool {
+        let Some(mode) = self.etcd_mode.as_ref().filter(|_| self.auth.cluster_key.is_none()) else {
+            return false;
+        };
+        let has_ca = self.tls.peer.as_ref().is_some_and(|peer| peer.ca.is_some());
+        mode.trusts_network || has_ca && mode.peers.iter().any(|url| url.has_tls)
+    }
+
     /// Returns how many connections a listener for etcd's clients admits.
     pub fn etcd_connections_max(&self) -> u64 {
         let shared = self.limits.client_connections_max;

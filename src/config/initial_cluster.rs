@@ -26,6 +26,8 @@ const CLUSTER_ID_DOMAIN: &[u8] = b"chainfire cluster id, version 1\n";
 pub struct InitialCluster {
     /// Peer address by name; never empty.
     peer_addr_by_name: BTreeMap<String, String>,
+    /// etcd's `--initial-cluster-token`, which only `chainfire etcd` sets.
+    token: Option<String>,
 }
 
 /// Why a text is not a list of founders.
@@ -71,7 +73,16 @@ pub enum InitialClusterError {
 impl InitialCluster {
     /// A cluster of one. The name and address were checked before.
     pub(super) fn alone(name: &str, peer_addr: &str) -> Self {
-        Self { peer_addr_by_name: BTreeMap::from([(name.to_owned(), peer_addr.to_owned())]) }
+        Self {
+            peer_addr_by_name: BTreeMap::from([(name.to_owned(), peer_addr.to_owned())]),
+            token: None,
+        }
+    }
+
+    /// Parses a list with the names that etcd allows.
+    #[cfg(all(feature = "etcd", feature = "cli"))]
+    pub(crate) fn of_etcd(text: &str, token: Option<&str>) -> Result<Self, InitialClusterError> {
+        Ok(Self { token: token.map(str::to_owned), ..Self::parse(text, check_etcd_name)? })
     }
 
     /// Where the named member is reached by its peers.
@@ -99,7 +110,9 @@ impl InitialCluster {
         let mut hasher = Sha256::new();
         hasher.update(CLUSTER_ID_DOMAIN);
         hasher.update(self.to_string());
-        ClusterId::from_hash(&hasher.finish())
+        let Some(token) = &self.token else { return ClusterId::from_hash(&hasher.finish()) };
+        hasher.update(format!("\n{token}"));
+        ClusterId::from_hash(&hasher.finish()).with_token()
     }
 }
 
@@ -107,6 +120,15 @@ impl FromStr for InitialCluster {
     type Err = InitialClusterError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Self::parse(text, check_name)
+    }
+}
+
+impl InitialCluster {
+    fn parse(
+        text: &str,
+        check_name: fn(&str) -> Result<(), &'static str>,
+    ) -> Result<Self, InitialClusterError> {
         let mut peer_addr_by_name = BTreeMap::new();
         let mut addresses = BTreeSet::new();
         for member in text.split(',').map(str::trim) {
@@ -132,7 +154,7 @@ impl FromStr for InitialCluster {
                 return Err(InitialClusterError::TooMany);
             }
         }
-        Ok(Self { peer_addr_by_name })
+        Ok(Self { peer_addr_by_name, token: None })
     }
 }
 
@@ -172,6 +194,14 @@ pub(super) fn check_name(name: &str) -> Result<(), &'static str> {
     } else {
         Ok(())
     }
+}
+
+/// The same under `chainfire etcd`, where every printable character is allowed.
+pub(super) fn check_etcd_name(name: &str) -> Result<(), &'static str> {
+    if name.chars().any(char::is_control) {
+        return Err("it has a control character");
+    }
+    check_name(&"x".repeat(name.len()))
 }
 
 /// Whether a text is `HOST:PORT` with a port that can be connected to. IPv6 hosts stand in

@@ -327,10 +327,13 @@ impl NodeConfig {
     /// The URL that etcd's clients are told. `bound` is the address of their listener.
     pub fn etcd_url(&self, bound: SocketAddr) -> String {
         let mode = self.etcd_mode.as_ref();
-        if let Some(url) = mode.and_then(|mode| mode.advertised_url.clone()) {
-            return url;
+        if let Some(mode) = mode.filter(|mode| !mode.client_urls.is_empty()) {
+            let is_tcp = |url: &&String| {
+                url.starts_with("http") && !url.ends_with(":0") && !url.contains("/:")
+            };
+            return mode.client_urls.iter().find(is_tcp).cloned().unwrap_or_default();
         }
-        let first = mode.and_then(|mode| mode.clients.first());
+        let first = mode.and_then(|mode| mode.clients.iter().find(|url| url.path.is_none()));
         let has_tls = first.map_or(self.tls.http.is_some(), |url| url.has_tls);
         let scheme = if has_tls { "https" } else { "http" };
         let address = self.advertise_etcd.clone().unwrap_or_else(|| bound.to_string());

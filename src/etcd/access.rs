@@ -25,17 +25,17 @@ use crate::entropy;
 use crate::types::access::{Listing, NewPassword, ROOT};
 use crate::types::legacy::roles::AUTH_ENABLED;
 use crate::types::{
-    AccessOperation, AccessRequest, AccessResponse, KeyRange, Permission, PermissionKind, Role,
-    User,
+    AccessOperation, AccessRequest, AccessResponse, KeyRange, LogOperation, Permission,
+    PermissionKind, Role, User,
 };
 
 impl Api {
     /// Returns whether etcd would have no user root yet. Here it exists from the start, for the
     /// `chainfire` command.
-    async fn lacks_root(&self, context: &Context) -> bool {
-        self.service.catch_up(context.within).await;
+    async fn lacks_root(&self, context: &Context) -> Result<bool, Failure> {
+        self.catch_up(context).await?;
         let lacks = |keyring: &Arc<Keyring>| !keyring.view().tables().passwords.contains_key(ROOT);
-        self.is_open() && self.keyring.as_ref().is_some_and(lacks)
+        Ok(self.is_open() && self.keyring.as_ref().is_some_and(lacks))
     }
 
     async fn change_access(
@@ -99,11 +99,14 @@ pub(super) async fn enable(
     _request: AuthEnableRequest,
 ) -> Result<AuthEnableResponse, Failure> {
     api.administer(context)?;
+    api.catch_up(context).await?;
     if api.is_open() {
-        if api.lacks_root(context).await {
+        if api.lacks_root(context).await? {
             return Err(Failure::NO_ROOT);
         }
-        api.service.set_auth_enabled(context.caller()?, true, context.within).await?;
+        api.service
+            .administer(context.caller()?, LogOperation::SetAuthEnabled(true), context.within)
+            .await?;
     }
     Ok(AuthEnableResponse { header: api.header_now() })
 }
@@ -115,9 +118,11 @@ pub(super) async fn disable(
 ) -> Result<AuthDisableResponse, Failure> {
     api.administer(context)?;
     api.trusted.ok_or(Failure::CANNOT_DISABLE)?;
-    api.service.catch_up(context.within).await;
+    api.catch_up(context).await?;
     if !api.is_open() {
-        api.service.set_auth_enabled(context.caller()?, false, context.within).await?;
+        api.service
+            .administer(context.caller()?, LogOperation::SetAuthEnabled(false), context.within)
+            .await?;
     }
     Ok(AuthDisableResponse { header: api.header_now() })
 }
@@ -128,6 +133,7 @@ pub(super) async fn status(
     _request: AuthStatusRequest,
 ) -> Result<AuthStatusResponse, Failure> {
     context.caller()?;
+    api.catch_up(context).await?;
     let auth_revision = api.service.auth_revision().max(1);
     let enabled = api.keyring.is_some() && !api.is_open();
     Ok(AuthStatusResponse { header: api.header_now(), enabled, auth_revision })
@@ -140,7 +146,7 @@ pub(super) async fn user_add(
 ) -> Result<AuthUserAddResponse, Failure> {
     let AuthUserAddRequest { name, password, options } = request;
     let has_none = options.is_some_and(|options| options.no_password);
-    let is_new_root = name == ROOT && api.lacks_root(context).await;
+    let is_new_root = name == ROOT && api.lacks_root(context).await?;
     // Root counts as added once it has a password, be it one that nobody knows.
     let unknown = || is_new_root.then(|| format!("{:032x}", entropy::draw::<u128>()));
     let password = if has_none { unknown() } else { Some(password) };
@@ -154,7 +160,7 @@ pub(super) async fn user_get(
     context: &Context,
     request: AuthUserGetRequest,
 ) -> Result<AuthUserGetResponse, Failure> {
-    if request.name == ROOT && api.lacks_root(context).await {
+    if request.name == ROOT && api.lacks_root(context).await? {
         return Err(Failure::told(
             tonic::Code::FailedPrecondition,
             "etcdserver: user name not found",
@@ -171,7 +177,7 @@ pub(super) async fn user_list(
     _request: AuthUserListRequest,
 ) -> Result<AuthUserListResponse, Failure> {
     let users = api.users(context, Listing::default()).await?;
-    let lacks_root = api.lacks_root(context).await;
+    let lacks_root = api.lacks_root(context).await?;
     let names = users.into_iter().map(|user| user.name);
     let users = names.filter(|name| !lacks_root || name != ROOT).collect();
     Ok(AuthUserListResponse { header: api.header_now(), users })

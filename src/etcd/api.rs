@@ -1,11 +1,11 @@
 //! What the handlers of all methods share.
 
+use std::fmt::Display;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
 use super::context::Context;
 use super::failure::Failure;
@@ -15,18 +15,18 @@ use super::tokens::Tokens;
 use super::wire::etcdserverpb::ResponseHeader;
 use crate::actors::Keyring;
 use crate::auth::{CLIENT_SERVICE, VerifyRules};
-use crate::config::EtcdApiConfig;
+use crate::config::{EtcdApiConfig, EtcdMode};
 use crate::machine::Rules;
 use crate::service::FrontEnd;
-use crate::telemetry::NodeMetrics;
+use crate::telemetry::{LogLimit, NodeMetrics};
 use crate::types::limits::ANSWER_BYTES_MAX;
-use crate::types::{Operation, OperationResponse, RequestError};
+use crate::types::{NodeId, Operation, OperationResponse, RequestError};
 
 /// The release of etcd whose API this is. Clients choose by it what they may ask.
-pub const ETCD_VERSION: &str = "3.5.30";
+pub const ETCD_VERSION: &str = "3.6.14";
 
-/// The shortest time between two log lines about refused clients.
-const REFUSAL_LOG_EVERY: Duration = Duration::from_secs(5);
+/// Its minor release, which etcd calls the cluster version and the storage version.
+pub const ETCD_CLUSTER_VERSION: &str = "3.6.0";
 
 /// Most passwords that are checked at the same time.
 const LOGINS_MAX: usize = 2;
@@ -61,6 +61,8 @@ pub enum Trusted {
     Loopback,
     /// Those, and callers with a verified certificate.
     Certificates,
+    /// Everybody.
+    Network,
 }
 
 /// What an [`Api`] is made of.
@@ -86,6 +88,8 @@ pub struct ApiParts {
     pub kept_revisions: Option<u64>,
     /// The scheme of the members' peer URLs.
     pub peer_scheme: &'static str,
+    /// What etcd's flags say; the default under `chainfire serve`.
+    pub mode: EtcdMode,
     /// What `/metrics` shows.
     pub metrics: NodeMetrics,
 }
@@ -103,6 +107,7 @@ pub struct Api {
     pub(super) portable_snapshots: Option<PortableSnapshots>,
     pub(super) kept_revisions: Option<u64>,
     pub(super) peer_scheme: &'static str,
+    pub(super) mode: EtcdMode,
     pub(super) tokens: Tokens,
     /// Limits how many responses of more than a page are in memory as a whole. Others wait.
     pub(super) held_responses: Arc<Semaphore>,
@@ -116,7 +121,7 @@ pub struct Api {
     /// Limits how many wait for that, or are checked.
     pub(super) waiting_logins: Semaphore,
     /// When a refused client was last logged.
-    refusal_logged: Mutex<Option<Instant>>,
+    refusal_logged: LogLimit,
 }
 
 impl Api {
@@ -155,24 +160,28 @@ impl Api {
             portable_snapshots: parts.portable_snapshots,
             kept_revisions: parts.kept_revisions,
             peer_scheme: parts.peer_scheme,
+            mode: parts.mode,
             held_responses: Arc::new(Semaphore::new(HELD_RESPONSES_MAX)),
             large_responses,
             metrics,
             arrivals,
             logins,
             waiting_logins: Semaphore::new(WAITING_LOGINS_MAX),
-            refusal_logged: Mutex::default(),
+            refusal_logged: LogLimit::default(),
         })
     }
 
     /// Returns whether a refused client may be logged now. Anybody can cause refusals.
     pub(super) fn may_log_refusal(&self) -> bool {
-        let mut logged = self.refusal_logged.lock();
-        let may = logged.is_none_or(|at| at.elapsed() >= REFUSAL_LOG_EVERY);
-        if may {
-            *logged = Some(Instant::now());
+        self.refusal_logged.allows()
+    }
+
+    /// Counts and logs a request that is not valid HTTP.
+    pub(super) fn note_protocol_error(&self, remote: SocketAddr, error: &dyn Display) {
+        self.metrics.etcd_protocol_error();
+        if self.may_log_refusal() {
+            tracing::warn!(%remote, %error, "protocol error on an etcd client connection");
         }
-        may
     }
 
     /// Counts and logs a failure if it is that of a limit.
@@ -224,13 +233,22 @@ impl Api {
         Ok(self.service.check_administers(context.caller()?)?)
     }
 
+    /// Waits until this node has applied everything that was acknowledged.
+    pub(super) async fn catch_up(&self, context: &Context) -> Result<(), Failure> {
+        self.service.catch_up(context.within).await.then_some(()).ok_or(Failure::TIMED_OUT)
+    }
+
+    /// Returns the ID by which clients know a node.
+    pub(super) fn member_id(&self, node: NodeId) -> u64 {
+        self.service.header().cluster_id.etcd_member_id(node)
+    }
+
     /// Returns the header of a response at `revision`.
     pub(super) fn header(&self, revision: u64) -> Option<ResponseHeader> {
         let node = self.service.header();
         Some(ResponseHeader {
-            // etcd's ids have 64 bits: the first half tells clusters apart well enough.
-            cluster_id: u64::try_from(node.cluster_id.0 >> 64).unwrap_or(u64::MAX),
-            member_id: node.node_id,
+            cluster_id: node.cluster_id.etcd_id(),
+            member_id: node.cluster_id.etcd_member_id(node.node_id),
             revision: to_i64(revision),
             raft_term: node.term,
         })

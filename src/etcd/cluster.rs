@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use http::Uri;
-
 use super::Api;
 use super::context::Context;
 use super::failure::Failure;
@@ -12,7 +10,11 @@ use super::wire::etcdserverpb::{
     MemberListResponse, MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest,
     MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
 };
-use crate::types::{ClusterRequest, JoinTarget, Member, MemberRole};
+use crate::types::command_format::COMMAND_FORMAT_4;
+use crate::types::etcd_records::{EtcdChange, address_of, fits};
+use crate::types::{
+    ClusterRequest, JoinTarget, LogOperation, Member, MemberRole, NodeId, NodeRegistry,
+};
 
 /// How long a response waits until this node sees the change that it made.
 const SEEN_MAX: Duration = Duration::from_secs(1);
@@ -21,14 +23,52 @@ impl Api {
     /// The members, as every call about them returns them.
     async fn members(&self, context: &Context) -> Result<Vec<MemberMessage>, Failure> {
         let members = self.service.members(context.caller()?, context.within).await?;
-        Ok(members.into_iter().map(|it| member(it, self.peer_scheme)).collect())
+        let registry = self.service.node_registry();
+        Ok(members.into_iter().map(|it| self.describe(it, &registry)).collect())
+    }
+
+    pub(super) fn describe(&self, member: Member, registry: &NodeRegistry) -> MemberMessage {
+        let Member { id, name, peer_addr, role, etcd_url, .. } = member;
+        let mut urls = registry.etcd.urls.get(&id).cloned().unwrap_or_default();
+        // `chainfire member update` and `chainfire serve` change only the address and the first URL.
+        if !urls.peers.iter().any(|url| address_of(url).as_ref() == Some(&peer_addr)) {
+            urls.peers = vec![format!("{}://{peer_addr}", self.peer_scheme)];
+        }
+        if !etcd_url.is_empty() && !urls.clients.contains(&etcd_url) {
+            urls.clients = vec![etcd_url];
+        }
+        let target = registry.open_join_of(id).map(|join| join.request.target);
+        MemberMessage {
+            id: self.member_id(id),
+            // A member without a name was added and has not started.
+            name: if role == MemberRole::Joining { String::new() } else { name },
+            peer_ur_ls: urls.peers,
+            client_ur_ls: urls.clients,
+            is_learner: role == MemberRole::Learner || target == Some(JoinTarget::Learner),
+        }
+    }
+
+    /// Until an upgrade is finished, only the address of the first URL is kept.
+    async fn set_peer_urls(
+        &self,
+        context: &Context,
+        node: NodeId,
+        urls: Vec<String>,
+    ) -> Result<(), Failure> {
+        if self.service.node_registry().written_format() >= COMMAND_FORMAT_4 {
+            let change = LogOperation::Etcd(EtcdChange::SetPeerUrls(node, urls));
+            self.service.administer(context.caller()?, change, context.within).await?;
+            self.service.catch_up(SEEN_MAX).await;
+        }
+        Ok(())
     }
 
     /// Returns the member that an administrator wants to change.
     async fn find(&self, context: &Context, id: u64) -> Result<Member, Failure> {
         self.administer(context)?;
+        self.catch_up(context).await?;
         let members = self.service.members(context.caller()?, context.within).await?;
-        let found = members.into_iter().find(|member| member.id == id);
+        let found = members.into_iter().find(|member| self.member_id(member.id) == id);
         found.ok_or(Failure::MEMBER_NOT_FOUND)
     }
 
@@ -45,23 +85,14 @@ impl Api {
     }
 }
 
-fn member(member: Member, peer_scheme: &str) -> MemberMessage {
-    let Member { id, name, peer_addr, role, etcd_url, .. } = member;
-    MemberMessage {
-        id,
-        // A member without a name was added and has not started.
-        name: if role == MemberRole::Joining { String::new() } else { name },
-        peer_ur_ls: vec![format!("{peer_scheme}://{peer_addr}")],
-        client_ur_ls: Some(etcd_url).filter(|url| !url.is_empty()).into_iter().collect(),
-        is_learner: role != MemberRole::Voter,
-    }
-}
-
 pub(super) async fn list(
     api: &Api,
     context: &Context,
-    _request: MemberListRequest,
+    request: MemberListRequest,
 ) -> Result<MemberListResponse, Failure> {
+    if request.linearizable {
+        api.catch_up(context).await?;
+    }
     let members = api.members(context).await?;
     Ok(MemberListResponse { header: api.cluster_header(), members })
 }
@@ -73,9 +104,10 @@ pub(super) async fn add(
     request: MemberAddRequest,
 ) -> Result<MemberAddResponse, Failure> {
     let peer_addr = peer_address(&request.peer_ur_ls)?;
+    api.catch_up(context).await?;
     let known = api.members(context).await?;
     let is_taken = |member: &MemberMessage| {
-        peer_address(&member.peer_ur_ls).is_ok_and(|address| address == peer_addr)
+        member.peer_ur_ls.iter().filter_map(|url| address_of(url)).any(|it| it == peer_addr)
     };
     if known.iter().any(is_taken) {
         return Err(Failure::PEER_URL_EXISTS);
@@ -83,6 +115,10 @@ pub(super) async fn add(
     let target = if request.is_learner { JoinTarget::Learner } else { JoinTarget::Voter };
     let expect = ClusterRequest::Expect { peer_addr: peer_addr.clone(), target };
     api.change(context, expect).await?;
+    api.catch_up(context).await?;
+    if let Some(added) = api.service.membership().0.iter().find(|it| it.peer_addr == peer_addr) {
+        api.set_peer_urls(context, added.id, request.peer_ur_ls).await?;
+    }
     let members = api.members(context).await?;
     let member = members.iter().find(|member| is_taken(member)).cloned();
     Ok(MemberAddResponse { header: api.cluster_header(), member, members })
@@ -97,7 +133,9 @@ pub(super) async fn remove(
     let node = member.id.to_string();
     let change = match member.role {
         MemberRole::Joining => ClusterRequest::CancelJoin { node },
-        MemberRole::Voter | MemberRole::Learner => ClusterRequest::Remove { node, force: false },
+        MemberRole::Voter | MemberRole::Learner => {
+            ClusterRequest::Remove { node, force: api.mode.forces_removals }
+        }
     };
     api.change(context, change).await?;
     let members = api.members(context).await?;
@@ -121,6 +159,7 @@ pub(super) async fn update(
     }
     let (node, peer_addr) = (member.id.to_string(), Some(peer_addr));
     api.change(context, ClusterRequest::Update { node, peer_addr, client_addr: None }).await?;
+    api.set_peer_urls(context, member.id, request.peer_ur_ls).await?;
     let members = api.members(context).await?;
     Ok(MemberUpdateResponse { header: api.cluster_header(), members })
 }
@@ -143,12 +182,13 @@ pub(super) async fn promote(
     Ok(MemberPromoteResponse { header: api.cluster_header(), members })
 }
 
-/// The address in the first of a member's URLs; the others are of no use here.
+/// The address in the first of a member's URLs, at which its peers connect.
 fn peer_address(urls: &[String]) -> Result<String, Failure> {
-    let uri = urls.first().and_then(|url| url.parse::<Uri>().ok());
-    let uri = uri.filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
-    let authority = uri.as_ref().and_then(Uri::authority).filter(|it| it.port_u16().is_some());
-    authority.map(ToString::to_string).ok_or(Failure::BAD_MEMBER_URLS)
+    let is_valid = fits(urls) && urls.iter().all(|url| address_of(url).is_some());
+    urls.first()
+        .filter(|_| is_valid)
+        .and_then(|url| address_of(url))
+        .ok_or(Failure::BAD_MEMBER_URLS)
 }
 
 #[cfg(test)]

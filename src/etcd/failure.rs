@@ -66,6 +66,11 @@ impl Failure {
         "etcdserver: authentication cannot be switched off; start the node with \
          --insecure-no-auth on a loopback address",
     );
+    pub(super) const UNTRUSTED: Self = invalid(
+        "etcdserver: user name is empty; clients on other machines need a user or a client \
+         certificate, unless the server runs with ETCD_TRUST_NETWORK=true",
+    );
+    pub(super) const CORRUPT: Self = Self::new(Code::DataLoss, "etcdserver: corrupt cluster");
     pub(super) const NO_USER: Self = invalid("etcdserver: user name is empty");
     pub(super) const INVALID_TOKEN: Self =
         Self::new(Code::Unauthenticated, "etcdserver: invalid auth token");

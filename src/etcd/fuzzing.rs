@@ -1,7 +1,7 @@
 //! The entry points of the fuzz targets for what etcd's clients send. Compiled only for them.
 
-use super::certificate;
 use super::convert::{request_of_put, request_of_range, request_of_txn};
+use super::http2::Incoming;
 use super::json::{Types, definitions};
 use super::message::decode;
 use super::methods::METHODS;
@@ -9,9 +9,12 @@ use crate::machine;
 use crate::types::Operation;
 use crate::types::limits::TXN_OPERATIONS_MAX;
 
-/// Reads bytes as the message of each method, and as JSON of it, and validates what the store would
-/// get.
+/// Reads bytes as HTTP/2 frames, as the message of each method and as JSON of it, and validates what
+/// the store would get.
 pub fn request(bytes: &[u8]) {
+    let mut frames = Incoming::default();
+    frames.filter(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
+    bytes.chunks(61).for_each(|piece| drop(frames.filter(piece)));
     let definitions = definitions();
     let types = METHODS.iter().filter_map(|method| Types::of(&definitions, method.name));
     let of_json = types.filter_map(|types| types.read(bytes).ok());
@@ -31,5 +34,5 @@ pub fn request(bytes: &[u8]) {
 
 /// Reads the name in a client's certificate.
 pub fn common_name(certificate: &[u8]) {
-    certificate::common_name(certificate);
+    crate::net::tls::common_name(certificate);
 }

@@ -14,7 +14,6 @@ use http::header::ORIGIN;
 use http::{HeaderMap, HeaderValue};
 use tokio::time::sleep;
 
-use super::certificate::common_name;
 use super::context::Context;
 use super::failure::Failure;
 use super::wire::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
@@ -25,6 +24,7 @@ use crate::auth::password::{self, PASSWORD_BYTES_MAX};
 use crate::auth::web_page::is_foreign;
 use crate::net::Stream;
 use crate::net::listener::Place;
+use crate::net::tls::common_name;
 use crate::rpc::transport::SessionUser;
 use crate::runtime::blocking;
 use crate::service::{Caller, CallerRefused};
@@ -42,6 +42,7 @@ const TOKEN_HEADERS: [&str; 3] = ["token", "authorization", "grpc-metadata-token
 pub(super) struct Peer {
     /// The address from which it came.
     pub(super) remote: SocketAddr,
+    pub(super) has_tls: bool,
     /// The certificate that it showed; none when it showed none.
     certificate: Option<PeerCertificate>,
     /// Whether any request on the connection said who asks.
@@ -60,7 +61,8 @@ impl Peer {
     pub(super) fn new(remote: SocketAddr, place: Arc<Place>, stream: &Stream) -> Self {
         let certificate = stream.peer_certificate();
         let certificate = certificate.map(|shown| PeerCertificate { name: common_name(shown) });
-        Self { remote, certificate, is_known: AtomicBool::new(false), place }
+        let has_tls = matches!(stream, Stream::Tls(_));
+        Self { remote, has_tls, certificate, is_known: AtomicBool::new(false), place }
     }
 
     /// Returns when the client has not said for long who it is, and never when it has.
@@ -144,11 +146,12 @@ impl Api {
 
     /// Returns the caller with full rights, named for the audit log, if the request needs no user.
     fn trusted_user(&self, headers: &HeaderMap, peer: &Peer) -> Option<SessionUser> {
-        if !self.is_open() || self.is_foreign(headers) {
+        if !self.is_open() || self.is_foreign(headers) && self.listed_origin(headers).is_none() {
             return None;
         }
         let certificate = peer.certificate_for(headers);
         let is_trusted = peer.remote.ip().to_canonical().is_loopback()
+            || self.trusted == Some(Trusted::Network)
             || certificate.is_some() && self.trusted == Some(Trusted::Certificates);
         let name = certificate.and_then(|it| it.name.as_deref()).unwrap_or("@anonymous");
         let access_key_id = format!("{TRUSTED_ID}{name}");
@@ -168,7 +171,7 @@ impl Api {
     /// Counts and logs a request without valid credentials.
     pub(super) fn note_stranger(&self, peer: &Peer, failure: &Failure) {
         let reason = match failure {
-            failure if *failure == Failure::NO_USER => "no_credentials",
+            failure if [Failure::NO_USER, Failure::UNTRUSTED].contains(failure) => "no_credentials",
             failure if *failure == Failure::INVALID_TOKEN => "invalid_token",
             _ => return,
         };
@@ -183,9 +186,10 @@ impl Api {
             remote,
         });
         if self.may_log_refusal() {
+            let or = if self.is_open() { "; ETCD_TRUST_NETWORK=true serves everybody" } else { "" };
             tracing::warn!(
                 %remote, reason,
-                "refused an etcd client; it needs a user name and password, or a client certificate"
+                "refused an etcd client; it needs a user name and password, or a client certificate{or}"
             );
         }
     }
@@ -206,7 +210,9 @@ impl Api {
             (None, _) => None,
             _ if let Some(trusted) = self.trusted_user(headers, peer) => Some(trusted),
             (Some(keyring), None) => {
-                let certificate = peer.certificate_for(headers).ok_or(Failure::NO_USER)?;
+                let is_remote = self.is_open() && !self.is_foreign(headers);
+                let missing = if is_remote { Failure::UNTRUSTED } else { Failure::NO_USER };
+                let certificate = peer.certificate_for(headers).ok_or(missing)?;
                 let user = certificate.name.as_ref().and_then(|name| keyring.certified(name));
                 if user.is_none() && !is_for_everybody {
                     self.refuse_certificate(certificate, peer.remote);

@@ -10,7 +10,8 @@ use super::failure::Failure;
 use super::interruption::interruptible;
 use super::message::{Framed, Requests, Response, Responses, decode, encode};
 use super::{
-    Api, access, cluster, health, identity, kv, lease, maintenance, recipes, reflection, watch,
+    Api, access, alarms, cluster, health, identity, kv, lease, maintenance, recipes, reflection,
+    watch,
 };
 
 /// A method.
@@ -151,7 +152,7 @@ pub(super) static METHODS: &[Method] = &[
     unary!("etcdserverpb.Cluster/MemberUpdate", ["/v3/cluster/member/update"], cluster::update),
     unary!("etcdserverpb.Cluster/MemberPromote", ["/v3/cluster/member/promote"], cluster::promote),
     unary!("etcdserverpb.Maintenance/Status", ["/v3/maintenance/status"], maintenance::status),
-    unary!("etcdserverpb.Maintenance/Alarm", ["/v3/maintenance/alarm"], maintenance::alarm),
+    unary!("etcdserverpb.Maintenance/Alarm", ["/v3/maintenance/alarm"], alarms::alarm),
     unary!(
         "etcdserverpb.Maintenance/Defragment",
         ["/v3/maintenance/defragment"],

@@ -17,8 +17,8 @@
 //! - `wire` is generated from the definitions in `proto/`; names and numbers there are etcd's.
 
 mod access;
+mod alarms;
 mod api;
-mod certificate;
 mod cluster;
 mod context;
 mod convert;
@@ -30,6 +30,7 @@ mod gateway;
 mod gathered;
 mod grpc;
 mod health;
+mod http2;
 mod identity;
 mod interruption;
 mod json;
@@ -38,6 +39,7 @@ mod lease;
 mod maintenance;
 mod message;
 mod methods;
+mod peer_routes;
 mod probes;
 mod received;
 mod recipes;
@@ -48,10 +50,11 @@ mod signed;
 mod tokens;
 mod unary;
 mod watch;
+mod web;
 #[rustfmt::skip]
 #[allow(missing_docs, clippy::all, clippy::pedantic, clippy::unwrap_used)]
 pub mod wire;
 
-pub use api::{Api, ApiParts, ETCD_VERSION, Trusted};
+pub use api::{Api, ApiParts, ETCD_CLUSTER_VERSION, ETCD_VERSION, Trusted};
 pub use maintenance::PortableSnapshots;
 pub use server::EtcdServer;

@@ -5,12 +5,12 @@ use http::{Response, StatusCode};
 use tonic::body::Body;
 
 use super::Api;
-use super::api::ETCD_VERSION;
+use super::api::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use super::gateway::respond;
 use super::health::READ_MAX;
 
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
-const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+pub(super) const JSON: HeaderValue = HeaderValue::from_static("application/json");
+pub(super) const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 /// Prometheus' text format, as its exporter names it.
 const METRICS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 
@@ -18,9 +18,9 @@ const METRICS: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4
 pub(super) async fn get(api: &Api, path: &str, query: Option<&str>) -> Response<Body> {
     match path {
         "/version" => {
-            let cluster = ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(series, _)| series);
-            let version =
-                format!("{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{cluster}.0\"}}");
+            let version = format!(
+                r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{ETCD_CLUSTER_VERSION}","storage":"{ETCD_CLUSTER_VERSION}"}}"#
+            );
             respond(StatusCode::OK, JSON, version)
         }
         "/health" => {
@@ -29,13 +29,18 @@ pub(super) async fn get(api: &Api, path: &str, query: Option<&str>) -> Response<
             let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
             respond(status, TEXT, body)
         }
-        "/livez" => respond(StatusCode::OK, TEXT, "ok\n"),
-        "/readyz" if api.service.catch_up(READ_MAX).await => respond(StatusCode::OK, TEXT, "ok\n"),
-        "/readyz" => respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, "linearizable_read failed\n"),
         "/metrics" => match api.metrics.scrape().await {
             Some(text) => respond(StatusCode::OK, METRICS, text),
             None => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, "no metrics\n"),
         },
-        _ => respond(StatusCode::NOT_FOUND, TEXT, "404 page not found\n"),
+        _ => {
+            let mut condition = api.service.condition();
+            condition.is_learner &= api.trusted.is_some();
+            match condition.probe(path, query, api.service.catch_up(READ_MAX)).await {
+                Some((true, body)) => respond(StatusCode::OK, TEXT, body),
+                Some((false, body)) => respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, body),
+                None => respond(StatusCode::NOT_FOUND, TEXT, "404 page not found\n"),
+            }
+        }
     }
 }

@@ -19,6 +19,7 @@ use super::identity::Peer;
 use super::json::{Types, definitions};
 use super::methods::{Handler, METHODS, Method};
 use super::{Api, gateway, grpc, probes, unary};
+use crate::types::etcd_records::Alarm;
 
 /// Longest time that a client may ask for, and that a call waits for something to happen.
 const DEADLINE_MAX: Duration = Duration::from_secs(7 * 86_400);
@@ -70,10 +71,31 @@ impl Routes {
                 };
             }
         }
-        let path = request.uri().path();
         if is_grpc {
             return self.serve_grpc(peer, request).await;
         }
+        if !peer.has_tls && !self.api.allows_host(&request) {
+            let text = "the Host header is not in --host-whitelist\n";
+            return gateway::respond(StatusCode::MISDIRECTED_REQUEST, TEXT, text);
+        }
+        let origin = self.api.listed_origin(request.headers());
+        // Boxed, to keep the future of every gRPC call small.
+        let mut response = Box::pin(self.serve_http(peer, request)).await;
+        self.api.restrict_origin(origin, response.headers_mut());
+        response
+    }
+
+    /// Returns why a request is refused before it is read, if it is.
+    fn refusal(&self, method: &Method, context: &Context) -> Option<Failure> {
+        let is_corrupt = || {
+            method.name.starts_with("etcdserverpb.KV/")
+                && self.api.service.node_registry().etcd.has_alarm(Alarm::Corrupt)
+        };
+        method.refusal(context).or_else(|| is_corrupt().then_some(Failure::CORRUPT))
+    }
+
+    async fn serve_http(&self, peer: &Peer, request: Request<Incoming>) -> Response<Body> {
+        let path = request.uri().path();
         let path = match path.strip_prefix("/v3beta/") {
             Some(rest) => format!("/v3/{rest}"),
             None => path.to_owned(),
@@ -83,7 +105,9 @@ impl Routes {
         }
         if !path.starts_with("/v3/") {
             return match request.method() {
-                &Verb::GET => probes::get(&self.api, &path, request.uri().query()).await,
+                &Verb::GET | &Verb::HEAD => {
+                    probes::get(&self.api, &path, request.uri().query()).await
+                }
                 _ => gateway::respond(StatusCode::NOT_FOUND, TEXT, "404 page not found\n"),
             };
         }
@@ -99,7 +123,7 @@ impl Routes {
         let (head, body) = request.into_parts();
         let context = self.context(method, &head.headers, peer);
         let signature = match self.api.check_signature(method, &head) {
-            Ok(None) => method.refusal(&context).map_or(Ok(None), Err),
+            Ok(None) => self.refusal(method, &context).map_or(Ok(None), Err),
             checked => checked,
         };
         let api = Arc::clone(&self.api);
@@ -128,7 +152,7 @@ impl Routes {
         {
             self.api.note_stranger(peer, failure);
         }
-        if let Some(failure) = method.refusal(&context) {
+        if let Some(failure) = self.refusal(method, &context) {
             call.code = failure.code_name();
             return Status::from(failure).into_http();
         }

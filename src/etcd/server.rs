@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::Api;
 use super::gathered::Gathered;
+use super::http2::Tolerant;
 use super::identity::Peer;
 use super::routes::Routes;
 use crate::net::listener::{Connection, ConnectionLimits, PlainConnection, Protocol, SetupError};
@@ -93,6 +94,10 @@ impl Protocol for EtcdProtocol {
         });
         let streams_max = self.api.config.streams_max;
         let stream = stream.counted(self.metrics.etcd_traffic());
+        let api = Arc::clone(&self.api);
+        let on_error =
+            move |code| api.note_protocol_error(remote, &format_args!("HTTP/2 error code {code}"));
+        let stream = Tolerant::new(stream, on_error);
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_MAX);
         builder
@@ -120,6 +125,9 @@ impl Protocol for EtcdProtocol {
             }
         };
         if let Err(error) = ended {
+            if error.downcast_ref().is_some_and(hyper::Error::is_parse) {
+                self.api.note_protocol_error(remote, &error);
+            }
             tracing::debug!(%remote, %error, "a connection of an etcd client ended badly");
         }
     }
@@ -145,7 +153,7 @@ impl Protocol for EtcdProtocol {
                 SetupError::Tls(TlsError::CertificateMissing | TlsError::Failed { .. }) => REISSUE,
                 _ => "",
             };
-            tracing::warn!(%remote, %error, "refused the connection of an etcd client{advice}");
+            tracing::warn!(%remote, %error, "rejected connection on client endpoint{advice}");
         }
     }
 }

@@ -26,6 +26,8 @@ type ProbeFuture = Pin<Box<dyn Future<Output = Result<(), RequestError>> + Send>
 pub struct Readiness {
     inner: Arc<Inner>,
     condition: Arc<dyn Fn() -> Condition + Send + Sync>,
+    /// Whether `/livez` and `/readyz` respond as etcd's do.
+    pub(super) follows_etcd: bool,
 }
 
 struct Inner {
@@ -50,13 +52,28 @@ impl Readiness {
             stopping: AtomicBool::new(false),
             last: Mutex::default(),
         };
-        Self { inner: Arc::new(inner), condition: Arc::new(Condition::default) }
+        Self {
+            inner: Arc::new(inner),
+            condition: Arc::new(Condition::default),
+            follows_etcd: false,
+        }
     }
 
     /// Sets where [`health`](Self::health) learns the node's condition. Without it there is no leader.
     #[must_use]
     pub fn with_condition(self, condition: impl Fn() -> Condition + Send + Sync + 'static) -> Self {
         Self { condition: Arc::new(condition), ..self }
+    }
+
+    /// Makes `/livez` and `/readyz` respond as etcd's do.
+    #[must_use]
+    pub fn following_etcd(self, follows_etcd: bool) -> Self {
+        Self { follows_etcd, ..self }
+    }
+
+    /// Answers one of those: see [`Condition::probe`].
+    pub(super) async fn probe(&self, path: &str, query: Option<&str>) -> Option<(bool, String)> {
+        (self.condition)().probe(path, query, async { self.check().await.is_ok() }).await
     }
 
     /// Answers etcd's `/health`: see [`Condition::health`].

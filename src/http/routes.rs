@@ -32,8 +32,9 @@ pub fn all() -> Vec<(&'static str, &'static str)> {
     OPEN.map(|path| ("GET", path)).into_iter().chain(ROUTES).collect()
 }
 
-fn open(path: &str) -> MethodRouter<Sources> {
+fn open(path: &str, follows_etcd: bool) -> MethodRouter<Sources> {
     match path {
+        "/livez" | "/readyz" if follows_etcd => get(probe),
         "/metrics" => get(scrape),
         "/livez" => get(async || "ok\n"),
         "/readyz" => get(ready),
@@ -49,9 +50,12 @@ pub(super) fn router(
     readiness: Readiness,
     gateway: Option<Gateway>,
 ) -> Router {
-    let probes = OPEN.iter().fold(Router::new(), |router, path| router.route(path, open(path)));
+    let probes = OPEN
+        .iter()
+        .fold(Router::new(), |router, path| router.route(path, open(path, readiness.follows_etcd)));
     // Part of etcd's API, whose probes ask on the port for metrics.
     let probes = probes.route("/health", get(health));
+    let probes = probes.route("/livez/{check}", get(probe)).route("/readyz/{check}", get(probe));
     let probes =
         probes.layer(middleware::map_response(close)).with_state(Sources { metrics, readiness });
     probes.fallback(async move |Extension(remote): Extension<Remote>, request: Request| {
@@ -99,7 +103,14 @@ async fn ready(State(sources): State<Sources>) -> Response {
 }
 
 async fn health(State(sources): State<Sources>, uri: Uri) -> Response {
-    let (is_healthy, body) = sources.readiness.health(uri.query()).await;
+    verdict(sources.readiness.health(uri.query()).await)
+}
+
+async fn probe(State(sources): State<Sources>, uri: Uri) -> Response {
+    sources.readiness.probe(uri.path(), uri.query()).await.map_or_else(nothing_here, verdict)
+}
+
+fn verdict((is_healthy, body): (bool, String)) -> Response {
     (if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, body)
         .into_response()
 }

@@ -149,6 +149,7 @@ fn execute<V: StateView>(
         LogOperation::SetAuthEnabled(is_enabled) => {
             Ok(store_records::set_auth_enabled(&view.access(), *is_enabled, rules))
         }
+        LogOperation::Etcd(change) => Ok(super::etcd_records::apply(&view.node_registry(), change)),
         LogOperation::InitializeStore(id) => Ok(Ok(store_records::initialize(view, *id))),
         LogOperation::ScannedTxn(_) => unreachable!("it was unwrapped"),
     }

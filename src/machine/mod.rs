@@ -19,6 +19,7 @@ mod conclusion;
 mod delete_range;
 mod draft;
 mod duplicate;
+mod etcd_records;
 mod event;
 mod failure;
 mod fingerprint;

@@ -49,6 +49,7 @@ impl Rules {
                 validate_size(step.encoded_bytes(), Self::of_format(COMMAND_FORMAT_2))?;
                 import::validate(step, self)
             }
+            LogOperation::Etcd(change) => super::etcd_records::validate(change),
             LogOperation::ScannedTxn(txn) => self.validate_txn(&txn.0),
             LogOperation::SetAuthEnabled(_) | LogOperation::InitializeStore(_) => Ok(()),
         }

@@ -15,6 +15,10 @@ use crate::net::socket::TcpStream;
 pub enum TlsClient {}
 
 impl TlsClient {
+    pub(crate) fn allows_plain(&self, _: &str) -> bool {
+        match *self {}
+    }
+
     /// Never called.
     pub async fn connect(&self, _: TcpStream, _: &str) -> Result<TlsStream, TlsError> {
         match *self {}

@@ -21,3 +21,11 @@ pub(crate) fn set_backlog(_: &TcpListener, _connections: i32) -> io::Result<()> 
 pub(crate) async fn lookup_host(address: &str) -> io::Result<[SocketAddr; 1]> {
     Ok([address.parse().map_err(io::Error::other)?])
 }
+
+pub(crate) fn bind_dual_stack(_port: u16) -> io::Result<TcpListener> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+pub(crate) fn from_unix(_: tokio::net::UnixStream) -> io::Result<TcpStream> {
+    Err(io::ErrorKind::Unsupported.into())
+}

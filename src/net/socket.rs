@@ -43,3 +43,20 @@ pub fn configure(stream: &TcpStream, unacknowledged_max: Option<Duration>) -> io
 pub(crate) fn set_backlog(listener: &TcpListener, connections: i32) -> io::Result<()> {
     SockRef::from(listener).listen(connections)
 }
+
+/// Listens on every IPv4 and IPv6 address, whatever the system's default is.
+#[cfg(feature = "server")]
+pub(crate) fn bind_dual_stack(port: u16) -> io::Result<TcpListener> {
+    let socket = tokio::net::TcpSocket::new_v6()?;
+    SockRef::from(&socket).set_only_v6(false)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((std::net::Ipv6Addr::UNSPECIFIED, port).into())?;
+    socket.listen(128)
+}
+
+/// Gives a Unix socket the type of all connections. Reading, writing, peeking and shutting down are
+/// the same system calls; it has no TCP options and no IP address.
+#[cfg(feature = "server")]
+pub(crate) fn from_unix(stream: tokio::net::UnixStream) -> io::Result<TcpStream> {
+    TcpStream::from_std(std::os::fd::OwnedFd::from(stream.into_std()?).into())
+}

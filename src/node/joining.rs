@@ -139,7 +139,9 @@ fn begin(config: &NodeConfig, is_detached: bool) -> Result<Option<Joining>, Stor
     }
     // A failed join empties the directory, so it must not begin in somebody else's.
     create_directories(directory)?;
-    check_ours(directory)?;
+    if config.etcd_mode.is_none() {
+        check_ours(directory)?;
+    }
     let joining = Joining {
         nonce: entropy::draw(),
         contacts: config.contacts().to_vec(),

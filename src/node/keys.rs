@@ -9,7 +9,7 @@ use std::path::Path;
 use super::error::StartError;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::{DEFAULT_CLUSTER_NAME, ROOT_CREDENTIALS_FILE};
-use crate::auth::{ClusterKey, Credentials};
+use crate::auth::{ClusterKey, Credentials, IfExposed};
 use crate::config::NodeConfig;
 use crate::entropy;
 use crate::storage::directory::{check_ours, create_directories, is_made};
@@ -22,19 +22,22 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
         );
         return Ok(None);
     }
+    let exposed = if config.etcd_mode.is_some() { IfExposed::Warn } else { IfExposed::Refuse };
     if let Some(path) = &config.auth.cluster_key {
-        return Ok(Some(ClusterKey::load(path)?));
+        return Ok(Some(ClusterKey::load_as(path, exposed)?));
     }
     let path = config.data_dir.join(CLUSTER_KEY_FILE);
-    match ClusterKey::load(&path) {
+    match ClusterKey::load_as(&path, exposed) {
         Err(error) if error.is_missing() => {}
         loaded => {
             let key = loaded?;
-            create_root_credentials(&key, &config.data_dir)?;
+            if config.is_alone() {
+                create_root_credentials(&key, &config.data_dir)?;
+            }
             return Ok(Some(key));
         }
     }
-    if is_made(&config.data_dir) {
+    if is_made(&config.data_dir) || config.etcd_mode.is_some() {
         return Err(StartError::NoClusterKey { key: path, data_dir: config.data_dir.clone() });
     }
     create_directories(&config.data_dir)?;

@@ -97,6 +97,8 @@ pub(super) async fn live(
 ) {
     let _ending = Ending(life.clone());
     instance.endpoints.keep_ports(&mut config);
+    // A repair must not remove the members that were added since.
+    config.etcd_mode.iter_mut().for_each(|mode| mode.forces_new_cluster = false);
     let (metrics, data_dir) =
         (instance.metrics.clone(), instance.storage.directory.path().to_owned());
     let reason = loop {

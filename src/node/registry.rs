@@ -12,6 +12,7 @@ use openraft::storage::{RaftLogReader as _, RaftStateMachine as _};
 
 use super::storage::OpenStorage;
 use crate::consensus::RaftMembership;
+use crate::net::TlsClient;
 use crate::rpc::peer::{AddressBook, Incarnations, PeerConnections};
 use crate::runtime::{Tasks, blocking};
 use crate::storage::repair::PeerBook;
@@ -23,13 +24,15 @@ use crate::types::{Command, NodeId, Operation, StartClaim};
 type Addresses = BTreeMap<NodeId, String>;
 
 /// Updates `peers` and `incarnations` from the state for as long as it is open. Also writes the
-/// addresses to a file, which the node uses when it cannot read the state.
+/// addresses to a file, which the node uses when it cannot read the state. `tls` learns which
+/// members may be reached without it.
 pub(super) async fn follow(
     tasks: &Tasks,
     storage: &OpenStorage,
     claim: StartClaim,
     peers: PeerConnections,
     incarnations: Incarnations,
+    tls: Option<TlsClient>,
 ) {
     let (mut state, node_id) = (storage.state.clone(), storage.directory.identity().node_id);
     let data_dir = storage.directory.path().to_owned();
@@ -51,6 +54,14 @@ pub(super) async fn follow(
                 unapplied.clear();
             }
             peers.set_addresses(book(&mut state, &unapplied).await);
+            if let Some(tls) = &tls {
+                for (node, urls) in &registry.etcd.urls {
+                    peers
+                        .addresses_of(*node)
+                        .iter()
+                        .for_each(|it| tls.set_plain(it, urls.allows_plain()));
+                }
+            }
             if has_moved {
                 let (data_dir, listed) = (data_dir.clone(), Arc::clone(&addrs.borrow()));
                 // A failure is only logged: the file is needed for repairs alone.

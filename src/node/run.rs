@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::num::NonZeroUsize;
-use std::os::unix::net::UnixDatagram;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::ExitCode;
 use std::thread::available_parallelism;
 
@@ -29,11 +29,18 @@ pub fn run(config: NodeConfig, on_hangup: impl Fn()) -> ExitCode {
     };
     process::prepare(&config);
     let rejoins = discovery::is_automatic(&config).then(|| config.data_dir.clone());
+    let is_etcd = config.etcd_mode.is_some();
     runtime.block_on(async {
         let ended = run_to_the_end(config, &on_hangup).await;
         let code = ended.as_ref().map_or_else(StartError::code, ExitReason::code);
         if let Some(data_dir) = rejoins.filter(|_| code == ExitReason::Removed.code()) {
             discovery::move_aside(data_dir).await;
+        }
+        if is_etcd && code != 0 {
+            let reason = ended.map_or_else(|error| error.to_string(), |reason| reason.to_string());
+            tracing::error!("{reason}");
+            // A supervisor must not restart a removed member.
+            return ExitCode::from(if code == ExitReason::Removed.code() { 0 } else { code });
         }
         match ended {
             Ok(reason) => {
@@ -108,6 +115,8 @@ async fn announce_when_ready(node: &Node) -> Infallible {
     // `failed` returns the same failure to the caller.
     if node.ready().await.is_ok() {
         announce(node);
+        // Launchers of etcd wait for these words.
+        tracing::info!("ready to serve client requests");
         notify_systemd();
     }
     std::future::pending().await
@@ -144,7 +153,13 @@ fn announce(node: &Node) {
 /// Reports readiness to a service manager that waits for it, as etcd's units do (`Type=notify`).
 fn notify_systemd() {
     let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
-    if let Err(error) = UnixDatagram::unbound().and_then(|socket| socket.send_to(b"READY=1", path))
+    let address = match path.as_encoded_bytes().strip_prefix(b"@") {
+        #[cfg(target_os = "linux")]
+        Some(name) => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name),
+        _ => SocketAddr::from_pathname(&path),
+    };
+    if let Err(error) =
+        address.and_then(|to| UnixDatagram::unbound()?.send_to_addr(b"READY=1", &to))
     {
         tracing::warn!(%error, "cannot report readiness to NOTIFY_SOCKET");
     }

@@ -12,7 +12,7 @@ use crate::config::{InitialCluster, NodeConfig};
 use crate::entropy;
 use crate::runtime::blocking;
 use crate::storage::detached::{NO_NODE, create_open_or_adopt};
-use crate::storage::directory::restored;
+use crate::storage::directory::{log_link, restored};
 use crate::storage::log::LogStore;
 use crate::storage::migrate::prepare_directory;
 use crate::storage::repair::DistrustMark;
@@ -72,7 +72,7 @@ fn open_directory(
     initial_members: &InitialCluster,
     origin: Origin,
 ) -> Result<DataDir, StartError> {
-    let (directory, _) = match origin {
+    let (directory, is_new) = match origin {
         Origin::Given(identity) => {
             let map_bytes = config.storage.state_map_bytes;
             create_open_or_adopt(&config.data_dir, identity, map_bytes)?
@@ -82,10 +82,17 @@ fn open_directory(
             let founder =
                 founding::identity(initial_members, listed, &config.name, entropy::draw())
                     .ok_or_else(|| StartError::NotAnInitialMember { name: config.name.clone() })?;
-            DataDir::create_or_open(&config.data_dir, || founder)?
+            match config.etcd_mode {
+                Some(_) => DataDir::create_among_others(&config.data_dir, || founder)?,
+                None => DataDir::create_or_open(&config.data_dir, || founder)?,
+            }
         }
     };
-    Ok(directory)
+    let wal_dir = config.etcd_mode.as_ref().and_then(|mode| mode.wal_dir.as_ref());
+    let Some(wal_dir) = wal_dir.filter(|_| is_new) else { return Ok(directory) };
+    drop(directory);
+    log_link::move_to(&config.data_dir, wal_dir)?;
+    Ok(DataDir::open_existing(&config.data_dir)?)
 }
 
 /// Refuses a directory that belongs to another node or cluster.
@@ -99,7 +106,7 @@ fn check_identity(
     if found.node_id == NO_NODE {
         return Err(StartError::Detached { path: path(), cluster_id });
     }
-    if found.name != config.name {
+    if found.name != config.name && config.etcd_mode.is_none() {
         let (found, given) = (found.name.clone(), config.name.clone());
         return Err(StartError::OtherName { path: path(), found, given });
     }

@@ -2,8 +2,10 @@
 
 use super::error::StartError;
 use crate::actors::TlsListener;
-use crate::config::{NodeConfig, TlsSection};
-use crate::net::tls::{IdentityFiles, TlsClient, TlsClientFiles, TlsServer, TlsServerFiles};
+use crate::config::{EtcdMode, NodeConfig, TlsConfig, TlsSection};
+use crate::net::tls::{
+    EtcdPeerFiles, IdentityFiles, TlsClient, TlsClientFiles, TlsServer, TlsServerFiles,
+};
 
 /// The TLS configuration of one node; none where TLS is not configured.
 pub(super) struct Certificates {
@@ -19,10 +21,10 @@ pub(super) struct Certificates {
 impl Certificates {
     /// Reads every file.
     pub(super) fn load(node: &NodeConfig) -> Result<Self, StartError> {
-        let (config, mode) = (&node.tls, node.etcd_mode.as_ref());
-        let suites = mode.and_then(|mode| mode.tls12_suites.clone());
-        let http =
-            config.http.as_ref().map(|it| TlsServer::load_with_suites(server_files(it), suites));
+        let config = &node.tls;
+        if let Some(mode) = &node.etcd_mode {
+            return Self::for_etcd(config, mode);
+        }
         let server = |section: &Option<TlsSection>| {
             section.as_ref().map(|section| TlsServer::load(server_files(section))).transpose()
         };
@@ -32,14 +34,36 @@ impl Certificates {
             let peers_ca = config.peer.as_ref().and_then(|peer| peer.ca.as_ref());
             client_files(client, &client.ca.as_ref().or(peers_ca).cloned())
         });
-        // In that mode members are asked on their peer ports.
-        let to_members = if mode.is_some() { to_peers.clone() } else { to_members };
+
         Ok(Self {
             client: server(&config.client)?,
             peer: server(&config.peer)?,
-            http: http.transpose()?,
+            http: server(&config.http)?,
             to_peers: to_peers.map(TlsClient::load).transpose()?,
             to_members: to_members.map(TlsClient::load).transpose()?,
+        })
+    }
+
+    /// In this mode members are asked on their peer ports, and each peer may or may not use TLS.
+    fn for_etcd(config: &TlsConfig, mode: &EtcdMode) -> Result<Self, StartError> {
+        let server = |section: &Option<TlsSection>, policy| {
+            section.as_ref().map(|it| TlsServer::load_with(server_files(it), policy)).transpose()
+        };
+        let own = mode
+            .peer_client_files
+            .clone()
+            .map(|(certificate, key)| IdentityFiles { certificate, key });
+        let identity = own.or(config.peer.as_ref().map(identity));
+        let files =
+            EtcdPeerFiles { ca: mode.peer_ca.clone(), identity, policy: mode.peer_policy.clone() };
+        let plain = mode.peers.iter().any(|url| url.has_tls).then(|| mode.plain_peers.clone());
+        let to_peers = Some(TlsClient::for_etcd_peers(files, plain)?);
+        Ok(Self {
+            client: server(&config.client, None)?,
+            peer: server(&config.peer, Some(mode.peer_policy.clone()))?,
+            http: server(&config.http, Some(mode.client_policy.clone()))?,
+            to_members: to_peers.clone(),
+            to_peers,
         })
     }
 

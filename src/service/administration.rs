@@ -6,6 +6,7 @@
 //! These changes have no place for one. So the signature of one that was made is remembered by a write that
 //! writes nothing, and a copy is refused.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -18,8 +19,8 @@ use crate::access::Action;
 use crate::machine::StateView as _;
 use crate::rpc::sizes::WireSize as _;
 use crate::types::{
-    AccessRequest, AccessResponse, ClusterRequest, ClusterResponse, LogOperation, Operation,
-    OperationError, RequestError, RequestId, SignedRequest, TxnRequest,
+    AccessRequest, AccessResponse, ClusterRequest, ClusterResponse, LogOperation, Member,
+    NodeRegistry, Operation, OperationError, RequestError, RequestId, SignedRequest, TxnRequest,
 };
 
 impl FrontEnd {
@@ -74,14 +75,24 @@ impl FrontEnd {
         self.run(&session, self.calls.access, 0, within, work).await
     }
 
-    /// Does what `etcdctl auth enable` or `disable` asks, with the retries of [`access`](Self::access).
+    /// Returns the members and the node registry, as this node has applied them.
+    pub fn membership(&self) -> (Vec<Member>, Arc<NodeRegistry>) {
+        (self.backend.members.members(), self.node_registry())
+    }
+
+    /// Returns the node registry, as this node has applied it.
+    pub fn node_registry(&self) -> Arc<NodeRegistry> {
+        self.backend.raft.registry()
+    }
+
+    /// Applies a change that only etcd's API makes, such as `auth enable`.
     ///
     /// # Errors
-    /// As for [`Session::access`].
-    pub async fn set_auth_enabled(
+    /// The caller is no administrator, or the change was not applied in time.
+    pub async fn administer(
         &self,
         caller: Caller,
-        is_enabled: bool,
+        operation: LogOperation,
         within: Duration,
     ) -> Result<(), RequestError> {
         let signed = caller.signed;
@@ -89,8 +100,7 @@ impl FrontEnd {
         let attempts = Attempts { session: &session, names: &self.names, within };
         let ask = async |request_id, until| {
             session.refuse_replayed(signed, until).await?;
-            let operation = LogOperation::SetAuthEnabled(is_enabled);
-            session.propose(Some(request_id), operation, None, until).await
+            session.propose(Some(request_id), operation.clone(), None, until).await
         };
         let work = async |deadline| {
             attempts.run(deadline, ask, |_| 0).await?;

@@ -29,6 +29,7 @@ pub struct Backend {
     pub(super) health: Health,
     /// Where the console is served, `SCHEME://HOST:PORT`.
     pub(super) console: Option<String>,
+    pub(super) trusts_network: bool,
     /// Owns what requests leave running.
     pub(super) tasks: Tasks,
     /// Limits how many reads over many keys are computed at the same time.
@@ -47,6 +48,7 @@ impl Backend {
         metrics: NodeMetrics,
         stale_max: Option<Duration>,
         console: Option<String>,
+        trusts_network: bool,
     ) -> Arc<Self> {
         let NodeHandles { raft, snapshot, auth, membership, leases, watches, .. } = handles.clone();
         Arc::new(Self {
@@ -60,6 +62,7 @@ impl Backend {
             watches,
             health: handles.health.clone(),
             console,
+            trusts_network,
             tasks: handles.tasks.root(),
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
             long_read_bytes: Arc::new(Budget::new(LONG_READ_BYTES_MAX)),

@@ -1,6 +1,8 @@
-//! etcd's `/health`, which both HTTP listeners serve.
+//! etcd's `/health`, `/livez` and `/readyz`, which both HTTP listeners serve.
 
 use crate::actors::raft::RaftHandle;
+use crate::types::NodeRole;
+use crate::types::etcd_records::Alarm;
 
 /// What a node knows of itself without asking another.
 #[derive(Clone, Copy, Debug, Default)]
@@ -9,12 +11,65 @@ pub struct Condition {
     pub has_leader: bool,
     /// Whether writes are refused because it is full.
     pub is_full: bool,
+    /// Whether the alarm `CORRUPT` is raised.
+    pub is_corrupt: bool,
+    /// Whether it does not vote.
+    pub is_learner: bool,
 }
 
 impl Condition {
     /// Returns that of a running node.
     pub fn of(raft: &RaftHandle) -> Self {
-        Self { has_leader: raft.progress().leader_id.is_some(), is_full: raft.space().is_full }
+        let (progress, records) = (raft.progress(), &raft.registry().etcd);
+        Self {
+            has_leader: progress.leader_id.is_some(),
+            is_full: raft.space().is_full || records.has_alarm(Alarm::NoSpace),
+            is_corrupt: records.has_alarm(Alarm::Corrupt),
+            is_learner: progress.role == NodeRole::Learner,
+        }
+    }
+
+    /// Runs the checks of `/livez` or `/readyz`, or the one that a longer path names. Returns whether
+    /// they passed, and the body of the response; none for another path.
+    pub async fn probe(
+        self,
+        path: &str,
+        query: Option<&str>,
+        can_read: impl Future<Output = bool>,
+    ) -> Option<(bool, String)> {
+        let pairs = || {
+            query.unwrap_or_default().split('&').map(|it| it.split_once('=').unwrap_or((it, "")))
+        };
+        let (probe, only) =
+            path.split_at_checked(path.rfind('/').filter(|at| *at > 0).unwrap_or(path.len()))?;
+        let mut checks = match probe {
+            "/livez" => vec!["serializable_read"],
+            "/readyz" => {
+                vec!["data_corruption", "serializable_read", "linearizable_read", "non_learner"]
+            }
+            _ => return None,
+        };
+        match only.strip_prefix('/') {
+            Some(only) => checks = vec![checks.into_iter().find(|check| *check == only)?],
+            None => checks.retain(|check| !pairs().any(|pair| pair == ("exclude", *check))),
+        }
+        let can_read = !checks.contains(&"linearizable_read") || can_read.await;
+        let failure = |check| match check {
+            "data_corruption" if self.is_corrupt => Some("alarm activated: CORRUPT"),
+            "linearizable_read" if !can_read => Some("etcdserver: request timed out"),
+            "non_learner" if self.is_learner => Some("not supported for learner"),
+            _ => None,
+        };
+        let line = |&check| match failure(check) {
+            Some(reason) => format!("[-]{check} failed: {reason}\n"),
+            None => format!("[+]{check} ok\n"),
+        };
+        let lines: String = checks.iter().map(line).collect();
+        Some(match checks.iter().all(|check| failure(check).is_none()) {
+            false => (false, lines + "\n"),
+            true if pairs().any(|(name, _)| name == "verbose") => (true, lines + "ok\n"),
+            true => (true, "ok\n".to_owned()),
+        })
     }
 
     /// Returns whether the node is healthy, and the body of the response. With `serializable=true` in the
@@ -27,6 +82,8 @@ impl Condition {
         let asks = |pair| query.is_some_and(|query| query.split('&').any(|found| found == pair));
         let reason = if self.is_full && !asks("exclude=NOSPACE") {
             "ALARM NOSPACE"
+        } else if self.is_corrupt && !asks("exclude=CORRUPT") {
+            "ALARM CORRUPT"
         } else if asks("serializable=true") {
             ""
         } else if !self.has_leader {

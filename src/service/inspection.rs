@@ -35,6 +35,12 @@ impl Session {
         Ok(self.backend.health.actors())
     }
 
+    /// Returns whether this node runs with `ETCD_TRUST_NETWORK`.
+    pub fn trusts_network(&self) -> Result<bool, RequestError> {
+        self.permit(None, Action::Status)?;
+        Ok(self.backend.trusts_network)
+    }
+
     /// Returns this node's backups that its store does not descend from.
     pub fn foreign_backups(&self) -> Result<Option<ForeignBackups>, RequestError> {
         self.permit(None, Action::Status)?;

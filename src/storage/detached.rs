@@ -16,11 +16,11 @@
 use std::fs;
 use std::path::Path;
 
-use super::directory::{is_made, remove_contents, restored};
+use super::directory::{is_made, log_link, remove_contents, restored};
 use super::log::reset;
 use super::migrate::prepare_directory;
 use super::names::{LOG, STATE};
-use super::repair::DistrustMark;
+use super::repair::{DistrustMark, PeerBook};
 use super::snapshot::SnapshotFile;
 use super::state::{Founding, StateSummary, restore, summary_of};
 use super::{DataDir, Identity, StorageError, stopped};
@@ -45,6 +45,10 @@ pub fn restore_snapshot(
 ) -> Result<StateSummary, StorageError> {
     let node_id = identity.node_id;
     DataDir::create_filled(path, identity, |directory| {
+        if let Some(Founding { members, .. }) = &founding {
+            let peers = members.nodes.iter().map(|(id, node)| (*id, node.peer_addr.clone()));
+            PeerBook::write(directory, &peers.collect())?;
+        }
         let applied = restore(&directory.join(STATE), map_bytes, file, founding)?;
         reset(&directory.join(LOG), map_bytes, applied, node_id)?;
         listed.map_or(Ok(()), |listed| restored::write(directory, listed))?;
@@ -131,7 +135,7 @@ pub fn create_open_or_adopt(
     identity: Identity,
     map_bytes: u64,
 ) -> Result<(DataDir, bool), StorageError> {
-    let (directory, fresh) = DataDir::create_or_open(path, || identity.clone())?;
+    let (directory, fresh) = DataDir::create_among_others(path, || identity.clone())?;
     let found = directory.identity();
     if found.node_id != NO_NODE || found.cluster_id != identity.cluster_id {
         return Ok((directory, fresh));
@@ -149,6 +153,7 @@ fn forget_the_log(
 ) -> Result<StateSummary, StorageError> {
     let held = summary_of(&directory.state_path(), map_bytes)?;
     directory.forget_claims()?;
+    log_link::unlink(directory.path())?;
     reset(&directory.log_path(), map_bytes, held.applied, node_id)?;
     // The log begins behind the state, and so behind every snapshot but a new one.
     for path in [directory.snapshots_path(), directory.incoming_path()] {

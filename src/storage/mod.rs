@@ -58,6 +58,7 @@ pub mod repair;
 pub mod reserve;
 pub mod salvage;
 pub mod snapshot;
+pub mod sole_member;
 pub mod state;
 pub mod stopped;
 pub(crate) mod writeback;

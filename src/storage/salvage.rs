@@ -145,7 +145,7 @@ async fn save_stores(
 }
 
 /// Applies every entry that the state lacks. Returns how many.
-async fn replay(log: &LogStore, state: &StateStore) -> io::Result<u64> {
+pub(super) async fn replay(log: &LogStore, state: &StateStore) -> io::Result<u64> {
     let (mut log, mut reader, mut state) = (log.clone(), log.reader(), state.clone());
     let last = log.get_log_state().await?.last_log_id;
     let applied = state.applied_state().await?.0;

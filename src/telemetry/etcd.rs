@@ -21,6 +21,8 @@ const NAMES: &[(&str, &Metric, &str)] = &[
     ("etcd_server_quota_backend_bytes", &storage::SPACE_LIMIT_BYTES, ""),
     ("etcd_mvcc_db_total_size_in_bytes", &storage::DATABASE_BYTES, STATE),
     ("etcd_mvcc_db_total_size_in_use_in_bytes", &storage::DATABASE_USED_BYTES, STATE),
+    ("etcd_mvcc_db_open_read_transactions", &storage::OPEN_READ_TRANSACTIONS, STATE),
+    ("etcd_disk_wal_write_bytes_total", &storage::LOG_WRITTEN_BYTES, ""),
     ("etcd_disk_wal_fsync_duration_seconds", &storage::LOG_COMMIT_SECONDS, ""),
     ("etcd_disk_backend_commit_duration_seconds", &storage::STATE_COMMIT_SECONDS, ""),
     ("etcd_network_peer_sent_failures_total", &peers::PEER_CALLS_FAILED, ""),
@@ -98,6 +100,18 @@ pub(super) fn traffic(received: Counter, sent: Counter) -> Box<dyn Fn(usize, usi
 }
 
 impl NodeMetrics {
+    /// Replaces the gauges that exist only under etcd's names: each series, its help and its value.
+    pub fn etcd_gauges(&self, gauges: &[(&str, &str, u64)]) {
+        let mut text = String::new();
+        for (series, help, value) in gauges {
+            let name = series.split('{').next().unwrap_or(series);
+            // Prometheus reserves that suffix for counters.
+            let kind = if name.ends_with("_total") { "untyped" } else { "gauge" };
+            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{series} {value}");
+        }
+        *self.inner.etcd_gauges.lock() = text;
+    }
+
     /// Returns a function that counts the bytes received from or sent to etcd's clients.
     pub fn etcd_traffic(&self) -> Box<dyn Fn(usize, usize) + Send + Sync> {
         let counter = |metric| self.registry().counter(metric, Vec::new());
@@ -108,6 +122,11 @@ impl NodeMetrics {
     pub fn etcd_limit_exceeded(&self, limit: &'static str) {
         let labels = static_labels([("limit", limit)]);
         self.registry().counter(&requests::ETCD_LIMIT_REFUSALS, labels).increment(1);
+    }
+
+    /// Counts a request of an etcd client that is not valid HTTP.
+    pub fn etcd_protocol_error(&self) {
+        self.registry().counter(&requests::ETCD_PROTOCOL_ERRORS, Vec::new()).increment(1);
     }
 
     /// Counts a gRPC call of `PACKAGE.SERVICE/METHOD` as started.

@@ -16,6 +16,7 @@ pub mod catalogue;
 mod dropped_lines;
 mod etcd;
 mod family;
+mod log_limit;
 mod node;
 mod node_metrics;
 mod peers;
@@ -32,6 +33,7 @@ mod tls;
 
 pub use dropped_lines::count_dropped_log_line;
 pub use etcd::GrpcCall;
+pub use log_limit::LogLimit;
 pub use node_metrics::{NodeMetrics, UPKEEP_INTERVAL};
 pub use peers::{JoinGauges, PeerProgress};
 pub use raft::RaftGauges;

@@ -45,6 +45,8 @@ pub(super) struct Inner {
     pub(super) rates: Rates,
     pub(super) grpc: GrpcCounters,
     pub(super) grpc_durations: GrpcDurations,
+    /// The series that exist only under etcd's names, in the text format.
+    pub(super) etcd_gauges: Mutex<String>,
 }
 
 /// Sets its figures when it is asked.
@@ -70,6 +72,7 @@ impl NodeMetrics {
             rates: Rates::new(),
             grpc: GrpcCounters::new(),
             grpc_durations: GrpcDurations::new(),
+            etcd_gauges: Mutex::default(),
             registry,
         };
         let metrics = Self { inner: Arc::new(inner) };
@@ -106,7 +109,7 @@ impl NodeMetrics {
         metrics::with_local_recorder(&self.registry().recorder, || self.inner.process.collect());
         let ours = self.inner.handle.render();
         let etcds = renamed(&ours);
-        ours + &etcds
+        ours + &etcds + &self.inner.etcd_gauges.lock()
     }
 
     /// The same for whoever must not block, one at a time: strangers may ask as often as they like. None

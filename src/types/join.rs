@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::command_format::COMMAND_FORMAT_FIRST;
+use super::etcd_records::EtcdRecords;
 use super::{Claim, LogId, NodeId, StartClaim, StoreId};
 
 #[doc(hidden)]
@@ -199,6 +200,9 @@ pub struct NodeRegistry {
     /// Older versions of the record lack it, so the storage layout encodes it separately.
     #[serde(skip)]
     pub store_id: Option<StoreId>,
+    /// Encoded separately, like `store_id`.
+    #[serde(skip)]
+    pub etcd: EtcdRecords,
 }
 
 impl NodeRegistry {

@@ -14,6 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::command::{CommandDecodeError, decode_versioned, encode_versioned};
 use super::command_format::{COMMAND_FORMAT_2, COMMAND_FORMAT_4};
+use super::etcd_records::EtcdChange;
 use super::import::Step;
 use super::scanned::Scanned;
 use super::{Command, Operation, Principal, RequestName, StoreId, TxnRequest};
@@ -23,6 +24,7 @@ const IMPORT: u32 = 12;
 const SET_AUTH_ENABLED: u32 = 13;
 const INITIALIZE_STORE: u32 = 14;
 const SCANNED_TXN: u32 = 15;
+const ETCD: u32 = 16;
 
 /// What a command does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +40,8 @@ pub enum LogOperation {
     InitializeStore(StoreId),
     /// A long transaction, with what the leader found in its ranges. Only the leader makes one.
     ScannedTxn(Box<(TxnRequest, Scanned)>),
+    /// Change a member's URLs, or an alarm.
+    Etcd(EtcdChange),
 }
 
 /// A command as the log stores it: its [format](super::command_format) in one byte, then this in
@@ -62,7 +66,7 @@ impl LogOperation {
         match self {
             Self::Base(operation) => operation.format(),
             Self::Import(_) | Self::SetAuthEnabled(_) => COMMAND_FORMAT_2,
-            Self::InitializeStore(_) | Self::ScannedTxn(_) => COMMAND_FORMAT_4,
+            Self::InitializeStore(_) | Self::Etcd(_) | Self::ScannedTxn(_) => COMMAND_FORMAT_4,
         }
     }
 
@@ -73,6 +77,7 @@ impl LogOperation {
             Self::Import(_)
             | Self::SetAuthEnabled(_)
             | Self::InitializeStore(_)
+            | Self::Etcd(_)
             | Self::ScannedTxn(_) => None,
         }
     }
@@ -124,6 +129,7 @@ impl Serialize for LogOperation {
             Self::InitializeStore(id) => {
                 to.serialize_newtype_variant(NAME, INITIALIZE_STORE, "InitializeStore", id)
             }
+            Self::Etcd(change) => to.serialize_newtype_variant(NAME, ETCD, "Etcd", change),
             Self::ScannedTxn(txn) => {
                 to.serialize_newtype_variant(NAME, SCANNED_TXN, "ScannedTxn", txn)
             }
@@ -153,6 +159,7 @@ impl<'de> Visitor<'de> for ByNumber {
             IMPORT => body.newtype_variant().map(LogOperation::Import),
             SET_AUTH_ENABLED => body.newtype_variant().map(LogOperation::SetAuthEnabled),
             INITIALIZE_STORE => body.newtype_variant().map(LogOperation::InitializeStore),
+            ETCD => body.newtype_variant().map(LogOperation::Etcd),
             SCANNED_TXN => body.newtype_variant().map(LogOperation::ScannedTxn),
             _ => Operation::deserialize(EnumAccessDeserializer::new(Numbered { number, body }))
                 .map(LogOperation::Base),

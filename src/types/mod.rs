@@ -29,6 +29,8 @@ pub mod entry_commands;
 #[doc(hidden)]
 pub mod error;
 #[doc(hidden)]
+pub mod etcd_records;
+#[doc(hidden)]
 pub mod event;
 mod health;
 #[doc(hidden)]
@@ -70,6 +72,8 @@ pub mod staged_delete;
 pub mod state_hash;
 mod store_id;
 mod store_records;
+#[doc(hidden)]
+pub mod tls_policy;
 #[doc(hidden)]
 pub mod watch;
 

@@ -90,7 +90,7 @@ async fn a_member_is_added_and_joins_an_existing_cluster_by_its_peer_url() {
     assert_eq!(
         second.start(directory.path(), &flags).wait_exit().code(),
         Some(2),
-        "no cluster key"
+        "neither a key file nor trust"
     );
 
     let joiner =

@@ -46,6 +46,7 @@ const CORRIDORS: &[(&str, &[&str])] = &[(
         "contents",
         "detached",
         "salvage",
+        "sole_member",
     ],
 )];
 

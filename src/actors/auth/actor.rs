@@ -151,6 +151,5 @@ fn refuse_open_listeners(listeners: &[SocketAddr]) -> Result<(), String> {
 
 /// Whether the cluster key opens none of the secrets in the state: the node could verify nobody.
 fn is_of_another_cluster(keyring: &Keyring, tables: &AccessTables) -> bool {
-    let mut keys = tables.keys.values().peekable();
-    keys.peek().is_some() && keys.all(|key| keyring.open(key).is_err())
+    keyring.opens_no_key(tables) && !keyring.may_replace_key(tables)
 }

@@ -1,4 +1,4 @@
-//! The first user of a new cluster.
+//! The first user of a new cluster, and root's access key after a restore with a new shared key.
 //!
 //! The leader proposes it until it is there. The command does nothing when there is any user
 //! already, so no second one appears when the leader changes or proposes twice.
@@ -11,28 +11,56 @@ use tokio::time::{Instant, sleep};
 use super::keyring::Keyring;
 use super::view::AccessWatch;
 use crate::actors::raft::RaftHandle;
-use crate::entropy;
 use crate::rpc::peer::ForwardedWrite;
-use crate::types::{AccessOperation, Operation};
+use crate::types::access::{KEYS_PER_USER_MAX, ROOT};
+use crate::types::{AccessOperation, AccessTables, Operation, RequestError};
+use crate::{clock, entropy};
 
 /// How long one proposal may take.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
 /// The pause before this node looks again whether it leads.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Ends when the cluster has a user.
+/// Ends when there is nothing left to propose.
 pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, access: AccessWatch) {
-    while !access.borrow().is_bootstrapped() {
+    let next = || next_step(&keyring, &access.borrow());
+    while let Some((step, done)) = next() {
         if raft.leads() {
-            let key = keyring.root_key(&mut entropy::source());
-            let write = ForwardedWrite::of_cluster(Operation::Access(AccessOperation::Bootstrap(
-                key.into(),
-            )));
+            let write = ForwardedWrite::of_cluster(Operation::Access(step));
             match raft.propose(&write, Instant::now() + PROPOSAL_MAX).await {
-                Ok(_) => tracing::info!("created the root user"),
-                Err(error) => tracing::debug!(%error, "the first user is not there yet"),
+                Ok(_) => tracing::info!("{done}"),
+                Err(RequestError::Operation(error)) => {
+                    tracing::warn!(%error, "cannot create an access key for root");
+                    sleep(PROPOSAL_MAX).await;
+                }
+                Err(error) => tracing::debug!(%error, "root has no access key yet"),
             }
         }
         sleep(PAUSE).await;
     }
+}
+
+/// Returns the next change, and its log message.
+fn next_step(keyring: &Keyring, tables: &AccessTables) -> Option<(AccessOperation, &'static str)> {
+    let key = || keyring.root_key(&mut entropy::source()).into();
+    if !tables.is_bootstrapped() {
+        return Some((AccessOperation::Bootstrap(key()), "created the root user"));
+    }
+    if !(keyring.opens_no_key(tables)
+        && keyring.may_replace_key(tables)
+        && tables.users.contains_key(ROOT))
+    {
+        return None;
+    }
+    let lasting = || tables.keys_of(ROOT).filter(|key| !key.limits.is_temporary);
+    Some(match lasting().min_by_key(|key| key.active) {
+        Some(old) if lasting().count() >= KEYS_PER_USER_MAX => (
+            AccessOperation::RemoveKey { id: old.id.clone() },
+            "removed an unusable access key of root",
+        ),
+        _ => (
+            AccessOperation::CreateKey { key: key(), now_seconds: clock::wall().as_secs() },
+            "created an access key for root; those in the backup do not work with the new cluster key",
+        ),
+    })
 }

@@ -21,6 +21,7 @@ use super::uses::today;
 use super::view::AuthView;
 use crate::auth::password::{self, PASSWORD_ID, SALT_BYTES};
 use crate::auth::seal::NONCE_BYTES;
+use crate::auth::stored_secrets::password_hash;
 use crate::auth::token::{Shown, TokenClaim, TokenKey};
 use crate::auth::{
     CERTIFICATE_ID, ClusterKey, Credentials, KeyCache, KeyLookup, KnownKey, NODE_KEY_ID, Scope,
@@ -149,7 +150,7 @@ impl Keyring {
         let version = u64::from_be_bytes(version);
         let id = password_id(user);
         let of = self.sealed_for(&id, version);
-        let sealed_hash = self.cluster.master_key.seal(hash, &of, nonce).into();
+        let sealed_hash = self.cluster.stored_hash(hash, &of, nonce).into();
         Password { user: user.to_owned(), version, sealed_hash }
     }
 
@@ -207,6 +208,18 @@ impl Keyring {
         let key = self.seal(&self.cluster.root_credentials(), crate::types::access::ROOT, rng);
         // It counts as used: a new cluster is set up with it.
         AccessKey { used_day: today(), ..key }
+    }
+
+    /// Returns whether the cluster key opens none of the access keys.
+    pub(super) fn opens_no_key(&self, tables: &AccessTables) -> bool {
+        !tables.keys.is_empty() && tables.keys.values().all(|key| self.open(key).is_err())
+    }
+
+    /// Returns whether this key may replace the one that a backup was taken with: it is shared, and
+    /// no password needs the other.
+    pub(super) fn may_replace_key(&self, tables: &AccessTables) -> bool {
+        let opens = |password: &Arc<Password>| password_hash(&self.cluster, password).is_some();
+        self.cluster.is_shared() && tables.passwords.values().all(opens)
     }
 
     /// Whether there is a previous master key, under which secrets may still be sealed.

@@ -122,7 +122,10 @@ pub(super) async fn publish(
         return Ok(());
     }
     let peer_addr = known.first().unwrap_or(&address.peer_addr).clone();
-    let address = PeerAddress { name: address.name.clone(), peer_addr };
+    // Under `chainfire etcd` a member can be renamed, but not to the name of another.
+    let is_taken = members.list().iter().any(|it| it.id != node_id && it.name == address.name);
+    let name = if is_taken { &raft.node().name } else { &address.name };
+    let address = PeerAddress { name: name.clone(), peer_addr };
     if members.published(node_id) != Some((address.clone(), client_addr.clone())) {
         let operation = Operation::RegisterMember { node_id, address, client_addr };
         propose_any(raft, operation, deadline).await?;

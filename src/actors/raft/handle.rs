@@ -193,6 +193,11 @@ impl RaftHandle {
         self.parts.engine.node_registry().written_format()
     }
 
+    /// Returns the node registry as it is now.
+    pub fn registry(&self) -> Arc<NodeRegistry> {
+        self.parts.engine.node_registry()
+    }
+
     /// How much room this node has.
     pub fn space(&self) -> SpaceUse {
         self.parts.writes.space()

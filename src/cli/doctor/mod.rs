@@ -2,7 +2,6 @@
 //!
 //! What the nodes and the machine say is collected first; deciding what is wrong with it is pure.
 
-mod backups;
 mod cluster;
 mod finding;
 mod health;
@@ -10,6 +9,7 @@ mod health;
 mod machine;
 mod members;
 mod survey;
+mod warnings;
 
 use std::path::PathBuf;
 
@@ -42,8 +42,8 @@ pub(super) async fn run(
     let mut findings = match survey(global).await {
         Ok(asked) => {
             let import = unfinished_import(global, &asked).await;
-            let backups = backups::foreign(global, &asked).await;
-            examine(&asked).into_iter().chain(import).chain(backups).collect()
+            let warnings = warnings::collect(global, &asked).await;
+            examine(&asked).into_iter().chain(import).chain(warnings).collect()
         }
         Err(error) => {
             let advice = match error.is_rejection() {

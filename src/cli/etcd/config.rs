@@ -1,38 +1,37 @@
 //! Turns etcd's flags into the configuration of a node. It looks at files, and changes none.
 
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::FlagError;
+use super::auto_tls::SelfSigned;
 use super::sources::Given;
-use super::urls::{Url, listeners, urls};
-use crate::auth::cluster_key::CLUSTER_KEY_FILE;
-use crate::cli::shell::quoted;
-use crate::config::{
-    DEFAULT_NAME, ETCD_PORT, EtcdMode, InitialCluster, NodeConfig, OptionalListener, TlsSection,
-};
-use crate::storage::directory::{holds_data, is_made};
+use super::urls::{listeners, urls};
+use super::{FlagError, members, tls};
+use crate::config::{DEFAULT_NAME, ETCD_PORT, EtcdMode, ListenUrl, NodeConfig, OptionalListener};
+use crate::types::etcd_records::address_of;
 use crate::types::limits::{REQUEST_BYTES_CEILING, TXN_OPERATIONS_CEILING};
 
 /// etcd's port for peers.
 const PEER_PORT: u16 = 2380;
-/// The data directory that is advised inside etcd's. Nothing else is known to be on the volume.
-const INSIDE_ETCDS: &str = "chainfire";
-
 /// How to run the node.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) config: NodeConfig,
     /// Warnings for the log.
     pub(super) notes: Vec<String>,
+    /// The certificates to generate first.
+    pub(super) self_signed: Vec<SelfSigned>,
 }
 
 /// Returns a valid configuration.
 pub(super) fn plan(given: &Given) -> Result<Plan, FlagError> {
     let file = given.text("chainfire-config").map(|path| NodeConfig::from_file(Path::new(path)));
-    let mut plan = Plan { config: file.transpose()?.unwrap_or_default(), notes: Vec::new() };
+    let mut plan = Plan {
+        config: file.transpose()?.unwrap_or_default(),
+        notes: Vec::new(),
+        self_signed: Vec::new(),
+    };
     let config = &mut plan.config;
     given.text("name").unwrap_or(DEFAULT_NAME).clone_into(&mut config.name);
     let data_dir = given.text("data-dir").map(PathBuf::from);
@@ -43,7 +42,9 @@ pub(super) fn plan(given: &Given) -> Result<Plan, FlagError> {
     if let Some(level) = given.text("log-level") {
         plan.config.log = Some(log_filter(level)?);
     }
-    plan.set_members(given)?;
+    plan.set_tokens(given)?;
+    members::configure(given, &mut plan.config)?;
+    plan.warn_of_trust();
     plan.config.validate()?;
     Ok(plan)
 }
@@ -53,38 +54,30 @@ impl Plan {
         let (config, defaults) = (&mut self.config, NodeConfig::default());
         let mut clients = listeners(given, "listen-client-urls", Some(ETCD_PORT))?;
         clients.extend(listeners(given, "listen-client-http-urls", None)?);
-        let metrics = listeners(given, "listen-metrics-urls", None)?;
-        let peers = listeners(given, "listen-peer-urls", Some(PEER_PORT))?;
-        if clients.iter().chain(&metrics).any(|url| url.has_tls) {
-            config.tls.http = Some(certificate(given, "", "listen-client-urls")?);
-        }
-        if peers.iter().any(|url| url.has_tls != peers[0].has_tls) {
-            return Err(FlagError::invalid("listen-peer-urls", "use one scheme for all peer URLs"));
-        }
-        config.tls.peer = peers[0]
-            .has_tls
-            .then(|| certificate(given, "peer-", "listen-peer-urls"))
-            .transpose()?;
-        if config.tls.peer.as_ref().is_some_and(|peer| peer.ca.is_none()) {
-            return Err(FlagError::invalid(
-                "listen-peer-urls",
-                "https needs --peer-trusted-ca-file",
-            ));
-        }
-        let trusts_certificates = given.is_set("client-cert-auth")?;
-        if trusts_certificates && given.text("trusted-ca-file").is_none() {
-            return Err(FlagError::invalid("client-cert-auth", "it needs --trusted-ca-file"));
-        }
-        let is_trusted = |url: &&crate::config::ListenUrl| {
-            url.address.ip().is_loopback() || url.has_tls && trusts_certificates
+        let unless_all = |flag| {
+            let items = Some(given.list(flag)).filter(|items| !items.contains(&"*"));
+            items.into_iter().flatten().map(str::to_owned).collect()
         };
-        if let Some(url) = clients.iter().find(|url| !is_trusted(url)) {
-            self.notes.push(format!(
-                "clients on other machines need a user on {}; add one with etcdctl on this machine, or \
-                 use https with --client-cert-auth",
-                url.address
-            ));
+        let mut mode = EtcdMode {
+            clients,
+            peers: listeners(given, "listen-peer-urls", Some(PEER_PORT))?,
+            metrics: listeners(given, "listen-metrics-urls", None)?,
+            client_urls: urls(given, "advertise-client-urls")?,
+            trusts_network: given.is_set("trust-network")?,
+            origins: unless_all("cors"),
+            hosts: unless_all("host-whitelist"),
+            wal_dir: given.text("wal-dir").map(PathBuf::from),
+            forces_new_cluster: given.is_set("force-new-cluster")?,
+            forces_removals: given.text("strict-reconfig-check").is_some()
+                && !given.is_set("strict-reconfig-check")?,
+            ..EtcdMode::default()
+        };
+        if mode.wal_dir.as_ref().is_some_and(|it| it.starts_with(&config.data_dir) && !it.is_dir())
+        {
+            // It is on the same disk, and `member/wal` cannot be created.
+            mode.wal_dir = None;
         }
+        self.self_signed = tls::configure(given, config, &mut mode)?;
         // Only the ports that etcd's flags name are fixed, so that members can share a machine.
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         for (address, default) in [
@@ -93,24 +86,59 @@ impl Plan {
         ] {
             *address = if *address == default { any_port } else { *address };
         }
-        config.listen_peer = peers[0].address;
+        config.listen_peer = mode.peers[0].address;
         (config.listen_etcd, config.listen_metrics) =
             (OptionalListener::Off, OptionalListener::Off);
-        let advertised = urls(given, "advertise-client-urls")?.into_iter().next();
-        // A client cannot connect to 0.0.0.0, but programs publish it all the same.
-        config.advertise_etcd =
-            advertised.map(|url| url.authority).filter(|it| !is_unspecified(it));
-        config.etcd_mode = Some(EtcdMode {
-            clients,
-            more_peers: peers[1..].iter().map(|url| url.address).collect(),
-            metrics,
-            advertised_url: given
-                .list("advertise-client-urls")
-                .first()
-                .map(|url| (*url).to_owned()),
-            trusts_certificates,
-            tls12_suites: tls12_suites(given)?,
-        });
+        config.advertise_etcd = mode
+            .client_urls
+            .iter()
+            .find_map(|url| address_of(url))
+            .filter(|it| !it.ends_with(":0"));
+        config.etcd_mode = Some(mode);
+        Ok(())
+    }
+
+    fn warn_of_trust(&mut self) {
+        let Some(mode) = &self.config.etcd_mode else { return };
+        let has_ca = self.config.tls.http.as_ref().is_some_and(|tls| tls.ca.is_some());
+        let trusts_certificates = mode.trusts_certificates || has_ca && self.config.shares_key();
+        let is_trusted =
+            |url: &&ListenUrl| url.address.ip().is_loopback() || url.has_tls && trusts_certificates;
+        if mode.trusts_network {
+            let note = "ETCD_TRUST_NETWORK is set: whoever reaches the client port has full rights until \
+                'auth enable', and so has whoever reaches the peer port, unless there is a key file";
+            self.notes.push(note.to_owned());
+        } else if let Some(url) = mode.clients.iter().find(|url| !is_trusted(url)) {
+            self.notes.push(format!(
+                "clients on other machines need a user on {}; add one with etcdctl on this machine, \
+                 use https with --client-cert-auth, or set ETCD_TRUST_NETWORK=true to serve everybody",
+                url.address
+            ));
+        }
+    }
+
+    /// JWT is chosen for tokens that every member accepts, as ours are.
+    fn set_tokens(&mut self, given: &Given) -> Result<(), FlagError> {
+        let (flag, options) = ("auth-token", given.list("auth-token"));
+        let option = |name| options.iter().find_map(|it| it.strip_prefix(name));
+        match options.first().copied().unwrap_or("simple") {
+            "simple" => return Ok(()),
+            "jwt" if option("priv-key=").is_some() => {}
+            "jwt" => {
+                return Err(FlagError::invalid(
+                    flag,
+                    "tokens of another issuer are not supported; log in with a password or a certificate",
+                ));
+            }
+            _ => return Err(FlagError::invalid(flag, "expected simple or jwt")),
+        }
+        let ttl = crate::input::duration(option("ttl=").unwrap_or("5m"))
+            .map_err(|error| FlagError::invalid(flag, error))?;
+        self.config.etcd_api.token_ttl_s = ttl.as_secs().clamp(1, u32::MAX.into());
+        self.notes.push(
+            "--auth-token: the JWT keys are not used; tokens are signed with the cluster key"
+                .to_owned(),
+        );
         Ok(())
     }
 
@@ -124,6 +152,12 @@ impl Plan {
             ("auth-token-ttl", &mut api.token_ttl_s, u32::MAX.into()),
             ("quota-backend-bytes", &mut storage.quota_bytes, u64::MAX),
         ] {
+            if flag == "quota-backend-bytes"
+                && given.text(flag).is_some_and(|it| it.parse::<i64>().is_ok_and(i64::is_negative))
+            {
+                *setting = i64::MAX.unsigned_abs();
+                continue;
+            }
             let Some(number) = given.number(flag)? else { continue };
             *setting = number.min(max);
             if number > max {
@@ -162,153 +196,6 @@ impl Plan {
             kept.unwrap_or((history.keep_s, history.keep_revisions));
         Ok(())
     }
-
-    /// Decides whether the node bootstraps alone, bootstraps with others, or joins.
-    fn set_members(&mut self, given: &Given) -> Result<(), FlagError> {
-        let config = &mut self.config;
-        let (has_data, mut members) = (is_made(&config.data_dir), initial_cluster(given, config)?);
-        let advertised = urls(given, "initial-advertise-peer-urls")?;
-        let listed = members.get(&config.name).cloned();
-        let own = listed.clone().filter(|own| {
-            advertised.is_empty() || advertised.iter().any(|url| url.authority == *own)
-        });
-        if own.is_none() && !members.is_empty() && !has_data {
-            let reason = format!(
-                "it must list {:?} with a URL of --initial-advertise-peer-urls",
-                config.name
-            );
-            return Err(FlagError::invalid("initial-cluster", reason));
-        }
-        let is_listed = own.is_some();
-        let own = own.or(advertised.into_iter().next().map(|url| url.authority));
-        let own =
-            own.filter(|own| !is_unspecified(own)).unwrap_or_else(|| reachable(config.listen_peer));
-        (config.advertise_peer, config.advertise_client) = (Some(own.clone()), Some(own.clone()));
-        members.insert(config.name.clone(), own);
-        let list: Vec<_> =
-            members.iter().map(|(name, address)| format!("{name}={address}")).collect();
-        let list = list.join(",");
-        refuse_etcd_data(config, members.len() == 1)?;
-        let joins = match given.text("initial-cluster-state").unwrap_or("new") {
-            "new" => false,
-            "existing" if members.len() > 1 || has_data => true,
-            "existing" => {
-                return Err(FlagError::invalid("initial-cluster", "list the members to join"));
-            }
-            _ => {
-                return Err(FlagError::invalid(
-                    "initial-cluster-state",
-                    "expected new or existing",
-                ));
-            }
-        };
-        config.auth.cluster_key = cluster_key(given, config, members.len() > 1)?;
-        (config.initial_cluster, config.join) = (None, Vec::new());
-        if joins {
-            members.remove(&config.name);
-            config.join = members.into_values().collect();
-        } else if config.auth.cluster_key.is_some() && (is_listed || !has_data) {
-            let list = list.parse::<InitialCluster>();
-            config.initial_cluster =
-                Some(list.map_err(|error| FlagError::invalid("initial-cluster", error))?);
-        }
-        Ok(())
-    }
-}
-
-/// Returns the first peer address of each member.
-fn initial_cluster(
-    given: &Given,
-    config: &NodeConfig,
-) -> Result<BTreeMap<String, String>, FlagError> {
-    let (flag, mut members) = ("initial-cluster", BTreeMap::new());
-    for member in given.list(flag) {
-        let pair = member.split_once('=');
-        let (name, url) =
-            pair.ok_or_else(|| FlagError::invalid(flag, format!("{member:?} is not NAME=URL")))?;
-        let url = Url::parse(flag, url)?;
-        if url.has_tls != config.tls.peer.is_some() {
-            let reason = format!("{member:?} has another scheme than --listen-peer-urls");
-            return Err(FlagError::invalid(flag, reason));
-        }
-        members.entry(name.to_owned()).or_insert(url.authority);
-    }
-    Ok(members)
-}
-
-/// Returns the cluster key file; none when a single node keeps its own in the data directory.
-fn cluster_key(
-    given: &Given,
-    config: &NodeConfig,
-    is_needed: bool,
-) -> Result<Option<PathBuf>, FlagError> {
-    let named = given.text("cluster-key").map(PathBuf::from).or(config.auth.cluster_key.clone());
-    let with_data = config.data_dir.join(CLUSTER_KEY_FILE);
-    let with_peer_key =
-        config.tls.peer.as_ref().map(|peer| peer.key.with_file_name(CLUSTER_KEY_FILE));
-    match (named, with_peer_key) {
-        (Some(named), _) => Ok(Some(named)),
-        _ if with_data.exists() => Ok(is_needed.then_some(with_data)),
-        (_, Some(path)) if path.exists() => Ok(Some(path)),
-        (_, path) if is_needed => {
-            Err(FlagError::NoClusterKey(path.unwrap_or(with_data).display().to_string()))
-        }
-        _ => Ok(None),
-    }
-}
-
-fn refuse_etcd_data(config: &NodeConfig, is_alone: bool) -> Result<(), FlagError> {
-    let member = config.data_dir.join("member");
-    let has_etcds = member.join("snap").exists() || member.join("wal").exists();
-    if !has_etcds || holds_data(&config.data_dir) {
-        return Ok(());
-    }
-    let directory = config.data_dir.components().as_path().display().to_string();
-    let ours = config.data_dir.components().as_path().join(INSIDE_ETCDS);
-    let inside = quoted(&ours.display().to_string());
-    if holds_data(&ours) {
-        return Err(FlagError::EtcdDataAndOurs { directory, inside });
-    }
-    let credentials = if is_alone {
-        ours.join("root-credentials.toml").display().to_string()
-    } else {
-        "root-credentials.toml".to_owned()
-    };
-    let mut words = vec!["--endpoints".to_owned(), config.advertised_peer(config.listen_peer)];
-    words.extend(["--credentials".to_owned(), credentials]);
-    if let Some(TlsSection { certificate, key, ca: Some(ca) }) = &config.tls.peer {
-        for (flag, file) in [("--tls-ca", ca), ("--tls-cert", certificate), ("--tls-key", key)] {
-            words.extend([flag.to_owned(), file.display().to_string()]);
-        }
-    }
-    words.extend(["import", "--exact", "--from-etcd-snapshot", &directory].map(str::to_owned));
-    let words: Vec<_> = words.iter().map(|word| quoted(word)).collect();
-    let command = format!("chainfire {}", words.join(" "));
-    Err(FlagError::EtcdData { directory, inside, command })
-}
-
-/// Returns the files of one side's TLS, which an https URL in `flag` needs.
-fn certificate(given: &Given, side: &str, flag: &str) -> Result<TlsSection, FlagError> {
-    let file = |name| given.text(&format!("{side}{name}-file")).map(PathBuf::from);
-    let (Some(certificate), Some(key)) = (file("cert"), file("key")) else {
-        return Err(FlagError::invalid(
-            flag,
-            format!("https needs --{side}cert-file and --{side}key-file"),
-        ));
-    };
-    Ok(TlsSection { certificate, key, ca: file("trusted-ca") })
-}
-
-fn tls12_suites(given: &Given) -> Result<Option<Vec<String>>, FlagError> {
-    let suites: Vec<_> = given.list("cipher-suites").into_iter().map(str::to_owned).collect();
-    if let Some(wrong) = suites.iter().find(|suite| !suite.starts_with("TLS_")) {
-        return Err(FlagError::invalid("cipher-suites", format!("unknown cipher suite {wrong:?}")));
-    }
-    match given.text("tls-min-version").unwrap_or("TLS1.2") {
-        "TLS1.2" => Ok(Some(suites).filter(|suites| !suites.is_empty())),
-        "TLS1.3" => Ok(Some(Vec::new())),
-        _ => Err(FlagError::invalid("tls-min-version", "expected TLS1.2 or TLS1.3")),
-    }
 }
 
 /// Reads a time such as `1h30m`. `of_number` converts one without a unit.
@@ -328,16 +215,4 @@ fn log_filter(level: &str) -> Result<String, FlagError> {
         _ => return Err(FlagError::invalid("log-level", "expected debug, info, warn or error")),
     };
     Ok(crate::cli::logging::DEFAULT_FILTER.replacen("info", level, 1))
-}
-
-fn is_unspecified(address: &str) -> bool {
-    address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
-}
-
-/// Returns an address at which this machine reaches a listener.
-fn reachable(listener: SocketAddr) -> String {
-    match listener.ip().is_unspecified() {
-        true => format!("localhost:{}", listener.port()),
-        false => listener.to_string(),
-    }
 }

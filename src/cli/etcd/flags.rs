@@ -1,4 +1,4 @@
-//! The flags of etcd 3.4 to 3.6, and what becomes of each. The prefix `experimental-` is left out.
+//! The flags of etcd 3.4 to 3.7, and what becomes of each. The prefix `experimental-` is left out.
 
 /// What becomes of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,8 +9,6 @@ pub(super) enum Treatment {
     Switch,
     /// It tunes something that does not exist here.
     Ignored,
-    /// It is an error, unless it is empty or has one of these values. The text says what to do.
-    Refused(&'static [&'static str], &'static str),
 }
 
 /// Flags that take effect: the name, its value in the help, and what it does.
@@ -18,24 +16,42 @@ const HONOURED: &[(&str, &str, &str)] = &[
     ("config-file", "FILE", "Read etcd's YAML file in place of its other flags"),
     ("name", "NAME", "This member's name [default]"),
     ("data-dir", "DIR", "The data directory [NAME.etcd]"),
+    ("wal-dir", "DIR", "Keep the log there, not in the data directory"),
     ("listen-client-urls", "URLS", "Client listeners [http://localhost:2379]"),
     ("listen-client-http-urls", "URLS", "Further client listeners"),
     ("listen-peer-urls", "URLS", "Peer listeners [http://localhost:2380]"),
     ("listen-metrics-urls", "URLS", "Listeners for metrics and probes"),
-    ("advertise-client-urls", "URLS", "The first is published to clients"),
-    ("initial-advertise-peer-urls", "URLS", "The first is published to peers"),
+    ("advertise-client-urls", "URLS", "Published to clients"),
+    ("initial-advertise-peer-urls", "URLS", "Published to peers, which use the first"),
     ("initial-cluster", "NAME=URL,...", "The members, this one included"),
     ("initial-cluster-state", "STATE", "new, or existing to join [new]"),
+    ("initial-cluster-token", "TEXT", "Makes the cluster and member IDs unique"),
+    ("force-new-cluster", "", "Remove all other members, and keep the data"),
+    ("strict-reconfig-check", "", "Refuse a removal that loses the quorum [true]"),
     ("cert-file", "FILE", "The certificate for https client URLs"),
     ("key-file", "FILE", "Its private key"),
     ("trusted-ca-file", "FILE", "Require client certificates from this CA"),
     ("client-cert-auth", "", "Give them full rights until 'auth enable'"),
+    ("client-crl-file", "FILE", "Revoked client certificates"),
+    ("client-cert-allowed-hostname", "HOSTS", "A client certificate must be valid for one"),
+    ("auto-tls", "", "Generate a certificate for https client URLs"),
     ("peer-cert-file", "FILE", "The certificate for https peer URLs"),
     ("peer-key-file", "FILE", "Its private key"),
     ("peer-trusted-ca-file", "FILE", "The CA of all peer certificates"),
-    ("peer-client-cert-auth", "", "Always on with https peer URLs"),
+    ("peer-client-cert-auth", "", "Always on with --peer-trusted-ca-file"),
+    ("peer-client-cert-file", "FILE", "Another certificate for connecting to peers"),
+    ("peer-client-key-file", "FILE", "Its private key"),
+    ("peer-crl-file", "FILE", "Revoked peer certificates"),
+    ("peer-cert-allowed-cn", "NAMES", "A peer certificate must have one"),
+    ("peer-cert-allowed-hostname", "HOSTS", "A peer certificate must be valid for one"),
+    ("peer-auto-tls", "", "Generate a certificate for https peer URLs"),
+    ("self-signed-cert-validity", "YEARS", "Life of a generated certificate [1]"),
     ("cipher-suites", "NAMES", "Allowed TLS 1.2 cipher suites"),
     ("tls-min-version", "VERSION", "TLS1.2 or TLS1.3 [TLS1.2]"),
+    ("tls-max-version", "VERSION", "The same, for clients [TLS1.3]"),
+    ("cors", "ORIGINS", "Web pages that may use the API [*, with a token]"),
+    ("host-whitelist", "HOSTS", "Allowed Host headers without TLS [*]"),
+    ("auth-token", "OPTIONS", "simple, or jwt, of whose options ttl counts"),
     ("quota-backend-bytes", "N", "Refuse writes above this size [8 GiB]"),
     ("max-request-bytes", "N", "The largest request, up to 10 MiB [1.5 MiB]"),
     ("max-txn-ops", "N", "Operations in a transaction [128]"),
@@ -45,7 +61,9 @@ const HONOURED: &[(&str, &str, &str)] = &[
     ("auto-compaction-mode", "MODE", "periodic or revision [periodic]"),
     ("auto-compaction-retention", "N", "Hours, a time, or revisions [0: off]"),
     ("log-level", "LEVEL", "debug, info, warn or error [info]"),
-    ("log-format", "FORMAT", "json or console [console]"),
+    ("log-format", "FORMAT", "json or console [json]"),
+    ("log-outputs", "TARGETS", "stderr, stdout or files [stderr]"),
+    ("trust-network", "", "Trust whoever reaches a port, as etcd does"),
     ("cluster-key", "FILE", "Chainfire's cluster key file"),
     ("chainfire-config", "FILE", "A TOML file with further Chainfire settings"),
     ("version", "", "Print the version"),
@@ -62,56 +80,25 @@ const IGNORED: &str = "apply-warning-duration backend-batch-interval backend-bat
     enable-distributed-tracing enable-grpc-gateway enable-lease-checkpoint \
     enable-lease-checkpoint-persist enable-log-rotation enable-pprof enable-v2 enable-v2v3 \
     feature-gates grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout \
-    heartbeat-interval initial-cluster-token initial-corrupt-check initial-election-tick-advance \
-    log-output log-outputs log-package-levels log-rotation-config-json logger max-learners \
+    heartbeat-interval memory-mlock initial-corrupt-check initial-election-tick-advance \
+    log-output log-package-levels log-rotation-config-json logger max-learners \
     max-snapshots max-wals metrics next-cluster-version-compatible \
     peer-skip-client-san-verification pre-vote proxy-dial-timeout proxy-failure-wait \
     proxy-read-timeout proxy-refresh-interval proxy-write-timeout raft-read-timeout \
-    raft-write-timeout self-signed-cert-validity peer-self-signed-cert-validity \
+    raft-write-timeout unsafe-no-fsync peer-self-signed-cert-validity \
     snapshot-catchup-entries snapshot-count socket-reuse-address socket-reuse-port \
-    stop-grpc-service-on-defrag strict-reconfig-check txn-mode-write-with-shared-buffer \
-    unsupported-arch v2-deprecation warning-apply-duration warning-unary-request-duration";
+    stop-grpc-service-on-defrag set-member-localaddr \
+    txn-mode-write-with-shared-buffer \
+    unsupported-arch v2-deprecation warning-apply-duration warning-unary-request-duration \
+    discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-srv-name \
+    discovery-proxy discovery-cert discovery-key discovery-cacert discovery-user discovery-password";
 
-const FALSE: &[&str] = &["false"];
-const CERTIFICATES: &str = "issue certificates from a CA, and give their files";
-const DEDICATED_CA: &str = "use a CA that signs only the certificates that may connect";
-const DISCOVERY: &str = "list the members in --initial-cluster";
+/// Keys of the configuration file that take effect and have no flag of that name.
+const FILE_KEYS: &str = "allowed-cn allowed-hostname peer-allowed-cn peer-allowed-hostname";
 
-/// Flags that are errors: the names, the harmless values, and what to do.
-const REFUSED: &[(&str, &[&str], &str)] = &[
-    ("auto-tls peer-auto-tls", FALSE, CERTIFICATES),
-    ("client-crl-file peer-crl-file", &[], "replace the CA to revoke a certificate"),
-    (
-        "client-cert-allowed-hostname peer-cert-allowed-cn peer-cert-allowed-hostname",
-        &[],
-        DEDICATED_CA,
-    ),
-    ("allowed-cn allowed-hostname peer-allowed-cn peer-allowed-hostname", &[], DEDICATED_CA),
-    (
-        "peer-client-cert-file peer-client-key-file",
-        &[],
-        "--peer-cert-file is used in both directions",
-    ),
-    ("tls-max-version", &["TLS1.3"], "TLS 1.3 is always offered"),
-    ("auth-token", &["simple"], "tokens are signed with the cluster key and valid on every member"),
-    (
-        "cors host-whitelist",
-        &["*"],
-        "web pages of other origins always need a token; remove the flag",
-    ),
-    ("memory-mlock", FALSE, "turn swap off for the process"),
-    ("unsafe-no-fsync", FALSE, "every write is synced; remove the flag"),
-    ("wal-dir", &[], "the log is in the data directory; put that on the faster disk"),
-    (
-        "force-new-cluster",
-        FALSE,
-        "see 'chainfire snapshot restore --help' to recover from a lost quorum",
-    ),
-    ("discovery discovery-srv discovery-srv-name discovery-proxy discovery-token", &[], DISCOVERY),
-    ("discovery-endpoints discovery-cert discovery-key discovery-cacert", &[], DISCOVERY),
-    ("discovery-user discovery-password", &[], DISCOVERY),
-    ("proxy", &["off"], "connect clients to the members"),
-];
+/// Flags that are errors until the member has data. etcd ignores them from then on.
+pub(super) const DISCOVERY: [&str; 4] =
+    ["discovery", "discovery-srv", "discovery-token", "discovery-endpoints"];
 
 /// Returns what becomes of a flag; none when etcd has no such flag.
 pub(super) fn treatment(name: &str) -> Option<Treatment> {
@@ -119,8 +106,8 @@ pub(super) fn treatment(name: &str) -> Option<Treatment> {
     if let Some((_, value, _)) = HONOURED.iter().find(|(known, ..)| *known == name) {
         return Some(if value.is_empty() { Treatment::Switch } else { Treatment::Value });
     }
-    if let Some((_, harmless, instead)) = REFUSED.iter().find(|(names, ..)| has(names)) {
-        return Some(Treatment::Refused(harmless, instead));
+    if has(FILE_KEYS) || DISCOVERY.contains(&name) || name == "proxy" {
+        return Some(Treatment::Value);
     }
     (name == "h").then_some(Treatment::Switch).or(has(IGNORED).then_some(Treatment::Ignored))
 }

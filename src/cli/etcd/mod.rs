@@ -5,14 +5,19 @@
 //! ```
 //!
 //! # What must stay true
-//! - A flag about security or durability is honoured or refused, never ignored.
+//! - A flag about security or durability is honoured or refused, unless it only weakens them.
 //! - A directory with etcd's data is not written to.
 
+mod advice;
+mod auto_tls;
 mod config;
 mod flags;
+mod log;
+mod members;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod urls;
 
 use std::ffi::OsString;
@@ -21,7 +26,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use super::failure::CommandError;
-use super::logging::{self, FILTER_VARIABLE, LogFormat};
+use super::logging::FILTER_VARIABLE;
 use crate::etcd::ETCD_VERSION;
 use crate::node;
 use config::Plan;
@@ -51,11 +56,11 @@ enum FlagError {
     )]
     EtcdDataAndOurs { directory: String, inside: String },
     #[error(
-        "a cluster needs its cluster key: run 'chainfire keygen --out DIR' once, or take \
-         cluster-key.toml from the first member's data directory. Copy it to every member as {0}, or \
-         give --cluster-key FILE"
+        "members cannot authenticate each other: use https peer URLs with --peer-trusted-ca-file, or \
+         set ETCD_TRUST_NETWORK=true to trust whoever reaches the ports, as etcd does, or give every \
+         member the cluster key with --cluster-key FILE"
     )]
-    NoClusterKey(String),
+    NoClusterKey,
     #[error(transparent)]
     Config(#[from] crate::config::ConfigError),
 }
@@ -94,14 +99,14 @@ fn try_run(arguments: &[OsString]) -> Result<ExitCode, FlagError> {
         let _ = writeln!(std::io::stdout().lock(), "{text}");
         return Ok(ExitCode::SUCCESS);
     }
-    let Plan { config, notes } = config::plan(&given)?;
-    let is_json = given.text("log-format") == Some("json");
-    let format = if is_json { LogFormat::Json } else { LogFormat::Text };
+    let Plan { config, notes, self_signed } = config::plan(&given)?;
     let filter = std::env::var(FILTER_VARIABLE).ok().or_else(|| config.log.clone());
-    logging::init(filter.as_deref(), format)
-        .map_err(|error| FlagError::invalid("log-level", error))?;
+    log::init(&given, filter.as_deref())?;
+    for certificate in self_signed {
+        certificate.create().map_err(|error| FlagError::invalid("auto-tls", error))?;
+    }
     for name in &given.ignored {
-        tracing::info!(flag = ?name, "this etcd flag has no effect here");
+        tracing::info!(flag = name, "this etcd flag has no effect here");
     }
     for note in given.unknown.iter().chain(&notes) {
         tracing::warn!("{note}");

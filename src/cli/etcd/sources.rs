@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
-use std::str::FromStr;
 
 use yaml_rust2::Yaml;
 
@@ -17,7 +16,8 @@ use crate::bounded::Bounded;
 /// The largest configuration file, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Flags that also count beside a configuration file, which etcd's own do not.
-const BESIDE_FILE: [&str; 5] = ["cluster-key", "chainfire-config", "version", "help", "h"];
+const BESIDE_FILE: [&str; 6] =
+    ["trust-network", "cluster-key", "chainfire-config", "version", "help", "h"];
 
 /// The flags that were given.
 #[derive(Debug, Default)]
@@ -101,6 +101,9 @@ impl Given {
         let arguments: Vec<_> = arguments.iter().map(text).collect::<Result<_, _>>()?;
         let mut arguments = arguments.into_iter().peekable();
         while let Some(argument) = arguments.next() {
+            if argument == "--" && arguments.peek().is_none() {
+                break;
+            }
             let flag = argument.strip_prefix("--").or(argument.strip_prefix('-'));
             let flag = flag.ok_or_else(|| FlagError::Positional(argument.clone()))?;
             let (name, value) =
@@ -111,9 +114,9 @@ impl Given {
                 (Some(value), _) => Some(value.to_owned()),
                 (None, Treatment::Value) => arguments.next(),
                 (None, Treatment::Switch) => Some("true".to_owned()),
-                (None, _) => {
-                    arguments.next_if(|next| !next.starts_with('-')).or(Some("true".to_owned()))
-                }
+                (None, _) => arguments
+                    .next_if(|next| !next.starts_with('-') || next.parse::<i64>().is_ok())
+                    .or(Some("true".to_owned())),
             };
             let value = value.ok_or_else(|| FlagError::invalid(name, "a value is missing"))?;
             self.values.insert(plain(name).to_owned(), value);
@@ -159,18 +162,13 @@ impl Given {
 
     fn check(&mut self) -> Result<(), FlagError> {
         self.values.retain(|_, value| !value.is_empty());
-        for (name, value) in &self.values {
-            match treatment(name) {
-                Some(Treatment::Ignored) => drop(self.ignored.insert(name.clone())),
-                Some(Treatment::Refused(harmless, instead)) => {
-                    let value =
-                        boolean(value).map_or(&value[..], |it| if it { "true" } else { "false" });
-                    if !harmless.contains(&value) {
-                        return Err(FlagError::Refused { flag: name.clone(), instead });
-                    }
-                }
-                _ => {}
-            }
+        let ignored = self.values.keys().filter(|name| treatment(name) == Some(Treatment::Ignored));
+        self.ignored.extend(ignored.cloned());
+        if self.text("proxy").is_some_and(|mode| mode != "off") {
+            return Err(FlagError::Refused {
+                flag: "proxy".to_owned(),
+                instead: "connect clients to the members",
+            });
         }
         Ok(())
     }
@@ -197,7 +195,14 @@ impl Given {
         let Some(text) = self.text(name) else { return Ok(None) };
         let invalid =
             |_| FlagError::invalid(name, format!("expected a whole number, not {text:?}"));
-        Ok(Some(u64::from_str(text).map_err(invalid)?).filter(|number| *number > 0))
+        let digits = text.replace('_', "");
+        // YAML templates print large numbers as 8.589934592e+09.
+        let whole = digits.parse::<f64>().ok().filter(|it| *it >= 0.0 && it.fract() == 0.0);
+        let number = match digits.strip_prefix("0x") {
+            Some(digits) => u64::from_str_radix(digits, 16),
+            None => digits.parse().or_else(|error| whole.map(|it| it as u64).ok_or(error)),
+        };
+        Ok(Some(number.map_err(invalid)?).filter(|number| *number > 0))
     }
 }
 

@@ -43,7 +43,7 @@ fn an_argument_overrides_a_variable_and_numbers_are_capped() {
     ];
     let line = "-name a --pre-vote --snapshot-count 5 --experimental-watch-progress-notify-interval=1m2.5s \
                 --max-request-bytes=33554432 --auto-compaction-retention 2";
-    let Plan { config, notes } = planned(line, &environment).expect("valid");
+    let Plan { config, notes, .. } = planned(line, &environment).expect("valid");
     let api = &config.etcd_api;
     assert_eq!(
         (&config.name[..], api.txn_operations_max, api.progress_interval_ms),
@@ -67,11 +67,13 @@ fn a_configuration_file_replaces_the_other_flags() {
     let mode = config.etcd_mode.expect("the mode");
     assert_eq!((&config.name[..], config.etcd_api.progress_interval_ms), ("m1", 5_000));
     assert_eq!(mode.clients.iter().map(|url| url.has_tls).collect::<Vec<_>>(), [true, false]);
-    assert!(mode.trusts_certificates && mode.tls12_suites.is_some_and(|it| it.len() == 2));
-    fs::write(&file, "name: a\npeer-transport-security:\n  auto-tls: true\n").expect("written");
     assert!(
-        matches!(planned(&line, &[]), Err(FlagError::Refused { flag, .. }) if flag == "peer-auto-tls")
+        mode.trusts_certificates && mode.client_policy.tls12_suites.is_some_and(|it| it.len() == 2)
     );
+    fs::write(&file, "name: a\npeer-transport-security:\n  allowed-cn: [x, y]\n").expect("written");
+    let config = planned(&line, &[("ETCD_TRUST_NETWORK", "true")]).expect("valid").config;
+    let mode = config.etcd_mode.expect("the mode");
+    assert!(mode.trusts_network && mode.peer_policy.common_names == ["x", "y"]);
     fs::write(&file, "name: a\n  x: [\n").expect("written");
     let error = planned(&line, &[]).expect_err("malformed").to_string();
     assert!(error.contains("etcd.yml") && error.contains("line 2"), "{error}");
@@ -94,18 +96,23 @@ fn what_cannot_be_honoured_is_an_error_that_names_the_flag() {
         ("--nmae a", "--nmae"),
         ("--name", "--name"),
         ("start", "start"),
-        ("--auto-tls", "--auto-tls"),
-        ("--unsafe-no-fsync=1", "--unsafe-no-fsync"),
-        ("--client-crl-file x", "--client-crl-file"),
+        ("--discovery-srv example.org", "--discovery-srv"),
+        ("--proxy on", "--proxy"),
+        ("--client-cert-allowed-hostname h", "--trusted-ca-file"),
+        (
+            "--listen-peer-urls https://127.0.0.1:1 --peer-auto-tls --peer-client-cert-auth",
+            "--peer-trusted-ca-file",
+        ),
+        ("--tls-min-version TLS1.3 --tls-max-version TLS1.2", "--tls-max-version"),
         ("--auth-token jwt,pub-key=x", "--auth-token"),
         ("--client-cert-auth", "--trusted-ca-file"),
         ("--listen-client-urls https://127.0.0.1:1", "--cert-file"),
-        ("--listen-client-urls unix://x:1", "--listen-client-urls"),
+        ("--listen-peer-urls unix://x:1", "--listen-peer-urls"),
         ("--listen-peer-urls http://example.org:1", "IP address"),
         ("--max-txn-ops -1", "--max-txn-ops"),
         ("--initial-cluster a=http://h:1", "--initial-cluster"),
-        ("--initial-cluster default=https://h:1", "scheme"),
-        ("--initial-cluster default=http://h:1,b=http://h:2", "cluster key"),
+        ("--initial-cluster default=ftp://h:1", "--initial-cluster"),
+        ("--initial-cluster default=http://h:1,b=http://h:2", "ETCD_TRUST_NETWORK"),
         ("--initial-cluster-state existing", "--initial-cluster"),
     ] {
         let error = planned(line, &[]).expect_err(line).to_string();

@@ -1,36 +1,35 @@
 //! The URLs in etcd's flags.
 
 use std::net::{Ipv4Addr, SocketAddr};
-
-use http::Uri;
+use std::path::PathBuf;
 
 use super::FlagError;
 use super::sources::Given;
 use crate::config::ListenUrl;
+use crate::types::etcd_records::{URLS_BYTES_MAX, address_of, fits};
 
-/// `http://HOST:PORT` or `https://HOST:PORT`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Url {
-    /// `HOST:PORT`.
-    pub(super) authority: String,
-    pub(super) has_tls: bool,
+/// Returns the `HOST:PORT` at which an http or https URL is reached.
+pub(super) fn address(flag: &str, url: &str) -> Result<String, FlagError> {
+    let reason = || format!("{url:?} is not http://HOST:PORT or https://HOST:PORT");
+    address_of(url).ok_or_else(|| FlagError::invalid(flag, reason()))
 }
 
-impl Url {
-    pub(super) fn parse(flag: &str, text: &str) -> Result<Self, FlagError> {
-        let parsed = text.parse::<Uri>().ok().filter(|uri| uri.path() == "/").and_then(|uri| {
-            let scheme = uri.scheme_str().filter(|it| matches!(*it, "http" | "https"))?;
-            let authority = format!("{}:{}", uri.host()?, uri.port_u16()?);
-            Some(Self { authority, has_tls: scheme == "https" })
-        });
-        let reason = || format!("{text:?} is not http://HOST:PORT or https://HOST:PORT");
-        parsed.ok_or_else(|| FlagError::invalid(flag, reason()))
-    }
+/// Returns the file of a Unix socket. Peers use TCP only.
+fn socket_path(flag: &str, url: &str) -> Option<PathBuf> {
+    let path = url.strip_prefix("unix://").or(url.strip_prefix("unixs://"))?;
+    (!path.is_empty() && !flag.contains("peer")).then(|| path.into())
 }
 
 /// Returns the URLs of a flag.
-pub(super) fn urls(given: &Given, flag: &str) -> Result<Vec<Url>, FlagError> {
-    given.list(flag).into_iter().map(|text| Url::parse(flag, text)).collect()
+pub(super) fn urls(given: &Given, flag: &str) -> Result<Vec<String>, FlagError> {
+    let urls: Vec<_> =
+        given.list(flag).iter().map(|it| it.trim_end_matches('/').to_owned()).collect();
+    for url in urls.iter().filter(|url| socket_path(flag, url).is_none()) {
+        address(flag, url)?;
+    }
+    fits(&urls)
+        .then_some(urls)
+        .ok_or_else(|| FlagError::invalid(flag, format!("it exceeds {URLS_BYTES_MAX} bytes")))
 }
 
 /// Returns the listeners of a flag, each once. Without the flag there is one on loopback at
@@ -40,20 +39,23 @@ pub(super) fn listeners(
     flag: &str,
     default_port: Option<u16>,
 ) -> Result<Vec<ListenUrl>, FlagError> {
-    let mut listeners = Vec::new();
-    for Url { authority, has_tls } in urls(given, flag)? {
-        let address = authority.replace("localhost:", "127.0.0.1:").parse::<SocketAddr>();
-        let reason = || format!("cannot listen on {authority}; give an IP address or localhost");
-        let listener = ListenUrl {
-            address: address.map_err(|_| FlagError::invalid(flag, reason()))?,
-            has_tls,
+    let (mut urls, mut listeners) = (urls(given, flag)?, Vec::new());
+    if urls.is_empty() {
+        urls.extend(default_port.map(|port| format!("http://localhost:{port}")));
+    }
+    for url in urls {
+        let (scheme, authority) = url.split_once("://").unwrap_or_default();
+        let path = socket_path(flag, &url);
+        let address = match path {
+            Some(_) => Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
+            None => authority.replace("localhost:", "127.0.0.1:").parse(),
         };
+        let reason = || format!("cannot listen on {authority}; give an IP address or localhost");
+        let address = address.map_err(|_| FlagError::invalid(flag, reason()))?;
+        let listener = ListenUrl { address, path, has_tls: scheme.ends_with('s') };
         if !listeners.contains(&listener) {
             listeners.push(listener);
         }
-    }
-    if let Some(port) = default_port.filter(|_| listeners.is_empty()) {
-        listeners.push(ListenUrl { address: (Ipv4Addr::LOCALHOST, port).into(), has_tls: false });
     }
     Ok(listeners)
 }

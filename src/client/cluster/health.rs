@@ -9,6 +9,14 @@ use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::member_health::MemberHealth;
 
 impl Cluster {
+    /// Returns whether the first endpoint runs with `ETCD_TRUST_NETWORK`. It must read command format 4.
+    #[doc(hidden)]
+    pub async fn trusts_network(&self) -> Result<bool, Error> {
+        let inner = &self.client.inner;
+        let ask = |store: Store, context| async move { store.trusts_network(context).await };
+        inner.ask(0, inner.timeout, ask).await
+    }
+
     /// Asks each endpoint once, and returns the answer in which most members report. It is empty when
     /// the endpoints that answer run release 0.2.
     #[doc(hidden)]

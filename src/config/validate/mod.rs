@@ -7,13 +7,14 @@ mod tests;
 
 use std::net::SocketAddr;
 
-use super::initial_cluster::{check_name, is_host_and_port};
-use super::{ConfigError, NodeConfig};
+use super::initial_cluster::{check_etcd_name, check_name, is_host_and_port};
+use super::{ConfigError, NodeConfig, StorageConfig};
 
 impl NodeConfig {
     /// Says the first thing that does not fit.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        check_name(&self.name)
+        let check = if self.etcd_mode.is_some() { check_etcd_name } else { check_name };
+        check(&self.name)
             .map_err(|reason| ConfigError::InvalidName { name: self.name.clone(), reason })?;
         self.validate_auth()?;
         self.validate_listeners()?;
@@ -21,7 +22,12 @@ impl NodeConfig {
         self.validate_initial_members()?;
         self.validate_joining()?;
         self.raft.validate()?;
-        self.storage.validate()?;
+        let mut storage = self.storage.clone();
+        if self.etcd_mode.is_some() {
+            // etcd starts with any quota.
+            storage.quota_bytes = StorageConfig::default().quota_bytes;
+        }
+        storage.validate()?;
         self.snapshot.validate()?;
         self.backup.validate()?;
         self.limits.validate()?;
@@ -33,7 +39,7 @@ impl NodeConfig {
 
     fn validate_tls(&self) -> Result<(), ConfigError> {
         let peers_ca = self.tls.peer.as_ref().map(|peer| peer.ca.as_ref());
-        if peers_ca == Some(None) {
+        if peers_ca == Some(None) && self.etcd_mode.is_none() {
             return Err(ConfigError::NoPeerCa);
         }
         if self.tls.bind_peers && peers_ca.is_none() {
@@ -50,7 +56,9 @@ impl NodeConfig {
         match (&self.auth.cluster_key, self.auth.insecure_no_auth) {
             (Some(_), true) => Err(ConfigError::KeyWithoutUse),
             (None, true) if self.backup.seal => Err(ConfigError::NoKeysToSeal),
-            (None, false) if !self.is_alone() => Err(ConfigError::NoClusterKey),
+            (None, false) if !self.is_alone() && self.etcd_mode.is_none() => {
+                Err(ConfigError::NoClusterKey)
+            }
             _ => Ok(()),
         }
     }

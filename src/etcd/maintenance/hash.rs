@@ -15,7 +15,7 @@ pub(in crate::etcd) async fn hash(
     context: &Context,
     _request: HashRequest,
 ) -> Result<HashResponse, Failure> {
-    let (hash, revision) = hash_at(api, context, 0).await?;
+    let (hash, revision, _) = hash_at(api, context, 0).await?;
     Ok(HashResponse { header: api.header(revision), hash })
 }
 
@@ -24,15 +24,16 @@ pub(in crate::etcd) async fn hash_kv(
     context: &Context,
     request: HashKvRequest,
 ) -> Result<HashKvResponse, Failure> {
-    let (hash, revision) = hash_at(api, context, to_u64(request.revision)).await?;
+    let (hash, revision, hashed) = hash_at(api, context, to_u64(request.revision)).await?;
     let status = api.service.status(context.caller()?, context.within).await?;
     let compact_revision = to_i64(status.compact_revision);
-    Ok(HashKvResponse { header: api.header(revision), hash, compact_revision })
+    let hash_revision = to_i64(hashed);
+    Ok(HashKvResponse { header: api.header(revision), hash, compact_revision, hash_revision })
 }
 
 /// Hashes every pair as it was at a revision, on this node; 0 = now. It is the same on every member,
-/// whatever each of them has compacted.
-async fn hash_at(api: &Api, context: &Context, at: u64) -> Result<(u32, u64), Failure> {
+/// whatever each of them has compacted. Also returns the current revision and the hashed one.
+async fn hash_at(api: &Api, context: &Context, at: u64) -> Result<(u32, u64, u64), Failure> {
     api.administer(context)?;
     let mut hasher = Hasher::new();
     let mut request = RangeRequest::new(KeyRange::all());
@@ -51,7 +52,7 @@ async fn hash_at(api: &Api, context: &Context, at: u64) -> Result<(u32, u64), Fa
         }
         match page.kvs.last() {
             Some(last) if page.more => request.range = request.range.after(&last.key),
-            _ => return Ok((hasher.finalize(), page.revision)),
+            _ => return Ok((hasher.finalize(), page.revision, request.revision)),
         }
     }
 }

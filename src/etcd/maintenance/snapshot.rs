@@ -18,6 +18,7 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use crate::etcd::Api;
+use crate::etcd::api::ETCD_CLUSTER_VERSION;
 use crate::etcd::context::Context;
 use crate::etcd::failure::Failure;
 use crate::etcd::message::{Requests, Responses};
@@ -107,7 +108,12 @@ async fn tell(
             hasher.update(&blob);
         }
         *left -= blob.len() as u64;
-        let response = SnapshotResponse { header: None, remaining_bytes: *left, blob };
+        let response = SnapshotResponse {
+            header: None,
+            remaining_bytes: *left,
+            blob,
+            version: ETCD_CLUSTER_VERSION.to_owned(),
+        };
         if send.send(Ok(response)).await.is_err() {
             return false;
         }

@@ -7,11 +7,12 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::bound::{Bound, UNIX_ADDRESS};
 use super::places::Places;
 use super::{
     Connection, ConnectionLimits, Place, PlainConnection, Protocol, SetupError, StopSignal,
 };
-use crate::net::socket::{TcpListener, TcpStream};
+use crate::net::socket::TcpStream;
 use crate::net::tls::{Opened, TlsServer};
 use crate::net::{Stream, configure_socket};
 
@@ -49,7 +50,7 @@ impl<P: Protocol> Acceptor<P> {
 
     /// Accepts connections until the stop signal, and then waits for them to end. Returns whether
     /// all ended by themselves.
-    pub(super) async fn run(self, socket: TcpListener) -> bool {
+    pub(super) async fn run(self, socket: Bound) -> bool {
         let acceptor = Arc::new(self);
         let mut stop = acceptor.stop.clone();
         let mut connections = JoinSet::new();
@@ -118,13 +119,16 @@ impl<P: Protocol> Acceptor<P> {
         remote: SocketAddr,
         set_up_by: Instant,
     ) -> Option<Stream> {
-        if let Err(error) = configure_socket(&socket, self.limits.unacknowledged_max) {
+        if remote != UNIX_ADDRESS
+            && let Err(error) = configure_socket(&socket, self.limits.unacknowledged_max)
+        {
             self.protocol.record_failure(remote, SetupError::Socket(error));
             return None;
         }
         let Some(tls) = &self.tls else { return Some(Stream::Plain(socket)) };
         let error = match timeout_at(set_up_by, tls.open(socket)).await {
             Ok(Ok(Opened::Tls(stream))) => return Some(Stream::Tls(stream)),
+            Ok(Ok(Opened::Plain(socket))) if tls.is_optional => return Some(Stream::Plain(socket)),
             Ok(Ok(Opened::Plain(socket))) => {
                 let until = set_up_by;
                 self.protocol.refuse_plain(PlainConnection { socket, remote, until }).await;

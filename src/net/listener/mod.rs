@@ -14,14 +14,14 @@
 //! - The accept loop only accepts. Each connection has its own task from its first byte on, so a
 //!   silent or hostile client delays nobody.
 //! - The number of these tasks is limited, and strangers never take the places of others (`places`).
-//! - A port either speaks TLS or it does not. If it does, a client without TLS gets an unencrypted
-//!   refusal.
+//! - A client without TLS gets an unencrypted refusal on a port with TLS, unless that is optional.
 //!
 //! # On failure
 //! When the system cannot accept, the loop pauses and tries again. A panic in the task of a
 //! connection closes that connection only.
 
 mod acceptor;
+mod bound;
 mod limits;
 mod places;
 mod protocol;
@@ -29,6 +29,7 @@ mod stop;
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
@@ -38,10 +39,11 @@ pub use places::{Place, ShareTaken, UNKNOWN_MAX};
 pub use protocol::{Connection, PlainConnection, Protocol, SetupError};
 pub use stop::StopSignal;
 
-use super::socket::{TcpListener, set_backlog};
+use super::socket::{TcpListener, bind_dual_stack, set_backlog};
 use super::tls::TlsServer;
 use crate::runtime::Tasks;
 use acceptor::Acceptor;
+use bound::{Bound, UNIX_ADDRESS};
 use stop::StopSender;
 
 /// Connections that may wait to be accepted during a burst, up to the system's `somaxconn`. Other
@@ -70,7 +72,7 @@ pub enum ListenError {
 /// A bound port. Connections wait in the queue of the system until [`serve`](Self::serve).
 #[derive(Debug)]
 pub struct Listener {
-    socket: TcpListener,
+    socket: Bound,
     local_addr: SocketAddr,
     tls: Option<TlsServer>,
     /// Who owns the accept loop, and under which name.
@@ -84,7 +86,34 @@ impl Listener {
     /// [`ListenError`]: the port is in use, or this machine does not have the address.
     pub async fn bind(address: &str) -> Result<Self, ListenError> {
         let bound = TcpListener::bind(address).await;
-        let bound = bound.and_then(|socket| Ok((socket.local_addr()?, socket)));
+        Self::new(address, bound.and_then(|socket| Ok((socket.local_addr()?, Bound::Tcp(socket)))))
+    }
+
+    /// Like [`bind`](Self::bind), but as in Go, `0.0.0.0` and `[::]` both mean every address of each
+    /// family that the machine has.
+    ///
+    /// # Errors
+    /// As for [`bind`](Self::bind).
+    pub async fn bind_both_families(mut address: SocketAddr) -> Result<Self, ListenError> {
+        if address.ip().is_unspecified() {
+            if let Ok(socket) = bind_dual_stack(address.port()) {
+                let bound = socket.local_addr().map(|it| SocketAddr::new(address.ip(), it.port()));
+                return Self::new(&address.to_string(), bound.map(|it| (it, Bound::Tcp(socket))));
+            }
+            address.set_ip(std::net::Ipv4Addr::UNSPECIFIED.into());
+        }
+        Self::bind(&address.to_string()).await
+    }
+
+    /// Binds a Unix socket. Its [`local_addr`](Self::local_addr) has port 0.
+    ///
+    /// # Errors
+    /// Another process listens there, or the file cannot be created.
+    pub async fn bind_unix(path: &Path) -> Result<Self, ListenError> {
+        Self::new(&path.display().to_string(), Bound::unix(path).await.map(|it| (UNIX_ADDRESS, it)))
+    }
+
+    fn new(address: &str, bound: io::Result<(SocketAddr, Bound)>) -> Result<Self, ListenError> {
         match bound {
             Ok((local_addr, socket)) => {
                 Ok(Self { socket, local_addr, tls: None, owner: (Tasks::default(), "listener") })
@@ -103,7 +132,7 @@ impl Listener {
 
     /// Returns whether other machines reach it, and it does not speak TLS.
     pub fn is_clear_text(&self) -> bool {
-        !self.has_tls() && !self.local_addr.ip().is_loopback()
+        self.tls.as_ref().is_none_or(|tls| tls.is_optional) && !self.local_addr.ip().is_loopback()
     }
 
     /// Speaks TLS with `tls`; without it the listener stays plain.
@@ -127,7 +156,8 @@ impl Listener {
     pub fn serve(self, protocol: impl Protocol, limits: ConnectionLimits) -> ListenerHandle {
         let Self { socket, local_addr, tls, owner: (tasks, name) } = self;
         if limits.expects_bursts
-            && let Err(error) = set_backlog(&socket, BURST_BACKLOG)
+            && let Bound::Tcp(socket) = &socket
+            && let Err(error) = set_backlog(socket, BURST_BACKLOG)
         {
             tracing::warn!(%error, "cannot enlarge the listen queue; bursts will connect slowly");
         }

@@ -1,15 +1,18 @@
 //! The connecting side.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use rustls::client::Resumption;
-use rustls::{ClientConfig, SupportedProtocolVersion};
+use rustls::ClientConfig;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::client::{Resumption, WebPkiServerVerifier};
 use tokio_rustls::TlsConnector;
 
-use super::files::{TlsClientFiles, TlsFileError, authorities};
+use super::files::{IdentityFiles, TlsClientFiles, TlsFileError, authorities, unfit};
 use super::{TlsStream, for_versions, name_at, provider, reason, tls_error};
+use crate::auth::IfExposed;
 use crate::net::socket::TcpStream;
 use crate::net::tls_error::TlsError;
 
@@ -22,8 +25,27 @@ pub struct TlsClient {
 }
 
 struct Shared {
-    files: TlsClientFiles,
+    source: Source,
     configs: RwLock<[Arc<ClientConfig>; 2]>,
+    /// The addresses that may be reached without TLS; none = all.
+    plain_addresses: Option<RwLock<BTreeSet<String>>>,
+}
+
+#[derive(Debug)]
+enum Source {
+    Files(TlsClientFiles),
+    #[cfg(feature = "server")]
+    EtcdPeer(EtcdPeerFiles),
+}
+
+/// What a member connects to its peers with under `chainfire etcd`.
+#[cfg(feature = "server")]
+#[derive(Debug)]
+pub(crate) struct EtcdPeerFiles {
+    /// None: peers are not verified, as with `--peer-auto-tls`.
+    pub(crate) ca: Option<std::path::PathBuf>,
+    pub(crate) identity: Option<IdentityFiles>,
+    pub(crate) policy: crate::types::tls_policy::TlsPolicy,
 }
 
 impl TlsClient {
@@ -32,8 +54,41 @@ impl TlsClient {
     /// # Errors
     /// [`TlsFileError`]: one of them is missing, or is not what it should be.
     pub fn load(files: TlsClientFiles) -> Result<Self, TlsFileError> {
-        let configs = RwLock::new(for_versions(|versions| read(&files, versions))?);
-        Ok(Self { shared: Arc::new(Shared { files, configs }), protocols: &[] })
+        Self::new(Source::Files(files), Some(BTreeSet::new()))
+    }
+
+    /// Reads a member's files. `plain_addresses` may be reached without TLS; none = all.
+    #[cfg(feature = "server")]
+    pub(crate) fn for_etcd_peers(
+        files: EtcdPeerFiles,
+        plain_addresses: Option<BTreeSet<String>>,
+    ) -> Result<Self, TlsFileError> {
+        Self::new(Source::EtcdPeer(files), plain_addresses)
+    }
+
+    fn new(
+        source: Source,
+        plain_addresses: Option<BTreeSet<String>>,
+    ) -> Result<Self, TlsFileError> {
+        let (configs, plain_addresses) =
+            (RwLock::new(source.read()?), plain_addresses.map(RwLock::new));
+        Ok(Self { shared: Arc::new(Shared { source, configs, plain_addresses }), protocols: &[] })
+    }
+
+    /// Returns whether `address` may be reached without TLS, as a member's whose URL is still http.
+    pub(crate) fn allows_plain(&self, address: &str) -> bool {
+        let addresses = self.shared.plain_addresses.as_ref();
+        addresses
+            .is_none_or(|it| it.read().unwrap_or_else(PoisonError::into_inner).contains(address))
+    }
+
+    /// Changes that for one address, unless it holds for all.
+    #[cfg(feature = "server")]
+    pub(crate) fn set_plain(&self, address: &str, is_allowed: bool) {
+        let Some(addresses) = &self.shared.plain_addresses else { return };
+        let mut addresses = addresses.write().unwrap_or_else(PoisonError::into_inner);
+        addresses.remove(address);
+        addresses.extend(is_allowed.then(|| address.to_owned()));
     }
 
     /// Offers these protocols to each server (ALPN, RFC 7301), and TLS 1.2 too.
@@ -47,7 +102,7 @@ impl TlsClient {
     /// # Errors
     /// As [`load`](Self::load); what was loaded before stays in use.
     pub fn reload(&self) -> Result<(), TlsFileError> {
-        let configs = for_versions(|versions| read(&self.shared.files, versions))?;
+        let configs = self.shared.source.read()?;
         *self.shared.configs.write().unwrap_or_else(PoisonError::into_inner) = configs;
         Ok(())
     }
@@ -81,26 +136,52 @@ impl TlsClient {
 
 impl fmt::Debug for TlsClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TlsClient").field("files", &self.shared.files).finish_non_exhaustive()
+        f.debug_struct("TlsClient").field("files", &self.shared.source).finish_non_exhaustive()
     }
 }
 
-fn read(
-    files: &TlsClientFiles,
-    versions: &[&'static SupportedProtocolVersion],
-) -> Result<ClientConfig, TlsFileError> {
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(versions)
-        .expect("the provider has what these versions need")
-        .with_root_certificates(authorities(&files.ca)?);
-    let mut config = match &files.identity {
-        None => builder.with_no_client_auth(),
-        Some(identity) => {
-            let (chain, key) = identity.read()?;
-            let config = builder.with_client_auth_cert(chain, key);
-            config.map_err(|error| identity.refused(&error))?
+impl Source {
+    fn read(&self) -> Result<[Arc<ClientConfig>; 2], TlsFileError> {
+        match self {
+            Self::Files(TlsClientFiles { ca, identity }) => {
+                let roots = Arc::new(authorities(ca)?);
+                let verifier =
+                    WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
+                configs(
+                    verifier.map_err(|error| unfit(ca, &error))?,
+                    identity.as_ref(),
+                    IfExposed::Refuse,
+                )
+            }
+            #[cfg(feature = "server")]
+            Self::EtcdPeer(EtcdPeerFiles { ca, identity, policy }) => {
+                let verifier = super::verifier::Verifier::load(ca.as_deref(), policy)?;
+                configs(verifier, identity.as_ref(), IfExposed::Warn)
+            }
         }
-    };
-    config.resumption = Resumption::disabled();
-    Ok(config)
+    }
+}
+
+fn configs(
+    verifier: Arc<dyn ServerCertVerifier>,
+    files: Option<&IdentityFiles>,
+    exposed: IfExposed,
+) -> Result<[Arc<ClientConfig>; 2], TlsFileError> {
+    let identity = files.map(|files| files.read(exposed)).transpose()?;
+    for_versions(|versions| {
+        let builder = ClientConfig::builder_with_provider(provider())
+            .with_protocol_versions(versions)
+            .expect("the provider has what these versions need")
+            .dangerous()
+            .with_custom_certificate_verifier(verifier.clone());
+        let mut config = match files.zip(identity.as_ref()) {
+            None => builder.with_no_client_auth(),
+            Some((files, (chain, key))) => {
+                let config = builder.with_client_auth_cert(chain.clone(), key.clone_key());
+                config.map_err(|error| files.refused(&error))?
+            }
+        };
+        config.resumption = Resumption::disabled();
+        Ok(config)
+    })
 }

@@ -8,7 +8,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{Error, InconsistentKeys, RootCertStore};
 
-use crate::auth::{KeyFileError, read_private_file};
+use crate::auth::{IfExposed, KeyFileError, read_private_file};
 use crate::bounded::Bounded;
 
 /// Some editors begin a file with it. The PEM parser would skip the block that follows.
@@ -99,12 +99,18 @@ pub enum TlsFileError {
     },
 }
 
-/// The certificates in a file, at least one.
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
+/// Reads a file that holds no secret.
+pub(super) fn read_public(path: &Path) -> Result<Vec<u8>, TlsFileError> {
     let unreadable = |source| TlsFileError::Unreadable { path: path.to_owned(), source };
     let mut text = Vec::new();
     let file = File::open(path).map_err(unreadable)?;
     Bounded::new(file, CERTIFICATES_BYTES_MAX).read_to_end(&mut text).map_err(unreadable)?;
+    Ok(text)
+}
+
+/// The certificates in a file, at least one.
+pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
+    let text = read_public(path)?;
     // Concatenated files each bring their own byte order mark.
     let text = String::from_utf8_lossy(&text).replace(BYTE_ORDER_MARK, "");
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
@@ -129,9 +135,9 @@ pub(super) type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>
 
 impl IdentityFiles {
     /// Reads both. That they belong together is seen when they are used.
-    pub(super) fn read(&self) -> Result<Identity, TlsFileError> {
+    pub(super) fn read(&self, exposed: IfExposed) -> Result<Identity, TlsFileError> {
         let chain = certificates(&self.certificate)?;
-        let text = read_private_file(&self.key)?;
+        let text = read_private_file(&self.key, exposed)?;
         let key =
             PrivateKeyDer::from_pem_slice(text.trim_start_matches(BYTE_ORDER_MARK).as_bytes());
         let key = key.map_err(|_| TlsFileError::NoKey { path: self.key.clone() })?;
@@ -145,8 +151,14 @@ impl IdentityFiles {
                 key: self.key.clone(),
                 certificate: self.certificate.clone(),
             },
-            Error::InvalidCertificate(_) => unfit(&self.certificate, error),
-            _ => unfit(&self.key, error),
+            Error::InvalidCertificate(_) => TlsFileError::Unfit {
+                path: self.certificate.clone(),
+                reason: format!("{error} (it must be X.509 version 3, with a subjectAltName)"),
+            },
+            _ => TlsFileError::Unfit {
+                path: self.key.clone(),
+                reason: format!("{error} ({})", super::ALGORITHMS),
+            },
         }
     }
 }

@@ -17,9 +17,13 @@ mod files;
 #[cfg(all(fuzzing, feature = "server"))]
 pub mod fuzzing;
 #[cfg(feature = "server")]
+mod names;
+#[cfg(feature = "server")]
 mod server;
 #[cfg(feature = "server")]
 mod validity;
+#[cfg(feature = "server")]
+mod verifier;
 
 use std::io;
 use std::sync::Arc;
@@ -29,10 +33,14 @@ use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 use rustls::{AlertDescription, CertificateError, Error, SupportedProtocolVersion};
 
+#[cfg(feature = "server")]
+pub(crate) use client::EtcdPeerFiles;
 pub use client::TlsClient;
 #[cfg(feature = "server")]
 pub use files::TlsServerFiles;
 pub use files::{IdentityFiles, TlsClientFiles, TlsFileError};
+#[cfg(feature = "server")]
+pub use names::common_name;
 #[cfg(feature = "server")]
 pub use server::{FileStamp, Opened, TlsServer, is_for_host_of};
 
@@ -45,6 +53,10 @@ pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;
 /// The versions for our own protocols, and for those that are negotiated by ALPN. With 1.2, rustls
 /// offers only suites with ECDHE and AEAD.
 const VERSIONS: [&[&SupportedProtocolVersion]; 2] = [&[&TLS13], &[&TLS13, &TLS12]];
+
+/// What ring implements.
+const ALGORITHMS: &str = "keys must be RSA of 2,048 bits or more, P-256, P-384 or Ed25519 (not P-521), \
+    and signatures must not use SHA-1";
 
 /// Builds one configuration for each set of [`VERSIONS`].
 fn for_versions<T>(
@@ -86,6 +98,12 @@ fn tls_error(reason: &Error, name: &str) -> TlsError {
         }
         Error::InvalidCertificate(invalid) => match invalid {
             CertificateError::UnknownIssuer => TlsError::UnknownIssuer,
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+                TlsError::Failed {
+                    reason: format!("unsupported signature algorithm; {ALGORITHMS}"),
+                }
+            }
             CertificateError::Expired
             | CertificateError::ExpiredContext { .. }
             | CertificateError::NotValidYet

@@ -12,15 +12,19 @@ use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::version::TLS12;
 use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::files::{TlsFileError, TlsServerFiles, authorities, unfit};
+use super::verifier::Verifier;
 use super::{TlsStream, for_versions, name_at, provider, reason, tls_error, validity};
+use crate::auth::IfExposed;
 use crate::net::socket::TcpStream;
 use crate::net::tls_error::TlsError;
+use crate::types::tls_policy::TlsPolicy;
 
 /// The first byte of TLS: a record of its handshake.
 const HANDSHAKE_RECORD: u8 = 0x16;
@@ -37,11 +41,13 @@ pub struct TlsServer {
     shared: Arc<Shared>,
     /// The protocols above TLS, the preferred one first. None = clients are not asked for theirs.
     protocols: &'static [&'static str],
+    /// Whether the same port also serves connections without TLS.
+    pub(crate) is_optional: bool,
 }
 
 struct Shared {
     files: TlsServerFiles,
-    tls12_suites: Option<Vec<String>>,
+    policy: Option<TlsPolicy>,
     current: RwLock<Loaded>,
 }
 
@@ -79,20 +85,23 @@ impl TlsServer {
     /// # Errors
     /// [`TlsFileError`]: one of them is missing, or is not what it should be.
     pub fn load(files: TlsServerFiles) -> Result<Self, TlsFileError> {
-        Self::load_with_suites(files, None)
+        Self::load_with(files, None)
     }
 
-    /// Reads the files, and offers only those TLS 1.2 cipher suites whose IANA names are given. With
-    /// none of them, clients need TLS 1.3.
+    /// Reads the files. With a policy, it accepts the files and certificates that etcd accepts.
     ///
     /// # Errors
     /// As [`load`](Self::load).
-    pub fn load_with_suites(
+    pub fn load_with(
         files: TlsServerFiles,
-        tls12_suites: Option<Vec<String>>,
+        policy: Option<TlsPolicy>,
     ) -> Result<Self, TlsFileError> {
-        let current = RwLock::new(read(&files, tls12_suites.as_deref())?);
-        Ok(Self { shared: Arc::new(Shared { files, tls12_suites, current }), protocols: &[] })
+        let current = RwLock::new(read(&files, policy.as_ref())?);
+        Ok(Self {
+            shared: Arc::new(Shared { files, policy, current }),
+            protocols: &[],
+            is_optional: false,
+        })
     }
 
     /// Agrees with each client on one of `protocols` (ALPN, RFC 7301), and refuses one that offers
@@ -107,7 +116,7 @@ impl TlsServer {
     /// # Errors
     /// As [`load`](Self::load); what was loaded before stays in use.
     pub fn reload(&self) -> Result<(), TlsFileError> {
-        let loaded = read(&self.shared.files, self.shared.tls12_suites.as_deref())?;
+        let loaded = read(&self.shared.files, self.shared.policy.as_ref())?;
         *self.shared.current.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         Ok(())
     }
@@ -115,7 +124,10 @@ impl TlsServer {
     /// The files as they are now on the disk.
     pub fn stamp(&self) -> FileStamp {
         let TlsServerFiles { identity, client_ca } = &self.shared.files;
-        FileStamp::of([&identity.certificate, &identity.key].into_iter().chain(client_ca))
+        let revocations = self.shared.policy.iter().flat_map(|policy| &policy.revocation_list);
+        FileStamp::of(
+            [&identity.certificate, &identity.key].into_iter().chain(client_ca).chain(revocations),
+        )
     }
 
     /// The last second of the certificate that is shown, since 1970; none when it cannot be told.
@@ -178,12 +190,12 @@ async fn say_goodbye(mut socket: TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-fn read(files: &TlsServerFiles, tls12_suites: Option<&[String]>) -> Result<Loaded, TlsFileError> {
-    let (chain, key) = files.identity.read()?;
+fn read(files: &TlsServerFiles, policy: Option<&TlsPolicy>) -> Result<Loaded, TlsFileError> {
+    let (chain, key) =
+        files.identity.read(policy.map_or(IfExposed::Refuse, |_| IfExposed::Warn))?;
     let not_after = chain.first().and_then(|certificate| validity::not_after(certificate));
-    let configs = for_versions(|versions| {
-        config(files, offering(tls12_suites), versions, chain.clone(), key.clone_key())
-    })?;
+    let configs =
+        for_versions(|versions| config(files, policy, versions, chain.clone(), key.clone_key()))?;
     Ok(Loaded { configs, not_after })
 }
 
@@ -201,16 +213,22 @@ fn offering(tls12_suites: Option<&[String]>) -> CryptoProvider {
 
 fn config(
     files: &TlsServerFiles,
-    offered: CryptoProvider,
+    policy: Option<&TlsPolicy>,
     versions: &[&'static SupportedProtocolVersion],
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<ServerConfig, TlsFileError> {
+    let offered = offering(policy.and_then(|policy| policy.tls12_suites.as_deref()));
+    let is_limited = policy.is_some_and(|it| it.refuses_tls13) && versions.contains(&&TLS12);
+    let limited = [&TLS12];
     let builder = ServerConfig::builder_with_provider(Arc::new(offered))
-        .with_protocol_versions(versions)
-        .expect("the provider has what these versions need");
+        .with_protocol_versions(if is_limited { &limited } else { versions })
+        .map_err(|error| unfit(&files.identity.certificate, &error))?;
     let builder = match &files.client_ca {
         None => builder.with_no_client_auth(),
+        Some(ca) if let Some(policy) = policy => {
+            builder.with_client_cert_verifier(Verifier::load(Some(ca), policy)?)
+        }
         Some(ca) => {
             let roots = Arc::new(authorities(ca)?);
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());

@@ -8,13 +8,17 @@ use x509_cert::time::Time;
 
 /// The last second in which a certificate is valid, since 1970; none when it is no certificate.
 pub(super) fn not_after(certificate: &[u8]) -> Option<u64> {
-    let parts = Vec::<AnyRef<'_>>::from_der(certificate).ok()?;
-    let fields: Vec<AnyRef<'_>> = parts.first()?.decode_as().ok()?;
+    let fields = signed_fields(certificate)?;
     // The sequences before it are the signature algorithm and the issuer.
     let validity = fields.iter().filter(|field| field.tag() == Tag::Sequence).nth(2)?;
     let mut times = SliceReader::new(validity.value()).ok()?;
     let _not_before = AnyRef::decode(&mut times).ok()?;
     Some(Time::decode(&mut times).ok()?.to_unix_duration().as_secs())
+}
+
+/// Returns the fields of the signed part of a certificate or a revocation list.
+pub(super) fn signed_fields(der: &[u8]) -> Option<Vec<AnyRef<'_>>> {
+    Vec::<AnyRef<'_>>::from_der(der).ok()?.first()?.decode_as().ok()
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ use self::plan::{Outcome, Phase};
 use super::error::{HealError, StartError};
 use super::keys;
 use super::limits::log_options;
+use super::listeners::bind_all;
 use super::observer::Observer;
 use super::tls::Certificates;
 use crate::actors::Trust;
@@ -159,6 +160,22 @@ async fn answer_probes(
     let of_their_own = config.listen_metrics.address().map(|address| ("metrics", address, None));
     let listeners = [("http", config.listen_http, certificates.http.clone())];
     let mut servers = Vec::new();
+    // A kubelet restarts a member whose liveness probe fails, which would begin the repair again.
+    if let Some(mode) = &config.etcd_mode {
+        let urls = if mode.metrics.is_empty() { &mode.clients } else { &mode.metrics };
+        for listener in bind_all(urls.clone(), certificates.http.clone()).await.unwrap_or_default()
+        {
+            let (metrics, readiness) = (metrics.clone(), readiness.clone().following_etcd(true));
+            servers.push(HttpServer::start(
+                "metrics",
+                listener,
+                &config.http,
+                metrics,
+                readiness,
+                None,
+            ));
+        }
+    }
     for (name, address, tls) in listeners.into_iter().chain(of_their_own) {
         match Listener::bind(&address.to_string()).await {
             Ok(listener) => {

@@ -15,7 +15,6 @@
 //! The stage is dropped with everything that it holds: the ports are closed, and the directory is
 //! free again.
 
-mod listeners;
 mod opened;
 mod prepared;
 mod running;

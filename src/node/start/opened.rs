@@ -16,7 +16,7 @@ use crate::node::error::StartError;
 use crate::node::faults::FaultSources;
 use crate::node::observer::Observer;
 use crate::node::storage::OpenStorage;
-use crate::node::{counters, founding, gauges, home, registry};
+use crate::node::{counters, etcd_mode, founding, gauges, home, registry};
 use crate::rpc::peer::{Incarnations, PeerConnections, PeerDialer};
 use crate::rpc::transport;
 use crate::service::AuditLog;
@@ -46,6 +46,8 @@ impl Prepared {
         let storage =
             OpenStorage::open(&self.config, &self.initial_members, origin, observer, fatal.clone())
                 .await?;
+        let peer_addr = self.config.advertised_peer(self.addresses.peer);
+        etcd_mode::force_new_cluster(&self.config, &storage, peer_addr).await?;
         let started = claims::draw(&storage.directory, &storage.state).await?;
         let audit = self.start_audit(&storage)?;
         Ok(Opened { prepared: self, storage, started, audit, trust, fatal, failure })
@@ -72,8 +74,17 @@ impl Opened {
         let connections = self.connect_peers(&incarnations, &not_recognised);
         let data_dir = self.storage.directory.path().to_owned();
         let (tasks, claim) = (self.prepared.lifetime.tasks.root(), self.started.claim);
-        registry::follow(&tasks, &self.storage, claim, connections.clone(), incarnations.clone())
-            .await;
+        let Prepared { config, certificates, .. } = &self.prepared;
+        let tls = certificates.to_peers.clone().filter(|_| config.etcd_mode.is_some());
+        registry::follow(
+            &tasks,
+            &self.storage,
+            claim,
+            connections.clone(),
+            incarnations.clone(),
+            tls,
+        )
+        .await;
         self.claim_identity(&connections).await?;
         let consensus = self.start_consensus(connections.clone()).await?;
         let (OpenStorage { log, directory, .. }, members) = (&self.storage, &consensus.members);
@@ -213,7 +224,7 @@ impl Opened {
             certificates: certificates.listeners(),
             registration: Registration {
                 address: PeerAddress {
-                    name: held.name.clone(),
+                    name: config.name.clone(),
                     peer_addr: config.advertised_peer(addresses.peer),
                 },
                 is_initial_address: config.etcd_mode.is_some(),

@@ -1,16 +1,16 @@
 //! The first stage: the identity of the node is known, and its ports are bound.
 
 use super::Lifetime;
-use super::listeners::{BoundAddresses, Listeners};
 use crate::actors::Exit;
 use crate::auth::ClusterKey;
 use crate::config::{InitialCluster, NodeConfig};
 use crate::node::discovery::Discovery;
 use crate::node::error::StartError;
+use crate::node::listeners::{BoundAddresses, Listeners};
 use crate::node::origin::Origin;
 use crate::node::storage;
 use crate::node::tls::Certificates;
-use crate::node::{joining, keys};
+use crate::node::{etcd_mode, joining, keys, shared_key};
 use crate::rpc::transport::ConnectOptions;
 use crate::runtime::TaskTree;
 use crate::storage::Identity;
@@ -43,9 +43,11 @@ impl Prepared {
         metrics: NodeMetrics,
     ) -> Result<(Self, Listeners), StartError> {
         config.validate()?;
+        let certificates = Certificates::load(&config)?;
+        etcd_mode::prepare_directory(&config).await?;
+        Box::pin(shared_key::obtain(&config, certificates.to_peers.as_ref())).await?;
         let cluster_key = keys::load(&config)?;
         metrics.insecure_no_auth(cluster_key.is_none());
-        let certificates = Certificates::load(&config)?;
         let lifetime = Lifetime { tasks: TaskTree::new(), exit: Exit::default() };
         let listeners = Listeners::bind(&config, &certificates, &lifetime.tasks.root()).await?;
         listeners.warn_of_clear_text(&metrics);

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Lifetime;
-use super::listeners::Listeners;
 use super::prepared::Prepared;
 use crate::actors::{ClientKeys, Keyring, NodeHandles, PeerKeys, RaftPeers, RunningActors};
 use crate::auth::{CLIENT_SERVICE, ClusterKey, PEER_SERVICE};
@@ -16,14 +15,16 @@ use crate::http::{HttpServer, Readiness};
 use crate::net::Listener;
 use crate::node::error::StartError;
 use crate::node::instance::{Endpoints, Instance};
+use crate::node::listeners::Listeners;
 use crate::node::origin::Origin;
 use crate::node::storage::OpenStorage;
-use crate::node::{founding, joining, keys, limits};
+use crate::node::{etcd_mode, founding, joining, keys, limits};
 use crate::rpc::peer::{Incarnations, PeerConnections};
-use crate::rpc::server::{self, PeerAcceptor, PeerService, RpcProtocol, StoreAcceptor};
+use crate::rpc::server::{self, PeerAcceptor, PeerService, RpcProtocol, SharedPort, StoreAcceptor};
 use crate::rpc::transport::{self, Guard};
 use crate::service::{AuditLog, Backend, FrontEnd, FrontEndCalls, PeerCalls, RequestLog};
 use crate::types::RequestError;
+use crate::types::etcd_records::MemberUrls;
 use crate::types::import::IN_PROGRESS;
 
 /// A node that takes part in its cluster.
@@ -49,40 +50,33 @@ impl Running {
         let budget = Arc::new(limits::client_budget(&config.limits));
         let (store, limits) =
             (|| self.store_acceptor(&backend), limits::client_limits(&config.limits));
-        let on_peer_port = config
-            .etcd_mode
-            .as_ref()
-            .map(|_| Arc::new(RpcProtocol::new(store(), limits, budget.clone(), requests.clone())));
-        let protocol = Arc::new(self.peer_protocol(requests.clone()));
-        let peers = [listeners.peer].into_iter().chain(listeners.more_peers);
-        let peers = peers.map(|it| server::serve_peers(it, protocol.clone(), on_peer_port.clone()));
-        let peers = peers.collect();
-        self.enter_cluster().await?;
         let front_end = |calls| {
             let own = limits::gateway_budget(&config.limits);
             FrontEnd::new(calls, backend.clone(), budget.clone(), own, requests.clone())
         };
         #[cfg(feature = "etcd")]
-        let etcd = self.serve_etcd(listeners.etcd, front_end(FrontEndCalls::ETCD));
+        let api = self.etcd_api(&listeners.etcd, front_end(FrontEndCalls::ETCD));
+        #[cfg(feature = "etcd")]
+        let on_peer_port = self.shared_port(&api, || {
+            RpcProtocol::new(store(), limits, budget.clone(), requests.clone())
+        });
+        #[cfg(not(feature = "etcd"))]
+        let on_peer_port = None::<Arc<SharedPort<StoreAcceptor>>>;
+        let protocol = Arc::new(self.peer_protocol(requests.clone()));
+        let peers = [listeners.peer].into_iter().chain(listeners.more_peers);
+        let peers = peers.map(|it| server::serve_peers(it, protocol.clone(), on_peer_port.clone()));
+        let peers = peers.collect();
+        self.enter_cluster().await?;
+        self.advertise_urls();
+        #[cfg(feature = "etcd")]
+        let etcd = self.serve_etcd(listeners.etcd, &api);
         let readiness = self.readiness();
         let probes = listeners.metrics.into_iter().map(|it| self.serve_probes(it, &readiness));
         let probes: Vec<_> = probes.collect();
         let http = self.serve_http(listeners.http, front_end(FrontEndCalls::HTTP), readiness);
         let clients = server::serve(listeners.client, store(), limits, budget, requests);
         self.prepared.lifetime.tasks.root().run_loop("metrics", metrics.clone().keep_up());
-        let Prepared { addresses, certificates, cluster_key, .. } = &self.prepared;
-        let endpoints = Endpoints {
-            client: addresses.client,
-            peer: addresses.peer,
-            etcd: addresses.etcd,
-            http: http.local_addr(),
-            metrics: probes.first().map(HttpServer::local_addr),
-            console_url: http.console_url(),
-            has_certificates: !certificates.listeners().is_empty(),
-            advertised_client: config.advertised_client(addresses.client),
-            client_tls: certificates.to_members.clone(),
-            root: cluster_key.as_ref().map(|key| keys::root_credentials(key, &config.data_dir)),
-        };
+        let endpoints = self.endpoints(&http, probes.first());
         let shutdown_max = Duration::from_millis(config.limits.shutdown_timeout_ms);
         let Self { prepared: Prepared { metrics, lifetime, .. }, storage, actors, .. } = self;
         Ok(Instance {
@@ -99,6 +93,37 @@ impl Running {
             shutdown_max,
             lifetime,
         })
+    }
+
+    fn endpoints(&self, http: &HttpServer, probes: Option<&HttpServer>) -> Endpoints {
+        let Prepared { config, addresses, certificates, cluster_key, .. } = &self.prepared;
+        Endpoints {
+            client: addresses.client,
+            peer: addresses.peer,
+            etcd: addresses.etcd,
+            http: http.local_addr(),
+            metrics: probes.map(HttpServer::local_addr),
+            console_url: http.console_url(),
+            has_certificates: !certificates.listeners().is_empty(),
+            advertised_client: config.advertised_client(addresses.client),
+            client_tls: certificates.to_members.clone(),
+            root: cluster_key.as_ref().map(|key| keys::root_credentials(key, &config.data_dir)),
+        }
+    }
+
+    fn advertise_urls(&self) {
+        let Some(mode) = &self.prepared.config.etcd_mode else { return };
+        let urls = MemberUrls {
+            peers: mode.peer_urls.clone(),
+            clients: mode.client_urls.clone(),
+            is_plain: mode.peers.iter().all(|url| !url.has_tls),
+        };
+        let (raft, nonce) = (self.actors.handles.raft.clone(), self.identity.claim.nonce);
+        self.prepared
+            .lifetime
+            .tasks
+            .root()
+            .run_job("urls", etcd_mode::advertise(raft, nonce, urls));
     }
 
     fn peer_protocol(&self, requests: Arc<RequestLog>) -> RpcProtocol<PeerAcceptor> {
@@ -171,6 +196,7 @@ impl Running {
             self.prepared.metrics.clone(),
             stale_max,
             self.prepared.config.console_origin(self.prepared.addresses.http),
+            self.prepared.config.etcd_mode.as_ref().is_some_and(|mode| mode.trusts_network),
         )
     }
 
@@ -180,19 +206,47 @@ impl Running {
     }
 
     #[cfg(feature = "etcd")]
-    fn serve_etcd(&self, listeners: Vec<Listener>, service: FrontEnd) -> Vec<EtcdServer> {
+    fn shared_key(&self) -> Option<&ClusterKey> {
+        let Prepared { config, cluster_key, .. } = &self.prepared;
+        cluster_key.as_ref().filter(|key| key.is_shared() && config.shares_key())
+    }
+
+    #[cfg(feature = "etcd")]
+    fn shared_port(
+        &self,
+        api: &Arc<Api>,
+        clients: impl FnOnce() -> RpcProtocol<StoreAcceptor>,
+    ) -> Option<Arc<SharedPort<StoreAcceptor>>> {
+        use crate::rpc::peer::key_exchange::KeyOffer;
+
+        let (trusts_network, api) =
+            (self.prepared.config.etcd_mode.as_ref()?.trusts_network, api.clone());
+        Some(Arc::new(SharedPort {
+            clients: clients(),
+            key: KeyOffer { key: self.shared_key().cloned(), trusts_network },
+            http: Box::new(move |first, rest| Box::pin(api.clone().serve_peer_route(first, rest))),
+        }))
+    }
+
+    #[cfg(feature = "etcd")]
+    fn etcd_api(&self, listeners: &[Listener], service: FrontEnd) -> Arc<Api> {
         let Prepared { config, metrics, .. } = &self.prepared;
         let authorities = listeners.iter().flat_map(|it| config.etcd_authorities(it.local_addr()));
-        let trusted = config.etcd_mode.as_ref().map(|mode| match mode.trusts_certificates {
-            true => Trusted::Certificates,
+        let trusted = config.etcd_mode.as_ref().map(|mode| match mode.trusts_network {
+            true => Trusted::Network,
+            false if mode.trusts_certificates || self.shared_key().is_some() => {
+                Trusted::Certificates
+            }
             false => Trusted::Loopback,
         });
+        let mode = config.etcd_mode.clone().unwrap_or_default();
+        let has_peer_tls = mode.peers.first().map_or(config.tls.peer.is_some(), |url| url.has_tls);
         let portable_snapshots = config.etcd_mode.as_ref().map(|_| {
             let (snapshots, key) = (&self.actors.handles.snapshot, &self.prepared.cluster_key);
             let scratch = self.storage.directory.path().to_owned();
             PortableSnapshots::new(snapshots.clone(), key.clone(), scratch)
         });
-        let api = Api::new(ApiParts {
+        Api::new(ApiParts {
             service,
             keyring: self.actors.handles.auth.keyring().cloned(),
             authorities: authorities.collect(),
@@ -204,9 +258,15 @@ impl Running {
             // Under `chainfire etcd` a compaction ends a watch as it does on etcd.
             kept_revisions: (config.history.compact && trusted.is_none())
                 .then_some(config.history.keep_revisions),
-            peer_scheme: if config.tls.peer.is_some() { "https" } else { "http" },
+            peer_scheme: if has_peer_tls { "https" } else { "http" },
+            mode,
             metrics: metrics.clone(),
-        });
+        })
+    }
+
+    #[cfg(feature = "etcd")]
+    fn serve_etcd(&self, listeners: Vec<Listener>, api: &Arc<Api>) -> Vec<EtcdServer> {
+        let Prepared { config, metrics, .. } = &self.prepared;
         let limits = limits::etcd_limits(config);
         let start = |listener| EtcdServer::start(listener, api.clone(), limits, metrics.clone());
         listeners.into_iter().map(start).collect()
@@ -231,7 +291,8 @@ impl Running {
     /// Serves metrics and probes alone, whatever the other listeners have to do.
     fn serve_probes(&self, listener: Listener, readiness: &Readiness) -> HttpServer {
         let Prepared { config, metrics, .. } = &self.prepared;
-        let (metrics, readiness) = (metrics.clone(), readiness.clone());
+        let (metrics, readiness) =
+            (metrics.clone(), readiness.clone().following_etcd(config.etcd_mode.is_some()));
         HttpServer::start("metrics", listener, &config.http, metrics, readiness, None)
     }
 

@@ -54,6 +54,7 @@ service_table!(StoreRequest => StoreResponse {
     Console()                       "console"       Reads,
     Import(request_id, request)     "import"        Changes,
     ForeignBackups()                "foreign_backups" Reads,
+    TrustsNetwork()                 "trusts_network" Reads,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -110,4 +111,7 @@ pub trait Store {
     ) -> Result<ImportResponse, RequestError>;
     /// Returns the backups of the asked node that its store does not descend from.
     async fn foreign_backups() -> Result<Option<ForeignBackups>, RequestError>;
+
+    /// Returns whether the node runs with `ETCD_TRUST_NETWORK`.
+    async fn trusts_network() -> Result<bool, RequestError>;
 }

@@ -11,6 +11,7 @@ use super::seed::{SeedReport, SeedRequest, SnapshotStatus};
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
 use crate::rpc::message::{CallError, service_table};
 use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, counts_nothing};
+use crate::types::etcd_records::URLS_BYTES_MAX;
 use crate::types::member_health::NodeHealth;
 use crate::types::{
     ClusterRequest, ClusterResponse, LogEntry, LogEntryPayload, LogId, LogOperation,
@@ -297,6 +298,7 @@ impl WireSize for ForwardedWrite {
         match &self.operation {
             LogOperation::Base(operation) => operation.wire_bytes(),
             LogOperation::Import(step) => step.encoded_bytes() + PART_BYTES,
+            LogOperation::Etcd(_) => PART_BYTES + 2 * URLS_BYTES_MAX,
             LogOperation::ScannedTxn(txn) => txn.0.wire_bytes(),
             LogOperation::SetAuthEnabled(_) | LogOperation::InitializeStore(_) => PART_BYTES,
         }

@@ -10,6 +10,7 @@ mod connections;
 mod dialer;
 mod exchange;
 mod incarnations;
+pub mod key_exchange;
 mod lane_link;
 mod life;
 mod messages;

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tarpc::ChannelError;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::connection::{self, ConnectionParts};
 use super::limits::ListenerLimits;
@@ -34,48 +34,6 @@ pub fn serve<A: Acceptor>(
     let protocol = RpcProtocol::new(acceptor, limits, node, observer);
     let connection_limits = protocol.connection_limits();
     listener.serve(protocol, connection_limits)
-}
-
-/// Serves peers on `listener`, and also clients if there is a protocol for them.
-pub fn serve_peers<P: Acceptor, C: Acceptor>(
-    listener: Listener,
-    peers: Arc<RpcProtocol<P>>,
-    clients: Option<Arc<RpcProtocol<C>>>,
-) -> ListenerHandle {
-    let limits = peers.connection_limits();
-    listener.serve(PeerPort { peers, clients }, limits)
-}
-
-/// Passes each connection to the protocol that its first message asks for.
-struct PeerPort<P, C> {
-    peers: Arc<RpcProtocol<P>>,
-    clients: Option<Arc<RpcProtocol<C>>>,
-}
-
-impl<P: Acceptor, C: Acceptor> Protocol for PeerPort<P, C> {
-    fn name(&self) -> &'static str {
-        self.peers.name()
-    }
-
-    async fn serve(&self, mut connection: Connection) {
-        let Some(clients) = &self.clients else { return self.peers.serve(connection).await };
-        let read = timeout_at(connection.set_up_by, Greeting::read(&mut connection.stream)).await;
-        match read.unwrap_or(Err(HandshakeError::Timeout)) {
-            Ok(greeting) if greeting.is_of_client() => {
-                Box::pin(clients.serve_greeted(connection, Some(greeting))).await;
-            }
-            Ok(greeting) => Box::pin(self.peers.serve_greeted(connection, Some(greeting))).await,
-            Err(error) => self.peers.record_rejection(connection.remote, &error.into()),
-        }
-    }
-
-    async fn refuse_plain(&self, refused: PlainConnection) {
-        self.peers.refuse_plain(refused).await;
-    }
-
-    fn record_failure(&self, remote: SocketAddr, error: SetupError) {
-        self.peers.record_failure(remote, error);
-    }
 }
 
 /// What the connections of one listener share.
@@ -167,7 +125,7 @@ impl<A: Acceptor> RpcProtocol<A> {
         Self { acceptor, limits, room, node, observer }
     }
 
-    fn connection_limits(&self) -> ConnectionLimits {
+    pub(super) fn connection_limits(&self) -> ConnectionLimits {
         ConnectionLimits {
             connections_max: self.limits.connections_max,
             setup_timeout: self.limits.handshake_timeout,
@@ -176,7 +134,7 @@ impl<A: Acceptor> RpcProtocol<A> {
         }
     }
 
-    async fn serve_greeted(&self, connection: Connection, greeting: Option<Greeting>) {
+    pub(super) async fn serve_greeted(&self, connection: Connection, greeting: Option<Greeting>) {
         let Connection { stream, remote, place, set_up_by, mut stop } = connection;
         let shaken = tokio::select! {
             shaken = self.shake_hands(stream, greeting, remote, &place, set_up_by) => shaken,
@@ -257,7 +215,7 @@ impl<A: Acceptor> RpcProtocol<A> {
     }
 
     /// Counts and audits a connection that was refused.
-    fn record_rejection(&self, remote: SocketAddr, error: &AcceptError) {
+    pub(super) fn record_rejection(&self, remote: SocketAddr, error: &AcceptError) {
         let reason = reason_of(error);
         let listener = self.acceptor.name();
         tracing::debug!(listener, %remote, %error, "connection refused");

@@ -15,6 +15,7 @@ mod acceptors;
 mod connection;
 pub mod limits;
 mod listener;
+mod peer_port;
 mod peer_service;
 mod service;
 mod store_service;
@@ -23,7 +24,8 @@ mod tests;
 
 pub use acceptors::{PeerAcceptor, StoreAcceptor};
 pub use limits::ListenerLimits;
-pub use listener::{REFUSAL_REASONS, RpcProtocol, serve, serve_peers};
+pub use listener::{REFUSAL_REASONS, RpcProtocol, serve};
+pub use peer_port::{SharedPort, serve_peers};
 pub use peer_service::PeerService;
 pub use service::{Acceptor, ResponseOf, Service};
 pub use store_service::StoreService;

@@ -86,6 +86,7 @@ impl Service for StoreService {
             Request::Health {} => Response::Health(Box::pin(session.health()).await),
             Request::Rates {} => Response::Rates(session.rates()),
             Request::Console {} => Response::Console(session.console()),
+            Request::TrustsNetwork {} => Response::TrustsNetwork(session.trusts_network()),
             Request::ForeignBackups {} => Response::ForeignBackups(session.foreign_backups()),
             Request::Import { request_id, request } => {
                 Response::Import(Box::pin(session.import(request_id, request, deadline)).await)

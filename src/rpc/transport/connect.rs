@@ -110,8 +110,14 @@ pub(in crate::rpc) async fn dial(
     wait: Duration,
 ) -> Result<(Stream, Presence, FrameAuthenticator), ConnectError> {
     let mut version = PROTOCOL_VERSION;
+    // Only our own configuration allows a connection without TLS, never the other end.
+    let mut used = tls.filter(|tls| !tls.allows_plain(address));
     loop {
-        match dial_in(version, address, hello, credentials.clone(), tls, wait).await {
+        match dial_in(version, address, hello, credentials.clone(), used, wait).await {
+            Err(ConnectError::Handshake {
+                source: HandshakeError::Refused(Refusal::TlsRequired),
+                ..
+            }) if used.is_none() && tls.is_some() => used = tls,
             Err(ConnectError::Handshake {
                 source: HandshakeError::Refused(Refusal::NewerProtocol { newest }),
                 ..
@@ -184,7 +190,7 @@ async fn connect_peer(address: &str, wait: Duration) -> std::io::Result<TcpStrea
 }
 
 /// Opens a socket to `address`, with TLS when a configuration is given.
-async fn open(
+pub(in crate::rpc) async fn open(
     address: &str,
     tls: Option<&TlsClient>,
     unacknowledged_max: Option<Duration>,

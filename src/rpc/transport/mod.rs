@@ -39,7 +39,7 @@ pub use accept::{
 pub use codec::CodecError;
 pub use connect::{ConnectError, ConnectOptions, StoreConnection, connect_store};
 #[cfg(feature = "server")]
-pub(in crate::rpc) use connect::{client_config, dial, is_refused};
+pub(in crate::rpc) use connect::{client_config, dial, is_refused, open};
 pub use deadline::{call_context, remaining, shorten};
 pub use frame_authenticator::{FrameAuthError, FrameAuthenticator, PassThrough, SessionKeys};
 pub use frame_room::FrameRoom;

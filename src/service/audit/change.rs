@@ -5,6 +5,7 @@ use std::fmt::Write;
 use crate::access::Action;
 use crate::access::{KeySpan, RequiredPermission, visit_required_permissions};
 use crate::service::{AuditLog, AuditRecord, Decision};
+use crate::types::etcd_records::EtcdChange;
 use crate::types::{
     AccessOperation, AccessRequest, ClusterRequest, Operation, OperationError, RequestError,
 };
@@ -64,6 +65,9 @@ pub(in crate::service) fn action_name(action: Action<'_>) -> &'static str {
         Action::SetAuthEnabled(true) => "auth_enable",
         Action::SetAuthEnabled(false) => "auth_disable",
         Action::InitializeStore => "initialize_store",
+        Action::Etcd(EtcdChange::SetPeerUrls(..) | EtcdChange::Advertise(..)) => "member_urls",
+        Action::Etcd(EtcdChange::Activate(..)) => "alarm_activate",
+        Action::Etcd(EtcdChange::Deactivate(..)) => "alarm_deactivate",
         Action::Operation(Operation::Put(_)) => "put",
         Action::Operation(Operation::DeleteRange(_)) => "delete_range",
         Action::Operation(Operation::Txn(_)) => "txn",
@@ -164,6 +168,12 @@ pub(in crate::service) fn target(action: Action<'_>) -> String {
             | AccessRequest::Keys(listing),
         ) => listing.of.clone().unwrap_or_default(),
         Action::Cluster(request) => cluster_target(request),
+        Action::Etcd(EtcdChange::SetPeerUrls(node, _) | EtcdChange::Advertise(node, _)) => {
+            node.to_string()
+        }
+        Action::Etcd(EtcdChange::Activate(alarm, _) | EtcdChange::Deactivate(alarm, _)) => {
+            format!("{alarm:?}")
+        }
         Action::Operation(_) | Action::Range(_) | Action::ReadTxn(_) => keys(action),
         Action::Access(AccessRequest::WhoAmI)
         | Action::Import

@@ -1,8 +1,8 @@
 //! The files and subdirectories of a data directory: making, checking and removing them.
 //!
 //! A directory without `FORMAT` is not a data directory yet. It may be empty, or hold what an
-//! interrupted creation leaves behind. Anything else in it belongs to somebody else, or is what
-//! remains of a damaged data directory, and a node refuses to touch it.
+//! interrupted creation leaves behind. Anything else under one of our names belongs to somebody else,
+//! or is what remains of a damaged data directory, and a node refuses to touch it.
 
 use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -103,11 +103,23 @@ pub fn holds_data(path: &Path) -> bool {
     is_made(path) || path.join(IDENTITY).exists() && (is_used(LOG) || is_used(STATE))
 }
 
-/// Refuses a directory in which a node must not make anything.
+/// Refuses a new directory that holds anything of somebody else: its path is probably a mistake.
 ///
 /// # Errors
-/// It holds somebody else's files, or a damaged data directory.
+/// It holds such files, or a damaged data directory.
 pub fn check_ours(path: &Path) -> Result<(), StorageError> {
+    check(path, |_| false)
+}
+
+/// Like [`check_ours`], but tolerates files that a node neither writes nor removes.
+///
+/// # Errors
+/// As for [`check_ours`].
+pub fn check_usable(path: &Path) -> Result<(), StorageError> {
+    check(path, |name| name != ETCD_MEMBER && !REMOVED.contains(&name))
+}
+
+fn check(path: &Path, is_tolerated: fn(&str) -> bool) -> Result<(), StorageError> {
     if is_made(path) {
         return Ok(());
     }
@@ -121,7 +133,7 @@ pub fn check_ours(path: &Path) -> Result<(), StorageError> {
         let whole = name.strip_suffix(durable_file::UNFINISHED_SUFFIX).unwrap_or(&name);
         let is_part_of_key = whole != name && KEYS.iter().any(|key| whole.starts_with(key));
         let is_guard = name == ETCD_MEMBER && etcd_guard::exists(path);
-        if is_part_of_key || is_guard || BEFORE_FORMAT.contains(&whole) {
+        if is_part_of_key || is_guard || BEFORE_FORMAT.contains(&whole) || is_tolerated(whole) {
             continue;
         }
         if !SUBDIRECTORIES.contains(&whole) {

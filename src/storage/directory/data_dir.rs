@@ -34,6 +34,8 @@ struct OpenDirectory {
     identity: Identity,
     faults: FaultMark,
     _lock: Lock,
+    /// A copy of the directory links to the same log.
+    _log_lock: Option<Lock>,
 }
 
 /// The lock on a data directory.
@@ -60,8 +62,21 @@ impl DataDir {
         new: impl FnOnce() -> Identity,
     ) -> Result<(Self, bool), StorageError> {
         contents::create_directories(path)?;
+        contents::check_ours(&absolute(path)?)?;
+        Self::create_among_others(path, new)
+    }
+
+    /// Like [`create_or_open`](Self::create_or_open), in a directory that may hold unrelated files.
+    ///
+    /// # Errors
+    /// As for [`create_or_open`](Self::create_or_open).
+    pub fn create_among_others(
+        path: &Path,
+        new: impl FnOnce() -> Identity,
+    ) -> Result<(Self, bool), StorageError> {
+        contents::create_directories(path)?;
         let path = absolute(path)?;
-        contents::check_ours(&path)?;
+        contents::check_usable(&path)?;
         let lock = lock(&path)?;
         let fresh = !format::check(&path)?;
         if fresh {
@@ -117,7 +132,11 @@ impl DataDir {
         contents::check_subdirectories(&path)?;
         let identity = Identity::read(&path.join(IDENTITY))?;
         let faults = FaultMark::open(&path)?;
-        Ok(Self { open: Arc::new(OpenDirectory { path, identity, faults, _lock: lock }) })
+        let log = path.join(LOG);
+        let _log_lock = log.is_symlink().then(|| self::lock(&log)).transpose()?;
+        Ok(Self {
+            open: Arc::new(OpenDirectory { path, identity, faults, _lock: lock, _log_lock }),
+        })
     }
 
     /// Whether somebody, this process included, has the directory open.

@@ -19,11 +19,12 @@ pub(super) mod fault_mark;
 pub(super) mod format;
 pub mod identity;
 pub mod joining;
+pub mod log_link;
 pub mod restored;
 
 pub use claim::StartedClaim;
 pub(super) use contents::remove_contents;
-pub use contents::{check_ours, create_directories, holds_data};
+pub use contents::{check_ours, check_usable, create_directories, holds_data};
 pub use data_dir::DataDir;
 pub use format::is_made;
 pub use identity::Identity;

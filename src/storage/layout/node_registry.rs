@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! key:   "roster"
-//! value: envelope 1 of `NodeRegistry`, or, once the store has an ID, envelope 2 of both
+//! value: envelope 1 of `NodeRegistry`, or, once the store has an ID, envelope 2 of both;
+//!        with `EtcdRecords`, envelope 3 of the registry, the optional ID and those
 //! ```
 //!
 //! It is one record that is always written whole: it is small, because joins are bounded, and it
@@ -11,11 +12,15 @@
 use super::LayoutError;
 use crate::storage::envelope;
 use crate::types::NodeRegistry;
+use crate::types::etcd_records::EtcdRecords;
 
 /// The version without a store ID, which releases before 0.4 read.
 const VERSION_WITHOUT_ID: u8 = 1;
+/// The version without etcd's records.
+const VERSION_WITH_ID: u8 = 2;
+
 /// The newest version of the record.
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
 
 /// The record's key.
 pub(crate) const ROSTER_KEY: &[u8] = b"roster";
@@ -23,18 +28,27 @@ pub(crate) const ROSTER_KEY: &[u8] = b"roster";
 /// The record's value.
 pub(crate) fn encode_node_registry(node_registry: &NodeRegistry) -> Vec<u8> {
     match node_registry.store_id {
+        id if node_registry.etcd != EtcdRecords::default() => {
+            envelope::seal(VERSION, &(node_registry, id, &node_registry.etcd))
+        }
         None => envelope::seal(VERSION_WITHOUT_ID, node_registry),
-        Some(store_id) => envelope::seal(VERSION, &(node_registry, store_id)),
+        Some(store_id) => envelope::seal(VERSION_WITH_ID, &(node_registry, store_id)),
     }
 }
 
 /// [`encode_node_registry`] back.
 pub(crate) fn decode_node_registry(bytes: &[u8]) -> Result<NodeRegistry, LayoutError> {
-    if envelope::unwrap_body(VERSION, bytes)?.0 == VERSION_WITHOUT_ID {
-        return Ok(envelope::unseal(VERSION_WITHOUT_ID, bytes)?);
-    }
-    let (node_registry, store_id) = envelope::unseal(VERSION, bytes)?;
-    Ok(NodeRegistry { store_id: Some(store_id), ..node_registry })
+    Ok(match envelope::unwrap_body(VERSION, bytes)?.0 {
+        VERSION_WITHOUT_ID => envelope::unseal(VERSION_WITHOUT_ID, bytes)?,
+        VERSION_WITH_ID => {
+            let (node_registry, store_id) = envelope::unseal(VERSION_WITH_ID, bytes)?;
+            NodeRegistry { store_id: Some(store_id), ..node_registry }
+        }
+        _ => {
+            let (node_registry, store_id, etcd) = envelope::unseal(VERSION, bytes)?;
+            NodeRegistry { store_id, etcd, ..node_registry }
+        }
+    })
 }
 
 #[cfg(test)]

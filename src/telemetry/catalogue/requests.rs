@@ -114,6 +114,12 @@ pub const GRPC_HANDLED: Metric =
 pub const GRPC_SECONDS: Metric =
     histogram("chainfire_grpc_seconds", Unit::Seconds, NETWORK_SECONDS, "One unary gRPC call.");
 
+/// Streams and connections.
+pub const ETCD_PROTOCOL_ERRORS: Metric = counter(
+    "chainfire_etcd_protocol_errors_total",
+    "Streams and connections of etcd's clients that ended with an HTTP protocol error.",
+);
+
 /// Label: `limit`.
 pub const ETCD_LIMIT_REFUSALS: Metric = counter(
     "chainfire_etcd_limit_refusals_total",
@@ -149,6 +155,7 @@ pub(super) const ALL: &[Metric] = &[
     GRPC_HANDLED,
     GRPC_SECONDS,
     ETCD_LIMIT_REFUSALS,
+    ETCD_PROTOCOL_ERRORS,
     ETCD_RECEIVED_BYTES,
     ETCD_SENT_BYTES,
 ];

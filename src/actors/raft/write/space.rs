@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Writes;
 use crate::storage::budget::{self, Peer, is_near};
+use crate::types::etcd_records::Alarm;
 use crate::types::import::Step;
 use crate::types::limits::DELETE_KEYS_AT_ONCE_MAX;
 use crate::types::{
@@ -112,7 +113,9 @@ impl Writes {
         deadline: Instant,
     ) -> Result<(), RequestError> {
         while let Some(((node_id, space), since)) = self.shortage().filter(|_| adds(operation)) {
-            if since.elapsed() >= WAIT_MAX {
+            if since.elapsed() >= WAIT_MAX
+                || self.engine.node_registry().etcd.has_alarm(Alarm::NoSpace)
+            {
                 // The refusal is final, so it must not come from a leader that was replaced.
                 if !self.members.view().leads_a_quorum() {
                     let reason = "this node is short of space, and hears no quorum".to_owned();
@@ -144,6 +147,9 @@ impl Writes {
             }
             _ => (self.engine.node().node_id, own.budget.limit),
         };
+        // An operator's alarm is a limit of zero.
+        let is_alarmed = self.engine.node_registry().etcd.has_alarm(Alarm::NoSpace);
+        let limit_bytes = if is_alarmed { 0 } else { limit_bytes };
         let (used_bytes, is_full) = (own.used_bytes, own.used_bytes >= limit_bytes);
         known.full_since = is_full.then(|| known.full_since.unwrap_or_else(Instant::now));
         Some(((node_id, SpaceUse { used_bytes, limit_bytes, is_full }), known.full_since?))

@@ -40,6 +40,8 @@ pub(super) struct Etcd {
     login: Option<(String, String)>,
     connection: Option<Connection>,
     timeout: Duration,
+    /// The first key to import, which the user may read.
+    first_key: bytes::Bytes,
 }
 
 /// A watch, and the way to ask something of it.
@@ -50,6 +52,7 @@ pub(super) struct Watch {
 
 impl Etcd {
     pub(super) fn new(arguments: EtcdArguments, timeout: Duration) -> Result<Self, CommandError> {
+        let first_key = KeyRange::prefix(arguments.prefix.as_encoded_bytes().to_vec()).key;
         let EtcdArguments { from_etcd, etcd_user, etcd_ca, etcd_cert, etcd_key, .. } = arguments;
         let wrong = |text: String| CommandError::Usage(text);
         let is_encrypted = from_etcd.iter().any(|url| url.starts_with("https://"));
@@ -84,7 +87,7 @@ impl Etcd {
             Some(Some((name, password))) => Some((name.to_owned(), password.to_owned())),
             Some(None) => return Err(wrong("--etcd-user must be NAME:PASSWORD".into())),
         };
-        Ok(Self { members, turn: 0, tls, login, connection: None, timeout })
+        Ok(Self { members, turn: 0, tls, login, connection: None, timeout, first_key })
     }
 
     /// Asks something that changes nothing, of one member after the other while they are not there.
@@ -132,7 +135,8 @@ impl Etcd {
 
     /// Returns the current revision.
     pub(super) async fn revision(&mut self) -> Result<u64, CommandError> {
-        let request = RangeRequest { key: "\0".into(), count_only: true, ..Default::default() };
+        let request =
+            RangeRequest { key: self.first_key.clone(), count_only: true, ..Default::default() };
         let response: RangeResponse = self.ask("etcdserverpb.KV/Range", &request).await?;
         Ok(response.header.map_or(0, |header| header.revision.unsigned_abs()))
     }

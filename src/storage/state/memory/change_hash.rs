@@ -27,6 +27,7 @@ use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use crate::machine::{Change, KeptResponse, KeptSignature, Recorded};
 use crate::storage::layout::access::encode_edit;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use crate::types::etcd_records::EtcdRecords;
 use crate::types::state_hash::UNHASHED;
 use crate::types::{
     Claim, JoinRecord, Lease, LogId, MembershipConfig, NodeRegistry, Revision, StagedDelete,
@@ -201,6 +202,7 @@ fn put_node_registry(buffer: &mut Vec<u8>, registry: &NodeRegistry) {
         etcd_urls,
         format_in_use,
         store_id,
+        etcd,
     } = registry;
     let joins = Vec::from_iter(joins.iter().map(|(id, join)| {
         let JoinRecord { join_id, node_id, request, started_ms, progress, ended_ms } = join;
@@ -212,6 +214,9 @@ fn put_node_registry(buffer: &mut Vec<u8>, registry: &NodeRegistry) {
     put_postcard(buffer, &(last_node_id, last_join_id, nodes, format_in_use));
     if let Some(store_id) = store_id {
         put_postcard(buffer, store_id);
+    }
+    if *etcd != EtcdRecords::default() {
+        put_postcard(buffer, etcd);
     }
 }
 

@@ -82,10 +82,12 @@ pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
         fixed_files: on_disk(&[LOG, RESERVE]),
         audit_files: on_disk(&[AUDIT, AUDIT_BEFORE, ADMIN, ADMIN_BEFORE, REFUSED, REFUSED_BEFORE]),
         audit_max: options.audit_bytes_max,
-        log_max: options.log_bytes_max,
+        // With `--wal-dir` the log has another disk, of which it takes the same share.
+        log_max: options.log_bytes_max.min(disk_room(&directory.join(LOG))?.total_bytes / 8),
         quota: options.quota_bytes,
         map: stats.map_bytes,
     };
+    history.limit_tombstones(progress, usage.state_used);
     let (history_bytes, tombstone_bytes) = history.stored(progress);
     *core.measured.last.lock() = Space {
         budget: budget::divide(&usage),

@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
+use super::tls::Certificates;
 use crate::config::{EtcdMode, ListenEtcd, ListenUrl, NodeConfig, OptionalListener};
 use crate::net::tls::TlsServer;
 use crate::net::{ListenError, Listener};
-use crate::node::tls::Certificates;
 use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
 
@@ -44,22 +44,26 @@ impl Listeners {
         tasks: &Tasks,
     ) -> Result<Self, ListenError> {
         let client = Listener::bind(&config.listen_client.to_string()).await?;
-        let peer = Listener::bind(&config.listen_peer.to_string()).await?;
+        let EtcdMode { clients, peers, metrics: probes, .. } =
+            config.etcd_mode.clone().unwrap_or_default();
+        let mut more_peers = bind_all(peers, tls.peer.clone()).await?.into_iter();
+        let peer = match more_peers.next() {
+            Some(first) => first,
+            None => {
+                Listener::bind(&config.listen_peer.to_string()).await?.with_tls(tls.peer.clone())
+            }
+        };
         let http = Listener::bind(&config.listen_http.to_string()).await?;
         let listen_etcd = if cfg!(feature = "etcd") { config.listen_etcd } else { ListenEtcd::Off };
         let etcd = bind_optional(listen_etcd, "--listen-etcd").await?;
         let metrics = bind_optional(config.listen_metrics, "--listen-metrics").await?;
         let tls_for = |protocols| tls.http.clone().map(|tls| tls.with_protocols(protocols));
-        let EtcdMode { clients, more_peers, metrics: probes, .. } =
-            config.etcd_mode.clone().unwrap_or_default();
-        let more_peers = more_peers.into_iter().map(|address| ListenUrl { address, has_tls: true });
         let etcd = etcd.map(|etcd| etcd.with_tls(tls_for(ETCD))).into_iter();
         let etcd = etcd.chain(bind_all(clients, tls_for(ETCD)).await?);
         let metrics = metrics.into_iter().chain(bind_all(probes, tls_for(HTTP)).await?);
-        let more_peers = bind_all(more_peers.collect(), tls.peer.clone()).await?.into_iter();
         Ok(Self {
             client: client.owned_by(tasks, "client-listener").with_tls(tls.client.clone()),
-            peer: peer.owned_by(tasks, "peer-listener").with_tls(tls.peer.clone()),
+            peer: peer.owned_by(tasks, "peer-listener"),
             more_peers: more_peers.map(|peer| peer.owned_by(tasks, "peer-listener")).collect(),
             http: http.owned_by(tasks, "http-listener").with_tls(tls_for(HTTP)),
             etcd: etcd.map(|etcd| etcd.owned_by(tasks, "etcd-listener")).collect(),
@@ -96,20 +100,30 @@ impl Listeners {
             client: self.client.local_addr(),
             peer: self.peer.local_addr(),
             http: self.http.local_addr(),
-            etcd: self.etcd.first().map(Listener::local_addr),
+            etcd: self.etcd.iter().map(Listener::local_addr).find(|address| address.port() != 0),
         }
     }
 }
 
-/// Binds each address, with `tls` where its scheme asks for it.
-async fn bind_all(
+/// Binds each address, with `tls` where its scheme asks for it. One address may have both schemes.
+pub(super) async fn bind_all(
     urls: Vec<ListenUrl>,
     tls: Option<TlsServer>,
 ) -> Result<Vec<Listener>, ListenError> {
     let mut listeners = Vec::new();
-    for ListenUrl { address, has_tls } in urls {
-        let listener = Listener::bind(&address.to_string()).await?;
-        listeners.push(listener.with_tls(tls.clone().filter(|_| has_tls)));
+    for url in &urls {
+        let ListenUrl { address, path, has_tls } = url.clone();
+        let has_both = urls.contains(&ListenUrl { has_tls: !has_tls, ..url.clone() });
+        if has_both && !has_tls {
+            continue;
+        }
+        let mut tls = tls.clone().filter(|_| has_tls);
+        tls.iter_mut().for_each(|tls| tls.is_optional = has_both);
+        let listener = match path {
+            Some(path) => Listener::bind_unix(&path).await?,
+            None => Listener::bind_both_families(address).await?,
+        };
+        listeners.push(listener.with_tls(tls));
     }
     Ok(listeners)
 }

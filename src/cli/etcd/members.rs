@@ -1,0 +1,154 @@
+//! Decides from etcd's flags whether a node bootstraps alone, bootstraps with others, or joins. As in
+//! etcd, the `--initial-*` flags cannot keep a member that has data from starting.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use super::FlagError;
+use super::flags::DISCOVERY;
+use super::sources::Given;
+use super::urls::{address, urls};
+use crate::auth::cluster_key::CLUSTER_KEY_FILE;
+use crate::cli::shell::quoted;
+use crate::config::{InitialCluster, NodeConfig, TlsSection};
+use crate::storage::directory::{holds_data, is_made};
+
+const LIST: &str = "initial-cluster";
+const ADVERTISED: &str = "initial-advertise-peer-urls";
+const DEFAULT_TOKEN: &str = "etcd-cluster";
+
+/// The data directory that is advised inside etcd's. Nothing else is known to be on the volume.
+const INSIDE_ETCDS: &str = "chainfire";
+
+/// One item of `--initial-cluster`. A member may have several.
+struct Listed<'a> {
+    name: &'a str,
+    url: &'a str,
+    address: String,
+}
+
+pub(super) fn configure(given: &Given, config: &mut NodeConfig) -> Result<(), FlagError> {
+    let has_data = is_made(&config.data_dir);
+    if let Some(flag) = DISCOVERY.into_iter().find(|flag| given.text(flag).is_some() && !has_data) {
+        let instead = "list the members in --initial-cluster";
+        return Err(FlagError::Refused { flag: flag.to_owned(), instead });
+    }
+    let listed = listed(given).or_else(|error| has_data.then(Vec::new).ok_or(error))?;
+    let mut members: BTreeMap<_, _> =
+        listed.iter().rev().map(|it| (it.name.to_owned(), it.address.clone())).collect();
+    let mut own_urls = urls(given, ADVERTISED)?;
+    if own_urls.is_empty() {
+        own_urls
+            .extend(listed.iter().filter(|it| it.name == config.name).map(|it| it.url.to_owned()));
+    }
+    let advertised: Vec<_> = own_urls.iter().flat_map(|url| address(ADVERTISED, url)).collect();
+    let own = members
+        .get(&config.name)
+        .filter(|own| advertised.contains(own) || !has_data && resolves_to(own, &advertised));
+    let is_listed = own.is_some();
+    if !is_listed && !members.is_empty() && !has_data {
+        let reason = format!("it must list {:?} with a URL of --{ADVERTISED}", config.name);
+        return Err(FlagError::invalid(LIST, reason));
+    }
+    let own = own.or(advertised.first()).cloned().unwrap_or_else(|| reachable(config.listen_peer));
+    (config.advertise_peer, config.advertise_client) = (Some(own.clone()), Some(own.clone()));
+    members.insert(config.name.clone(), own);
+    let mode = config.etcd_mode.get_or_insert_default();
+    mode.peer_urls = own_urls;
+    mode.plain_peers
+        .extend(listed.into_iter().filter(|it| it.url.starts_with("http:")).map(|it| it.address));
+    let is_alone = members.len() == 1;
+    refuse_etcd_data(config, is_alone)?;
+    let joins = match given.text("initial-cluster-state").unwrap_or("new") {
+        "new" => false,
+        "existing" if !is_alone || has_data => true,
+        "existing" => return Err(FlagError::invalid(LIST, "list the members to join")),
+        _ => return Err(FlagError::invalid("initial-cluster-state", "expected new or existing")),
+    };
+    config.auth.cluster_key = key_file(given, config);
+    let has_key_file = config.auth.cluster_key.is_some();
+    if !(is_alone
+        || has_key_file
+        || config.shares_key()
+        || config.data_dir.join(CLUSTER_KEY_FILE).exists())
+    {
+        return Err(FlagError::NoClusterKey);
+    }
+    let token = given.text("initial-cluster-token").filter(|token| *token != DEFAULT_TOKEN);
+    (config.initial_cluster, config.join) = (None, Vec::new());
+    if joins {
+        members.remove(&config.name);
+        config.join = members.into_values().collect();
+    } else if !is_alone || has_key_file || token.is_some() {
+        let list: Vec<_> =
+            members.iter().map(|(name, address)| format!("{name}={address}")).collect();
+        config.initial_cluster = match InitialCluster::of_etcd(&list.join(","), token) {
+            list if has_data => list.ok().filter(|_| is_listed || is_alone),
+            list => Some(list.map_err(|error| FlagError::invalid(LIST, error))?),
+        };
+    }
+    Ok(())
+}
+
+fn listed(given: &Given) -> Result<Vec<Listed<'_>>, FlagError> {
+    let items = given.list(LIST).into_iter().map(|item| {
+        let malformed = || FlagError::invalid(LIST, format!("{item:?} is not NAME=URL"));
+        let (name, url) = item.split_once('=').ok_or_else(malformed)?;
+        Ok(Listed { name, url, address: address(LIST, url)? })
+    });
+    items.collect()
+}
+
+/// etcd compares a member's two URLs after resolving them.
+fn resolves_to(listed: &str, advertised: &[String]) -> bool {
+    let resolve = |it: &str| std::net::ToSocketAddrs::to_socket_addrs(it).into_iter().flatten();
+    let listed: Vec<_> = resolve(listed).collect();
+    advertised.iter().flat_map(|it| resolve(it)).any(|it| listed.contains(&it))
+}
+
+/// Returns the key file that the operator gave outside the data directory.
+fn key_file(given: &Given, config: &NodeConfig) -> Option<PathBuf> {
+    let named = given.text("cluster-key").map(PathBuf::from).or(config.auth.cluster_key.clone());
+    let beside = config.tls.peer.as_ref().map(|peer| peer.key.with_file_name(CLUSTER_KEY_FILE));
+    named
+        .or(beside.filter(|path| path.exists() && !config.data_dir.join(CLUSTER_KEY_FILE).exists()))
+}
+
+fn refuse_etcd_data(config: &NodeConfig, is_alone: bool) -> Result<(), FlagError> {
+    let member = config.data_dir.join("member");
+    let has_etcds = member.join("snap").exists() || member.join("wal").exists();
+    if !has_etcds || holds_data(&config.data_dir) {
+        return Ok(());
+    }
+    let directory = config.data_dir.components().as_path().display().to_string();
+    let ours = config.data_dir.components().as_path().join(INSIDE_ETCDS);
+    let inside = quoted(&ours.display().to_string());
+    if holds_data(&ours) {
+        return Err(FlagError::EtcdDataAndOurs { directory, inside });
+    }
+    let credentials = if is_alone || config.shares_key() {
+        ours.join("root-credentials.toml").display().to_string()
+    } else {
+        "root-credentials.toml".to_owned()
+    };
+    let mut words = vec!["--endpoints".to_owned(), config.advertised_peer(config.listen_peer)];
+    words.extend(["--credentials".to_owned(), credentials]);
+    if let Some(TlsSection { certificate, key, ca: Some(ca) }) = &config.tls.peer {
+        for (flag, file) in [("--tls-ca", ca), ("--tls-cert", certificate), ("--tls-key", key)] {
+            words.extend([flag.to_owned(), file.display().to_string()]);
+        }
+    }
+    words.extend(["import", "--exact", "--from-etcd-snapshot", &directory].map(str::to_owned));
+    let words: Vec<_> = words.iter().map(|word| quoted(word)).collect();
+    let command = format!("chainfire {}", words.join(" "));
+    Err(FlagError::EtcdData { directory, inside, command })
+}
+
+/// Returns an address at which this machine reaches a listener.
+fn reachable(listener: SocketAddr) -> String {
+    match listener.ip().is_unspecified() {
+        true => format!("localhost:{}", listener.port()),
+        false => listener.to_string(),
+    }
+}

@@ -1,0 +1,147 @@
+//! Turns etcd's TLS flags into certificates and policies.
+
+use std::path::{Path, PathBuf};
+
+use super::FlagError;
+use super::auto_tls::SelfSigned;
+use super::sources::Given;
+use crate::config::{EtcdMode, ListenUrl, NodeConfig, TlsSection};
+use crate::types::tls_policy::TlsPolicy;
+
+/// Where Debian and Red Hat keep the system's CAs.
+const SYSTEM_CAS: [&str; 2] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
+
+/// Returns the certificates that have to be generated.
+pub(super) fn configure(
+    given: &Given,
+    config: &mut NodeConfig,
+    mode: &mut EtcdMode,
+) -> Result<Vec<SelfSigned>, FlagError> {
+    let mut generated = Vec::new();
+    let clients = [&mode.clients[..], &mode.metrics].concat();
+    if clients.iter().any(|url| url.has_tls) {
+        config.tls.http = Some(section(given, "", &config.data_dir, &clients, &mut generated)?);
+    }
+    mode.trusts_certificates = given.is_set("client-cert-auth")?;
+    require_ca(given, "", &["client-cert-allowed-hostname", "allowed-hostname", "allowed-cn"])?;
+    mode.client_policy = policy(given, "client", "")?;
+    mode.peer_policy = policy(given, "peer", "peer-")?;
+    mode.peer_client_files = pair(given, "peer-client-")?;
+    mode.peer_ca = file(given, "peer-trusted-ca");
+    if !mode.peers.iter().any(|url| url.has_tls) {
+        // It needs them only for the members that have moved to https.
+        let own = mode.peer_client_files.take().or(pair(given, "peer-").ok().flatten());
+        mode.peer_client_files =
+            own.filter(|(certificate, key)| certificate.exists() && key.exists());
+        mode.peer_ca.take_if(|ca| !ca.exists());
+        config.tls.peer = None;
+        return Ok(generated);
+    }
+    let names = [
+        "peer-cert-allowed-cn",
+        "peer-cert-allowed-hostname",
+        "peer-allowed-cn",
+        "peer-allowed-hostname",
+    ];
+    require_ca(given, "peer-", &names)?;
+    config.tls.peer = Some(section(given, "peer-", &config.data_dir, &mode.peers, &mut generated)?);
+    if mode.peer_ca.is_none() && file(given, "peer-cert").is_some() {
+        let named = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
+        let system = named.or(SYSTEM_CAS.into_iter().map(PathBuf::from).find(|path| path.exists()));
+        let missing =
+            || FlagError::invalid("listen-peer-urls", "https needs --peer-trusted-ca-file");
+        mode.peer_ca = Some(system.ok_or_else(missing)?);
+    }
+    Ok(generated)
+}
+
+fn file(given: &Given, name: &str) -> Option<PathBuf> {
+    given.text(&format!("{name}-file")).map(PathBuf::from)
+}
+
+/// Returns a certificate and its private key.
+fn pair(given: &Given, prefix: &str) -> Result<Option<(PathBuf, PathBuf)>, FlagError> {
+    let [certificate, key] = ["cert", "key"].map(|name| file(given, &format!("{prefix}{name}")));
+    if certificate.is_some() != key.is_some() {
+        return Err(FlagError::invalid(
+            &format!("{prefix}cert-file"),
+            format!("give it together with --{prefix}key-file"),
+        ));
+    }
+    Ok(certificate.zip(key))
+}
+
+/// Refuses a restriction of certificates that no CA stands behind.
+fn require_ca(given: &Given, prefix: &str, names: &[&str]) -> Result<(), FlagError> {
+    let switch = format!("{prefix}client-cert-auth");
+    let named = names.iter().copied().find(|flag| given.text(flag).is_some());
+    match given.is_set(&switch)?.then_some(&switch[..]).or(named) {
+        Some(flag) if file(given, &format!("{prefix}trusted-ca")).is_none() => {
+            Err(FlagError::invalid(flag, format!("it needs --{prefix}trusted-ca-file")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn section(
+    given: &Given,
+    prefix: &str,
+    data_dir: &Path,
+    urls: &[ListenUrl],
+    generated: &mut Vec<SelfSigned>,
+) -> Result<TlsSection, FlagError> {
+    let side = if prefix.is_empty() { "client" } else { "peer" };
+    let (certificate, key) = match pair(given, prefix)? {
+        Some(files) => files,
+        None if given.is_set(&format!("{prefix}auto-tls"))? => {
+            let years = given.number("self-signed-cert-validity")?.unwrap_or(1);
+            generated.push_mut(SelfSigned::new(data_dir, side, urls, years)).files()
+        }
+        None => {
+            let reason =
+                format!("an https URL needs it and --{prefix}key-file, or --{prefix}auto-tls");
+            return Err(FlagError::invalid(&format!("{prefix}cert-file"), reason));
+        }
+    };
+    Ok(TlsSection { certificate, key, ca: file(given, &format!("{prefix}trusted-ca")) })
+}
+
+/// `prefix` is that of the side's keys in a configuration file.
+fn policy(given: &Given, side: &str, prefix: &str) -> Result<TlsPolicy, FlagError> {
+    let allowed = |what| {
+        let flags = [format!("{side}-cert-allowed-{what}"), format!("{prefix}allowed-{what}")];
+        flags.iter().flat_map(|flag| given.list(flag)).map(str::to_owned).collect()
+    };
+    let tls12_suites = tls12_suites(given)?;
+    let refuses_tls13 = match given.text("tls-max-version").unwrap_or("TLS1.3") {
+        "TLS1.2" if tls12_suites != Some(Vec::new()) => true,
+        "TLS1.3" => false,
+        _ => {
+            return Err(FlagError::invalid(
+                "tls-max-version",
+                "expected TLS1.2 or TLS1.3, and not less than --tls-min-version",
+            ));
+        }
+    };
+    let revocation_list = file(given, &format!("{side}-crl"));
+    Ok(TlsPolicy {
+        tls12_suites,
+        refuses_tls13,
+        common_names: allowed("cn"),
+        hosts: allowed("hostname"),
+        revocation_list,
+    })
+}
+
+fn tls12_suites(given: &Given) -> Result<Option<Vec<String>>, FlagError> {
+    let suites: Vec<_> = given.list("cipher-suites").into_iter().map(str::to_owned).collect();
+    if let Some(wrong) = suites.iter().find(|suite| !suite.starts_with("TLS_")) {
+        return Err(FlagError::invalid("cipher-suites", format!("unknown cipher suite {wrong:?}")));
+    }
+    match given.text("tls-min-version").unwrap_or("TLS1.2") {
+        "TLS1.2" => Ok(Some(suites).filter(|suites| !suites.is_empty())),
+        "TLS1.3" => Ok(Some(Vec::new())),
+        _ => Err(FlagError::invalid("tls-min-version", "expected TLS1.2 or TLS1.3")),
+    }
+}

@@ -1,0 +1,73 @@
+//! Alarms. One that was raised by request lasts until it is disarmed. `NOSPACE` is also listed while a
+//! member is full, and then ends by itself.
+
+use super::Api;
+use super::context::Context;
+use super::failure::Failure;
+use super::wire::etcdserverpb::alarm_request::AlarmAction;
+use super::wire::etcdserverpb::{AlarmMember, AlarmRequest, AlarmResponse, AlarmType};
+use crate::types::etcd_records::{Alarm, EtcdChange};
+use crate::types::{LogOperation, NodeStatus};
+
+impl Api {
+    /// Returns the alarms that were raised by request, and those of the full ones among `nodes`.
+    pub(super) fn alarms<'a>(
+        &self,
+        nodes: impl IntoIterator<Item = &'a NodeStatus>,
+    ) -> Vec<AlarmMember> {
+        let records = &self.service.node_registry().etcd;
+        let full =
+            nodes.into_iter().filter(|it| it.space.is_full && !records.has_alarm(Alarm::NoSpace));
+        let full = full.map(|status| (Alarm::NoSpace, self.member_id(status.node_id)));
+        records.alarms.iter().copied().chain(full).map(message).collect()
+    }
+}
+
+fn message((alarm, member_id): (Alarm, u64)) -> AlarmMember {
+    let alarm = match alarm {
+        Alarm::NoSpace => AlarmType::Nospace,
+        Alarm::Corrupt => AlarmType::Corrupt,
+    };
+    AlarmMember { member_id, alarm: alarm.into() }
+}
+
+pub(super) async fn alarm(
+    api: &Api,
+    context: &Context,
+    request: AlarmRequest,
+) -> Result<AlarmResponse, Failure> {
+    api.catch_up(context).await?;
+    let alarms = match request.action() {
+        AlarmAction::Get => {
+            let reports = api.service.nodes(context.caller()?, context.within).await?;
+            let mut alarms = api.alarms(reports.iter().flat_map(|report| &report.status));
+            alarms.retain(|it| request.alarm() == AlarmType::None || it.alarm == request.alarm);
+            alarms
+        }
+        _ => change(api, context, request).await?.into_iter().collect(),
+    };
+    Ok(AlarmResponse { header: api.header_now(), alarms })
+}
+
+async fn change(
+    api: &Api,
+    context: &Context,
+    request: AlarmRequest,
+) -> Result<Option<AlarmMember>, Failure> {
+    api.administer(context)?;
+    let raised @ (alarm, member) = match request.alarm() {
+        AlarmType::Nospace => (Alarm::NoSpace, request.member_id),
+        AlarmType::Corrupt => (Alarm::Corrupt, request.member_id),
+        AlarmType::None => return Ok(None),
+    };
+    let change = match request.action() {
+        AlarmAction::Activate => EtcdChange::Activate(alarm, member),
+        _ if api.service.node_registry().etcd.alarms.contains(&raised) => {
+            EtcdChange::Deactivate(alarm, member)
+        }
+        _ => return Ok(None),
+    };
+    api.service.administer(context.caller()?, LogOperation::Etcd(change), context.within).await?;
+    api.catch_up(context).await?;
+    Ok(Some(message(raised)))
+}

@@ -1,0 +1,96 @@
+//! The steps of a start that only `chainfire etcd` takes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::error::StartError;
+use super::founding;
+use super::limits::log_options;
+use super::storage::OpenStorage;
+use crate::actors::RaftHandle;
+use crate::config::NodeConfig;
+use crate::rpc::peer::ForwardedWrite;
+use crate::runtime::blocking;
+use crate::storage::directory::{check_usable, create_directories, is_made, log_link};
+use crate::storage::names::IDENTITY;
+use crate::storage::repair::{PeerBook, discard_if_unused};
+use crate::storage::{Identity, Joining, StorageError, sole_member};
+use crate::types::command_format::COMMAND_FORMAT_4;
+use crate::types::etcd_records::{EtcdChange, MemberUrls};
+use crate::types::{LogOperation, NodeRegistry, PeerAddress};
+
+/// How long one proposal may take.
+const ATTEMPT_MAX: Duration = Duration::from_secs(5);
+/// The pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Readies the data directory. One whose cluster never started is emptied if the flags now describe
+/// another cluster, so that a mistyped list or token can be corrected.
+pub(super) async fn prepare_directory(config: &NodeConfig) -> Result<(), StartError> {
+    let Some(mode) = &config.etcd_mode else { return Ok(()) };
+    let directory = &config.data_dir;
+    create_directories(directory)?;
+    let joining = Joining::read(directory)?;
+    if let Some(interrupted) = joining.clone().filter(|it| it.discarded) {
+        interrupted.discard(directory)?;
+    }
+    if !is_made(directory) {
+        return if joining.is_none() { Ok(check_usable(directory)?) } else { Ok(()) };
+    }
+    if let Some(wal_dir) = mode.wal_dir.clone() {
+        let directory = directory.clone();
+        blocking(move || log_link::move_to(&directory, &wal_dir)).await?;
+    }
+    if joining.is_none() && PeerBook::read(directory).is_ok_and(|peers| peers.is_empty()) {
+        let identity = Identity::read(&directory.join(IDENTITY))?;
+        let is_other = |list| !founding::may_found(&identity, list, true);
+        if config.initial_cluster.as_ref().is_some_and(is_other) || !config.join.is_empty() {
+            super::storage::prepare(config).await?;
+            discard_if_unused(directory, &log_options(config), config.storage.state_map_bytes)
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+/// Carries out `--force-new-cluster`.
+pub(super) async fn force_new_cluster(
+    config: &NodeConfig,
+    storage: &OpenStorage,
+    peer_addr: String,
+) -> Result<(), StartError> {
+    if !config.etcd_mode.as_ref().is_some_and(|mode| mode.forces_new_cluster) {
+        return Ok(());
+    }
+    let OpenStorage { log, state, directory } = storage;
+    if log.lost().is_some() {
+        return Err(StartError::LostEntries { path: directory.path().display().to_string() });
+    }
+    tracing::warn!("--force-new-cluster removes all other members; omit it at the next start");
+    let Identity { node_id, name, .. } = directory.identity().clone();
+    let forced =
+        Box::pin(sole_member::force(log, state, node_id, PeerAddress { name, peer_addr })).await;
+    Ok(forced
+        .map_err(|source| StorageError::io("force a new cluster in", directory.path(), source))?)
+}
+
+/// Publishes this member's URLs, once the cluster has accepted this start and writes a format that
+/// has them.
+pub(super) async fn advertise(raft: RaftHandle, nonce: u64, urls: MemberUrls) {
+    let (node_id, mut registry) = (raft.node().node_id, raft.node_registry());
+    let is_due = |it: &Arc<NodeRegistry>| {
+        it.written_format() >= COMMAND_FORMAT_4
+            && it.claims.get(&node_id).is_some_and(|claim| claim.nonce == nonce)
+    };
+    let write =
+        ForwardedWrite::of_cluster(LogOperation::Etcd(EtcdChange::Advertise(node_id, urls)));
+    while registry.wait_for(is_due).await.is_ok() {
+        match Box::pin(raft.propose(&write, Instant::now() + ATTEMPT_MAX)).await {
+            Ok(_) => return,
+            Err(error) => tracing::debug!(%error, "the URLs were not published; retrying"),
+        }
+        sleep(PAUSE).await;
+    }
+}

@@ -1,0 +1,89 @@
+//! The peer port. Under `chainfire etcd` it serves several protocols.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use tokio::io::AsyncReadExt as _;
+use tokio::time::timeout_at;
+
+use super::listener::RpcProtocol;
+use super::service::Acceptor;
+use crate::net::listener::{Connection, PlainConnection, Protocol, SetupError};
+use crate::net::{Listener, ListenerHandle, TlsError};
+use crate::rpc::peer::key_exchange::{self, KeyOffer};
+use crate::rpc::transport::{Greeting, HandshakeError};
+use crate::telemetry::LogLimit;
+
+/// What the port serves besides peers.
+pub struct SharedPort<C> {
+    /// The native protocol.
+    pub clients: RpcProtocol<C>,
+    /// The cluster key, for new members.
+    pub key: KeyOffer,
+    /// Serves HTTP on a connection whose first byte has been read.
+    pub http: Box<dyn Fn(u8, Connection) -> BoxFuture<'static, ()> + Send + Sync>,
+}
+
+/// Serves peers on `listener`, and what shares it.
+pub fn serve_peers<P: Acceptor, C: Acceptor>(
+    listener: Listener,
+    peers: Arc<RpcProtocol<P>>,
+    shared: Option<Arc<SharedPort<C>>>,
+) -> ListenerHandle {
+    let limits = peers.connection_limits();
+    listener.serve(PeerPort { peers, shared, log_limit: LogLimit::default() }, limits)
+}
+
+/// Passes each connection to the protocol that its first message asks for.
+struct PeerPort<P, C> {
+    log_limit: LogLimit,
+    peers: Arc<RpcProtocol<P>>,
+    shared: Option<Arc<SharedPort<C>>>,
+}
+
+impl<P: Acceptor, C: Acceptor> Protocol for PeerPort<P, C> {
+    fn name(&self) -> &'static str {
+        self.peers.name()
+    }
+
+    async fn serve(&self, mut connection: Connection) {
+        let Some(shared) = &self.shared else { return self.peers.serve(connection).await };
+        let Connection { stream, remote, set_up_by, .. } = &mut connection;
+        let read = match timeout_at(*set_up_by, stream.read_u8()).await {
+            Ok(Ok(first @ b'A'..=b'Z')) => return (shared.http)(first, connection).await,
+            Ok(Ok(first)) if first == key_exchange::REQUEST[0] => {
+                match timeout_at(*set_up_by, shared.key.serve(stream, *remote)).await {
+                    Ok(Ok(())) => return,
+                    Ok(Err(error)) => Ok(Err(error)),
+                    Err(elapsed) => Err(elapsed),
+                }
+            }
+            Ok(Ok(first)) => {
+                timeout_at(*set_up_by, Greeting::read(&mut [first].chain(stream))).await
+            }
+            Ok(Err(error)) => Ok(Err(error.into())),
+            Err(elapsed) => Err(elapsed),
+        };
+        match read.unwrap_or(Err(HandshakeError::Timeout)) {
+            Ok(greeting) if greeting.is_of_client() => {
+                Box::pin(shared.clients.serve_greeted(connection, Some(greeting))).await;
+            }
+            Ok(greeting) => Box::pin(self.peers.serve_greeted(connection, Some(greeting))).await,
+            Err(error) => self.peers.record_rejection(connection.remote, &error.into()),
+        }
+    }
+
+    async fn refuse_plain(&self, refused: PlainConnection) {
+        self.peers.refuse_plain(refused).await;
+    }
+
+    fn record_failure(&self, remote: SocketAddr, error: SetupError) {
+        let is_tls =
+            matches!(&error, SetupError::Tls(error) if !matches!(error, TlsError::Socket(_)));
+        if is_tls && self.log_limit.allows() {
+            tracing::warn!(%remote, %error, "rejected connection on peer endpoint");
+        }
+        self.peers.record_failure(remote, error);
+    }
+}

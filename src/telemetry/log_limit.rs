@@ -1,0 +1,25 @@
+//! Limits the rate of log lines that anybody can cause.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// The shortest time between two lines.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// When the last line was logged.
+#[derive(Debug, Default)]
+pub struct LogLimit(Mutex<Option<Instant>>);
+
+impl LogLimit {
+    /// Returns whether a line may be logged now.
+    pub fn allows(&self) -> bool {
+        let mut logged = self.0.lock();
+        let is_due = logged.is_none_or(|at| at.elapsed() >= INTERVAL);
+        if is_due {
+            *logged = Some(Instant::now());
+        }
+        is_due
+    }
+}

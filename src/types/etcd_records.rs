@@ -1,0 +1,123 @@
+//! What only etcd's API shows of members: their URLs, their IDs and the alarms raised by request.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{ClusterId, NodeId};
+
+/// The most bytes in one list of URLs.
+pub const URLS_BYTES_MAX: usize = 8_192;
+/// The most alarms at one time.
+pub const ALARMS_MAX: usize = 256;
+
+/// A part of the node registry, from command format 4 on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EtcdRecords {
+    /// By member.
+    pub urls: BTreeMap<NodeId, MemberUrls>,
+    /// Each with the member ID in its request, which need not exist.
+    pub alarms: BTreeSet<(Alarm, u64)>,
+}
+
+/// The URLs of a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberUrls {
+    /// From `member add`, `member update` or its first start.
+    pub peers: Vec<String>,
+    /// What it advertised at its last start.
+    pub clients: Vec<String>,
+    /// Whether it accepted peers without TLS at its last start.
+    pub is_plain: bool,
+}
+
+/// etcd's alarms. Append only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Alarm {
+    /// Writes that add data are refused.
+    NoSpace,
+    /// etcd's KV service is refused.
+    Corrupt,
+}
+
+/// A change of the records. Append only.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EtcdChange {
+    /// Sets a member's peer URLs.
+    SetPeerUrls(NodeId, Vec<String>),
+    /// Records a member's start. Its peer URLs count only if there are none yet.
+    Advertise(NodeId, MemberUrls),
+    /// Raises an alarm.
+    Activate(Alarm, u64),
+    /// Clears an alarm.
+    Deactivate(Alarm, u64),
+}
+
+impl EtcdRecords {
+    /// Returns whether this alarm is raised for any member.
+    pub fn has_alarm(&self, alarm: Alarm) -> bool {
+        self.alarms.iter().any(|(raised, _)| *raised == alarm)
+    }
+
+    /// Returns the records after a change.
+    #[must_use]
+    pub fn after(&self, change: &EtcdChange) -> Self {
+        let mut next = self.clone();
+        match change {
+            EtcdChange::SetPeerUrls(node, urls) => {
+                next.urls.entry(*node).or_default().peers.clone_from(urls)
+            }
+            EtcdChange::Advertise(node, urls) => {
+                let known = self.urls.get(node).filter(|known| !known.peers.is_empty());
+                let peers = known.unwrap_or(urls).peers.clone();
+                next.urls.insert(*node, MemberUrls { peers, ..urls.clone() });
+            }
+            EtcdChange::Activate(alarm, member) => drop(next.alarms.insert((*alarm, *member))),
+            EtcdChange::Deactivate(alarm, member) => drop(next.alarms.remove(&(*alarm, *member))),
+        }
+        next
+    }
+}
+
+impl MemberUrls {
+    /// Returns whether the member may be reached without TLS.
+    pub fn allows_plain(&self) -> bool {
+        self.is_plain || self.peers.iter().any(|url| url.starts_with("http://"))
+    }
+}
+
+/// Returns whether a list of URLs is within its limit.
+pub fn fits(urls: &[String]) -> bool {
+    urls.iter().map(|url| url.len() + 1).sum::<usize>() <= URLS_BYTES_MAX
+}
+
+/// Returns the `HOST:PORT` at which an http or https URL is reached.
+pub fn address_of(url: &str) -> Option<String> {
+    let rest = url.strip_prefix("http://").or(url.strip_prefix("https://"))?;
+    let (host, port) = rest.trim_end_matches('/').rsplit_once(':')?;
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-_.:[]%".contains(it);
+    let host = if matches!(host, "" | "0.0.0.0" | "[::]") { "localhost" } else { host };
+    host.chars().all(is_allowed).then_some(format!("{host}:{}", port.parse::<u16>().ok()?))
+}
+
+impl ClusterId {
+    /// Returns the 64 bits that etcd's clients see.
+    #[doc(hidden)]
+    pub fn etcd_id(self) -> u64 {
+        (self.0 >> 64) as u64
+    }
+
+    /// Returns the form for a cluster with an `--initial-cluster-token`: the second half is the
+    /// complement of the first. Member IDs depend on that, and must be known before any log entry.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_token(self) -> Self {
+        Self(u128::from(self.etcd_id()) << 64 | u128::from(!self.etcd_id()))
+    }
+
+    /// Returns the member ID that etcd's clients see. It is the node ID unless the cluster has a token.
+    #[doc(hidden)]
+    pub fn etcd_member_id(self, node: NodeId) -> u64 {
+        if self == self.with_token() { node ^ (self.etcd_id() << 16) } else { node }
+    }
+}
