@@ -165,16 +165,13 @@ INTENDED = [
         Case("MemberUpdate of a learner", "error", "OK", "FAILED_PRECONDITION: .*not joined yet.*"),
     ),
     Intended(
-        "a member that was added as a voter is listed as one at once",
-        "it is listed as a learner until it has caught up",
-        "The quorum does not grow before the member can vote",
-        Case("MemberAdd of a voter", r"members?(\.\d+)?\.isLearner", "absent", "True"),
-    ),
-    Intended(
-        "the alarm `NOSPACE` is raised and disarmed by request",
-        "it follows the space in use, and ends by itself",
-        "`alarm disarm` still succeeds, and is not needed",
-        Case("Alarm (activate|deactivate after activate)", "alarms", ANY, "absent"),
+        "etcd 3.5 reports its version, lacks some fields of `Status` and `HashKV`, and gives `Status` only to `root`",
+        "as etcd 3.6",
+        "It is the version that a node reports",
+        Case(".*Status", "version", r"3\.5\.\d+", r"3\.6\.14"),
+        Case(".*Status", r"\?1[123]", "absent", r"b'3\.6\.0'|\d+|b''"),
+        Case(".*HashKV.*", r"\?4", "absent", NUMBER),
+        Case(".*: Status", "error", ".*permission denied", "OK"),
     ),
     Intended(
         "`HashKV` can report the compact revision as -1",

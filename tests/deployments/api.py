@@ -1,0 +1,88 @@
+"""Listeners, probes, alarms and the log."""
+
+import json
+import socket
+from pathlib import Path
+
+from cluster import refused
+from harness.checks import TIMEOUT_S, expect, expect_equal, wait_for
+from harness.network import http_get
+from harness.process import run
+
+
+def listeners(cluster):
+    (a,) = cluster.add("a")
+    a.flags["listen_client_urls"] += f",unix://{Path.cwd()}/socket"
+    a.flags |= {"cors": "http://good.test", "host_whitelist": "localhost,::1"}
+    cluster.start()
+    cluster.kill()
+    cluster.start()
+    run("etcdctl", f"--endpoints=unix://{Path.cwd()}/socket", "put", "k", "v")
+    if "::1" in run(*a.host.command("ip", "address")):
+        expect_equal(a.curl("http://[::1]:2379/livez"), "ok\n", "IPv6")
+    else:
+        print("NOT CHECKED: IPv6")
+    expect_equal(http_get(a.address, 2379, "/version")[0], 421, "a host that is not listed")
+    read = ("-i", "http://localhost:2379/v3/kv/range", "-d", '{"key":"aw=="}', "-H")
+    good, bad = (a.curl(*read, f"Origin: http://{it}.test").lower() for it in ("good", "bad"))
+    expect("allow-origin: http://good.test" in good and "kvs" in good, good)
+    expect("allow-origin" not in bad, bad)
+    Path("empty").write_bytes(bytes(5))
+    for authority in ("a:2379,b:2379", "#initially=[a:1;b:2]", "127.0.0.1%3A2379", "http://a:1", "a:1," * 200):
+        call = ("-i", "--http2-prior-knowledge", "-HContent-Type:application/grpc", f"-HHost:{authority}")
+        response = a.curl(*call, "--data-binary", "@empty", f"{a.url}/etcdserverpb.Maintenance/Status")
+        expect("grpc-status: 0" in response, f"{authority}: {response}")
+    if cluster.is_chainfire:
+        a.restart()
+        with socket.create_connection((a.address, 2379), TIMEOUT_S) as stream:
+            # A DATA frame on stream 0.
+            stream.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes(9))
+            a.wait_logged("protocol error")
+        expect("\nchainfire_etcd_protocol_errors_total 1\n" in a.curl("localhost:2379/metrics"), "not counted")
+
+
+def monitoring(cluster):
+    a, b, c = cluster.add("abc")
+    cluster.start(listen_metrics_urls="http://0.0.0.0:2381", quota_backend_bytes=1 << 20)
+    cluster.check()
+
+    def post(path, **request):
+        return json.loads(a.curl(f"{a.url}/v3/maintenance/{path}", "-d", json.dumps(request)))
+
+    wait_for("the storage version", lambda: post("status").get("storageVersion") == "3.6.0")
+    expect_equal(post("status")["dbSizeQuota"], str(1 << 20), "the quota")
+    expect_equal(post("hashkv", revision=2)["hash_revision"], "2", "the hashed revision")
+    members = json.loads(http_get(a.address, 2380, "/members")[1])
+    expect_equal({it["id"] for it in members}, {it["ID"] for it in a.listed().values()}, "/members")
+    expect("\netcd_server_is_learner 0\n" in http_get(a.address, 2381, "/metrics")[1], "a series")
+    for line in a.server.log.read_text().splitlines():
+        expect(line.startswith("ready ") or {"level", "ts", "caller", "msg"} <= json.loads(line).keys(), line)
+    for alarm, error in (("NOSPACE", "database space exceeded"), ("CORRUPT", "corrupt cluster")):
+        post("alarm", action="ACTIVATE", memberID=7, alarm=alarm)
+        b.restart()
+        expect(alarm in b.ctl("alarm", "list"), "the alarm is not listed")
+        refused(b.ctl, "put", "k", "v", saying=error)
+        c.ctl("alarm", "disarm")
+        cluster.check()
+    b.server.stop()
+    c.server.stop()
+    for port in (2379, 2381):
+        wait_for("unreadiness", lambda port=port: http_get(a.address, port, "/readyz/linearizable_read")[0] == 503)
+        expect_equal(http_get(a.address, port, "/readyz?exclude=linearizable_read"), (200, "ok\n"), "exclude")
+        expect_equal(http_get(a.address, port, "/livez?verbose")[1], "[+]serializable_read ok\nok\n", "verbose")
+    refused(a.ctl, "member", "list", "--command-timeout=1s")
+
+
+def import_of_a_prefix(cluster):
+    source, target = cluster.add("ab")
+    source.program = "etcd"
+    for member in cluster.members:
+        member.start().wait_logged()
+    for command in (
+        "put t/a 1", "put u/a 2", "user add root:r", "user add ann:a", "role add t",
+        "role grant-permission t read t/ --prefix", "user grant-role ann t", "auth enable",
+    ):  # fmt: skip
+        source.ctl(*command.split())
+    connection = ["--endpoints", f"{target.address}:2380", "--credentials", "b.etcd/root-credentials.toml"]
+    run(cluster.chainfire, *connection, "import", "--from-etcd", source.url, "--etcd-user=ann:a", "--prefix=t/")
+    expect_equal(target.ctl("get", "", "--prefix").split(), ["t/a", "1"], "imported")

@@ -1,0 +1,94 @@
+"""What happens to a member's flags and files between two starts."""
+
+import shutil
+from pathlib import Path
+
+from cluster import certificate
+from harness.checks import expect, expect_equal, wait_for
+from harness.process import run
+
+
+def changed_flags(cluster):
+    a, b, c = cluster.add("abc")
+    for member in cluster.members:
+        member.data.mkdir()
+        (member.data / "member_id").touch()
+    cluster.start(initial_cluster_token="one")
+    cluster.check()
+    run("chmod", "-R", "g+rw", a.data)
+    for changes in (
+        {"initial_cluster": None, "initial_advertise_peer_urls": None},
+        {"initial_cluster_state": "existing", "initial_cluster_token": "other"},
+        {"initial_cluster": "x=https://127.0.0.1:1"},
+        {"name": "new:name", "data_dir": a.data, "advertise_client_urls": f"{a.url},http://a.test:1"},
+    ):
+        a.restart(**changes)
+        cluster.check(a)
+    wait_for("its URLs", lambda: len(b.listed().get("new:name", {}).get("clientURLs", [])) == 2)
+    before = b.listed()
+    wait_for("the removal", lambda: b.ctl("member", "remove", f"{before['c']['ID']:x}"))
+    c.expect_exit(0)
+    cluster.kill()
+    for member in cluster.members:
+        shutil.rmtree(member.data)
+    if cluster.is_chainfire:
+        a.start(initial_cluster_token="mistyped").wait_logged("every founder")
+        a.server.stop()
+    cluster.start(initial_cluster_token="two")
+    expect(b.listed()["b"]["ID"] != before["b"]["ID"], "the token does not change the IDs")
+
+
+def move_to_https(cluster):
+    certificate("ca")
+    for member in cluster.add("abc"):
+        certificate(member.name, f"IP:{member.address}", ca="ca")
+        member.use_files("peer_", member.name)
+    cluster.start()
+    for member, port in zip(cluster.members, (2380, 2390, 2380), strict=True):
+        member.listen_for_peers("https", port)
+        member.ctl("member", "update", f"{member.listed()[member.name]['ID']:x}", f"--peer-urls={member.peer_url}")
+        member.restart()
+        cluster.check()
+        listed = {name: it["peerURLs"] for name, it in member.listed().items()}
+        expect_equal(listed, {it.name: [it.peer_url] for it in cluster.members}, "peer URLs")
+
+
+def force_new_cluster(cluster):
+    a, b, c = cluster.add("abc")
+    cluster.start()
+    cluster.check(a, c, b)
+    cluster.kill()
+    b.start(force_new_cluster="true").wait_logged()
+    expect_equal(list(b.listed()), ["b"], "members")
+    cluster.check(b)
+    a.start().expect_exit(0)
+    b.restart()
+    cluster.members = [b]
+    for member in (a, c):
+        shutil.rmtree(member.data)
+        cluster.members.append(member)
+        cluster.join(member).wait_logged()
+    cluster.check()
+
+
+def wal_dir(cluster):
+    (a,) = cluster.add("a")
+    cluster.start(wal_dir="first")
+    cluster.check()
+    a.server.stop()
+    Path("first").rename("second")
+    if cluster.is_chainfire:
+        a.start(wal_dir="first").expect_exit(1, "missing")
+    for directory in ("second", "third", None) if cluster.is_chainfire else ("second",):
+        cluster.start(wal_dir=directory)
+        cluster.check()
+        a.server.stop()
+    if cluster.is_chainfire:
+        expect_equal([it.parts[0] for it in Path().glob("*/log-*/journal.0")], ["third"], "the log")
+        a.start().wait_logged()
+        a.server.stop(15)
+        run("cp", "-a", a.data, "copy")
+        run(cluster.chainfire, "snapshot", "detach", "copy")
+        expect(not Path("copy/log").is_symlink(), "the copy shares the log")
+        cluster.start()
+        cluster.check()
