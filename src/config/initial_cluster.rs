@@ -79,10 +79,13 @@ impl InitialCluster {
         }
     }
 
-    /// Parses a list with the names that etcd allows.
-    #[cfg(all(feature = "etcd", feature = "cli"))]
+    /// Parses a list with the names and URLs that etcd allows.
+    #[cfg(feature = "cli")]
     pub(crate) fn of_etcd(text: &str, token: Option<&str>) -> Result<Self, InitialClusterError> {
-        Ok(Self { token: token.map(str::to_owned), ..Self::parse(text, check_etcd_name)? })
+        Ok(Self {
+            token: token.map(str::to_owned),
+            ..Self::parse(&text.replace("=https://", "=http://"), check_etcd_name)?
+        })
     }
 
     /// Where the named member is reached by its peers.

@@ -128,7 +128,7 @@ pub struct NodeConfig {
     /// Present when the node runs with etcd's command line.
     #[doc(hidden)]
     #[serde(skip)]
-    pub etcd_mode: Option<EtcdMode>,
+    pub etcd_mode: Option<Box<EtcdMode>>,
     /// TLS for each listener.
     pub tls: TlsConfig,
     /// The newest format of commands that the node says it reads: for tests of clusters of two

@@ -133,7 +133,7 @@ pub(super) async fn status(
     _request: AuthStatusRequest,
 ) -> Result<AuthStatusResponse, Failure> {
     context.caller()?;
-    api.catch_up(context).await?;
+    api.try_to_catch_up(context).await;
     let auth_revision = api.service.auth_revision().max(1);
     let enabled = api.keyring.is_some() && !api.is_open();
     Ok(AuthStatusResponse { header: api.header_now(), enabled, auth_revision })

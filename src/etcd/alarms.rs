@@ -36,9 +36,9 @@ pub(super) async fn alarm(
     context: &Context,
     request: AlarmRequest,
 ) -> Result<AlarmResponse, Failure> {
-    api.catch_up(context).await?;
     let alarms = match request.action() {
         AlarmAction::Get => {
+            api.try_to_catch_up(context).await;
             let reports = api.service.nodes(context.caller()?, context.within).await?;
             let mut alarms = api.alarms(reports.iter().flat_map(|report| &report.status));
             alarms.retain(|it| request.alarm() == AlarmType::None || it.alarm == request.alarm);
@@ -55,6 +55,7 @@ async fn change(
     request: AlarmRequest,
 ) -> Result<Option<AlarmMember>, Failure> {
     api.administer(context)?;
+    api.catch_up(context).await?;
     let raised @ (alarm, member) = match request.alarm() {
         AlarmType::Nospace => (Alarm::NoSpace, request.member_id),
         AlarmType::Corrupt => (Alarm::Corrupt, request.member_id),

@@ -238,6 +238,13 @@ impl Api {
         self.service.catch_up(context.within).await.then_some(()).ok_or(Failure::TIMED_OUT)
     }
 
+    /// The same for a call that is also served without a quorum.
+    pub(super) async fn try_to_catch_up(&self, context: &Context) {
+        if self.service.has_leader() {
+            self.service.catch_up((context.within / 2).min(super::health::READ_MAX)).await;
+        }
+    }
+
     /// Returns the ID by which clients know a node.
     pub(super) fn member_id(&self, node: NodeId) -> u64 {
         self.service.header().cluster_id.etcd_member_id(node)

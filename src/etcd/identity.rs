@@ -241,6 +241,8 @@ pub(super) async fn authenticate(
     request: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Failure> {
     let keyring = api.keyring.as_ref().ok_or(Failure::NOT_ENABLED)?;
+    // The user, its password or `auth enable` may just have been written through another member.
+    api.try_to_catch_up(context).await;
     if api.is_open() && context.caller.as_ref().is_ok_and(is_trusted) {
         return Err(Failure::NOT_ENABLED);
     }
@@ -291,7 +293,8 @@ mod tests {
     fn a_certificate_does_not_count_for_a_web_page() {
         let certificate = Some(PeerCertificate { name: Some("ann".to_owned()) });
         let (remote, is_known) = (([127, 0, 0, 1], 1).into(), AtomicBool::new(false));
-        let peer = Peer { remote, certificate, is_known, place: Arc::new(Place::alone()) };
+        let peer =
+            Peer { remote, has_tls: true, certificate, is_known, place: Arc::new(Place::alone()) };
         let mut headers = HeaderMap::new();
         assert!(peer.certificate_for(&headers).is_some());
         headers.insert(ORIGIN, HeaderValue::from_static("https://example.org"));

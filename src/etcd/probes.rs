@@ -29,6 +29,14 @@ pub(super) async fn get(api: &Api, path: &str, query: Option<&str>) -> Response<
             let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
             respond(status, TEXT, body)
         }
+        "/debug/vars" => {
+            let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+            respond(
+                StatusCode::OK,
+                JSON,
+                serde_json::json!({ "file_descriptor_limit": limit }).to_string(),
+            )
+        }
         "/metrics" => match api.metrics.scrape().await {
             Some(text) => respond(StatusCode::OK, METRICS, text),
             None => respond(StatusCode::INTERNAL_SERVER_ERROR, TEXT, "no metrics\n"),

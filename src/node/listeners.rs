@@ -45,7 +45,7 @@ impl Listeners {
     ) -> Result<Self, ListenError> {
         let client = Listener::bind(&config.listen_client.to_string()).await?;
         let EtcdMode { clients, peers, metrics: probes, .. } =
-            config.etcd_mode.clone().unwrap_or_default();
+            *config.etcd_mode.clone().unwrap_or_default();
         let mut more_peers = bind_all(peers, tls.peer.clone()).await?.into_iter();
         let peer = match more_peers.next() {
             Some(first) => first,

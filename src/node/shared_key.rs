@@ -83,12 +83,16 @@ pub(super) async fn obtain(config: &NodeConfig, tls: Option<&TlsClient>) -> Resu
         }
         sleep(PAUSE).await;
     };
-    if !has_run {
-        let credentials = directory.join(ROOT_CREDENTIALS_FILE);
+    let credentials = directory.join(ROOT_CREDENTIALS_FILE);
+    if path.exists() {
+        // They were derived from the key that is replaced.
         durable_file::remove(&credentials)?;
+    }
+    key.replace(&path)?;
+    if !has_run && !credentials.exists() {
         key.root_credentials().create(&credentials)?;
     }
-    Ok(key.replace(&path)?)
+    Ok(())
 }
 
 /// Returns this node's ID, if it has one yet, and the peer addresses of the other members.

@@ -319,7 +319,12 @@ impl FrontEnd {
 
     /// Waits until this node has applied what was acknowledged before. Returns whether it has in time.
     pub async fn catch_up(&self, within: Duration) -> bool {
-        self.backend.raft.read_barrier(Instant::now() + within).await.is_ok()
+        let (raft, deadline) = (&self.backend.raft, Instant::now() + within);
+        let is_current = raft.read_barrier(deadline).await.is_ok();
+        let Some(keyring) = self.backend.auth.keyring().filter(|_| is_current) else {
+            return is_current;
+        };
+        tokio::time::timeout_at(deadline, keyring.reached(raft.access().revision)).await.is_ok()
     }
 
     /// Opens a snapshot that contains everything acknowledged until now.

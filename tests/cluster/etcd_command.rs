@@ -191,3 +191,27 @@ async fn candidates_without_a_lease_get_one_each_and_only_one_leads() {
     etcd.call::<_, LeaseRevokeResponse>(path, revoke).await.expect("the key still has a lease");
     assert_ne!(second.await.key, first.key);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_on_a_trusted_network_need_no_key_file_and_see_a_new_password_at_once() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let members = ["c", "b", "a"].map(Member::new);
+    let list = members.each_ref().map(|it| format!("{}=http://{}", it.name, it.peer)).join(",");
+    let flags = format!("--trust-network --initial-cluster {list} --initial-cluster-token t");
+    let processes = members.each_ref().map(|member| member.start(directory.path(), &flags));
+    let mut clients = Vec::new();
+    for (member, process) in members.iter().zip(&processes) {
+        process.wait_ready();
+        clients.push(Etcd::anonymous(member.clients[0]).await);
+    }
+    let add = AuthUserAddRequest { name: "root".into(), password: "secret".into(), options: None };
+    clients[0]
+        .call::<_, AuthUserAddResponse>("/etcdserverpb.Auth/UserAdd", add)
+        .await
+        .expect("added");
+    let enable = "/etcdserverpb.Auth/AuthEnable";
+    clients[1].call::<_, AuthEnableResponse>(enable, AuthEnableRequest {}).await.expect("enabled");
+    for client in clients {
+        put(&client.log_in("root", "secret").await, "k", 1).await.expect("root may");
+    }
+}

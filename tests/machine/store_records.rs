@@ -2,6 +2,7 @@
 
 use chainfire::machine::{Applied, ApplyLimits, StateView, apply_logged};
 use chainfire::types::command::CommandDecodeError;
+use chainfire::types::etcd_records::{ALARMS_MAX, Alarm, EtcdChange, URLS_BYTES_MAX};
 use chainfire::types::import::{CLOSED, Mark, Step};
 use chainfire::types::{
     AccessOperation, LogCommand, LogOperation, Operation, OperationError, Principal, Revision,
@@ -126,4 +127,21 @@ fn the_bytes_of_the_new_operations_are_fixed() {
     }
     let released = command(1, 2, 1, 9, put("k", "v"));
     assert_eq!(LogCommand::from(released.clone()).encode_in(2), released.encode_in(2));
+}
+
+#[test]
+fn alarms_and_urls_are_bounded() {
+    let mut store = MemoryView::new();
+    let mut accepts = |change| {
+        apply_command(&mut store, 4, of_cluster(LogOperation::Etcd(change))).response.is_ok()
+    };
+    assert!(
+        (1..=ALARMS_MAX as u64).all(|member| accepts(EtcdChange::Activate(Alarm::NoSpace, member)))
+    );
+    assert!(!accepts(EtcdChange::Activate(Alarm::Corrupt, 1)));
+    assert!(accepts(EtcdChange::Deactivate(Alarm::NoSpace, 1)));
+    assert!(accepts(EtcdChange::Activate(Alarm::Corrupt, 1)));
+    assert!(!accepts(EtcdChange::SetPeerUrls(9, vec![String::new(); URLS_BYTES_MAX + 1])));
+    assert!(accepts(EtcdChange::SetPeerUrls(9, vec!["http://h:1".into()])));
+    assert!(store.node_registry().etcd.urls.is_empty(), "node 9 is no member");
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chainfire::config::{EtcdMode, ListenEtcd, TlsConfig};
 use chainfire::net::tls::IdentityFiles;
+use chainfire::types::tls_policy::TlsPolicy;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::version::{TLS12, TLS13};
@@ -31,7 +32,7 @@ impl Certified {
         Self::start_in(None).await
     }
 
-    async fn start_in(etcd_mode: Option<EtcdMode>) -> Self {
+    async fn start_in(etcd_mode: Option<Box<EtcdMode>>) -> Self {
         let files = tempfile::tempdir().expect("a directory");
         let authority = Authority::new(files.path(), "ours");
         let identity = authority.issue("node", &["127.0.0.1"]);
@@ -133,10 +134,10 @@ async fn only_the_named_cipher_suites_are_offered() {
     for (suites, expected) in
         [(named, Some("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256")), (Vec::new(), None)]
     {
-        let node = Certified::start_in(Some(EtcdMode {
-            tls12_suites: Some(suites),
+        let node = Certified::start_in(Some(Box::new(EtcdMode {
+            client_policy: TlsPolicy { tls12_suites: Some(suites), ..TlsPolicy::default() },
             ..EtcdMode::default()
-        }))
+        })))
         .await;
         let stream = node.connect(node.etcd(), &TLS12).await.ok();
         let agreed =

@@ -78,6 +78,11 @@ impl Keyring {
         let _ = self.views.clone().wait_for(|view| view.tables().is_bootstrapped()).await;
     }
 
+    /// Returns when the view has reached this revision of users and roles, or the node stops.
+    pub async fn reached(&self, revision: u64) {
+        let _ = self.views.clone().wait_for(|view| view.revision() >= revision).await;
+    }
+
     /// The keys in force at this moment, for one request.
     pub fn in_force(self: &Arc<Self>) -> KeysInForce {
         KeysInForce { view: Arc::clone(&self.views.borrow()), ring: Arc::clone(self) }

@@ -94,7 +94,7 @@ impl Plan {
             .iter()
             .find_map(|url| address_of(url))
             .filter(|it| !it.ends_with(":0"));
-        config.etcd_mode = Some(mode);
+        config.etcd_mode = Some(Box::new(mode));
         Ok(())
     }
 

@@ -56,6 +56,7 @@ pub(in crate::cli) struct RestoreArguments {
     /// The new cluster's members, including this node; restore the same file with the same list on
     /// each [default: this node only]
     #[arg(long, value_name = "NAME=PEERADDR,...", requires = "new_cluster")]
+    #[arg(value_parser = |text: &str| InitialCluster::of_etcd(text, None))]
     initial_cluster: Option<InitialCluster>,
     #[command(flatten)]
     key: KeyArgument,
@@ -78,7 +79,8 @@ pub(super) fn restore(
     };
     let next = next_command(&made, data_dir, !*new_cluster, key.cluster_key.as_deref());
     if let Some(peer) = arguments.initial_cluster.as_ref().and_then(|list| list.peer_addr(name)) {
-        let flags = "add the --config or the flags that set its addresses and TLS";
+        let flags = "add the --config or the flags that set its addresses and TLS. Under 'chainfire etcd', \
+            start it with its usual flags instead";
         terminal.warn(&format!("the other members must reach this node at {peer}; {flags}"));
     }
     tell(global, &made, data_dir, &next, terminal)

@@ -52,7 +52,8 @@ async fn hash_at(api: &Api, context: &Context, at: u64) -> Result<(u32, u64, u64
         }
         match page.kvs.last() {
             Some(last) if page.more => request.range = request.range.after(&last.key),
-            _ => return Ok((hasher.finalize(), page.revision, request.revision)),
+            // JSON would omit the 0 of an empty store.
+            _ => return Ok((hasher.finalize().max(1), page.revision, request.revision)),
         }
     }
 }

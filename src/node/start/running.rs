@@ -239,7 +239,7 @@ impl Running {
             }
             false => Trusted::Loopback,
         });
-        let mode = config.etcd_mode.clone().unwrap_or_default();
+        let mode = *config.etcd_mode.clone().unwrap_or_default();
         let has_peer_tls = mode.peers.first().map_or(config.tls.peer.is_some(), |url| url.has_tls);
         let portable_snapshots = config.etcd_mode.as_ref().map(|_| {
             let (snapshots, key) = (&self.actors.handles.snapshot, &self.prepared.cluster_key);

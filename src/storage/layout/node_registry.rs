@@ -56,6 +56,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+    use crate::types::etcd_records::{Alarm, MemberUrls};
     use crate::types::{
         Claim, JoinPhase, JoinProgress, JoinRecord, JoinRequest, JoinTarget, LogId, StoreId,
     };
@@ -99,6 +100,7 @@ mod tests {
             etcd_urls: BTreeMap::from([(2, "u".into())]),
             format_in_use: 6,
             store_id: None,
+            etcd: EtcdRecords::default(),
         };
         let bytes = encode_node_registry(&node_registry);
         let expected = [
@@ -116,6 +118,14 @@ mod tests {
         let with_id = NodeRegistry { store_id: Some(StoreId(300)), ..node_registry };
         let bytes = encode_node_registry(&with_id);
         assert_eq!(bytes[envelope::ENVELOPE_BYTES..], [expected.concat(), vec![0xac, 2]].concat());
-        assert_eq!((bytes[0], decode_node_registry(&bytes)), (2, Ok(with_id)));
+        assert_eq!((bytes[0], decode_node_registry(&bytes)), (2, Ok(with_id.clone())));
+
+        let urls = MemberUrls { peers: vec!["p".into()], clients: Vec::new(), is_plain: true };
+        let etcd = EtcdRecords { urls: [(2, urls)].into(), alarms: [(Alarm::Corrupt, 7)].into() };
+        let with_etcd = NodeRegistry { etcd, ..with_id };
+        let bytes = encode_node_registry(&with_etcd);
+        let appended = vec![1, 0xac, 2, 1, 2, 1, 1, b'p', 0, 1, 1, 1, 7];
+        assert_eq!(bytes[envelope::ENVELOPE_BYTES..], [expected.concat(), appended].concat());
+        assert_eq!((bytes[0], decode_node_registry(&bytes)), (3, Ok(with_etcd)));
     }
 }

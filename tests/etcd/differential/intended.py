@@ -169,8 +169,8 @@ INTENDED = [
         "as etcd 3.6",
         "It is the version that a node reports",
         Case(".*Status", "version", r"3\.5\.\d+", r"3\.6\.14"),
-        Case(".*Status", r"\?1[123]", "absent", r"b'3\.6\.0'|\d+|b''"),
-        Case(".*HashKV.*", r"\?4", "absent", NUMBER),
+        Case(".*Status", "storageVersion|dbSizeQuota|downgradeInfo", "absent", r"3\.6\.0|\d+|\{\}"),
+        Case(".*HashKV.*", "hash_revision", "absent", NUMBER),
         Case(".*: Status", "error", ".*permission denied", "OK"),
     ),
     Intended(
