@@ -217,7 +217,12 @@ impl Api {
                 if user.is_none() && !is_for_everybody {
                     self.refuse_certificate(certificate, peer.remote);
                 }
-                Some(user.ok_or(Failure::PERMISSION_DENIED)?)
+                let is_nameless = certificate.name.is_none() && self.trusted.is_some();
+                Some(user.ok_or(if is_nameless {
+                    Failure::NO_USER
+                } else {
+                    Failure::PERMISSION_DENIED
+                })?)
             }
             (Some(keyring), Some(token)) => {
                 let token = token.to_str().ok();

@@ -18,6 +18,7 @@ fn busy_metrics() -> NodeMetrics {
     metrics.peer_pinged(2, Duration::from_millis(1));
     metrics.peer_traffic(2)(1, 1);
     metrics.etcd_traffic()(1, 1);
+    metrics.etcd_protocol_error();
     metrics.etcd_limit_exceeded("request_bytes");
     metrics.entries_sent(2, 5);
     metrics.consensus_snapshot_sent(2);

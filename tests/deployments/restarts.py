@@ -1,6 +1,7 @@
 """What happens to a member's flags and files between two starts."""
 
 import shutil
+import signal
 from pathlib import Path
 
 from cluster import certificate
@@ -78,17 +79,18 @@ def wal_dir(cluster):
     a.server.stop()
     Path("first").rename("second")
     if cluster.is_chainfire:
-        a.start(wal_dir="first").expect_exit(1, "missing")
-    for directory in ("second", "third", None) if cluster.is_chainfire else ("second",):
-        cluster.start(wal_dir=directory)
-        cluster.check()
-        a.server.stop()
+        a.start(wal_dir="first").expect_exit(1, "mount its disk")
+        a.start(wal_dir="second", data_dir="unmounted").expect_exit(2, "correct --data-dir")
+    cluster.start(wal_dir="second")
+    cluster.check()
+    a.server.stop(signal.SIGTERM)
+    for source, copy in ((a.data, "copy"), (a.data, "detached"), ("second", "copied-wal")):
+        run("cp", "-a", source, copy)
     if cluster.is_chainfire:
-        expect_equal([it.parts[0] for it in Path().glob("*/log-*/journal.0")], ["third"], "the log")
-        a.start().wait_logged()
-        a.server.stop(15)
-        run("cp", "-a", a.data, "copy")
-        run(cluster.chainfire, "snapshot", "detach", "copy")
-        expect(not Path("copy/log").is_symlink(), "the copy shares the log")
-        cluster.start()
-        cluster.check()
+        a.start(data_dir="copy").expect_exit(2, "--wal-dir")
+        a.start(data_dir="copy", wal_dir="empty").expect_exit(1, "missing")
+        run(cluster.chainfire, "snapshot", "detach", "detached")
+    cluster.start(data_dir="copy", wal_dir="copied-wal")
+    expect_equal(a.ctl("del", "k/", "--prefix").strip(), "2", "keys in the copy")
+    a.restart(wal_dir="second")
+    cluster.check()

@@ -8,7 +8,15 @@ const PHRASES: &[(&str, &str)] = &[
     ("--join lists", "--initial-cluster lists"),
     ("in --join", "in --initial-cluster"),
     ("see --join", "see --initial-cluster"),
+    (
+        "start it with --join",
+        "run 'etcdctl member add', then start it with --initial-cluster-state=existing",
+    ),
     ("--join", "--initial-cluster-state=existing, after 'etcdctl member add'"),
+    (
+        "or correct --initial-cluster",
+        "correct --initial-cluster and its token, or join with --initial-cluster-state=existing",
+    ),
     ("leave --tls-ca out", "give that member an http URL"),
     ("--tls-ca, for a node 'ca'", "--trusted-ca-file or --peer-trusted-ca-file"),
     ("--tls-cert FILE and --tls-key FILE", "--peer-cert-file and --peer-key-file"),
@@ -16,7 +24,13 @@ const PHRASES: &[(&str, &str)] = &[
     ("'chainfire user add'", "'etcdctl user add'"),
 ];
 
-pub(super) fn reword(text: String) -> String {
+pub(super) fn reword(mut text: String) -> String {
+    // Its argument is a node ID, which need not be the member ID.
+    if let Some((before, rest)) = text.split_once("'chainfire member remove")
+        && let Some((_, after)) = rest.split_once('\'')
+    {
+        text = format!("{before}'etcdctl member remove'{after}");
+    }
     PHRASES.iter().fold(text, |text, (ours, etcds)| text.replace(ours, etcds))
 }
 

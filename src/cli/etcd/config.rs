@@ -9,6 +9,8 @@ use super::sources::Given;
 use super::urls::{listeners, urls};
 use super::{FlagError, members, tls};
 use crate::config::{DEFAULT_NAME, ETCD_PORT, EtcdMode, ListenUrl, NodeConfig, OptionalListener};
+use crate::storage::directory::{is_made, log_link};
+use crate::storage::names::LOG;
 use crate::types::etcd_records::address_of;
 use crate::types::limits::{REQUEST_BYTES_CEILING, TXN_OPERATIONS_CEILING};
 
@@ -44,6 +46,8 @@ pub(super) fn plan(given: &Given) -> Result<Plan, FlagError> {
     }
     plan.set_tokens(given)?;
     members::configure(given, &mut plan.config)?;
+    let wal_dir = wal_dir(given, &plan.config)?;
+    plan.config.etcd_mode.get_or_insert_default().wal_dir = wal_dir;
     plan.warn_of_trust();
     plan.config.validate()?;
     Ok(plan)
@@ -66,17 +70,11 @@ impl Plan {
             trusts_network: given.is_set("trust-network")?,
             origins: unless_all("cors"),
             hosts: unless_all("host-whitelist"),
-            wal_dir: given.text("wal-dir").map(PathBuf::from),
             forces_new_cluster: given.is_set("force-new-cluster")?,
             forces_removals: given.text("strict-reconfig-check").is_some()
                 && !given.is_set("strict-reconfig-check")?,
             ..EtcdMode::default()
         };
-        if mode.wal_dir.as_ref().is_some_and(|it| it.starts_with(&config.data_dir) && !it.is_dir())
-        {
-            // It is on the same disk, and `member/wal` cannot be created.
-            mode.wal_dir = None;
-        }
         self.self_signed = tls::configure(given, config, &mut mode)?;
         // Only the ports that etcd's flags name are fixed, so that members can share a machine.
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
@@ -106,7 +104,7 @@ impl Plan {
             |url: &&ListenUrl| url.address.ip().is_loopback() || url.has_tls && trusts_certificates;
         if mode.trusts_network {
             let note = "ETCD_TRUST_NETWORK is set: whoever reaches the client port has full rights until \
-                'auth enable', and so has whoever reaches the peer port, unless there is a key file";
+                'auth enable', and so has whoever reaches the peer port, unless you gave a cluster key";
             self.notes.push(note.to_owned());
         } else if let Some(url) = mode.clients.iter().find(|url| !is_trusted(url)) {
             self.notes.push(format!(
@@ -196,6 +194,31 @@ impl Plan {
             kept.unwrap_or((history.keep_s, history.keep_revisions));
         Ok(())
     }
+}
+
+/// Returns the directory for the log, and refuses one that does not fit the data directory.
+fn wal_dir(given: &Given, config: &NodeConfig) -> Result<Option<PathBuf>, FlagError> {
+    let (data_dir, log) = (&config.data_dir, config.data_dir.join(LOG));
+    // In the data directory, only a mount point is worth a link, and `member/wal` cannot be created.
+    let is_separate =
+        |it: &PathBuf| !it.starts_with(data_dir) || it.is_dir() && !it.starts_with(&log);
+    let wal_dir = given.text("wal-dir").map(PathBuf::from).filter(is_separate);
+    let is_new = !is_made(data_dir) && config.join.is_empty();
+    let reason = match &wal_dir {
+        None if let Ok(target) = log.read_link()
+            && log_link::is_ours(&target) =>
+        {
+            format!("the log is at {}; give the directory that holds it", target.display())
+        }
+        Some(directory) if is_new && let Some(found) = log_link::any_in(directory) => format!(
+            "{} is the log of a member, but {} has no data; mount its disk or correct --data-dir. To \
+             start an empty member, move that log aside",
+            found.display(),
+            data_dir.display()
+        ),
+        _ => return Ok(wal_dir),
+    };
+    Err(FlagError::invalid("wal-dir", reason))
 }
 
 /// Reads a time such as `1h30m`. `of_number` converts one without a unit.

@@ -131,7 +131,10 @@ impl Verifier {
         if has_name && (hosts.is_empty() || hosts.iter().any(|host| is_for_host(leaf, host))) {
             return Ok(());
         }
-        Err(Error::General("the certificate has none of the allowed names".to_owned()))
+        let name = common_name(leaf).unwrap_or_default();
+        Err(Error::General(format!(
+            "the certificate of {name:?} has none of the allowed names or hosts"
+        )))
     }
 
     /// Verifies a handshake with the key of a certificate that rustls cannot parse.

@@ -1,7 +1,8 @@
 //! `--wal-dir`: `log` is a symbolic link to `WAL_DIR/log-INCARNATION`.
 //!
 //! The name ties a log to its data directory, so a node never reads or removes another's. Every tool
-//! finds the log through the link, without the flag.
+//! finds the log through the link. A linked log is never moved or deleted, because a copy of the data
+//! directory has the same link.
 //!
 //! # On failure
 //! The old log stays in use until the copy is synced, and is deleted only after the link is. The next
@@ -10,14 +11,14 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::contents::create_directories;
 use super::data_dir::lock;
 use super::identity::Identity;
 use crate::storage::StorageError;
 use crate::storage::durable_file::{self, sync_directory};
-use crate::storage::names::{IDENTITY, LOCK, LOG};
+use crate::storage::names::{IDENTITY, LOG};
 
 /// The old log, or the link to it, while the new link is created.
 const REPLACED: &str = "log.replaced";
@@ -25,7 +26,8 @@ const REPLACED: &str = "log.replaced";
 /// Exists while the log is being moved.
 const MOVING: &str = "log.moving";
 
-/// Moves the log of a data directory that is not open into `wal_dir`, unless it is there. Blocks.
+/// Links a data directory that is not open to its log in `wal_dir`. A log that is still in the data
+/// directory is moved there first. Blocks.
 ///
 /// # Errors
 /// The directory is in use, the log is in neither place, or a disk fails.
@@ -37,8 +39,7 @@ pub fn move_to(data_dir: &Path, wal_dir: &Path) -> Result<(), StorageError> {
     let wal_dir = wal_dir.canonicalize().map_err(failed)?;
     let target = wal_dir.join(format!("{LOG}-{incarnation:032x}"));
     let (log, replaced) = (data_dir.join(LOG), data_dir.join(REPLACED));
-    if log.exists() && !is_same(&log, &target) {
-        let _old = lock(&log)?;
+    if log.is_dir() && !log.is_symlink() {
         // An older copy of this directory must not overwrite the current log.
         if target.exists() && !data_dir.join(MOVING).exists() {
             let found = target.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -52,7 +53,8 @@ pub fn move_to(data_dir: &Path, wal_dir: &Path) -> Result<(), StorageError> {
         sync_directory(&wal_dir)?;
     }
     if !target.exists() {
-        return Err(StorageError::Missing { path: target });
+        let reason = "it is missing; mount its disk, correct --wal-dir, or move the log there";
+        return Err(StorageError::io("find the log", &target, io::Error::other(reason)));
     }
     if !is_same(&log, &target) {
         if log.symlink_metadata().is_ok() {
@@ -61,15 +63,20 @@ pub fn move_to(data_dir: &Path, wal_dir: &Path) -> Result<(), StorageError> {
         symlink(&target, &log).map_err(failed)?;
         sync_directory(data_dir)?;
     }
-    // An outdated log must not be taken for the current one later.
-    if let Ok(old) = replaced.canonicalize()
-        && old.file_name() == target.file_name()
-        && !is_same(&old, &target)
-    {
-        remove(&old).map_err(failed)?;
-    }
+
     remove(&replaced).map_err(failed)?;
     durable_file::remove(&data_dir.join(MOVING))
+}
+
+/// Returns a log in `wal_dir`, of whichever data directory.
+pub fn any_in(wal_dir: &Path) -> Option<PathBuf> {
+    fs::read_dir(wal_dir).ok()?.flatten().map(|entry| entry.path()).find(|path| is_ours(path))
+}
+
+/// Returns whether a path has the name that this module gives a log.
+pub fn is_ours(path: &Path) -> bool {
+    let suffix = path.file_name().and_then(|name| name.to_str()?.strip_prefix("log-"));
+    suffix.is_some_and(|digits| digits.len() == 32)
 }
 
 /// Gives the copy of a data directory an empty log of its own in place of the original's.
@@ -93,10 +100,8 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {
         let name = entry?.file_name();
-        if name != LOCK {
-            fs::copy(from.join(&name), to.join(&name))?;
-            File::open(to.join(name))?.sync_all()?;
-        }
+        fs::copy(from.join(&name), to.join(&name))?;
+        File::open(to.join(name))?.sync_all()?;
     }
     Ok(())
 }
