@@ -21,7 +21,6 @@ use super::uses::today;
 use super::view::AuthView;
 use crate::auth::password::{self, PASSWORD_ID, SALT_BYTES};
 use crate::auth::seal::NONCE_BYTES;
-use crate::auth::stored_secrets::password_hash;
 use crate::auth::token::{Shown, TokenClaim, TokenKey};
 use crate::auth::{
     CERTIFICATE_ID, ClusterKey, Credentials, KeyCache, KeyLookup, KnownKey, NODE_KEY_ID, Scope,
@@ -118,13 +117,14 @@ impl Keyring {
         Some(self.token_keys[0].issue(&TokenClaim { shown, expires_seconds }))
     }
 
+    fn open_password(&self, password: &Password) -> Option<SecretKey> {
+        let id = password_id(&password.user);
+        self.cluster.open(&password.sealed_hash, &self.sealed_for(&id, password.version)).ok()
+    }
+
     fn check_password(&self, view: &AuthView, user: &str, given: &str) -> Option<Shown> {
         let known = view.password(user);
-        let kept = known.and_then(|password| {
-            let id = password_id(user);
-            let of = self.sealed_for(&id, password.version);
-            self.cluster.open(&password.sealed_hash, &of).ok()
-        });
+        let kept = known.and_then(|password| self.open_password(password));
         let is_same = match kept {
             Some(kept) if password::is_bcrypt(kept.expose()) => {
                 password::matches_bcrypt(given, &kept)
@@ -223,7 +223,7 @@ impl Keyring {
     /// Returns whether this key may replace the one that a backup was taken with: it is shared, and
     /// no password needs the other.
     pub(super) fn may_replace_key(&self, tables: &AccessTables) -> bool {
-        let opens = |password: &Arc<Password>| password_hash(&self.cluster, password).is_some();
+        let opens = |password: &Arc<Password>| self.open_password(password).is_some();
         self.cluster.is_shared() && tables.passwords.values().all(opens)
     }
 
