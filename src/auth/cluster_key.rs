@@ -54,18 +54,18 @@ const KEY_ID_BYTES: usize = 9;
 /// Bytes of a digest in the id of a peer secret.
 const PEER_ID_BYTES: usize = 4;
 
-/// The keys that make a process a node of one cluster. `Debug` prints no secret.
+/// The cluster key: the secrets shared by all nodes of a cluster. `Debug` omits the secrets.
 #[derive(Clone, Debug)]
 pub struct ClusterKey {
     /// The cluster's name: the region of every signature.
     pub cluster_name: String,
-    /// The id of the key file.
+    /// The ID of the key file.
     pub cluster_id: ClusterId,
     /// The secret with which nodes sign frames to each other.
     pub peer_secret: SecretKey,
-    /// The key under which users' secrets are sealed.
+    /// The key that encrypts users' secrets.
     pub master_key: MasterKey,
-    /// Accepted beside the others while the keys are replaced.
+    /// Additional keys that are accepted during a key rotation.
     pub second: Option<SecondKeys>,
 }
 
@@ -142,7 +142,7 @@ impl ClusterKey {
         }
     }
 
-    /// Takes the next step of replacing the keys; see [`SecondKeys`].
+    /// Performs the next step of a key rotation; see [`SecondKeys`].
     pub fn rotated(mut self, rng: &mut impl CryptoRng) -> (Self, RotationStep) {
         match self.second {
             None => {
@@ -168,7 +168,8 @@ impl ClusterKey {
         }
     }
 
-    /// Returns the first key of the user root. It is accepted until root's keys are rotated.
+    /// Returns the root user's initial access key. It is valid until root's access keys are
+    /// rotated.
     pub fn root_credentials(&self) -> Credentials {
         let master = self.master_key.expose();
         let id = derive(master, ROOT_ID_LABEL, self.cluster_id);
@@ -180,7 +181,7 @@ impl ClusterKey {
         }
     }
 
-    /// Returns the key with which a machine signs that has this file but is no member yet.
+    /// Returns the credentials of a machine that has the cluster key but is not yet a member.
     pub fn node_credentials(&self) -> Credentials {
         Credentials {
             access_key_id: NODE_KEY_ID.to_owned(),
@@ -223,10 +224,10 @@ impl ClusterKey {
         previous.map(|previous| &previous.master_key).chain(&self.master_key.retired)
     }
 
-    /// Opens a secret that was sealed under a master key of this cluster.
+    /// Decrypts a secret that was encrypted with a master key of this cluster.
     ///
     /// # Errors
-    /// When it was not sealed for this, or under another key.
+    /// When the secret was encrypted for a context other than `of`, or with another key.
     pub fn open(&self, sealed: &[u8], of: &SealedFor<'_>) -> Result<SecretKey, UnsealError> {
         if let Some(hash) = super::shared_key::unsealed_hash(sealed, of) {
             return Ok(hash);
@@ -241,7 +242,7 @@ impl ClusterKey {
         Signer::new(id, self.peer_secret.clone(), &self.cluster_name[..], PEER_SERVICE)
     }
 
-    /// Returns the secrets with which other nodes may sign, by their key ids.
+    /// Returns the secrets with which other nodes may sign, by their key IDs.
     pub fn peer_secrets(&self) -> Vec<(String, SecretKey)> {
         let second = self.second.as_ref().map(|second| &second.peer_secret);
         let secrets = [&self.peer_secret].into_iter().chain(second);
@@ -330,10 +331,10 @@ impl ClusterKey {
         private_file::create(path, &self.text())
     }
 
-    /// Writes a cluster key file in place of another one.
+    /// Replaces an existing cluster key file.
     ///
     /// # Errors
-    /// When it cannot be written. The other one is then as it was.
+    /// When the file cannot be written. The existing file is then unchanged.
     pub fn replace(&self, path: &Path) -> Result<(), KeyFileError> {
         private_file::replace(path, &self.text())
     }

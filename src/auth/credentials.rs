@@ -17,19 +17,20 @@ use zeroize::Zeroizing;
 use super::private_file::{self, KeyFileError};
 use super::{SecretKey, Signer, hex};
 
-/// The cluster name when none is given.
+/// The default cluster name.
 pub const DEFAULT_CLUSTER_NAME: &str = "chainfire";
 
-/// The file of the root user's key.
+/// The name of the root user's credentials file.
 pub const ROOT_CREDENTIALS_FILE: &str = "root-credentials.toml";
 
-/// The variable with the path of the credentials file.
+/// The environment variable that holds the path of the credentials file.
 pub const CREDENTIALS_VARIABLE: &str = "CHAINFIRE_CREDENTIALS";
-/// The variable with the access key id. It must be set together with [`SECRET_VARIABLE`].
+/// The environment variable that holds the access key ID. It must be set together with
+/// [`SECRET_VARIABLE`].
 pub const ACCESS_KEY_ID_VARIABLE: &str = "CHAINFIRE_ACCESS_KEY_ID";
-/// The variable with the secret access key.
+/// The environment variable that holds the secret access key.
 pub const SECRET_VARIABLE: &str = "CHAINFIRE_SECRET_ACCESS_KEY";
-/// The variable with the cluster's name; `chainfire` when it is not set.
+/// The environment variable that holds the cluster name. Default: `chainfire`.
 pub const CLUSTER_NAME_VARIABLE: &str = "CHAINFIRE_CLUSTER_NAME";
 
 /// The data directory of a node started without flags, which contains its root user's key.
@@ -41,9 +42,9 @@ const SECRET_BYTES: usize = 30;
 /// An access key, its secret, and the name of its cluster. `Debug` prints no secret.
 #[derive(Clone, Debug)]
 pub struct Credentials {
-    /// The public half.
+    /// The access key ID.
     pub access_key_id: String,
-    /// The secret half.
+    /// The secret access key.
     pub secret_access_key: SecretKey,
     /// The name of the cluster that accepts it.
     pub cluster_name: String,
@@ -52,7 +53,7 @@ pub struct Credentials {
 /// Why no usable credentials were found.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
-    /// There are none in any of the places.
+    /// No credentials were found in any of the searched locations.
     #[error(
         "no credentials: give --credentials FILE, or set {CREDENTIALS_VARIABLE}, or \
          {ACCESS_KEY_ID_VARIABLE} and {SECRET_VARIABLE}"
@@ -86,7 +87,7 @@ fn default_cluster_name() -> String {
 }
 
 impl Credentials {
-    /// Generates a new key: an id, and 30 random bytes as its secret.
+    /// Generates an access key: an ID and a secret of 30 random bytes.
     pub fn generate(cluster_name: &str, rng: &mut impl CryptoRng) -> Self {
         let (mut id, mut secret) = ([0; 9], Zeroizing::new([0; SECRET_BYTES]));
         rng.fill_bytes(&mut id);

@@ -27,7 +27,8 @@ impl AmzDate {
         self.unix_seconds
     }
 
-    /// Parses `YYYYMMDDTHHMMSSZ`. Returns none for any other text and for dates that do not exist.
+    /// Parses `YYYYMMDDTHHMMSSZ`. Returns `None` for any other text and for dates that do not
+    /// exist.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let [date @ .., b'T', _, _, _, _, _, _, b'Z'] = text else { return None };
         if text.len() != 16 {
@@ -49,7 +50,7 @@ impl AmzDate {
         Some(Self { unix_seconds: days * DAY_SECONDS + hour * 3_600 + minute * 60 + second })
     }
 
-    /// Returns only the day, `YYYYMMDD`, as it stands in the scope of a credential.
+    /// Returns the date as `YYYYMMDD`, the form used in a credential scope.
     pub fn day(self) -> String {
         self.to_string()[..8].to_owned()
     }

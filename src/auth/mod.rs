@@ -5,7 +5,7 @@
 //!   verify    target -> claim -> key -> signature -> body -> Verified      (one verifier)
 //! ```
 //!
-//! What must stay true:
+//! Invariants:
 //! - There is **one verifier**, `verify`, and it runs before anything is dispatched. Only it can
 //!   create a `Verified`. The rest of the program reads the request from that value, so nothing is
 //!   decoded twice.
@@ -127,16 +127,16 @@ pub const CLIENT_SERVICE: &str = "chainfire";
 /// The service name in the scope of signatures between nodes.
 pub const PEER_SERVICE: &str = "chainfire-peer";
 
-/// How the key ids in signatures between nodes begin, which use a peer secret of the cluster's key
-/// file. No access key can have such an id.
+/// The prefix of the key IDs in peer signatures, which use a peer secret from the cluster key file.
+/// No access key can have such an ID.
 pub const PEER_KEY_ID: &str = "@peer";
 
-/// The key id of machines that have the cluster's key file but are no members yet. No access key
-/// can have this id.
+/// The key ID of machines that have the cluster key file but are not yet members. No access key can
+/// have this ID.
 pub const NODE_KEY_ID: &str = "@node";
 
-/// The credential id of requests on behalf of the user whom a client certificate names. No access
-/// key can have this id.
+/// The credential ID of requests on behalf of the user whom a client certificate names. No access
+/// key can have this ID.
 #[cfg(feature = "server")]
 pub const CERTIFICATE_ID: &str = "@certificate";
 

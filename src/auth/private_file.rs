@@ -28,17 +28,17 @@ const HANDED_OVER: u32 = 0o440;
 /// Why a key file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// With which file.
+        /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Others can read it.
+    /// The file is readable by other users.
     #[error(
         "{} can be read by others (mode {mode:04o}): replace its keys if somebody did, then \
          chmod 600 it", path.display()
@@ -49,13 +49,13 @@ pub enum KeyFileError {
         /// Its permissions.
         mode: u32,
     },
-    /// There is one already.
+    /// The file already exists.
     #[error("{} exists; keys are never written over: move it away first", path.display())]
     Exists {
         /// The file.
         path: PathBuf,
     },
-    /// Not what it should be.
+    /// The file is malformed.
     #[error("{}: {reason}", path.display())]
     Malformed {
         /// The file.

@@ -48,10 +48,10 @@ pub fn is_sealed(file: &std::fs::File) -> bool {
 }
 
 impl ClusterKey {
-    /// Seals all of `from` into `to`. `salt` must be random.
+    /// Encrypts all of `from` into `to`. `salt` must be random.
     ///
     /// # Errors
-    /// One of them fails.
+    /// Reading or writing fails.
     pub fn seal_file(
         &self,
         from: impl Read,
@@ -71,11 +71,11 @@ impl ClusterKey {
         to.write_all(&stream.encrypt_last(&parts.last[..]).map_err(whole)?)
     }
 
-    /// Opens what [`seal_file`](Self::seal_file) sealed. What was written to `to` before an error is worth
-    /// nothing.
+    /// Decrypts the output of [`seal_file`](Self::seal_file). After an error, discard anything
+    /// written to `to`.
     ///
     /// # Errors
-    /// The file is not what was sealed under a key of this cluster.
+    /// The file is corrupt, or was not encrypted with a key of this cluster.
     pub fn open_file(&self, from: impl Read, mut to: impl Write) -> Result<(), OpenSealedError> {
         let mut opened = self.opened(from)?;
         loop {

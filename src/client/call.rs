@@ -20,15 +20,15 @@ use std::time::Duration;
 use super::error::Error;
 use super::handle::{Client, request_timeout};
 
-/// What a call awaits to.
+/// The future of a call.
 pub type Sending<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
 
-/// What a [`Call`] sends, and what it is answered. The requests of this module implement it.
+/// A request that a [`Call`] can send. Implemented by the request types of this module.
 pub trait Request: Send + 'static {
-    /// What the cluster answers.
+    /// The response type.
     type Response: Send + 'static;
 
-    /// Sends the request, and again where that is safe, until it is answered or `timeout` is over.
+    /// Sends the request, retrying where safe, until a response arrives or `timeout` expires.
     fn send(
         self,
         client: &Client,
@@ -36,7 +36,7 @@ pub trait Request: Send + 'static {
     ) -> impl Future<Output = Result<Self::Response, Error>> + Send;
 }
 
-/// A request of a client. Nothing is sent before it is awaited.
+/// A client request. Nothing is sent until it is awaited.
 #[derive(Clone, Debug)]
 #[must_use = "a request is sent by awaiting it"]
 pub struct Call<R> {
@@ -50,8 +50,8 @@ impl<R: Request> Call<R> {
         Self { client: client.clone(), request, timeout: None }
     }
 
-    /// How long this request may take, retries included. Default: the client's timeout. What is
-    /// read in pages takes so long for each page.
+    /// Sets the timeout of this request, including retries. For paginated reads it applies to each
+    /// page. Default: the client's timeout.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self

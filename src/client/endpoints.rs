@@ -6,13 +6,13 @@ use super::error::{Error, Failure};
 use super::handle::Client;
 
 impl Client {
-    /// The endpoint that requests go to now.
+    /// Returns the current endpoint, to which requests are sent.
     pub fn endpoint(&self) -> &str {
         self.inner.pool.address(self.inner.pool.preferred())
     }
 
-    /// Opens every connection to the endpoint that requests go to now, so that the first requests
-    /// need not.
+    /// Opens all connections to the current endpoint in advance, so that the first requests do not
+    /// wait for them.
     pub async fn connect_all(&self) -> Result<(), Error> {
         let connected = self.inner.pool.connect_all(self.inner.pool.preferred()).await;
         connected.map_err(|reason| Failure::Unavailable { reason }.into())

@@ -6,26 +6,26 @@
 
 use crate::types::{OperationError, WatchEnd};
 
-/// Why a call has no answer.
+/// The error of a client request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The request was not applied.
     #[error(transparent)]
     Failed(#[from] Failure),
-    /// A write may have been applied, or may still be. Read the key to find out. Only writes end
-    /// this way.
+    /// The outcome of a write is unknown: it may have been applied, or may be applied later. Read
+    /// the key to find out. Only writes return this error.
     #[error("outcome unknown: {reason}")]
     Unknown {
-        /// What came in between.
+        /// The cause.
         reason: String,
     },
-    /// A write was applied once. Its answer was lost on the way, and was too large to be kept for
-    /// the retry. Only writes that answer pairs end this way.
+    /// The write was applied exactly once, but its response was lost and was too large to be cached
+    /// for the retry. Only writes that return key-value pairs return this error.
     #[error(
         "applied at revision {revision}, but the response was lost; read the keys at that revision"
     )]
     Applied {
-        /// The revision that was answered.
+        /// The revision in the lost response.
         revision: u64,
     },
 }
@@ -33,43 +33,43 @@ pub enum Error {
 /// Why a request was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The store refused it, and will refuse it again as long as its content is the same.
+    /// The store rejected the operation. A retry fails too, unless the store's contents change.
     #[error(transparent)]
     Operation(#[from] OperationError),
-    /// No node took it (or, for a read, answered it) before the timeout.
+    /// No node accepted the request (or, for a read, responded) before the timeout.
     #[error("unavailable: {reason}")]
     Unavailable {
-        /// What the last attempt met.
+        /// The error of the last attempt.
         reason: String,
     },
-    /// The nodes had as much work as they admit until the timeout.
+    /// The nodes remained overloaded until the timeout.
     #[error("the cluster is overloaded; reduce concurrency, or increase the timeout")]
     Overloaded,
-    /// The request makes no sense.
+    /// The request is invalid.
     #[error("invalid request: {reason}")]
     Invalid {
         /// What to change.
         reason: String,
     },
-    /// The user may not do this.
+    /// The user lacks a required permission.
     #[error("permission denied: {reason}")]
     PermissionDenied {
-        /// What is missing.
+        /// The missing permission.
         reason: String,
     },
-    /// The cluster is not in a state to do it.
+    /// The current state of the cluster does not allow the request.
     #[error("refused: {reason}")]
     Refused {
-        /// Why, and what to do.
+        /// The cause and the remedy.
         reason: String,
     },
-    /// The cluster has no room for more; deletes, compaction and reads go on.
+    /// The cluster is out of space. Deletes, compaction and reads still work.
     #[error("{0}")]
     NoSpace(String),
-    /// A watch has ended, and does not begin again by itself.
+    /// The watch was cancelled and does not resume automatically.
     #[error("the watch has ended: {0}")]
     WatchEnded(WatchEnd),
-    /// A lease was not renewed in time, or was revoked: what was attached to it is gone.
+    /// The lease expired or was revoked, and its keys are deleted.
     #[error("the lease expired or was revoked, and its keys are deleted")]
     LeaseLost,
     /// The client was given no endpoint.
@@ -78,18 +78,18 @@ pub enum Failure {
     /// An endpoint that is not `HOST:PORT`.
     #[error("invalid endpoint '{endpoint}'; use HOST:PORT, as in 127.0.0.1:4601")]
     InvalidEndpoint {
-        /// What was given.
+        /// The invalid endpoint.
         endpoint: String,
     },
 }
 
 impl Error {
-    /// Whether nobody knows if the write was applied.
+    /// Returns whether the outcome of the write is unknown.
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown { .. })
     }
 
-    /// What the store refused, when it did.
+    /// Returns the store's error, if the store rejected the operation.
     pub fn operation(&self) -> Option<&OperationError> {
         match self {
             Self::Failed(Failure::Operation(error)) => Some(error),

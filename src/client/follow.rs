@@ -37,8 +37,8 @@ impl Client {
         }
     }
 
-    /// Asks the endpoints who leads, and sends requests there from now on if the leader is behind
-    /// one of them. Returns whether it is. A client that follows the leader does this by itself.
+    /// Queries the endpoints for the leader and switches to it if it is one of them. Returns
+    /// whether it is. A client that follows the leader does this automatically.
     pub async fn find_leader(&self) -> bool {
         self.inner.find_leader().await
     }

@@ -11,7 +11,7 @@ use super::session::Sessions;
 use super::watch::shared::Watches;
 use crate::types::limits::RETRY_WINDOW_MS;
 
-/// A handle on a cluster. Cheap to clone; the connections close with the last clone.
+/// A client of a cluster. Cheap to clone; the connections close when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(super) inner: Arc<Inner>,

@@ -24,7 +24,7 @@ const ASK_AGAIN_MIN: Duration = Duration::from_millis(1);
 /// The longest such wait.
 const ASK_AGAIN_MAX: Duration = Duration::from_millis(100);
 
-/// What [`Client::mirror`] sends.
+/// The request type of [`Client::mirror`].
 #[derive(Clone, Debug)]
 pub struct ReadMirror {
     range: KeyRange,
@@ -39,9 +39,9 @@ impl ReadMirror {
 /// The keys of a mirror at one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mirrored {
-    /// The pairs, by key.
+    /// The key-value pairs, by key.
     pub pairs: BTreeMap<Bytes, KeyValue>,
-    /// The main revision up to which every change is in it.
+    /// The revision up to which all changes are included.
     pub revision: u64,
     /// The main revision at which the pairs last changed, as far as the mirror knows: that of the
     /// list when they have not changed since.
@@ -51,8 +51,8 @@ pub struct Mirrored {
 /// What a mirror holds at present, or why it ended.
 type Present = Result<Arc<Mirrored>, Error>;
 
-/// A copy of some keys in this process. It changes by whole revisions, and it may lie behind the store;
-/// [`reach`](Self::reach) waits for a revision. It takes as much memory as the keys and values.
+/// An in-process cache of a set of keys. It is updated by whole revisions and may lag behind the
+/// store; [`reach`](Self::reach) waits for a revision. All keys and values are held in memory.
 #[derive(Debug)]
 pub struct Mirror {
     present: watch::Receiver<Present>,
@@ -66,10 +66,10 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// The keys as they are known now.
+    /// Returns the current contents of the mirror.
     ///
     /// # Errors
-    /// The mirror has ended, for want of the right to read.
+    /// The mirror has stopped because the user lacks read permission.
     pub fn get(&self) -> Result<Arc<Mirrored>, Error> {
         self.present.borrow().clone()
     }
@@ -114,8 +114,8 @@ impl Mirror {
         })
     }
 
-    /// Waits until every change up to `revision` is in the mirror: what this client wrote, for
-    /// instance.
+    /// Waits until the mirror has caught up to `revision`, for example to read this client's own
+    /// writes.
     ///
     /// # Errors
     /// As for [`get`](Self::get), or the client's timeout has passed.

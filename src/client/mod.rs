@@ -1,8 +1,8 @@
 //! The typed client.
 //!
-//! A [`Client`] is a handle on a few connections. Clone it freely: thousands of tasks may use
-//! clones of one client at the same time, and doing so is faster than one client each. Every
-//! request is a builder that is sent by awaiting it.
+//! A [`Client`] holds a small connection pool. Thousands of tasks can use clones of one client
+//! concurrently, which is faster than one client per task. Every request is a builder that is sent
+//! when it is awaited.
 //!
 //! ```no_run
 //! use chainfire::client::{Client, Condition, Error, Step, Txn};
@@ -36,14 +36,14 @@
 //! # }
 //! ```
 //!
-//! # What a caller can rely on
+//! # Guarantees
 //!
 //! - A write that is retried (by the client, within the request's timeout) is applied once.
-//! - [`Error::Failed`]: the request was not applied. [`Error::Unknown`]: nobody knows; only
-//!   writes end so, and only when an attempt was sent whose answer never came.
-//! - Reads are linearizable unless asked to be serializable.
-//! - Every request ends within its timeout, also when a node accepts and never answers.
-//! - Dropping a request that was not answered is like [`Error::Unknown`].
+//! - [`Error::Failed`]: the request was not applied. [`Error::Unknown`]: the outcome is unknown.
+//!   Only writes return it, and only if an attempt was sent and got no response.
+//! - Reads are linearizable unless a serializable read is requested.
+//! - Every request returns within its timeout, even if a node accepts it and never responds.
+//! - Dropping a request in flight leaves its outcome unknown, as with [`Error::Unknown`].
 
 mod access;
 mod builder;

@@ -17,20 +17,20 @@ use crate::types::{
 /// Most pairs in one page, unless told. The size of one answer limits pages as well.
 const PAGE_PAIRS: u64 = 1_000;
 
-/// Reads one key; made by [`Client::get`].
+/// Reads one key. Returned by [`Client::get`].
 pub type Get = Call<ReadKey>;
 
-/// Reads a range; made by [`Client::range`]. Await it for one response, which may be cut (`more`)
-/// at 2 MiB, or read it on with [`pages`](Self::pages).
+/// Reads a range. Returned by [`Client::range`]. Await it for a single response, which is truncated
+/// at 2 MiB (`more` is then set), or paginate with [`pages`](Self::pages).
 pub type Range = Call<ReadRange>;
 
-/// What a [`Get`] sends.
+/// The request type of [`Get`].
 #[derive(Clone, Debug)]
 pub struct ReadKey {
     request: RangeRequest,
 }
 
-/// What a [`Range`] sends.
+/// The request type of [`Range`].
 #[derive(Clone, Debug)]
 pub struct ReadRange {
     request: RangeRequest,
@@ -51,20 +51,19 @@ impl ReadRange {
 }
 
 impl Get {
-    /// Reads at an earlier main revision. Default 0 = the current one.
+    /// Reads at a past revision. Default: 0, the current revision.
     pub fn revision(mut self, revision: u64) -> Self {
         self.request.request.revision = revision;
         self
     }
 
-    /// Leaves the value out.
+    /// Omits the value.
     pub fn keys_only(mut self) -> Self {
         self.request.request.keys_only = true;
         self
     }
 
-    /// Reads what the asked node has applied, without a round to the leader: faster, and possibly
-    /// stale.
+    /// Reads the node's local state without contacting the leader: faster, but possibly stale.
     pub fn serializable(mut self) -> Self {
         self.request.request.serializable = true;
         self
@@ -72,80 +71,80 @@ impl Get {
 }
 
 impl Range {
-    /// Returns at most so many pairs (over all pages). Default 0 = no limit.
+    /// Limits the number of key-value pairs returned, across all pages. Default: 0, no limit.
     pub fn limit(mut self, pairs: u64) -> Self {
         self.request.request.limit = pairs;
         self
     }
 
-    /// Reads at an earlier main revision. Default 0 = the current one.
+    /// Reads at a past revision. Default: 0, the current revision.
     pub fn revision(mut self, revision: u64) -> Self {
         self.request.request.revision = revision;
         self
     }
 
-    /// The order of the answer. Default: by key, ascending.
+    /// Sets the sort order. Default: by key, ascending.
     pub fn sort(mut self, target: SortTarget, order: SortOrder) -> Self {
         self.request.request.sort = Some(Sort { target, order });
         self
     }
 
-    /// Leaves the values out.
+    /// Omits the values.
     pub fn keys_only(mut self) -> Self {
         self.request.request.keys_only = true;
         self
     }
 
-    /// Returns the count alone.
+    /// Returns only the number of keys.
     pub fn count_only(mut self) -> Self {
         self.request.request.count_only = true;
         self
     }
 
-    /// Leaves the count at 0, which spares the node from counting a long range.
+    /// Skips counting the keys, which is costly for a large range. The returned count is 0.
     pub fn skip_count(mut self) -> Self {
         self.request.request.skip_count = true;
         self
     }
 
-    /// Reads what the asked node has applied, without a round to the leader: faster, and possibly
-    /// stale.
+    /// Reads the node's local state without contacting the leader: faster, but possibly stale.
     pub fn serializable(mut self) -> Self {
         self.request.request.serializable = true;
         self
     }
 
-    /// Only pairs last changed at or after this main revision. 0 = no bound.
+    /// Returns only keys last modified at or after this revision. 0 means no bound.
     pub fn min_mod_revision(mut self, revision: u64) -> Self {
         self.request.request.min_mod_revision = revision;
         self
     }
 
-    /// Only pairs last changed at or before this main revision. 0 = no bound.
+    /// Returns only keys last modified at or before this revision. 0 means no bound.
     pub fn max_mod_revision(mut self, revision: u64) -> Self {
         self.request.request.max_mod_revision = revision;
         self
     }
 
-    /// Only pairs created at or after this main revision. 0 = no bound.
+    /// Returns only keys created at or after this revision. 0 means no bound.
     pub fn min_create_revision(mut self, revision: u64) -> Self {
         self.request.request.min_create_revision = revision;
         self
     }
 
-    /// Only pairs created at or before this main revision. 0 = no bound.
+    /// Returns only keys created at or before this revision. 0 means no bound.
     pub fn max_create_revision(mut self, revision: u64) -> Self {
         self.request.request.max_create_revision = revision;
         self
     }
 
-    /// Most pairs in one page of [`pages`](Self::pages), from 1. Default 1,000.
+    /// Sets the page size of [`pages`](Self::pages), in key-value pairs; at least 1. Default:
+    /// 1,000.
     pub fn page_pairs(mut self, pairs: u64) -> Self {
         self.request.page_pairs = pairs.max(1);
         self
     }
 
-    /// Reads the range in pages, all at the revision of the first one. In key order only.
+    /// Reads the range in pages, all at the revision of the first. Only key order is supported.
     pub fn pages(self) -> Pages {
         let left = (self.request.request.limit > 0).then_some(self.request.request.limit);
         Pages { range: self, left, next: Position::First }
@@ -182,10 +181,10 @@ impl Client {
     }
 }
 
-/// A range in pages; made by [`Range::pages`].
+/// A paginated range read. Returned by [`Range::pages`].
 ///
-/// Only the first page carries the count. When the history is compacted beyond the pages'
-/// revision meanwhile, the next page is the error `Compacted`.
+/// Only the first page includes the count. If the revision being read is compacted in the meantime,
+/// the next page fails with `Compacted`.
 #[derive(Debug)]
 pub struct Pages {
     range: Range,
@@ -202,7 +201,8 @@ enum Position {
 }
 
 impl Pages {
-    /// The next page; none after the last. After an error it asks for the same page again.
+    /// Returns the next page, or `None` after the last. After an error, the next call retries the
+    /// same page.
     pub async fn next(&mut self) -> Result<Option<RangeResponse>, Error> {
         let mut request = self.range.request.request.clone();
         match &self.next {

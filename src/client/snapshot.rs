@@ -9,30 +9,31 @@ use super::handle::Client;
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
 use crate::types::member_health::ForeignBackups;
 
-/// Reads snapshots of the whole store; made by [`Client::snapshot`].
+/// Reads snapshots of the whole store. Returned by [`Client::snapshot`].
 ///
-/// A node writes a snapshot to a file and gives it piece by piece: [`open`](Self::open) until it is
-/// ready, then [`read`](Self::read) from offset 0 to its size.
+/// The node writes a snapshot to a file and serves it in chunks. Call [`open`](Self::open) until it
+/// is ready, then [`read`](Self::read) from offset 0 up to its size.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub(super) client: Client,
 }
 
-/// Asks for a snapshot to read; made by [`Snapshot::open`].
+/// Opens a snapshot for reading. Returned by [`Snapshot::open`].
 pub type OpenSnapshot = Call<SnapshotOpenRequest>;
 
-/// Reads a piece of a snapshot; made by [`Snapshot::read`].
+/// Reads a chunk of a snapshot. Returned by [`Snapshot::read`].
 pub type ReadSnapshot = Call<SnapshotReadRequest>;
 
 impl Snapshot {
-    /// Asks for a snapshot that holds everything acknowledged until now. While the node is still
-    /// writing it, the response names an index: ask again, [`holding`](OpenSnapshot::holding) it.
+    /// Requests a snapshot that includes every write acknowledged so far. While the node is still
+    /// writing it, the response contains a log index: retry with that index in
+    /// [`holding`](OpenSnapshot::holding).
     pub fn open(&self) -> OpenSnapshot {
         Call::new(&self.client, SnapshotOpenRequest::default())
     }
 
-    /// Reads the piece at `offset_bytes` of the opened snapshot with this digest; an empty one is
-    /// the end. The caller checks the piece's checksum.
+    /// Reads the chunk at `offset_bytes` of the open snapshot with this digest. An empty chunk
+    /// marks the end. The caller must verify each chunk's checksum.
     pub fn read(&self, digest: [u8; 32], offset_bytes: u64) -> ReadSnapshot {
         Call::new(&self.client, SnapshotReadRequest { digest, offset_bytes })
     }
@@ -48,14 +49,14 @@ impl Snapshot {
 }
 
 impl OpenSnapshot {
-    /// Prefers the snapshot with this digest, whose reading was begun. Another is opened when the
-    /// node no longer has it.
+    /// Resumes the download of the snapshot with this digest. If the node no longer has it, another
+    /// snapshot is opened.
     pub fn resume(mut self, digest: [u8; 32]) -> Self {
         self.request.resume = Some(digest);
         self
     }
 
-    /// Asks for a snapshot that holds the log's entry `index`, instead of everything acknowledged.
+    /// Requests a snapshot that includes the log entry `index`, instead of all acknowledged writes.
     pub fn holding(mut self, index: u64) -> Self {
         self.request.least_index = Some(index);
         self

@@ -16,7 +16,7 @@ use crate::types::{
     TxnResponse,
 };
 
-/// What a transaction does: when every condition holds, one list of steps, else the other.
+/// A transaction: runs one list of operations if all conditions are true, and another otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use = "a transaction is sent by Client::txn"]
 pub struct Txn {
@@ -24,24 +24,24 @@ pub struct Txn {
 }
 
 impl Txn {
-    /// Without conditions and steps.
+    /// Creates an empty transaction.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds conditions, all of which must hold. None = they hold.
+    /// Adds conditions, all of which must be true. An empty list is true.
     pub fn when(mut self, conditions: impl IntoIterator<Item = Compare>) -> Self {
         self.request.compares.extend(conditions);
         self
     }
 
-    /// Adds steps to do when every condition holds.
+    /// Adds operations to run if all conditions are true.
     pub fn then(mut self, steps: impl IntoIterator<Item = TxnOperation>) -> Self {
         self.request.success.extend(steps);
         self
     }
 
-    /// Adds steps to do otherwise.
+    /// Adds operations to run if any condition is false.
     pub fn or_else(mut self, steps: impl IntoIterator<Item = TxnOperation>) -> Self {
         self.request.failure.extend(steps);
         self
@@ -60,9 +60,9 @@ impl From<TxnRequest> for Txn {
     }
 }
 
-/// The left-hand side of a condition; one of `equals`, `differs`, `less_than` and `greater_than`
-/// completes it. A key that does not exist has 0 everywhere, and no value: every condition on
-/// the value of a missing key is false.
+/// The left-hand side of a condition. Complete it with `equals`, `differs`, `less_than` or
+/// `greater_than`. For a missing key, the version, revisions and lease are 0, and every condition
+/// on the value is false.
 #[derive(Clone, Debug)]
 #[must_use = "complete it with equals, differs, less_than or greater_than"]
 pub struct Condition<T> {
@@ -71,59 +71,60 @@ pub struct Condition<T> {
 }
 
 impl Condition<u64> {
-    /// On the number of puts since the key was created; 0 = it does not exist.
+    /// Compares the key's version: the number of puts since its creation, or 0 if it does not
+    /// exist.
     pub fn version(key: impl Into<Bytes>) -> Self {
         Self { range: KeyRange::single(key), target: CompareTarget::Version }
     }
 
-    /// On the main revision of the key's creation.
+    /// Compares the key's creation revision.
     pub fn create_revision(key: impl Into<Bytes>) -> Self {
         Self { range: KeyRange::single(key), target: CompareTarget::CreateRevision }
     }
 
-    /// On the main revision of the key's last change.
+    /// Compares the key's modification revision.
     pub fn mod_revision(key: impl Into<Bytes>) -> Self {
         Self { range: KeyRange::single(key), target: CompareTarget::ModRevision }
     }
 }
 
 impl Condition<Bytes> {
-    /// On the value.
+    /// Compares the key's value.
     pub fn value(key: impl Into<Bytes>) -> Self {
         Self { range: KeyRange::single(key), target: CompareTarget::Value }
     }
 }
 
 impl Condition<i64> {
-    /// On the attached lease; 0 = none.
+    /// Compares the key's lease ID, which is 0 if it has no lease.
     pub fn lease(key: impl Into<Bytes>) -> Self {
         Self { range: KeyRange::single(key), target: CompareTarget::Lease }
     }
 }
 
 impl<T> Condition<T> {
-    /// For every key of `range` instead of one.
+    /// Applies the condition to every key in `range` instead of a single key.
     pub fn over(mut self, range: KeyRange) -> Self {
         self.range = range;
         self
     }
 
-    /// stored = given
+    /// True if the stored field equals the given value.
     pub fn equals(self, given: impl Into<T>) -> Compare {
         self.compare(CompareOperator::Equal, given.into())
     }
 
-    /// stored != given
+    /// True if the stored field does not equal the given value.
     pub fn differs(self, given: impl Into<T>) -> Compare {
         self.compare(CompareOperator::NotEqual, given.into())
     }
 
-    /// stored < given
+    /// True if the stored field is less than the given value.
     pub fn less_than(self, given: impl Into<T>) -> Compare {
         self.compare(CompareOperator::Less, given.into())
     }
 
-    /// stored > given
+    /// True if the stored field is greater than the given value.
     pub fn greater_than(self, given: impl Into<T>) -> Compare {
         self.compare(CompareOperator::Greater, given.into())
     }
@@ -133,19 +134,19 @@ impl<T> Condition<T> {
     }
 }
 
-/// Makes the steps of a transaction. For every option of a step, build the [`TxnOperation`] from
-/// its request.
+/// Constructors for transaction operations. To set other options, build the [`TxnOperation`] from
+/// its request type.
 #[derive(Clone, Copy, Debug)]
 pub struct Step;
 
 impl Step {
-    /// Stores one pair.
+    /// Stores a key-value pair.
     pub fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> TxnOperation {
         let (key, value) = (key.into(), value.into());
         TxnOperation::Put(PutRequest { key, value, ..PutRequest::default() })
     }
 
-    /// Stores one pair and attaches it to a lease, which must exist.
+    /// Stores a key-value pair and attaches it to a lease, which must exist.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -186,18 +187,18 @@ impl Step {
         TxnOperation::DeleteRange(DeleteRangeRequest { range, prev_kv: false })
     }
 
-    /// A transaction inside.
+    /// Runs a nested transaction.
     pub fn txn(txn: Txn) -> TxnOperation {
         TxnOperation::Txn(txn.into())
     }
 }
 
-/// Sends a transaction; made by [`Client::txn`].
+/// Sends a transaction. Returned by [`Client::txn`].
 ///
-/// One that cannot write does not go through the log, and may be asked to be serializable.
+/// A read-only transaction bypasses the Raft log and can be made serializable.
 pub type SendTxn = Call<Transaction>;
 
-/// What a [`SendTxn`] sends.
+/// The request type of [`SendTxn`].
 #[derive(Clone, Debug)]
 pub struct Transaction {
     pub(super) request: TxnRequest,
@@ -205,8 +206,8 @@ pub struct Transaction {
 }
 
 impl SendTxn {
-    /// Reads what the asked node has applied, without a round to the leader. Has no effect on a
-    /// transaction that can write.
+    /// Reads the node's local state without contacting the leader. Has no effect on a transaction
+    /// that can write.
     pub fn serializable(mut self) -> Self {
         self.request.serializable = true;
         self

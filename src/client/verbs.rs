@@ -17,7 +17,7 @@ use super::write::{Compact, Delete, DeleteKeys, Put};
 use crate::types::{CompactRequest, DeleteRangeRequest, KeyRange, PutRequest};
 
 impl Client {
-    /// Stores one pair.
+    /// Stores a key-value pair.
     pub fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Put {
         let (key, value) = (key.into(), value.into());
         Call::new(self, PutRequest { key, value, ..PutRequest::default() })
@@ -49,52 +49,53 @@ impl Client {
         Call::new(self, DeleteKeys { request, progress: None })
     }
 
-    /// Compares, then does one thing or the other, in one revision.
+    /// Runs a transaction: evaluates its conditions and applies one branch atomically, in one
+    /// revision.
     pub fn txn(&self, txn: Txn) -> SendTxn {
         Call::new(self, Transaction { request: txn.into(), serializable: false })
     }
 
-    /// Forgets the history before `revision`, which itself stays readable.
+    /// Compacts the history before `revision`. That revision stays readable.
     pub fn compact(&self, revision: u64) -> Compact {
         Call::new(self, CompactRequest { revision })
     }
 
-    /// Tells of every change of some keys, in order.
+    /// Watches a range of keys. Every change is delivered, in order.
     pub fn watch(&self, range: KeyRange) -> WatchCall {
         Call::new(self, WatchKeys::new(range))
     }
 
-    /// Keeps a copy of the keys that start with `prefix`, and follows their changes.
+    /// Keeps a local, continuously updated copy of the keys that start with `prefix`.
     pub fn mirror(&self, prefix: impl Into<Bytes>) -> Call<ReadMirror> {
         Call::new(self, ReadMirror::new(KeyRange::prefix(prefix)))
     }
 
-    /// Leases: keys attached to one are deleted when nobody keeps it alive.
+    /// Returns the lease API. Keys attached to a lease are deleted when it expires.
     pub fn leases(&self) -> Leases {
         Leases { client: self.clone() }
     }
 
-    /// Waits until nobody else holds the lock `name`, and holds it.
+    /// Acquires the lock `name`, waiting until it is free.
     pub fn lock(&self, name: impl Into<Bytes>) -> TakeLock {
         Call::new(self, TurnAtLock::new(name.into()))
     }
 
-    /// The election `name`: candidates lead one after the other.
+    /// Returns the leader election `name`, whose candidates lead in turn.
     pub fn election(&self, name: impl Into<Bytes>) -> Election {
         Election::new(self, name.into())
     }
 
-    /// The cluster itself: its nodes, its members, and who joins and leaves.
+    /// Returns the API for node status and cluster membership.
     pub fn cluster(&self) -> Cluster {
         Cluster { client: self.clone() }
     }
 
-    /// Users, roles and keys.
+    /// Returns the API for users, roles and access keys.
     pub fn access(&self) -> Access {
         Access { client: self.clone() }
     }
 
-    /// Snapshots of the whole store, for backups.
+    /// Returns the API for snapshots of the whole store, used for backups.
     pub fn snapshot(&self) -> Snapshot {
         Snapshot { client: self.clone() }
     }

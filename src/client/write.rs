@@ -13,16 +13,16 @@ use crate::types::{
     OperationResponse, PutRequest, PutResponse,
 };
 
-/// Stores one pair; made by [`Client::put`].
+/// Stores a key-value pair. Returned by [`Client::put`].
 pub type Put = Call<PutRequest>;
 
-/// Deletes keys; made by [`Client::delete`] and [`Client::delete_range`].
+/// Deletes keys. Returned by [`Client::delete`] and [`Client::delete_range`].
 pub type Delete = Call<DeleteKeys>;
 
-/// Forgets history; made by [`Client::compact`].
+/// Compacts the history. Returned by [`Client::compact`].
 pub type Compact = Call<CompactRequest>;
 
-/// What a [`Delete`] sends.
+/// The request type of [`Delete`].
 #[derive(Clone)]
 pub struct DeleteKeys {
     pub(super) request: DeleteRangeRequest,
@@ -36,25 +36,26 @@ impl fmt::Debug for DeleteKeys {
 }
 
 impl Put {
-    /// Attaches the key to a lease, which must exist. Default 0 = none; an old one is detached.
+    /// Attaches the key to a lease, which must exist. Default: 0, which detaches the key from any
+    /// lease.
     pub fn lease(mut self, lease: i64) -> Self {
         self.request.lease = lease;
         self
     }
 
-    /// Returns the previous pair.
+    /// Returns the previous key-value pair.
     pub fn prev_kv(mut self) -> Self {
         self.request.prev_kv = true;
         self
     }
 
-    /// Keeps the value the key has, which must exist; the value given must be empty.
+    /// Keeps the key's current value. The key must exist, and the given value must be empty.
     pub fn ignore_value(mut self) -> Self {
         self.request.ignore_value = true;
         self
     }
 
-    /// Keeps the lease the key has, which must exist.
+    /// Keeps the key's current lease. The key must exist.
     pub fn ignore_lease(mut self) -> Self {
         self.request.ignore_lease = true;
         self
@@ -62,16 +63,16 @@ impl Put {
 }
 
 impl Delete {
-    /// Waits for as long as a delete of many keys is written out, and calls `progress` now and then
-    /// with the number of keys written out so far. All of them are gone, for every reader, before
-    /// the first such call; each call begins the timeout anew. Without this such a delete ends with
-    /// [`Error::Unknown`] at the timeout, for the number of keys is not known.
+    /// Waits for a large delete to complete, and periodically calls `progress` with the number of
+    /// keys processed so far. All of the keys are invisible to readers before the first call, and
+    /// each call restarts the timeout. Without this option, a delete that outlasts the timeout
+    /// returns [`Error::Unknown`], because the number of deleted keys is not yet known.
     pub fn progress(mut self, progress: impl Fn(u64) + Send + Sync + 'static) -> Self {
         self.request.progress = Some(Arc::new(progress));
         self
     }
 
-    /// Returns the deleted pairs.
+    /// Returns the deleted key-value pairs.
     pub fn prev_kv(mut self) -> Self {
         self.request.request.prev_kv = true;
         self

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Why a configuration cannot be used. Each is one line that says what to change.
+/// A configuration error. Each message is one line and says what to change.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// An address that no other machine can connect to.
+    /// An advertised address is not routable.
     #[error(
         "{field} is {value}, which is not routable; set it to an address at which other machines \
          reach this node"
@@ -14,16 +14,16 @@ pub enum ConfigError {
     UnspecifiedAddress {
         /// The field.
         field: &'static str,
-        /// What it says, or what follows from the listener.
+        /// Its value, as configured or derived from the listen address.
         value: String,
     },
-    /// Backups that go nowhere.
+    /// Scheduled backups are enabled without a backup directory.
     #[error("backup.every_seconds requires backup.directory; set it to the directory for backups")]
     NoBackupDirectory,
-    /// Backups that cannot be sealed.
+    /// Backup encryption is enabled without a cluster key.
     #[error("backup.seal requires a cluster key; remove --insecure-no-auth")]
     NoKeysToSeal,
-    /// A learner that founds a cluster.
+    /// `--learner` is set without `--join`. A learner cannot bootstrap a cluster.
     #[error("--learner requires --join; a learner cannot bootstrap a cluster")]
     LearnerOfNothing,
     /// The file could not be read.
@@ -31,10 +31,10 @@ pub enum ConfigError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// The file is far too large to be a configuration.
+    /// The file exceeds the size limit.
     #[error(
         "the configuration file {} exceeds {max} bytes; check the path given to --config",
         path.display()
@@ -45,17 +45,17 @@ pub enum ConfigError {
         /// The limit.
         max: u64,
     },
-    /// The file is not TOML, or has a key or value that does not belong there.
+    /// The file is not valid TOML, or has an unknown key or an invalid value.
     #[error("{}:{line}: {reason}; correct or remove that line", path.display())]
     Malformed {
         /// The file.
         path: PathBuf,
-        /// The line, from 1; 0 = not known.
+        /// The line number, starting at 1, or 0 if unknown.
         line: usize,
         /// What is wrong.
         reason: String,
     },
-    /// A listener that strangers can reach while everybody is allowed everything.
+    /// A listener has a non-loopback address while authentication is disabled.
     #[error(
         "{field} is {address}, which other machines can reach, and authentication is disabled; \
          remove --insecure-no-auth, or listen on a loopback address such as 127.0.0.1:{}",
@@ -67,31 +67,31 @@ pub enum ConfigError {
         /// Its value.
         address: SocketAddr,
     },
-    /// A cluster of several nodes without keys.
+    /// A multi-node cluster has no cluster key.
     #[error(
         "a multi-node cluster requires a cluster key; generate it once with 'chainfire keygen \
          --out DIR' and start every node with --cluster-key DIR/cluster-key.toml"
     )]
     NoClusterKey,
-    /// Keys that would not be used.
+    /// A cluster key is set while authentication is disabled.
     #[error("--insecure-no-auth and --cluster-key are mutually exclusive; remove one of them")]
     KeyWithoutUse,
-    /// Peers that could not verify each other.
+    /// `tls.peer` has no CA with which to verify peers.
     #[error(
         "tls.peer has no ca, so this node cannot verify its peers; set it to the CA that signed \
          the certificates of all nodes"
     )]
     NoPeerCa,
-    /// Nothing that could be bound.
+    /// `tls.bind_peers` is set without `tls.peer`.
     #[error("tls.bind_peers requires the section tls.peer; add it, or remove bind_peers")]
     BindWithoutTls,
-    /// Members that could not be verified.
+    /// A joining node has no CA with which to verify the members.
     #[error(
         "tls.client has no ca, so a joining node cannot verify the members; set it, or add the \
          section tls.peer, whose ca is used instead"
     )]
     NoMemberCa,
-    /// Two listeners on one address.
+    /// Two listeners have the same address.
     #[error("{first} and {second} are both {address}; give each listener its own port")]
     ListenersCollide {
         /// One configuration key.
@@ -101,7 +101,7 @@ pub enum ConfigError {
         /// The address.
         address: SocketAddr,
     },
-    /// The node's own name is not usable.
+    /// The node name is invalid.
     #[error("name is {name:?}: {reason}; use 1 to 128 letters, digits, '-', '_' or '.'")]
     InvalidName {
         /// The name.
@@ -109,7 +109,7 @@ pub enum ConfigError {
         /// What is wrong.
         reason: &'static str,
     },
-    /// An address to be told to others is not one.
+    /// An address is not of the form `HOST:PORT`.
     #[error("{field} is {value:?}, which is not HOST:PORT; use for example 127.0.0.1:4602")]
     InvalidAddress {
         /// The configuration key.
@@ -117,7 +117,7 @@ pub enum ConfigError {
         /// Its value.
         value: String,
     },
-    /// The node is not among the members it should found a cluster with.
+    /// The initial cluster does not list this node.
     #[error("initial_cluster has no member named {name:?}; add {name}={address}, or correct name")]
     NotAnInitialMember {
         /// The node's name.
@@ -125,7 +125,7 @@ pub enum ConfigError {
         /// Its peer address.
         address: String,
     },
-    /// The others would look for the node elsewhere.
+    /// The node's peer address differs from its address in the initial cluster.
     #[error(
         "initial_cluster lists {name:?} at {said}, but this node's peer address is {address}; \
          make advertise_peer (or listen_peer) match initial_cluster, or omit initial_cluster if \
@@ -139,17 +139,17 @@ pub enum ConfigError {
         /// The address it would advertise.
         address: String,
     },
-    /// A number out of its bounds.
+    /// A value is out of range.
     #[error("{field} is {value}; it must be {bounds}")]
     OutOfBounds {
         /// The configuration key.
         field: &'static str,
         /// Its value.
         value: u64,
-        /// What it must be.
+        /// The allowed range.
         bounds: String,
     },
-    /// A node founds a cluster, or joins one, or takes a snapshot of one and waits.
+    /// `bootstrap_from` is combined with `initial_cluster` or `join`.
     #[error("bootstrap_from cannot be combined with initial_cluster or join")]
     SeveralWaysIn,
 }

@@ -1,12 +1,12 @@
-//! Configuration as data.
+//! Node configuration.
 //!
-//! A [`NodeConfig`] is everything that decides how one node runs. It comes from defaults, then a
-//! TOML file, then the command line, each over the one before; then [`NodeConfig::validate`] says
-//! what does not fit together, before a port is bound or a file is touched.
+//! A [`NodeConfig`] holds all settings of a node. The command line overrides the TOML file, which
+//! overrides the defaults. [`NodeConfig::validate`] reports invalid or conflicting settings before
+//! a port is bound or a file is touched.
 //!
-//! What must stay true: the defaults alone are a valid configuration of a single node; an unknown
-//! key is an error, never ignored; every error is one line and says what to change. Nothing here
-//! reads a clock, an environment variable or the network.
+//! Invariants: the defaults are a valid single-node configuration; an unknown key is an error,
+//! never ignored; every error is one line and says what to change. This module does not access the
+//! clock, environment variables or the network.
 
 mod deprecated;
 mod error;
@@ -43,21 +43,21 @@ pub use sections::{
 use crate::bounded::{Bounded, is_too_long};
 use crate::types::command_format::newest_command_format;
 
-/// The port of the client listener, unless told.
+/// The default client port.
 pub const CLIENT_PORT: u16 = 4601;
-/// The port of the peer listener, unless told.
+/// The default peer port.
 pub const PEER_PORT: u16 = 4602;
-/// The port of the HTTP listener, unless told.
+/// The default HTTP port.
 pub const HTTP_PORT: u16 = 4603;
-/// A node's name, unless told.
+/// The default node name.
 pub const DEFAULT_NAME: &str = "default";
-/// The data directory, unless told.
+/// The default data directory.
 pub const DEFAULT_DATA_DIR: &str = "chainfire-data";
 
 /// Largest configuration file that is read, in bytes. A bigger one is a mistaken path.
 const CONFIG_FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// How one node runs.
+/// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
@@ -178,51 +178,51 @@ impl Default for NodeConfig {
     }
 }
 
-/// What the command line says over the configuration file; none = nothing said.
+/// Command-line overrides of the configuration file. `None` leaves a setting unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfigOverrides {
-    /// Over [`NodeConfig::name`].
+    /// Overrides [`NodeConfig::name`].
     pub name: Option<String>,
-    /// Over [`NodeConfig::data_dir`].
+    /// Overrides [`NodeConfig::data_dir`].
     pub data_dir: Option<PathBuf>,
-    /// Over [`NodeConfig::listen_client`].
+    /// Overrides [`NodeConfig::listen_client`].
     pub listen_client: Option<SocketAddr>,
-    /// Over [`NodeConfig::listen_peer`].
+    /// Overrides [`NodeConfig::listen_peer`].
     pub listen_peer: Option<SocketAddr>,
-    /// Over [`NodeConfig::listen_http`].
+    /// Overrides [`NodeConfig::listen_http`].
     pub listen_http: Option<SocketAddr>,
-    /// Over [`NodeConfig::listen_etcd`].
+    /// Overrides [`NodeConfig::listen_etcd`].
     pub listen_etcd: Option<ListenEtcd>,
-    /// Over [`NodeConfig::listen_metrics`].
+    /// Overrides [`NodeConfig::listen_metrics`].
     pub listen_metrics: Option<ListenMetrics>,
-    /// Over [`NodeConfig::advertise_client`].
+    /// Overrides [`NodeConfig::advertise_client`].
     pub advertise_client: Option<String>,
-    /// Over [`NodeConfig::advertise_peer`].
+    /// Overrides [`NodeConfig::advertise_peer`].
     pub advertise_peer: Option<String>,
-    /// Over [`NodeConfig::advertise_http`].
+    /// Overrides [`NodeConfig::advertise_http`].
     pub advertise_http: Option<String>,
-    /// Over [`NodeConfig::advertise_etcd`].
+    /// Overrides [`NodeConfig::advertise_etcd`].
     pub advertise_etcd: Option<String>,
-    /// Over [`NodeConfig::initial_cluster`].
+    /// Overrides [`NodeConfig::initial_cluster`].
     pub initial_cluster: Option<InitialCluster>,
-    /// Over [`NodeConfig::join`].
+    /// Overrides [`NodeConfig::join`].
     pub join: Option<Vec<String>>,
-    /// Over [`NodeConfig::bootstrap_from`].
+    /// Overrides [`NodeConfig::bootstrap_from`].
     pub bootstrap_from: Option<Vec<String>>,
-    /// Over [`NodeConfig::learner`].
+    /// Overrides [`NodeConfig::learner`].
     pub learner: Option<bool>,
-    /// Over [`AuthConfig::cluster_key`].
+    /// Overrides [`AuthConfig::cluster_key`].
     pub cluster_key: Option<PathBuf>,
-    /// Over [`AuthConfig::insecure_no_auth`].
+    /// Overrides [`AuthConfig::insecure_no_auth`].
     pub insecure_no_auth: Option<bool>,
-    /// Whether a node without a leader answers serializable reads for as long as it runs: over
+    /// Whether a node without a leader answers serializable reads for as long as it runs. Overrides
     /// [`LimitsConfig::stale_reads_max_ms`].
     pub stale_reads: bool,
 }
 
 impl NodeConfig {
-    /// A node for a test, with its data in `data_dir`: alone, on free ports of this machine, and with
-    /// maps small enough for many such nodes in one process.
+    /// Returns a single-node test configuration with its data in `data_dir`. It uses free local
+    /// ports, and memory maps small enough to run many nodes in one process.
     pub fn for_test(data_dir: impl Into<PathBuf>) -> Self {
         let free_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let maps_bytes = 1 << 30;
@@ -242,7 +242,7 @@ impl NodeConfig {
         }
     }
 
-    /// The defaults, then the file, then the overrides; validated.
+    /// Applies the file and then the overrides to the defaults, and validates the result.
     pub fn load(file: Option<&Path>, overrides: ConfigOverrides) -> Result<Self, ConfigError> {
         let mut config = match file {
             Some(path) => Self::from_file(path)?,
@@ -253,7 +253,7 @@ impl NodeConfig {
         Ok(config)
     }
 
-    /// Reads a TOML file over the defaults. Not yet validated.
+    /// Reads a TOML file, with defaults for missing settings. Does not validate the result.
     pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
         let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
         let file = File::open(path).map_err(unreadable)?;
@@ -271,8 +271,8 @@ impl NodeConfig {
         })
     }
 
-    /// Reads TOML over the defaults. The error is the line (from 1; 0 = unknown) and what is
-    /// wrong there, in one line. Never panics, whatever the text.
+    /// Parses TOML, with defaults for missing settings. An error holds the line number (from 1, or
+    /// 0 if unknown) and a one-line message. Never panics.
     pub fn from_toml(text: &str) -> Result<Self, (usize, String)> {
         let line_at = |text: &str, offset| Some(text.get(..offset)?.matches('\n').count() + 1);
         let text = &notation::normalize(text)
@@ -285,7 +285,7 @@ impl NodeConfig {
         Ok(config)
     }
 
-    /// Lays what the command line says over this configuration.
+    /// Applies command-line overrides.
     pub fn apply(&mut self, overrides: ConfigOverrides) {
         fn set<T>(field: &mut T, said: Option<T>) {
             if let Some(value) = said {
@@ -312,19 +312,19 @@ impl NodeConfig {
         set(&mut self.limits.stale_reads_max_ms, overrides.stale_reads.then_some(0));
     }
 
-    /// What clients are told to connect to. `bound` is the client listener's address once it is
-    /// bound, which names the port when port 0 was configured.
+    /// Returns the advertised client address. `bound` is the client listener's bound address, which
+    /// supplies the port if port 0 was configured.
     pub fn advertised_client(&self, bound: SocketAddr) -> String {
         self.advertise_client.clone().unwrap_or_else(|| bound.to_string())
     }
 
-    /// What peers are told to connect to; `bound` as for
+    /// Returns the advertised peer address. For `bound`, see
     /// [`advertised_client`](Self::advertised_client).
     pub fn advertised_peer(&self, bound: SocketAddr) -> String {
         self.advertise_peer.clone().unwrap_or_else(|| bound.to_string())
     }
 
-    /// The URL that etcd's clients are told. `bound` is the address of their listener.
+    /// Returns the URL advertised to etcd clients. `bound` is the etcd listener's address.
     pub fn etcd_url(&self, bound: SocketAddr) -> String {
         let mode = self.etcd_mode.as_ref();
         if let Some(mode) = mode.filter(|mode| !mode.client_urls.is_empty()) {
@@ -348,24 +348,25 @@ impl NodeConfig {
         (cfg!(feature = "console") && self.http.console).then(|| format!("{scheme}://{address}"))
     }
 
-    /// What the `host` header of a request to the gateway may be. `bound` is the HTTP listener's
+    /// Returns the `host` header values that the gateway accepts. `bound` is the HTTP listener's
     /// address.
     pub fn http_authorities(&self, bound: SocketAddr) -> Vec<String> {
         authorities(bound, self.advertise_http.as_ref())
     }
 
-    /// What the `host` header of a signed request of etcd's API may be. `bound` is the address of its
-    /// listener.
+    /// Returns the `host` header values accepted in signed etcd API requests. `bound` is the etcd
+    /// listener's address.
     pub fn etcd_authorities(&self, bound: SocketAddr) -> Vec<String> {
         authorities(bound, self.advertise_etcd.as_ref())
     }
 
-    /// Whether the node founds its cluster without others, or goes on with what it has.
+    /// Returns whether no other members are configured: the node bootstraps a single-node cluster,
+    /// or restarts from its existing data.
     pub fn is_alone(&self) -> bool {
         self.initial_cluster.is_none() && self.contacts().is_empty()
     }
 
-    /// The members that a node which joins asks.
+    /// Returns the addresses of the members that a joining node contacts.
     pub fn contacts(&self) -> &[String] {
         if self.join.is_empty() { &self.bootstrap_from } else { &self.join }
     }

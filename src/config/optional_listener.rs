@@ -6,26 +6,26 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// The port that etcd's clients try first.
+/// The default etcd client port.
 pub const ETCD_PORT: u16 = 2379;
-/// The port for metrics and probes alone.
+/// The default port of the dedicated listener for metrics and probes.
 pub const METRICS_PORT: u16 = 4604;
 
-/// Where etcd's clients connect: `HOST:PORT`, `auto` or `off`.
+/// The listen address of the etcd API: `HOST:PORT`, `auto` or `off`.
 pub type ListenEtcd = OptionalListener<ETCD_PORT>;
-/// Where metrics and probes have a port of their own: `HOST:PORT`, `auto` or `off`.
+/// The dedicated listen address for metrics and probes: `HOST:PORT`, `auto` or `off`.
 pub type ListenMetrics = OptionalListener<METRICS_PORT>;
 
-/// Where a listener is that a node can do without: `HOST:PORT`, `auto` or `off`.
+/// The address of an optional listener: `HOST:PORT`, `auto` or `off`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum OptionalListener<const PORT: u16> {
-    /// `auto`: on this machine at `PORT`, or nowhere when somebody else has it.
+    /// `auto`: listen on the loopback address at `PORT`, or not at all if the port is in use.
     #[default]
     Auto,
-    /// Here and nowhere else.
+    /// Listen on exactly this address.
     At(SocketAddr),
-    /// Nowhere.
+    /// `off`: the listener is disabled.
     Off,
 }
 
@@ -40,7 +40,7 @@ impl<const PORT: u16> OptionalListener<PORT> {
     }
 }
 
-/// Why a text does not say where to listen.
+/// An error from parsing a listen address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("give an address such as 127.0.0.1:{port}, or auto, or off")]
 pub struct OptionalListenerError {

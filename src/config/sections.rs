@@ -13,7 +13,7 @@ const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 const GIB: u64 = 1024 * MIB;
 
-/// Who may ask.
+/// Authentication settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuthConfig {
@@ -27,7 +27,7 @@ pub struct AuthConfig {
     pub announced_joins_only: bool,
 }
 
-/// Who did what.
+/// Audit log settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuditConfig {
@@ -49,7 +49,7 @@ impl Default for AuditConfig {
     }
 }
 
-/// Backups that the node takes by itself.
+/// Scheduled backup settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "BackupSection")]
 pub struct BackupConfig {
@@ -94,7 +94,7 @@ impl From<BackupSection> for BackupConfig {
     }
 }
 
-/// Timings and batch sizes of consensus.
+/// Raft timeouts and batch sizes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RaftConfig {
@@ -169,13 +169,14 @@ impl RaftConfig {
         Duration::from_millis(self.round_trip_max_ms)
     }
 
-    /// The longest that a member honours a leader of which nothing is heard.
+    /// Returns the maximum leader lease in milliseconds: how long a member recognises a silent
+    /// leader.
     pub fn lease_ms(&self) -> u64 {
         self.election_timeout_max_ms.max(self.round_trip_max_ms.saturating_mul(2))
     }
 }
 
-/// Sizes of what lies on the disk, and of what waits for it.
+/// Size limits for data on disk and data waiting to be written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageConfig {
@@ -212,7 +213,7 @@ impl Default for StorageConfig {
     }
 }
 
-/// How much history the cluster keeps before it compacts by itself.
+/// History retention for automatic compaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct HistoryConfig {
@@ -231,7 +232,7 @@ impl Default for HistoryConfig {
     }
 }
 
-/// Snapshots between nodes.
+/// Settings for snapshot transfers between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SnapshotConfig {
@@ -247,8 +248,8 @@ impl Default for SnapshotConfig {
     }
 }
 
-/// What the listeners admit. Beyond a limit a native or HTTP request is refused at once, and its client
-/// retries. Requests of etcd's clients wait.
+/// Admission limits. A native or HTTP request over a limit is rejected immediately, and its client
+/// retries. Requests from etcd clients wait instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitsConfig {
@@ -305,7 +306,7 @@ impl Default for LimitsConfig {
     }
 }
 
-/// TLS, for each listener on its own.
+/// TLS settings, per listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TlsConfig {
@@ -320,7 +321,7 @@ pub struct TlsConfig {
     pub http: Option<TlsSection>,
 }
 
-/// The files of one listener's TLS, in PEM. Read again when they change.
+/// The PEM files of one TLS listener. They are reloaded when they change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsSection {
@@ -332,7 +333,7 @@ pub struct TlsSection {
     pub ca: Option<PathBuf>,
 }
 
-/// The listener for etcd's clients. Connections and times are those of [`HttpConfig`].
+/// Settings of the etcd API listener. Connection limits and timeouts come from [`HttpConfig`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct EtcdConfig {

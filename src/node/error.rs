@@ -13,7 +13,7 @@ use crate::types::{ClusterId, Distrust, NodeId, RequestError};
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configuration does not fit together.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// A listener could not be bound.
@@ -27,39 +27,40 @@ pub enum StartError {
     Audit {
         /// The file.
         file: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// The data directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The list of founders does not name this node.
+    /// The initial cluster does not list this node.
     #[error("the initial cluster does not list {name}; add it, or start with the right --name")]
     NotAnInitialMember {
         /// The node's name.
         name: String,
     },
-    /// The data directory is another node's.
+    /// The data directory belongs to another node.
     #[error(
         "{path} belongs to node {found}, not {given}; pass --name {found}, or another --data-dir"
     )]
     OtherName {
         /// The directory.
         path: String,
-        /// Whose it is.
+        /// The node name stored in the directory.
         found: String,
-        /// The name given.
+        /// The configured node name.
         given: String,
     },
-    /// The data directory was made from a snapshot or a copy, and belongs to no member yet.
+    /// The data directory was created from a snapshot or a copy and is not yet assigned to a
+    /// member.
     #[error("{path} contains data of cluster {cluster_id} but no member identity; add --join")]
     Detached {
         /// The directory.
         path: String,
-        /// The cluster its state is of.
+        /// The cluster that its data came from.
         cluster_id: ClusterId,
     },
-    /// The data directory is empty, and nothing says where the node belongs.
+    /// The data directory is empty, and no cluster to join or bootstrap is specified.
     #[error(
         "{path} is empty and no cluster is specified; use --join MEMBER to join an existing \
          cluster, or --initial-cluster {name}=PEERADDR[,...] to bootstrap a new one (a node that \
@@ -71,7 +72,7 @@ pub enum StartError {
         /// The node's name.
         name: String,
     },
-    /// The data directory is another cluster's.
+    /// The data directory belongs to another cluster.
     #[error(
         "{path} belongs to cluster {found}, but the initial cluster describes cluster {given}; \
          pass another --data-dir, or omit --initial-cluster to keep the existing cluster"
@@ -79,13 +80,12 @@ pub enum StartError {
     OtherCluster {
         /// The directory.
         path: String,
-        /// Whose it is.
+        /// The cluster ID stored in the directory.
         found: ClusterId,
-        /// The cluster that the list founds.
+        /// The cluster ID derived from the initial cluster.
         given: ClusterId,
     },
-    /// The node was interrupted before its first start was complete, and is now told of another
-    /// cluster.
+    /// The node's first start was interrupted, and a different initial cluster is now configured.
     #[error(
         "{path} was initialized for another initial cluster and never started; start the node with \
          the --initial-cluster of its first start, or on a new data directory"
@@ -97,25 +97,25 @@ pub enum StartError {
     /// A key file cannot be used.
     #[error(transparent)]
     Key(#[from] KeyFileError),
-    /// A certificate or its key cannot be used.
+    /// A certificate or its private key cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsFileError),
-    /// The data directory is there, and the keys of its cluster are not.
+    /// The data directory contains data, but the cluster key file is missing.
     #[error(
         "{} is missing, but {} contains data; pass its cluster's key file with --cluster-key, or \
          generate one with 'chainfire keygen' if the cluster never used authentication",
         key.display(), data_dir.display()
     )]
     NoClusterKey {
-        /// Where the keys would be.
+        /// The expected path of the cluster key file.
         key: PathBuf,
         /// The directory.
         data_dir: PathBuf,
     },
-    /// No member let the node join.
+    /// The node could not join the cluster.
     #[error(transparent)]
     Join(#[from] JoinError),
-    /// The data directory is a copy, and the original runs.
+    /// The data directory is a copy, and the original node is running.
     #[error(
         "another process runs as node {node_id} at {addr}, so {path} or its data directory is a \
          copy; run only the one that ran last, and keep both until 'chainfire doctor' finds the \
@@ -126,10 +126,10 @@ pub enum StartError {
         path: String,
         /// The node.
         node_id: NodeId,
-        /// Where the original is.
+        /// The address of the original node.
         addr: String,
     },
-    /// The only voter of its cluster lost what it had acknowledged: nobody can give it back.
+    /// The cluster's only voter lost acknowledged log entries, and no other member has them.
     #[error(
         "the log of {path} lost acknowledged entries and no other member has them; see 'a cluster \
          that lost entries' in docs/faults.md: restore a backup, or create a new cluster from the \
@@ -142,7 +142,7 @@ pub enum StartError {
     /// Consensus did not start.
     #[error(transparent)]
     Consensus(#[from] ConsensusError),
-    /// The state is not to be trusted, and was not repaired.
+    /// The node's data is untrusted and could not be repaired.
     #[error(transparent)]
     Heal(#[from] HealError),
     /// An actor did not start.
@@ -154,9 +154,10 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// The process's exit code: 2 for a wrong configuration, 14 for a data directory that is a copy
-    /// or was put back, as [`ExitReason::code`](crate::actors::ExitReason::code) has it, 18 for
-    /// a state that is not to be trusted and was not repaired, else 1.
+    /// Returns the process exit code: 2 for an invalid configuration, 13 for a removed member, 14
+    /// for a copied or rolled-back data directory (as in
+    /// [`ExitReason::code`](crate::actors::ExitReason::code)), 18 for untrusted data that was not
+    /// repaired, and 1 otherwise.
     pub fn code(&self) -> u8 {
         match self {
             Self::Config(_) | Self::NotAnInitialMember { .. } | Self::NothingToFound { .. } => 2,
@@ -168,22 +169,22 @@ impl StartError {
     }
 }
 
-/// Why no member let the node join.
+/// Why a node could not join a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// The cluster refused.
+    /// The cluster rejected the join.
     #[error("the cluster refused the join: {0}")]
     Refused(RequestError),
-    /// Nobody answered.
+    /// No member responded.
     #[error("cannot join the cluster: {0}; check that the members in --join are running")]
     NoResponse(String),
-    /// Whoever is there is no member that could let it in.
+    /// The address is not the client address of a member, or the cluster key does not match.
     #[error(
         "cannot join the cluster: {0}; check that --join lists client addresses of members, and \
          that --cluster-key is their cluster's key file"
     )]
     NotThere(String),
-    /// The members said something else.
+    /// A member sent an unexpected response.
     #[error("unexpected response from {0}; check that --join lists members of the cluster")]
     Nonsense(String),
     /// The record of the join could not be read or written.
@@ -194,7 +195,7 @@ pub enum JoinError {
 /// Why a node did not repair itself.
 #[derive(Debug, thiserror::Error)]
 pub enum HealError {
-    /// There is nobody to take a healthy state from.
+    /// No other member is known from which to fetch a healthy copy of the data.
     #[error(
         "{} cannot be used: {reason}; no other member is known to repair it from: keep this directory \
          and restore a backup ('chainfire snapshot restore FILE --new-cluster --data-dir NEW'), or, \
@@ -203,7 +204,7 @@ pub enum HealError {
     Alone {
         /// The data directory.
         path: PathBuf,
-        /// Why its state is not to be trusted.
+        /// Why its data is untrusted.
         reason: Distrust,
     },
     /// The directory or its log cannot be used either.

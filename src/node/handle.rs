@@ -29,10 +29,9 @@ const READY_PAUSE: Duration = Duration::from_millis(20);
 
 /// A running node.
 ///
-/// When it finds its state damaged, it stops serving, repairs the state from its peers, and serves
-/// again at the same addresses. When it is dropped, it stops in the background;
-/// [`shutdown`](Self::shutdown) also waits for that. Nothing acknowledged is lost if the process
-/// ends first.
+/// If the node detects corruption, it stops serving, repairs its data from its peers, and resumes
+/// at the same addresses. Dropping it stops it in the background; [`shutdown`](Self::shutdown) also
+/// waits for it to stop. No acknowledged write is lost if the process exits first.
 pub struct Node {
     pub(crate) endpoints: Endpoints,
     pub(super) description: NodeDescription,
@@ -47,18 +46,18 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node on the current tokio runtime. It takes part in its cluster when this returns,
-    /// and [`ready`](Self::ready) tells when it can serve.
+    /// Starts a node on the current tokio runtime. On return the node participates in its cluster;
+    /// [`ready`](Self::ready) waits until it can serve requests.
     ///
-    /// A node with a damaged state first repairs it from its peers. Then this returns only after
-    /// the repair, and waits as long as no peer can help.
+    /// A node with corrupt data first repairs it from its peers. The call then returns only after
+    /// the repair, and waits indefinitely for a peer that can supply the data.
     pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
         let instance = Instance::start(&config, &NodeMetrics::new()).await?;
         Ok(Self::of(instance, config))
     }
 
-    /// Starts a node to which a cluster has assigned an identity. It never founds a cluster; until
-    /// a member sends it a snapshot and adds it, it only listens for peers.
+    /// Starts a node with an identity assigned by an existing cluster. It never bootstraps a
+    /// cluster, and only listens for peers until a member sends it a snapshot and adds it.
     pub async fn start_given(config: NodeConfig, identity: Identity) -> Result<Self, StartError> {
         let instance =
             Instance::start_once(config.clone(), Some(identity), NodeMetrics::new()).await?;
@@ -86,12 +85,12 @@ impl Node {
         self.description.node_id
     }
 
-    /// Returns the address for clients.
+    /// Returns the address of the client listener.
     pub fn client_addr(&self) -> SocketAddr {
         self.endpoints.client
     }
 
-    /// Returns the address for peers.
+    /// Returns the address of the peer listener.
     pub fn peer_addr(&self) -> SocketAddr {
         self.endpoints.peer
     }
@@ -101,17 +100,17 @@ impl Node {
         self.endpoints.http
     }
 
-    /// Returns the address of the page for operators; none when it is not served.
+    /// Returns the URL of the web console, or `None` if it is disabled.
     pub fn console_url(&self) -> Option<String> {
         self.endpoints.console_url.clone()
     }
 
-    /// Returns the address for metrics and probes alone; none when they have no port of their own.
+    /// Returns the address of the dedicated listener for metrics and probes, if there is one.
     pub fn metrics_addr(&self) -> Option<SocketAddr> {
         self.endpoints.metrics
     }
 
-    /// Returns the address for etcd's clients; none when they are not served.
+    /// Returns the address of the etcd API listener, if there is one.
     #[cfg(feature = "etcd")]
     pub fn etcd_addr(&self) -> Option<SocketAddr> {
         self.endpoints.etcd
@@ -123,7 +122,7 @@ impl Node {
     /// in place: [`failed`](Self::failed) reports the damage, and the next start repairs it.
     ///
     /// # Panics
-    /// If the first call comes while the node repairs itself, or after that has failed.
+    /// If it is first called during a repair, or after a failed repair.
     pub fn handles(&self) -> &NodeHandles {
         self.handles.get_or_init(|| self.life.pin().expect("the node is not being repaired"))
     }
@@ -134,7 +133,7 @@ impl Node {
         self.life.handles().expect("the node runs")
     }
 
-    /// Returns how the node's actors and their tasks are; empty while it repairs itself.
+    /// Returns the health of the node's actors and their tasks. Empty during a repair.
     pub fn actors(&self) -> Vec<ActorHealth> {
         self.life.handles().map_or_else(Vec::new, |handles| handles.health.actors())
     }
@@ -144,15 +143,15 @@ impl Node {
         &self.metrics
     }
 
-    /// Reads the certificates of the listeners again at once. Without this call the node notices
-    /// changed files within a few seconds.
+    /// Reloads the listeners' certificates immediately. Otherwise the node detects changed files
+    /// within a few seconds.
     pub fn reload_certificates(&self) {
         if let Some(handles) = self.life.handles() {
             handles.certificates.reload();
         }
     }
 
-    /// Returns whether any listener speaks TLS.
+    /// Returns whether any listener uses TLS.
     pub fn has_certificates(&self) -> bool {
         self.endpoints.has_certificates
     }
@@ -161,7 +160,7 @@ impl Node {
     /// cluster has a user.
     ///
     /// # Errors
-    /// The reason, when the node has failed.
+    /// The exit reason, if the node has failed.
     pub async fn ready(&self) -> Result<(), ExitReason> {
         let is_ready = async || {
             let Some(handles) = self.life.handles() else { return false };
@@ -192,8 +191,8 @@ impl Node {
         self.life.take_repair_error()
     }
 
-    /// Stops the node in order. When this returns, the data directory is free, and the same process
-    /// may start a node on it again.
+    /// Shuts the node down gracefully. On return the data directory is unlocked, and the same
+    /// process can start a node on it again.
     pub async fn shutdown(self) {
         let data_dir = self.data_dir.clone();
         self.stop().await;

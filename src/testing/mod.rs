@@ -1,4 +1,4 @@
-//! A real cluster inside a test's process.
+//! An in-process cluster of real nodes, for tests.
 //!
 //! ```
 //! # #[tokio::main]
@@ -36,10 +36,11 @@ pub enum ClusterError {
     Failed(#[from] ExitReason),
 }
 
-/// Voters on free loopback ports, with authentication, in a temporary directory.
+/// A test cluster of voters on free loopback ports, with authentication enabled and its data in a
+/// temporary directory.
 ///
-/// Dropping it stops the nodes in the background and removes the directory.
-/// [`shutdown`](Self::shutdown) does that in order.
+/// Dropping it stops the nodes in the background and removes the directory. Use
+/// [`shutdown`](Self::shutdown) for a graceful shutdown.
 pub struct Cluster {
     members: Vec<Member>,
     directory: TempDir,
@@ -102,26 +103,26 @@ impl Cluster {
             .await
     }
 
-    /// Returns a node; none while it is stopped, or if there is no such index.
+    /// Returns a node, or `None` if it is stopped or `index` is out of range.
     pub fn node(&self, index: usize) -> Option<&Node> {
         self.members.get(index)?.node.as_ref()
     }
 
-    /// Stops a node, if it runs. Its data stays.
+    /// Stops a node if it is running, and keeps its data.
     ///
     /// # Panics
-    /// If there is no such index.
+    /// If `index` is out of range.
     pub async fn stop(&mut self, index: usize) {
         if let Some(node) = self.members[index].node.take() {
             node.shutdown().await;
         }
     }
 
-    /// Stops a node if it runs, and starts it at the same addresses. It does not wait until the node
-    /// is ready, because that takes a quorum.
+    /// Restarts a running or stopped node at the same addresses. Does not wait until the node is
+    /// ready, because that requires a quorum.
     ///
     /// # Panics
-    /// If there is no such index.
+    /// If `index` is out of range.
     pub async fn restart(&mut self, index: usize) -> Result<(), ClusterError> {
         self.stop(index).await;
         let Member { config, node } = &mut self.members[index];

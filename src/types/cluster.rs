@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{DeleteProgress, Distrust, SpaceUse};
 
-/// The id of a node. The cluster allocates it and never reuses it.
+/// The ID of a node. The cluster allocates it and never reuses it.
 pub type NodeId = u64;
 
-/// The id of a cluster: 128 bits, fixed when the cluster is first started.
+/// The ID of a cluster: 128 bits, fixed when the cluster is first started.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ClusterId(pub u128);
 
@@ -41,17 +41,18 @@ pub struct Member {
     pub id: NodeId,
     /// Its name.
     pub name: String,
-    /// Where peers reach it, `HOST:PORT`.
+    /// Its peer address, `HOST:PORT`.
     pub peer_addr: String,
-    /// Where clients reach it; empty until the node has published it.
+    /// Its client address. Empty until the node has published it.
     pub client_addr: String,
     /// Its role in the membership.
     pub role: MemberRole,
-    /// Where etcd's clients reach it, as a URL; empty when they do not, or until it is published.
+    /// Its etcd client URL. Empty if it does not serve the etcd API, or has not yet published the
+    /// URL.
     pub etcd_url: String,
 }
 
-/// What became of the file of a node's state when free room was given back.
+/// The size of a node's database file before and after defragmentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Defragmented {
     /// Its size before, in bytes.
@@ -84,7 +85,7 @@ pub enum NodeRole {
     Candidate,
 }
 
-/// What a node reports about itself.
+/// The status of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     /// The node.
@@ -93,21 +94,21 @@ pub struct NodeStatus {
     pub name: String,
     /// The cluster it belongs to.
     pub cluster_id: ClusterId,
-    /// The leader that it knows; none during an election.
+    /// The leader known to this node, or `None` during an election.
     pub leader_id: Option<NodeId>,
     /// Its current role in consensus.
     pub role: NodeRole,
     /// Its current term.
     pub term: u64,
-    /// The last entry in its log.
+    /// The index of its last log entry.
     pub last_log_index: u64,
-    /// The last entry it applied.
+    /// The index of its last applied log entry.
     pub applied_index: u64,
-    /// Its current main revision.
+    /// Its current revision.
     pub revision: u64,
-    /// Oldest readable main revision.
+    /// Oldest readable revision.
     pub compact_revision: u64,
-    /// Bytes of its database files on disk, the log's included.
+    /// The size of its database files on disk, including the log, in bytes.
     pub db_size_bytes: u64,
     /// The release it runs.
     pub version: String,
@@ -115,14 +116,14 @@ pub struct NodeStatus {
     pub untrusted: Vec<Distrust>,
     /// How much space its state uses.
     pub space: SpaceUse,
-    /// Deletes of many keys that are being written out.
+    /// Large deletes in progress.
     pub deletes: Vec<DeleteProgress>,
-    /// What its clock says, in milliseconds since 1970.
+    /// Its wall-clock time, in Unix milliseconds.
     pub clock_ms: u64,
     /// The newest command format that its release reads.
     pub reads_format: u8,
     /// The newest command format that the cluster writes; older until an upgrade is finished.
     pub written_format: u8,
-    /// Bytes of the log among its database files.
+    /// The size of its log on disk, in bytes.
     pub log_size_bytes: u64,
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Why a node does not trust its own data. Append only.
+/// Why a node does not trust its own data. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Distrust {
     /// A record of the state failed its check, or is in the wrong place.
@@ -24,7 +24,7 @@ pub enum Distrust {
         /// it.
         until: Option<u64>,
     },
-    /// The cluster has not yet accepted the claim that this start made to the node's identity.
+    /// The cluster has not yet confirmed the node's identity since it started.
     #[error("its claim to its identity is not applied yet")]
     Unclaimed,
     /// The node is checking its data after a crash that may have damaged it.

@@ -8,13 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use super::AccessError;
 
-/// Why the state machine refused an operation. Nothing of it was applied. Append only.
+/// Why the state machine refused an operation. Nothing of it was applied. Variants are only ever
+/// appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum OperationError {
     /// A read or compaction above the current revision.
     #[error("revision {requested} is in the future; the current revision is {current}")]
     FutureRevision {
-        /// What was asked for.
+        /// The requested revision.
         requested: u64,
         /// The current revision.
         current: u64,
@@ -24,7 +25,7 @@ pub enum OperationError {
         "revision {requested} was compacted; the oldest readable revision is {compact_revision}"
     )]
     Compacted {
-        /// What was asked for.
+        /// The requested revision.
         requested: u64,
         /// The oldest readable revision.
         compact_revision: u64,
@@ -35,7 +36,7 @@ pub enum OperationError {
     /// The lease does not exist.
     #[error("lease {lease} does not exist")]
     LeaseNotFound {
-        /// The lease.
+        /// The lease ID.
         lease: i64,
     },
     /// A transaction changes one key twice.
@@ -47,7 +48,7 @@ pub enum OperationError {
     /// An empty key.
     #[error("the key is empty; give at least one byte")]
     EmptyKey,
-    /// A key beyond the limit.
+    /// The key exceeds the length limit.
     #[error("the key has {bytes} bytes; at most {max} are allowed")]
     KeyTooLong {
         /// The key's length.
@@ -55,7 +56,7 @@ pub enum OperationError {
         /// The limit.
         max: u64,
     },
-    /// A request beyond the limit.
+    /// The request exceeds the size limit.
     #[error("the request has {bytes} bytes; at most {max} are allowed")]
     RequestTooLarge {
         /// The request's size.
@@ -86,7 +87,7 @@ pub enum OperationError {
     /// `ignore_value` with a value, or `ignore_lease` with a lease.
     #[error("a put that ignores the value (or lease) must not carry one")]
     IgnoredFieldGiven,
-    /// The client's session was forgotten, so it is unknown whether an earlier attempt was applied.
+    /// The client's session has expired, so it is unknown whether an earlier attempt was applied.
     #[error(
         "the session has expired; whether an earlier attempt of this write was applied is unknown"
     )]
@@ -94,7 +95,7 @@ pub enum OperationError {
         /// The replicated time of the refusal. The client may begin a new session with it.
         now_ms: u64,
     },
-    /// The client has more writes without a response than the state keeps responses for.
+    /// The client has more writes in flight than the store caches responses for.
     #[error("the client has more than {max} writes in flight; wait for responses")]
     TooManyInFlight {
         /// The limit.
@@ -109,22 +110,22 @@ pub enum OperationError {
     /// A transaction that can write, sent as a read.
     #[error("the transaction can write; send it as a write")]
     NotReadOnly,
-    /// A change of users, roles or keys was refused.
+    /// A change of users, roles or access keys was refused.
     #[error(transparent)]
     Access(AccessError),
-    /// The principal may not do this, or may no longer do it.
+    /// The user lacks a required permission, or it was revoked.
     #[error("permission denied: {reason}")]
     PermissionDenied {
-        /// What is missing.
+        /// The missing permission.
         reason: String,
     },
     /// The cluster refused a step of a join.
     #[error("{reason}")]
     JoinRefused {
-        /// Why, and what to do.
+        /// The cause and the remedy.
         reason: String,
     },
-    /// The node's id belongs to another data directory.
+    /// The node's ID belongs to another data directory.
     #[error(
         "node {node_id} is known with another data directory; if a healthy majority has the \
          data, remove it with 'chainfire member remove {node_id}', move the directory aside and \
@@ -134,7 +135,7 @@ pub enum OperationError {
         /// The node.
         node_id: u64,
     },
-    /// The command visits more keys than one command may.
+    /// The request scans more keys than the limit allows.
     #[error(
         "the request scans more than {max} keys; read or delete in pages in key order, outside a \
          transaction, or compare keys one by one"
@@ -143,7 +144,7 @@ pub enum OperationError {
         /// The limit.
         max: u64,
     },
-    /// As many large deletes are being written out as there may be at one time.
+    /// The maximum number of large deletes is already in progress.
     #[error(
         "{max} large deletes are in progress; retry with a new request ID when 'chainfire status' \
          shows fewer"
@@ -152,33 +153,33 @@ pub enum OperationError {
         /// The limit.
         max: u64,
     },
-    /// The compaction would remove revisions that a delete still being written out needs.
+    /// The compaction would remove revisions that a delete in progress needs.
     #[error(
         "the delete at revision {revision} is still in progress; compact below it, or retry with \
          a new request ID when it has finished"
     )]
     DeleteUnderWay {
-        /// The delete's main revision.
+        /// The delete's revision.
         revision: u64,
     },
-    /// The request id was used for another operation before. This one was not applied.
+    /// The request ID was used for another operation before. This one was not applied.
     #[error("the request ID was already used for another request; use a new ID")]
     RequestIdReused,
-    /// As many clients have sessions as there may be, and all of them may still be retrying.
+    /// The session limit is reached, and every session's client may still be retrying.
     #[error("too many client sessions (at most {max}); try again in {retry_after_ms} ms")]
     TooManySessions {
-        /// The limit, of the user or of the store.
+        /// The per-user or cluster-wide limit.
         max: u64,
-        /// When to come back.
+        /// How long to wait before retrying, in milliseconds.
         retry_after_ms: u64,
     },
-    /// The responses kept for retries take as many bytes as they may.
+    /// The responses cached for retries have reached their size limit.
     #[error(
         "the responses kept for retries have reached the limit of {max_bytes} bytes; wait until \
          clients have received their responses"
     )]
     TooManyResponsesKept {
-        /// The limit of one user.
+        /// The per-user limit.
         max_bytes: u64,
     },
     /// An earlier attempt was applied, but its response was too large to be kept.
@@ -190,8 +191,8 @@ pub enum OperationError {
         /// The revision at which the earlier attempt was applied.
         revision: u64,
     },
-    /// The cluster accepted another start of the node's data directory, which this start does not
-    /// continue.
+    /// The data directory is stale: the cluster has accepted another start of this node, from which
+    /// this one does not descend.
     #[error("{}", stale_start(*node_id, *counter))]
     StaleStart {
         /// The node.
@@ -199,7 +200,7 @@ pub enum OperationError {
         /// The counter of the start that was accepted last.
         counter: u64,
     },
-    /// The signed request has so early a date that its response may have been forgotten.
+    /// The signed request is so old that its cached response may have been evicted.
     #[error(
         "the request is dated {dated_seconds}, and requests dated up to {through_seconds} (Unix \
          time) are outside the replay protection window; correct the clock and sign it again"
@@ -210,36 +211,36 @@ pub enum OperationError {
         /// The date up to which requests are refused, in seconds since 1970.
         through_seconds: u64,
     },
-    /// As many signed requests are remembered as there may be.
+    /// The limit on signed requests tracked for deduplication is reached.
     #[error("too many recent signed requests (at most {max}); try again in {retry_after_ms} ms")]
     TooManySignatures {
-        /// The limit, of the user or of the store.
+        /// The per-user or cluster-wide limit.
         max: u64,
-        /// When to come back.
+        /// How long to wait before retrying, in milliseconds.
         retry_after_ms: u64,
     },
-    /// A lease of this name exists already.
+    /// A lease with this ID already exists.
     #[error("lease {lease} already exists")]
     LeaseExists {
-        /// The lease.
+        /// The lease ID.
         lease: i64,
     },
     /// The lease ID is reserved, or negative while an upgrade is unfinished.
     #[error("invalid lease ID {lease}; use another number, or 0 to have one assigned")]
     InvalidLeaseId {
-        /// What was given.
+        /// The invalid lease ID.
         lease: i64,
     },
-    /// A lease for longer than there are any.
+    /// The lease TTL exceeds the maximum.
     #[error("the lease TTL is too large; the maximum is {max_seconds} seconds")]
     LeaseTtlTooLong {
         /// The limit.
         max_seconds: u64,
     },
-    /// The cluster, or the user, has as many leases as there may be.
+    /// The cluster or the user has the maximum number of leases.
     #[error("too many leases (at most {max} per user); revoke some, or attach more keys to each")]
     TooManyLeases {
-        /// The limit of one user.
+        /// The per-user limit.
         max: u64,
     },
 }
@@ -260,13 +261,13 @@ impl From<AccessError> for OperationError {
     }
 }
 
-/// Why a node did not do a request as asked. Append only.
+/// Why a node did not do a request as asked. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RequestError {
     /// The state machine refused the operation; it was not applied.
     #[error(transparent)]
     Operation(#[from] OperationError),
-    /// It is unknown whether the request was applied. Sending it again under the same request id is
+    /// It is unknown whether the request was applied. Sending it again under the same request ID is
     /// safe.
     #[error("outcome unknown: {reason}")]
     OutcomeUnknown {
@@ -309,13 +310,13 @@ pub enum RequestError {
         reason: String,
     },
     /// A delete of many keys is applied and visible to everybody, but is still being written out. A
-    /// retry under the same request id gets the delete's own response once that is finished.
+    /// retry under the same request ID gets the delete's own response once that is finished.
     #[error(
         "the delete at revision {revision} is applied and still being written to disk ({deleted} \
          keys so far)"
     )]
     DeleteUnderWay {
-        /// Its main revision.
+        /// Its revision.
         revision: u64,
         /// Keys written out so far.
         deleted: u64,
@@ -359,7 +360,7 @@ impl RequestError {
     }
 
     /// Returns whether the same request may be sent again under the same request id: either it was
-    /// not applied, or its id prevents a second application.
+    /// not applied, or its ID prevents a second application.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::OutcomeUnknown { .. }

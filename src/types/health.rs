@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// One supervised actor of a node, or the supervisor.
+/// The health of a supervised actor, or of the supervisor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ActorHealth {
@@ -22,13 +22,13 @@ pub struct ActorHealth {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ActorFailure {
-    /// How long ago it was.
+    /// Seconds since the failure.
     pub ago_seconds: u64,
     /// The task or the panic that caused it.
     pub reason: String,
 }
 
-/// An actor's tasks of one name.
+/// The health of an actor's tasks that share a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TaskHealth {
@@ -36,7 +36,7 @@ pub struct TaskHealth {
     pub name: String,
     /// Whether one must run for as long as the actor does.
     pub is_permanent: bool,
-    /// How many run now.
+    /// The number currently running.
     pub running: u64,
     /// How many have panicked or ended early since the node started.
     pub failures: u64,

@@ -57,8 +57,8 @@ impl KeyRange {
         self.range_end.is_empty()
     }
 
-    /// Returns the prefix whose keys the range holds; none when it holds others. The range of all keys
-    /// has no prefix.
+    /// Returns the prefix if this is a prefix range, otherwise `None`. The range of all keys has no
+    /// prefix.
     pub fn as_prefix(&self) -> Option<&Bytes> {
         (!self.is_single() && *self == Self::prefix(self.key.clone())).then_some(&self.key)
     }

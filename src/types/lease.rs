@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Principal;
 
-/// Names a lease: a positive number that its owner chose, or the cluster. 0 = none.
+/// A lease ID, chosen by the client or the cluster. Generated IDs are positive; 0 means no lease.
 pub type LeaseId = i64;
 
 /// Names a lease for which nobody chose a name. `random`: a random number. There are 2^63 names, so
@@ -40,12 +40,12 @@ pub struct GrantLeaseRequest {
     pub ttl_seconds: i64,
 }
 
-/// The answer to a [`GrantLeaseRequest`].
+/// The response to a [`GrantLeaseRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantLeaseResponse {
-    /// The store's main revision.
+    /// The store's revision.
     pub revision: u64,
-    /// The lease.
+    /// The lease ID.
     pub id: LeaseId,
     /// The time to live that was granted, in seconds.
     pub ttl_seconds: u64,
@@ -54,23 +54,24 @@ pub struct GrantLeaseResponse {
 /// The answer to a renewal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewLeasesResponse {
-    /// The store's main revision.
+    /// The store's revision.
     pub revision: u64,
-    /// For how long each lives from now on, in seconds, in the order asked for; 0 = there is none.
+    /// For how long each lives from now on, in seconds, in the order asked for; 0 means there is
+    /// none.
     pub ttl_seconds: Vec<u64>,
 }
 
-/// What a lease has left.
+/// The remaining TTL and attached keys of a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseStatus {
-    /// The lease.
+    /// The lease ID.
     pub id: LeaseId,
     /// The time to live that was granted, in seconds.
     pub granted_ttl_seconds: u64,
     /// Seconds until it may expire.
     pub ttl_seconds: u64,
-    /// The keys attached to it which the caller may read, when they were asked for.
+    /// The attached keys that the caller may read, if requested.
     pub keys: Vec<bytes::Bytes>,
-    /// Whether there are more than fit a response.
+    /// Whether the list of keys was truncated to fit the response.
     pub more_keys: bool,
 }

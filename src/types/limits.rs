@@ -1,11 +1,11 @@
-//! The limits that all nodes agree on, and how they relate.
+//! Cluster-wide limits and the relations between them.
 //!
 //! A limit that is checked before a command enters the log may differ between releases. A limit
 //! marked *replicated* is checked when a command is applied. Every member must use the same value
 //! there, so changing one is a change of the command format.
 
-/// Longest key, in bytes: LMDB's 1,982 less the lease ID before a leased key. *Replicated*; 1,024
-/// in command format 1.
+/// Maximum key length in bytes: LMDB's 1,982 minus the lease ID that prefixes a leased key.
+/// *Replicated*; 1,024 in command format 1.
 pub const KEY_BYTES_MAX: usize = 1_974;
 
 /// Largest request (all keys, values and compares of one command), in bytes: etcd's 1.5 MiB.
@@ -16,15 +16,16 @@ pub const REQUEST_BYTES_MAX: usize = 1_536 * 1_024;
 #[doc(hidden)]
 pub const REQUEST_BYTES_CEILING: usize = 10 * 1_024 * 1_024;
 
-/// Room for the envelope of a request (ids, principal, times) beyond [`REQUEST_BYTES_MAX`].
+/// Bytes allowed for a request's envelope (IDs, principal, timestamps) in addition to
+/// [`REQUEST_BYTES_MAX`].
 pub const ENVELOPE_BYTES_MAX: usize = 64 * 1_024;
 
-/// Largest response to one range request, in bytes of keys and values. A larger range is cut there
-/// with `more = true`; the client reads on from the next key at the same revision. At least one
-/// pair is always returned.
+/// Maximum size of a range response, in bytes of keys and values. A larger range is truncated with
+/// `more = true`; the client continues from the next key at the same revision. At least one pair is
+/// always returned.
 pub const ANSWER_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 
-/// Most small requests that one call brings.
+/// Maximum number of small requests batched into one call.
 pub const SHARING_MAX: usize = 32;
 
 /// How many bytes a pair counts against [`ANSWER_BYTES_MAX`] and [`TXN_ANSWER_BYTES_MAX`] beyond
@@ -32,10 +33,12 @@ pub const SHARING_MAX: usize = 32;
 /// *Replicated.*
 pub const PAIR_OVERHEAD_BYTES: usize = 48;
 
-/// Most bytes in the response to one transaction (its ranges and previous pairs). *Replicated.*
+/// Maximum number of bytes in the response to one transaction (its ranges and previous key-value
+/// pairs). *Replicated.*
 pub const TXN_ANSWER_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 
-/// Most operations in each of the lists `compares`, `success` and `failure` of one transaction.
+/// Maximum number of operations in each of the lists `compares`, `success` and `failure` of one
+/// transaction.
 pub const TXN_OPERATIONS_MAX: usize = 128;
 
 /// The highest value to which a node can raise [`TXN_OPERATIONS_MAX`] for etcd's clients.
@@ -46,56 +49,54 @@ pub const TXN_OPERATIONS_CEILING: usize = 16_384;
 /// Deepest nesting of transactions; the outermost is depth 1.
 pub const TXN_DEPTH_MAX: usize = 8;
 
-/// Most compares and operations of one transaction, including everything nested in it.
+/// Maximum number of compares and operations of one transaction, including everything nested in it.
 pub const TXN_TOTAL_MAX: usize = 4 * 3 * TXN_OPERATIONS_MAX;
 
-/// How long a client's responses are kept after its last possible retry, in replicated
-/// milliseconds, provided that there is room. *Replicated.*
+/// How long a client's responses are cached after its last possible retry, in replicated
+/// milliseconds, if capacity allows. *Replicated.*
 pub const SESSION_TTL_MS: u64 = 3_600_000;
 
-/// The longest time for which a client retries one request before it reports the outcome as
-/// unknown. During that time its session is never removed to make room. *Replicated.*
+/// Maximum time for which a client retries a request before it reports an unknown outcome. Its
+/// session is never evicted during that time. *Replicated.*
 pub const RETRY_WINDOW_MS: u64 = 600_000;
 
-/// How much longer than the client's retry window a session is protected from being removed to make
-/// room. It covers the time that the last retry travels and the difference between the clocks of
-/// client and leader. *Replicated.*
+/// How long a session is protected from eviction after the retry window. It covers the last retry's
+/// network delay and the clock skew between client and leader. *Replicated.*
 pub const SESSION_GRACE_MS: u64 = 30_000;
 
-/// Most responses kept for one client, and so the most writes it may have in flight. *Replicated.*
+/// Maximum number of cached responses, and so of writes in flight, per client. *Replicated.*
 pub const SESSION_ANSWERS_MAX: usize = 4_096;
 
-/// Most clients with a session. Beyond it, a new client replaces one that can no longer be
-/// retrying, or is refused. *Replicated.*
+/// Maximum number of client sessions. At the limit, a new client evicts one that can no longer be
+/// retrying, or is rejected. *Replicated.*
 pub const SESSIONS_MAX: usize = 65_536;
 
-/// Most of them of one user. *Replicated.*
+/// Maximum number of sessions per user. *Replicated.*
 pub const SESSIONS_PER_USER_MAX: usize = 16_384;
 
-/// How many bytes a kept response counts beyond its own bytes, for its place in memory and on disk.
-/// *Replicated.*
+/// Memory and disk overhead charged for each cached response, in bytes. *Replicated.*
 pub const KEPT_ANSWER_OVERHEAD_BYTES: u64 = 128;
 
-/// Most bytes of responses kept for one client. When a response does not fit, only its outcome is
-/// kept. *Replicated.*
+/// Maximum number of bytes of responses kept for one client. When a response does not fit, only its
+/// outcome is kept. *Replicated.*
 pub const SESSION_ANSWER_BYTES_MAX: u64 = 1_024 * 1_024;
 
-/// Most bytes of responses kept for all clients of one user. *Replicated.*
+/// Maximum number of bytes of responses kept for all clients of one user. *Replicated.*
 pub const USER_ANSWER_BYTES_MAX: u64 = 32 * 1_024 * 1_024;
 
-/// Most bytes of responses kept for all clients. *Replicated.*
+/// Maximum number of bytes of responses kept for all clients. *Replicated.*
 pub const STORE_ANSWER_BYTES_MAX: u64 = 128 * 1_024 * 1_024;
 
-/// Most signatures kept for signed requests outside sessions. *Replicated.*
+/// Maximum number of signatures kept for signed requests outside sessions. *Replicated.*
 pub const SIGNATURES_MAX: usize = 524_288;
 
-/// Most signatures kept for one user: enough for 290 requests a second. *Replicated.*
+/// Maximum number of signatures kept for one user: enough for 290 requests a second. *Replicated.*
 pub const SIGNATURES_PER_USER_MAX: usize = 262_144;
 
-/// No signature is forgotten while there are no more than this many. *Replicated.*
+/// No signature is evicted while at most this many are stored. *Replicated.*
 pub const SIGNATURES_KEPT_FREELY: usize = 4_096;
 
-/// Most signatures forgotten by one command. *Replicated.*
+/// Maximum number of signatures evicted by one command. *Replicated.*
 pub const SIGNATURES_FORGOTTEN_PER_COMMAND_MAX: usize = 8;
 
 /// The shortest time for which a signature is kept after its window has ended, in replicated
@@ -106,14 +107,15 @@ pub const SIGNATURE_GRACE_MS: u64 = 30_000;
 /// most. *Replicated.*
 pub const SIGNATURE_WINDOW_MS_MAX: u64 = 8 * 86_400_000;
 
-/// Most bytes of a response kept with a signature, including the overhead. When a response is
-/// longer, only its outcome is kept. *Replicated.*
+/// Maximum number of bytes of a response kept with a signature, including the overhead. When a
+/// response is longer, only its outcome is kept. *Replicated.*
 pub const SIGNATURE_ANSWER_BYTES_MAX: u64 = 256 + KEPT_ANSWER_OVERHEAD_BYTES;
 
-/// When a client whose session found no room should try again, in milliseconds.
+/// The retry delay for a client rejected at the session limit, in milliseconds.
 pub const SESSION_RETRY_AFTER_MS: u64 = 1_000;
 
-/// Most sessions that one command expires, so that no single command takes long. *Replicated.*
+/// Maximum number of sessions that one command expires, so that no single command takes long.
+/// *Replicated.*
 pub const SESSIONS_EXPIRED_PER_COMMAND_MAX: usize = 64;
 
 /// Longest node name, in bytes.
@@ -122,15 +124,15 @@ pub const NODE_NAME_BYTES_MAX: usize = 128;
 /// Longest `HOST:PORT`, in bytes: a DNS name of 253 and a port.
 pub const ADDRESS_BYTES_MAX: usize = 260;
 
-/// Most joins that are under way at one time. *Replicated.*
+/// Maximum number of concurrent joins. *Replicated.*
 pub const JOINS_OPEN_MAX: usize = 16;
 
-/// How many finished joins are remembered, so that people can ask how they ended. *Replicated.*
+/// The number of finished joins retained for status queries. *Replicated.*
 pub const JOINS_ENDED_KEPT_MAX: usize = 32;
 
-/// Most keys that one command may visit in all its compares, ranges, counts and deletes together,
-/// including nested transactions. A deleted key counts as well until it is compacted.
-/// *Replicated*, for command format 1.
+/// Maximum number of keys that one command may visit in all its compares, ranges, counts and
+/// deletes together, including nested transactions. A deleted key counts as well until it is
+/// compacted. *Replicated*, for command format 1.
 pub const KEYS_VISITED_MAX: u64 = 65_536;
 
 /// How many times [`KEYS_VISITED_MAX`] a command of format 2 may visit. Deleted keys do not count in
@@ -145,28 +147,29 @@ pub const VALUE_BYTES_PER_VISIT: usize = 1_024;
 /// How many visits a deleted key counts against [`KEYS_VISITED_MAX`] beyond its own. *Replicated.*
 pub const VISITS_PER_DELETED_KEY: u64 = 7;
 
-/// Most keys that a delete visits at once. A delete of more keys is staged. *Replicated.*
+/// Maximum number of keys that a delete visits at once. A delete of more keys is staged.
+/// *Replicated.*
 pub const DELETE_KEYS_AT_ONCE_MAX: u64 = 1_024;
 
-/// Most keys that one step of a staged delete visits. *Replicated.*
+/// Maximum number of keys that one step of a staged delete visits. *Replicated.*
 pub const DELETE_STEP_KEYS: u64 = 1_024;
 
-/// Most staged deletes that are being written out at one time. *Replicated.*
+/// Maximum number of staged deletes in progress. *Replicated.*
 pub const DELETES_STAGED_MAX: usize = 16;
 
-/// The shortest time to live of a lease, in seconds; a shorter one is raised to it. *Replicated.*
+/// Minimum lease TTL in seconds. A shorter TTL is raised to it. *Replicated.*
 pub const LEASE_TTL_SECONDS_MIN: i64 = 2;
 
-/// The longest, in seconds. *Replicated.*
+/// Maximum lease TTL in seconds. *Replicated.*
 pub const LEASE_TTL_SECONDS_MAX: i64 = 9_000_000_000;
 
-/// Most leases. *Replicated.*
+/// Maximum number of leases. *Replicated.*
 pub const LEASES_MAX: usize = 1_048_576;
 
-/// Most leases of one user. *Replicated.*
+/// Maximum number of leases of one user. *Replicated.*
 pub const LEASES_PER_USER_MAX: usize = 524_288;
 
-/// Most leases that one request renews.
+/// Maximum number of leases that one request renews.
 pub const LEASES_RENEWED_AT_ONCE_MAX: usize = 16_384;
 
 const _: () = {

@@ -1,7 +1,7 @@
-//! Plain data: what clients ask, how the cluster responds, and what the log contains.
+//! Data types of requests, responses and log entries.
 //!
-//! Nothing here does I/O, reads a clock or draws a random number. Every other module may import
-//! this one; this one imports no other.
+//! This module does no I/O, reads no clock and generates no random numbers. Every other module may
+//! import it; it imports no other.
 //!
 //! Types that derive `Serialize` travel on the wire or are stored on disk in the postcard encoding.
 //! Their fields and variants are only ever **appended**, because postcard identifies variants by

@@ -10,7 +10,7 @@ use super::{AccessOperation, ClusterOperation, GrantLeaseRequest, KeyRange, Leas
 /// is released: new operations go into [`LogOperation`](super::LogOperation).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
-    /// Store one pair.
+    /// Store a key-value pair.
     Put(PutRequest),
     /// Delete the keys of a range.
     DeleteRange(DeleteRangeRequest),
@@ -27,14 +27,14 @@ pub enum Operation {
         /// Where clients reach it, `HOST:PORT`.
         client_addr: String,
     },
-    /// Change users, roles or keys.
+    /// Change users, roles or access keys.
     Access(AccessOperation),
     /// Change the registry of the cluster's nodes.
     Cluster(ClusterOperation),
     /// Write out the next keys of a staged delete. The cluster proposes it; repeating it is
     /// harmless.
     ContinueDelete {
-        /// The delete's main revision.
+        /// The delete's revision.
         revision: u64,
         /// How many keys to visit; never more than
         /// [`DELETE_STEP_KEYS`](super::limits::DELETE_STEP_KEYS).
@@ -118,16 +118,16 @@ impl TxnRequest {
     }
 }
 
-/// Store one pair. A put without a lease detaches the key from its old lease.
+/// Store a key-value pair. A put without a lease detaches the key from its old lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutRequest {
     /// The key, 1 to 1,974 bytes.
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// The lease to attach; 0 = none.
+    /// The lease to attach; 0 means none.
     pub lease: i64,
-    /// Whether to return the previous pair.
+    /// Whether to return the previous key-value pair.
     pub prev_kv: bool,
     /// Keep the current value. The key must exist and `value` must be empty.
     pub ignore_value: bool,
@@ -138,22 +138,22 @@ pub struct PutRequest {
 /// Delete the keys of a range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRangeRequest {
-    /// What to delete.
+    /// The range to delete.
     pub range: KeyRange,
-    /// Whether to return the deleted pairs.
+    /// Whether to return the deleted key-value pairs.
     pub prev_kv: bool,
 }
 
 /// Read the keys of a range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeRequest {
-    /// What to read.
+    /// The range to read.
     pub range: KeyRange,
-    /// Most pairs to return; 0 = no limit.
+    /// Maximum number of pairs to return; 0 means no limit.
     pub limit: u64,
-    /// The main revision to read at; 0 = the current one.
+    /// The revision to read at; 0 means the current one.
     pub revision: u64,
-    /// The order of the pairs; none = by key, ascending.
+    /// The sort order. `None` sorts by key, ascending.
     pub sort: Option<Sort>,
     /// Return the pairs without their values.
     pub keys_only: bool,
@@ -162,15 +162,15 @@ pub struct RangeRequest {
     /// Leave `count` at 0 and stop at the end of the page. Used when reading the following pages of
     /// a long range.
     pub skip_count: bool,
-    /// Return what the asked node has applied, without asking the leader.
+    /// Read the node's local state without contacting the leader. The result may be stale.
     pub serializable: bool,
-    /// Smallest modification revision to return; 0 = no bound.
+    /// Smallest modification revision to return; 0 means no bound.
     pub min_mod_revision: u64,
-    /// Largest modification revision to return; 0 = no bound.
+    /// Largest modification revision to return; 0 means no bound.
     pub max_mod_revision: u64,
-    /// Smallest creation revision to return; 0 = no bound.
+    /// Smallest creation revision to return; 0 means no bound.
     pub min_create_revision: u64,
-    /// Largest creation revision to return; 0 = no bound.
+    /// Largest creation revision to return; 0 means no bound.
     pub max_create_revision: u64,
 }
 
@@ -263,7 +263,7 @@ impl TxnRequest {
 pub enum TxnOperation {
     /// Read a range. It sees the writes of earlier operations of the transaction.
     Range(RangeRequest),
-    /// Store a pair.
+    /// Store a key-value pair.
     Put(PutRequest),
     /// Delete the keys of a range.
     DeleteRange(DeleteRangeRequest),
@@ -289,9 +289,9 @@ pub struct Compare {
 pub enum CompareTarget {
     /// Number of puts since creation.
     Version(u64),
-    /// Main revision of creation.
+    /// The revision of creation.
     CreateRevision(u64),
-    /// Main revision of the last change.
+    /// The revision of the last change.
     ModRevision(u64),
     /// The value.
     Value(Bytes),
@@ -302,13 +302,13 @@ pub enum CompareTarget {
 /// How the stored field must relate to the given value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CompareOperator {
-    /// stored = given
+    /// True if the stored field equals the given value.
     Equal,
-    /// stored != given
+    /// True if the stored field does not equal the given value.
     NotEqual,
-    /// stored < given
+    /// True if the stored field is less than the given value.
     Less,
-    /// stored > given
+    /// True if the stored field is greater than the given value.
     Greater,
 }
 
@@ -316,6 +316,6 @@ pub enum CompareOperator {
 /// readable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactRequest {
-    /// The main revision.
+    /// The revision.
     pub revision: u64,
 }

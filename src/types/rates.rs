@@ -8,28 +8,28 @@ pub const RATE_STEP_SECONDS: u64 = 30;
 /// How many steps a node remembers: those of an hour.
 pub const RATE_STEPS_MAX: usize = 120;
 
-/// What a node did for clients in one step, and how long it took. Durations are in microseconds, and 0
-/// where there was nothing.
+/// A node's client request counts and latencies in one sampling interval. Latencies are in
+/// microseconds, and 0 if there were no samples.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RateSample {
-    /// When the step ended, in seconds since 1970.
+    /// The end of the interval, in Unix seconds.
     pub at_seconds: u64,
-    /// How long it was, in milliseconds.
+    /// The length of the interval, in milliseconds.
     pub length_ms: u64,
-    /// The writes that succeeded.
+    /// The number of successful writes.
     pub writes: u64,
-    /// The reads that succeeded.
+    /// The number of successful reads.
     pub reads: u64,
-    /// The reads and writes that failed or were refused.
+    /// The number of failed or rejected reads and writes.
     pub failures: u64,
-    /// Half of the writes took no longer.
+    /// The p50 write latency.
     pub write_p50_us: u32,
-    /// All but one in a hundred writes took no longer.
+    /// The p99 write latency.
     pub write_p99_us: u32,
-    /// Half of the reads took no longer.
+    /// The p50 read latency.
     pub read_p50_us: u32,
-    /// All but one in a hundred reads took no longer.
+    /// The p99 read latency.
     pub read_p99_us: u32,
-    /// All but one in a hundred writes to the log took no longer, the disk's sync included.
+    /// The p99 latency of log writes, including the disk sync.
     pub sync_p99_us: u32,
 }

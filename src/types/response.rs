@@ -15,13 +15,13 @@ pub struct KeyValue {
     pub key: Bytes,
     /// The value; empty when only keys were requested.
     pub value: Bytes,
-    /// Main revision of the put that created the key.
+    /// The revision of the put that created the key.
     pub create_revision: u64,
-    /// Main revision of the last change of the key.
+    /// The revision of the last change of the key.
     pub mod_revision: u64,
     /// Number of puts since the key was created, from 1.
     pub version: u64,
-    /// The attached lease; 0 = none.
+    /// The attached lease; 0 means none.
     pub lease: i64,
 }
 
@@ -46,7 +46,7 @@ impl KeyValue {
     /// [`Client::put_json`](crate::client::Client::put_json).
     ///
     /// # Errors
-    /// It is not the JSON of a `T`.
+    /// The value is not valid JSON for `T`.
     #[cfg(feature = "json")]
     pub fn value_json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, serde_json::Error> {
         serde_json::from_slice(&self.value)
@@ -57,43 +57,43 @@ impl KeyValue {
 /// name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationResponse {
-    /// To a put.
+    /// The response to a put.
     Put(PutResponse),
-    /// To a delete.
+    /// The response to a delete.
     DeleteRange(DeleteRangeResponse),
-    /// To a transaction.
+    /// The response to a transaction.
     Txn(TxnResponse),
-    /// To a compaction.
+    /// The response to a compaction.
     Compact(CompactResponse),
-    /// To a member's registration.
+    /// The response to a member's registration.
     RegisterMember,
-    /// To a change of users, roles or keys.
+    /// The response to a change of users, roles or access keys.
     Access(AccessOperationResponse),
-    /// To a change of the registry of nodes.
+    /// The response to a change of the registry of nodes.
     Cluster(ClusterOperationResponse),
-    /// To a delete of many keys that is visible to everybody and still being written out. The
-    /// delete's own response replaces this one when that is finished. Clients never receive this
-    /// variant.
+    /// The response to a delete of many keys that is visible to everybody and still being written
+    /// out. The delete's own response replaces this one when that is finished. Clients never
+    /// receive this variant.
     DeleteStaged {
-        /// The delete's main revision.
+        /// The delete's revision.
         revision: u64,
     },
-    /// To a step of a staged delete.
+    /// The response to a step of a staged delete.
     DeleteContinued {
         /// Whether the delete is completely written out.
         done: bool,
     },
-    /// To a signed request that was applied before: its first response or refusal. This variant is
-    /// neither stored nor sent to clients.
+    /// The response to a signed request that was applied before: its first response or refusal.
+    /// This variant is neither stored nor sent to clients.
     Again(Box<Result<OperationResponse, super::OperationError>>),
-    /// To a lease that was asked for.
+    /// The response to a lease that was asked for.
     GrantLease(GrantLeaseResponse),
     /// To the end of a lease, asked for or come by itself.
     RevokeLease {
-        /// The store's main revision.
+        /// The store's revision.
         revision: u64,
     },
-    /// To a renewal.
+    /// The response to a renewal.
     RenewLeases(RenewLeasesResponse),
 }
 
@@ -159,33 +159,32 @@ pub struct Written {
 /// The response to a put.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutResponse {
-    /// The store's main revision after the put.
+    /// The store's revision after the put.
     pub revision: u64,
-    /// The previous pair, when it was requested and there was one.
+    /// The previous key-value pair, when it was requested and there was one.
     pub prev_kv: Option<KeyValue>,
 }
 
 /// The response to a delete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRangeResponse {
-    /// The store's main revision after the delete; unchanged when nothing matched.
+    /// The store's revision after the delete; unchanged when nothing matched.
     pub revision: u64,
     /// How many keys were deleted.
     pub deleted: u64,
-    /// The deleted pairs in key order, when they were requested.
+    /// The deleted key-value pairs in key order, when they were requested.
     pub prev_kvs: Vec<KeyValue>,
 }
 
 /// The response to a range request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RangeResponse {
-    /// The store's main revision when the range was read. Read the following pages at this revision
-    /// to get one consistent view.
+    /// The store's revision when the range was read. Read the following pages at this revision to
+    /// get one consistent view.
     pub revision: u64,
-    /// The pairs, in the requested order.
+    /// The key-value pairs, in the requested order.
     pub kvs: Vec<KeyValue>,
-    /// Whether pairs were left out because of the request's limit or the largest size of a
-    /// response.
+    /// Whether the result was truncated by the request's limit or the maximum response size.
     pub more: bool,
     /// The number of keys in the range, regardless of limit and filters.
     pub count: u64,
@@ -194,7 +193,7 @@ pub struct RangeResponse {
 /// The response to a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TxnResponse {
-    /// The store's main revision after the transaction.
+    /// The store's revision after the transaction.
     pub revision: u64,
     /// Whether every compare held.
     pub succeeded: bool,
@@ -205,19 +204,19 @@ pub struct TxnResponse {
 /// The response to one operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnOperationResponse {
-    /// To a range.
+    /// The response to a range.
     Range(RangeResponse),
-    /// To a put.
+    /// The response to a put.
     Put(PutResponse),
-    /// To a delete.
+    /// The response to a delete.
     DeleteRange(DeleteRangeResponse),
-    /// To a nested transaction.
+    /// The response to a nested transaction.
     Txn(#[serde(deserialize_with = "super::nesting::deserialize_nested")] TxnResponse),
 }
 
 /// The response to a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompactResponse {
-    /// The store's main revision.
+    /// The store's revision.
     pub revision: u64,
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How much space a node's state uses and may use.
+/// A node's storage usage and limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpaceUse {
     /// Bytes of database pages in use, plus changes that are not yet written to the database.
@@ -15,18 +15,18 @@ pub struct SpaceUse {
 }
 
 impl SpaceUse {
-    /// Returns whether the node can hold no more now. Unless it is also full, other programs have
-    /// taken its disk, and the cluster goes on without it if it can.
+    /// Returns whether the node is out of space. If it is not also full, other programs have filled
+    /// its disk, and the cluster continues without it if possible.
     pub fn is_short(&self) -> bool {
         self.is_full || self.used_bytes >= self.limit_bytes
     }
 }
 
-/// A delete of many keys that is being written out.
+/// The progress of a large delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteProgress {
-    /// Its main revision.
+    /// Its revision.
     pub revision: u64,
-    /// How many keys are written out so far.
+    /// The number of keys processed so far.
     pub deleted: u64,
 }

@@ -14,7 +14,7 @@ pub struct CreateWatch {
     pub id: WatchId,
     /// The keys watched.
     pub range: KeyRange,
-    /// The first main revision to tell of; 0 = whatever comes after now. One that is not reached yet
+    /// The first revision to tell of; 0 means whatever comes after now. One that is not reached yet
     /// is waited for.
     pub start_revision: u64,
     /// Tell with each change what was there before.
@@ -33,25 +33,25 @@ impl CreateWatch {
     }
 }
 
-/// One change of one key.
+/// A watch event: a put or delete of one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchEvent {
-    /// Whether the key was deleted. Then `kv` has its key and `mod_revision` alone.
+    /// Whether the key was deleted. If so, only the key and `mod_revision` are set in `kv`.
     pub is_delete: bool,
-    /// The key as it is after the change.
+    /// The key-value pair after the change.
     pub kv: KeyValue,
-    /// The key as it was before, when that was asked for, it existed, and it is not compacted.
+    /// The previous key-value pair, if it was requested, existed, and has not been compacted.
     pub prev_kv: Option<KeyValue>,
 }
 
-/// What a watch is told. Append only.
+/// What a watch is told. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WatchUpdate {
     /// The watch stands. It is told of every change after this revision, or from its start on.
     Created {
         /// The watch.
         id: WatchId,
-        /// The store's main revision.
+        /// The store's revision.
         revision: u64,
     },
     /// Changes, in the order in which they happened.
@@ -72,10 +72,10 @@ pub enum WatchUpdate {
     },
 }
 
-/// Why a watch ended. Append only.
+/// Why a watch was cancelled. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum WatchEnd {
-    /// What it should tell of was compacted.
+    /// The revisions that the watch needs were compacted.
     #[error(
         "what happened before revision {compact_revision} was compacted; read the keys anew and watch \
          from there"
@@ -84,25 +84,25 @@ pub enum WatchEnd {
         /// The oldest readable revision.
         compact_revision: u64,
     },
-    /// The caller may not read the keys, or no longer.
+    /// The caller lacks read permission on the keys, or it was revoked.
     #[error("permission denied: {reason}")]
     PermissionDenied {
-        /// What is missing.
+        /// The missing permission.
         reason: String,
     },
-    /// The caller has as many watches as it may have, or the node.
+    /// The caller or the node has the maximum number of watches.
     #[error("at most {max} such watches are allowed")]
     TooMany {
         /// The limit.
         max: u64,
     },
-    /// The caller has a watch of this name.
+    /// The caller already has a watch with this ID.
     #[error("there is a watch of this name")]
     DuplicateId,
-    /// The range has no key.
+    /// The range is empty: no key can be in it.
     #[error("no key can lie in the range")]
     EmptyRange,
-    /// The bounds of the range are not those of keys.
+    /// The bounds of the range are not valid keys.
     #[error("{reason}")]
     InvalidRange {
         /// What is wrong with them.

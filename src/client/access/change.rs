@@ -11,10 +11,10 @@ use crate::types::{
     AccessOperation, AccessOperationResponse, AccessRequest, AccessResponse, CreatedKey,
 };
 
-/// Changes users, roles or keys; made by the methods of [`Access`](super::Access).
+/// Changes users, roles or access keys. Returned by the methods of [`Access`](super::Access).
 pub type ChangeAccess = Call<AccessChange>;
 
-/// What a [`ChangeAccess`] sends.
+/// The request type of [`ChangeAccess`].
 #[derive(Clone, Debug)]
 pub struct AccessChange {
     pub(super) operation: AccessOperation,
@@ -40,7 +40,7 @@ impl Request for AccessChange {
     }
 }
 
-/// Makes a key for a user.
+/// A request to create an access key for a user.
 #[derive(Clone, Debug)]
 pub struct CreateKey {
     pub(super) user: String,
@@ -48,7 +48,7 @@ pub struct CreateKey {
 }
 
 impl Call<CreateKey> {
-    /// Accepts the key only until and from where `limits` say.
+    /// Restricts the access key, for example by expiry time or source network.
     pub fn limits(mut self, limits: KeyLimits) -> Self {
         self.request.limits = limits;
         self

@@ -70,7 +70,7 @@ impl<T: Send + 'static> Request for List<T> {
     }
 }
 
-/// Asks for one record by its name.
+/// A request for one record by name.
 #[derive(Clone, Debug)]
 pub struct One<T>(pub(super) List<T>);
 
@@ -86,7 +86,7 @@ impl<T: Send + 'static> Request for One<T> {
     }
 }
 
-/// Asks who signs.
+/// A request for the caller's identity.
 #[derive(Clone, Copy, Debug)]
 pub struct AskWhoAmI;
 

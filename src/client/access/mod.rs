@@ -11,7 +11,7 @@ use super::handle::Client;
 use crate::types::access::KeyLimits;
 use crate::types::{AccessOperation, KeyRange, KeyRecord, Permission, Role, User};
 
-/// Asks about users, roles and keys, and changes them; made by [`Client::access`].
+/// Manages users, roles and access keys. Returned by [`Client::access`].
 ///
 /// ```no_run
 /// use chainfire::types::{KeyRange, Permission, PermissionKind};
@@ -34,62 +34,63 @@ pub struct Access {
 }
 
 impl Access {
-    /// Who this client signs as.
+    /// Returns the identity that this client authenticates as.
     pub fn who_am_i(&self) -> Call<list::AskWhoAmI> {
         Call::new(&self.client, list::AskWhoAmI)
     }
 
-    /// The users by name.
+    /// Lists the users, sorted by name.
     pub fn users(&self) -> Call<List<User>> {
         Call::new(&self.client, List::users(None))
     }
 
-    /// The user with this name.
+    /// Gets a user by name.
     pub fn user(&self, name: impl Into<String>) -> Call<One<User>> {
         Call::new(&self.client, One(List::users(Some(name.into()))))
     }
 
-    /// The roles by name. The role root, which grants everything, is not among them.
+    /// Lists the roles, sorted by name. The built-in root role, which grants every permission, is
+    /// not listed.
     pub fn roles(&self) -> Call<List<Role>> {
         Call::new(&self.client, List::roles(None))
     }
 
-    /// The role with this name.
+    /// Gets a role by name.
     pub fn role(&self, name: impl Into<String>) -> Call<One<Role>> {
         Call::new(&self.client, One(List::roles(Some(name.into()))))
     }
 
-    /// The keys by id.
+    /// Lists the access keys, sorted by ID.
     pub fn keys(&self) -> Call<List<KeyRecord>> {
         Call::new(&self.client, List::keys(None))
     }
 
-    /// The keys of one user, by id.
+    /// Lists a user's access keys, sorted by ID.
     pub fn keys_of(&self, user: impl Into<String>) -> Call<List<KeyRecord>> {
         Call::new(&self.client, List::keys(Some(user.into())))
     }
 
-    /// Adds a user, who has no role and no key yet.
+    /// Adds a user without roles or access keys.
     pub fn add_user(&self, name: impl Into<String>) -> ChangeAccess {
         self.change(AccessOperation::AddUser { name: name.into() })
     }
 
-    /// Removes a user and the user's keys.
+    /// Removes a user and the user's access keys.
     pub fn remove_user(&self, name: impl Into<String>) -> ChangeAccess {
         self.change(AccessOperation::RemoveUser { name: name.into() })
     }
 
-    /// Accepts a user's keys, or no longer.
+    /// Enables or disables a user. A disabled user's access keys are rejected.
     pub fn set_user_active(&self, name: impl Into<String>, active: bool) -> ChangeAccess {
         self.change(AccessOperation::SetUserActive { name: name.into(), active })
     }
 
-    /// Gives a role to a user.
+    /// Grants a role to a user.
     pub fn grant_role(&self, user: impl Into<String>, role: impl Into<String>) -> ChangeAccess {
         self.change(AccessOperation::GrantRole { user: user.into(), role: role.into() })
     }
 
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     pub fn revoke_role(&self, user: impl Into<String>, role: impl Into<String>) -> ChangeAccess {
         self.change(AccessOperation::RevokeRole { user: user.into(), role: role.into() })
     }
@@ -99,12 +100,12 @@ impl Access {
         self.change(AccessOperation::AddRole { name: name.into() })
     }
 
-    /// Removes a role; its users lose it.
+    /// Removes a role and revokes it from all users.
     pub fn remove_role(&self, name: impl Into<String>) -> ChangeAccess {
         self.change(AccessOperation::RemoveRole { name: name.into() })
     }
 
-    /// Gives a permission to a role. It replaces the one that the role had for the same range.
+    /// Grants a permission to a role, replacing any permission it has for the same range.
     pub fn grant_permission(
         &self,
         role: impl Into<String>,
@@ -113,23 +114,23 @@ impl Access {
         self.change(AccessOperation::GrantPermission { role: role.into(), permission })
     }
 
-    /// Takes the permission for exactly this range from a role.
+    /// Revokes a role's permission for exactly this range.
     pub fn revoke_permission(&self, role: impl Into<String>, range: KeyRange) -> ChangeAccess {
         self.change(AccessOperation::RevokePermission { role: role.into(), range })
     }
 
-    /// Makes a key for a user. Its secret is in this response and nowhere else: when the response
-    /// is lost, remove the key and make another.
+    /// Creates an access key for a user. The secret is returned only once: if the response is lost,
+    /// remove the access key and create another.
     pub fn create_key(&self, user: impl Into<String>) -> Call<CreateKey> {
         Call::new(&self.client, CreateKey { user: user.into(), limits: KeyLimits::default() })
     }
 
-    /// Accepts a key, or no longer.
+    /// Enables or disables an access key.
     pub fn set_key_active(&self, id: impl Into<String>, active: bool) -> ChangeAccess {
         self.change(AccessOperation::SetKeyActive { id: id.into(), active })
     }
 
-    /// Removes a key.
+    /// Removes an access key.
     pub fn remove_key(&self, id: impl Into<String>) -> ChangeAccess {
         self.change(AccessOperation::RemoveKey { id: id.into() })
     }

@@ -9,19 +9,19 @@ use crate::client::error::{Error, Failure};
 use crate::client::handle::Client;
 use crate::types::{ClusterRequest, ClusterResponse, NodeId};
 
-/// Changes a member, and returns the id of the node that was changed; made by the methods of
+/// Changes a member, and returns the ID of the node that was changed. Returned by the methods of
 /// [`Cluster`](super::Cluster).
 pub type ChangeMember = Call<MemberChange>;
 
-/// What a [`ChangeMember`] sends.
+/// The request type of [`ChangeMember`].
 #[derive(Clone, Debug)]
 pub struct MemberChange {
     pub(super) request: ClusterRequest,
 }
 
 impl ChangeMember {
-    /// Makes the change also when a quorum of the voters afterwards is not alive. Has no effect on
-    /// a change that leaves the voters as they are.
+    /// Proceeds even if the cluster would lose quorum. Has no effect on a change that does not
+    /// alter the set of voters.
     pub fn force(mut self, force: bool) -> Self {
         match &mut self.request.request {
             ClusterRequest::Promote { force: forced, .. }

@@ -20,11 +20,10 @@ use crate::types::{
     RateSample,
 };
 
-/// Asks about the cluster's nodes and changes its members; made by [`Client::cluster`].
+/// Reports node status and manages cluster membership. Returned by [`Client::cluster`].
 ///
-/// A node is named by its id or by its name. A word that could mean two members is refused: write
-/// `id:2` or `name:2`. Every change may be made again without harm: what is done already is answered
-/// the same.
+/// A node is specified by ID or name. An ambiguous value is rejected: use `id:2` or `name:2`. Every
+/// change is idempotent: repeating a completed change returns the same response.
 ///
 /// ```no_run
 /// # async fn example(client: chainfire::Client) -> Result<(), chainfire::client::Error> {
@@ -42,13 +41,13 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// What the node behind the current endpoint says of itself.
+    /// Returns the status of the current endpoint.
     pub fn status(&self) -> Call<Status> {
         Call::new(&self.client, Status)
     }
 
-    /// What the node behind each endpoint says of itself, or why it says nothing; in the order of
-    /// the endpoints. All are asked at once, each one time, within the client's timeout.
+    /// Returns the status of each endpoint, or its error, in endpoint order. The endpoints are
+    /// queried concurrently, without retries, within the client's timeout.
     pub async fn status_of_each(&self) -> Vec<(String, Result<NodeStatus, Error>)> {
         let inner = &self.client.inner;
         let asked = (0..inner.pool.len()).map(|endpoint| async move {
@@ -57,8 +56,8 @@ impl Cluster {
         join_all(asked).await
     }
 
-    /// What the node behind each endpoint did for clients in the last hour, as for
-    /// [`status_of_each`](Self::status_of_each).
+    /// Returns each endpoint's request counts and latencies for the last hour. The endpoints are
+    /// queried as in [`status_of_each`](Self::status_of_each).
     pub async fn rates_of_each(&self) -> Vec<(String, Result<Vec<RateSample>, Error>)> {
         let inner = &self.client.inner;
         let asked = (0..inner.pool.len()).map(|endpoint| async move {
@@ -69,8 +68,8 @@ impl Cluster {
         join_all(asked).await
     }
 
-    /// How the actors and background tasks of the node behind each endpoint are, as for
-    /// [`status_of_each`](Self::status_of_each). A node of release 0.2 does not answer this.
+    /// Returns the health of each endpoint's actors and background tasks. The endpoints are queried
+    /// as in [`status_of_each`](Self::status_of_each). Release 0.2 does not support this request.
     pub async fn actors_of_each(&self) -> Vec<(String, Result<Vec<ActorHealth>, Error>)> {
         let inner = &self.client.inner;
         let asked = (0..inner.pool.len()).map(|endpoint| async move {
@@ -100,58 +99,60 @@ impl Cluster {
         outcome.unwrap_or(Ok(None))
     }
 
-    /// Gives free room of the state of the node behind the current endpoint back to its disk. The node
-    /// serves meanwhile. It takes as long as copying the state does: give it a timeout to match.
+    /// Defragments the current endpoint's database to reclaim unused disk space. The node keeps
+    /// serving requests. This takes as long as copying the database: set the timeout accordingly.
     pub fn defragment(&self) -> Call<Defragment> {
         Call::new(&self.client, Defragment)
     }
 
-    /// The members, as the node behind the current endpoint knows them.
+    /// Lists the members known to the current endpoint.
     pub fn members(&self) -> Call<Members> {
         Call::new(&self.client, Members)
     }
 
-    /// How the joins are, the oldest first, as the leader sees them.
+    /// Lists the status of the joins known to the leader, oldest first.
     pub fn joins(&self) -> Call<Joins> {
         Call::new(&self.client, Joins)
     }
 
-    /// Adds a node that holds a snapshot already and waits to be added.
+    /// Adds a node that already has a snapshot and is waiting to be added.
     pub fn add(&self, node: impl Into<String>, target: JoinTarget) -> ChangeMember {
         self.change(ClusterRequest::AddWaiting { node: node.into(), target })
     }
 
-    /// Announces a node that is going to join from an address, and returns the id that it will get.
+    /// Registers a node that will join from `peer_addr`, and returns the ID that it will be
+    /// assigned.
     pub fn expect(&self, peer_addr: impl Into<String>, target: JoinTarget) -> ChangeMember {
         self.change(ClusterRequest::Expect { peer_addr: peer_addr.into(), target })
     }
 
-    /// Calls off a join that is under way.
+    /// Cancels a join in progress.
     pub fn cancel_join(&self, node: impl Into<String>) -> ChangeMember {
         self.change(ClusterRequest::CancelJoin { node: node.into() })
     }
 
-    /// Makes a learner a voter.
+    /// Promotes a learner to a voter.
     pub fn promote(&self, node: impl Into<String>) -> ChangeMember {
         self.change(ClusterRequest::Promote { node: node.into(), force: false })
     }
 
-    /// Makes a voter a learner.
+    /// Demotes a voter to a learner.
     pub fn demote(&self, node: impl Into<String>) -> ChangeMember {
         self.change(ClusterRequest::Demote { node: node.into(), force: false })
     }
 
-    /// Makes a member leave. Its id is never used again.
+    /// Removes a member. Its ID is never reused.
     pub fn remove(&self, node: impl Into<String>) -> ChangeMember {
         self.change(ClusterRequest::Remove { node: node.into(), force: false })
     }
 
-    /// Makes the learner `new` a voter in the place of `old`, which leaves, in one change.
+    /// Promotes the learner `new` and removes `old` in a single membership change.
     pub fn replace(&self, old: impl Into<String>, new: impl Into<String>) -> ChangeMember {
         self.change(ClusterRequest::Replace { old: old.into(), new: new.into(), force: false })
     }
 
-    /// Changes where peers and clients reach a member, each `HOST:PORT`; none = as it is.
+    /// Updates a member's peer and client addresses, each `HOST:PORT`. `None` leaves an address
+    /// unchanged.
     pub fn update(
         &self,
         node: impl Into<String>,
@@ -161,13 +162,13 @@ impl Cluster {
         self.change(ClusterRequest::Update { node: node.into(), peer_addr, client_addr })
     }
 
-    /// Gives leadership to the voter `to`, or to the one with the longest log.
+    /// Transfers leadership to the voter `to` or, if `None`, to the voter with the longest log.
     pub fn move_leader(&self, to: Option<String>) -> ChangeMember {
         self.change(ClusterRequest::MoveLeader { to })
     }
 
-    /// Finishes an upgrade: has the cluster use what the new release of all members brings. None of them can
-    /// go back to the release before after it.
+    /// Finishes an upgrade by enabling the features of the new release that all members run.
+    /// Afterwards no member can be downgraded.
     pub fn finish_upgrade(&self) -> ChangeMember {
         self.change(ClusterRequest::FinishUpgrade)
     }
@@ -192,7 +193,7 @@ impl Request for Status {
     }
 }
 
-/// Has one node give free room back to its disk.
+/// A request to defragment one node.
 #[derive(Clone, Copy, Debug)]
 pub struct Defragment;
 

@@ -18,7 +18,7 @@ const RENEWALS: u32 = 3;
 /// The wait after a renewal that failed.
 const TRY_AGAIN: Duration = Duration::from_millis(100);
 
-/// What [`Leases::hold`](super::Leases::hold) sends.
+/// The request type of [`Leases::hold`](super::Leases::hold).
 #[derive(Clone, Copy, Debug)]
 pub struct HoldFor {
     pub(super) ttl: Duration,
@@ -26,10 +26,9 @@ pub struct HoldFor {
 
 /// A lease that is kept alive until it is released or dropped, which revokes it.
 ///
-/// It counts as lost as soon as the cluster may have expired it: one time to live after the last
-/// renewal that succeeded was sent. On Linux that time includes a suspend of the machine. A process
-/// that was frozen learns of it late; what must not be written after that has to be guarded in the
-/// store.
+/// The lease is considered lost as soon as it may have expired: one TTL after the last successful
+/// renewal was sent. On Linux this includes time in system suspend. A paused process detects the
+/// loss late, so writes that depend on the lease must be guarded in the store.
 #[derive(Debug)]
 pub struct HeldLease {
     id: LeaseId,
@@ -44,12 +43,12 @@ pub struct HeldLease {
 }
 
 impl HeldLease {
-    /// The lease's name, to attach keys to it.
+    /// Returns the lease ID, for attaching keys.
     pub fn id(&self) -> LeaseId {
         self.id
     }
 
-    /// Whether it is still held, as far as is known.
+    /// Returns whether the lease is still held, as far as this client knows.
     pub fn is_held(&self) -> bool {
         !self.time_left().is_zero()
     }
@@ -78,10 +77,10 @@ impl HeldLease {
         });
     }
 
-    /// Ends the lease. The keys attached to it are deleted in one revision.
+    /// Revokes the lease. Its keys are deleted in one revision.
     ///
     /// # Errors
-    /// Nobody could be asked in time. The lease then ends by itself.
+    /// The cluster could not be reached before the timeout. The lease then expires.
     pub async fn release(mut self) -> Result<(), Error> {
         let revoked = self.client.leases().revoke(self.id).await;
         if let Some(release) = self.release.take() {

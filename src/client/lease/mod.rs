@@ -19,45 +19,46 @@ use crate::types::{
 pub use held::HeldLease;
 use held::HoldFor;
 
-/// The verbs of leases; made by [`Client::leases`].
+/// Lease operations. Returned by [`Client::leases`].
 #[derive(Clone, Debug)]
 pub struct Leases {
     pub(super) client: Client,
 }
 
-/// Grants a lease; made by [`Leases::grant`].
+/// Grants a lease. Returned by [`Leases::grant`].
 pub type GrantLease = Call<GrantLeaseRequest>;
 
-/// Asks what a lease has left; made by [`Leases::time_to_live`]. Awaits to none when there is no such
-/// lease.
+/// Queries a lease's remaining TTL. Returned by [`Leases::time_to_live`]. Resolves to `None` if the
+/// lease does not exist.
 pub type TimeToLive = Call<AskLease>;
 
-/// What [`Leases::revoke`] sends.
+/// The request type of [`Leases::revoke`].
 #[derive(Clone, Copy, Debug)]
 pub struct EndLease {
     id: LeaseId,
 }
 
-/// What [`Leases::keep_alive`] sends.
+/// The request type of [`Leases::keep_alive`].
 #[derive(Clone, Debug)]
 pub struct RenewLeases {
     ids: Vec<LeaseId>,
 }
 
-/// What a [`TimeToLive`] sends.
+/// The request type of [`TimeToLive`].
 #[derive(Clone, Copy, Debug)]
 pub struct AskLease {
     id: LeaseId,
     keys: bool,
 }
 
-/// What [`Leases::list`] sends.
+/// The request type of [`Leases::list`].
 #[derive(Clone, Copy, Debug)]
 pub struct AskLeases;
 
 impl Leases {
-    /// Grants a lease that lives for `ttl` after each renewal, in whole seconds, rounded up. Whoever
-    /// asked must keep it alive; [`hold`](Self::hold) does that by itself.
+    /// Grants a lease with a time to live (TTL) of `ttl`, rounded up to whole seconds. Each renewal
+    /// restarts the TTL. The caller must keep the lease alive; [`hold`](Self::hold) does so
+    /// automatically.
     pub fn grant(&self, ttl: Duration) -> GrantLease {
         let id = drawn_lease_id(entropy::draw());
         let ttl_seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
@@ -70,32 +71,32 @@ impl Leases {
         Call::new(&self.client, HoldFor { ttl })
     }
 
-    /// Ends a lease. The keys attached to it are deleted in one revision, which is returned. The
-    /// caller must be allowed to write all of them; a lease without keys may be ended by anybody.
+    /// Revokes a lease, deletes its keys in one revision, and returns that revision. Requires write
+    /// permission on all of the keys; any user may revoke a lease without keys.
     pub fn revoke(&self, id: LeaseId) -> Call<EndLease> {
         Call::new(&self.client, EndLease { id })
     }
 
-    /// Renews leases, each for the time that it was granted for. Thousands in one call cost little
-    /// more than one. Returns the seconds that each lives from now on, in the order given; 0 = there is
-    /// no such lease. Anybody may renew any lease.
+    /// Renews each lease for its granted TTL. Renewing thousands in one call costs little more than
+    /// renewing one. Returns the remaining TTLs in seconds, in the order given, with 0 for a lease
+    /// that does not exist. Any user may renew any lease.
     pub fn keep_alive(&self, ids: impl IntoIterator<Item = LeaseId>) -> Call<RenewLeases> {
         Call::new(&self.client, RenewLeases { ids: ids.into_iter().collect() })
     }
 
-    /// Asks how long a lease still lives.
+    /// Returns the remaining TTL of a lease.
     pub fn time_to_live(&self, id: LeaseId) -> TimeToLive {
         Call::new(&self.client, AskLease { id, keys: false })
     }
 
-    /// Lists every lease there is, by name.
+    /// Lists all leases, sorted by ID.
     pub fn list(&self) -> Call<AskLeases> {
         Call::new(&self.client, AskLeases)
     }
 }
 
 impl GrantLease {
-    /// Names the lease, which must not exist. Default: a name drawn at random.
+    /// Sets the lease ID, which must not be in use. Default: a random ID.
     pub fn id(mut self, id: LeaseId) -> Self {
         self.request.id = id;
         self
@@ -103,7 +104,7 @@ impl GrantLease {
 }
 
 impl TimeToLive {
-    /// Names the keys attached to the lease which the caller may read.
+    /// Also returns the attached keys that the caller may read.
     pub fn keys(mut self) -> Self {
         self.request.keys = true;
         self

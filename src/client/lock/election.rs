@@ -9,19 +9,20 @@ use crate::client::txn::Txn;
 use crate::client::watch::Watch;
 use crate::types::{KeyRange, PutRequest, SortOrder, SortTarget, TxnOperation, WatchEnd};
 
-/// An election; made by [`Client::election`]. Candidates lead in the order in which they came.
+/// A leader election. Returned by [`Client::election`]. Candidates are elected in the order in
+/// which they campaign.
 #[derive(Clone, Debug)]
 pub struct Election {
     client: Client,
     name: Bytes,
 }
 
-/// Who leads.
+/// The leader of an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// The key that stands for the leader.
+    /// The leader's key.
     pub key: Bytes,
-    /// What it says of itself.
+    /// The value that the leader published.
     pub value: Bytes,
     /// Its fencing token.
     pub token: u64,
@@ -32,22 +33,22 @@ impl Election {
         Self { client: client.clone(), name }
     }
 
-    /// Waits until every earlier candidate is gone, and leads as long as the [`Lock`] is held.
-    /// `value` is what everybody can read of the leader.
+    /// Campaigns for leadership: waits until no earlier candidate remains, then leads for as long
+    /// as the [`Lock`] is held. `value` is published as the leader's value.
     pub fn campaign(&self, value: impl Into<Bytes>) -> TakeLock {
         let turn = TurnAtLock { value: value.into(), ..TurnAtLock::new(self.name.clone()) };
         Call::new(&self.client, turn)
     }
 
-    /// Who leads now.
+    /// Returns the current leader, if any.
     ///
     /// # Errors
-    /// As for every read.
+    /// Any error of a read.
     pub async fn leader(&self) -> Result<Option<Leader>, Error> {
         Ok(self.look().await?.0)
     }
 
-    /// Tells of every leader from now on, beginning with the present one.
+    /// Observes leader changes, starting with the current leader.
     pub fn observe(&self) -> Observer {
         Observer { election: self.clone(), watch: None, must_look: true, told: None }
     }
@@ -71,10 +72,10 @@ impl Election {
 }
 
 impl Lock {
-    /// Changes what everybody can read of the leader.
+    /// Updates the leader's published value.
     ///
     /// # Errors
-    /// The lock is lost; or as for every write.
+    /// The lock was lost, or the write failed.
     pub async fn proclaim(&self, value: impl Into<Bytes>) -> Result<(), Error> {
         let put = PutRequest {
             key: self.key.clone(),
@@ -90,7 +91,7 @@ impl Lock {
     }
 }
 
-/// The leaders of an election, one after the other; made by [`Election::observe`].
+/// Reports the successive leaders of an election. Returned by [`Election::observe`].
 #[derive(Debug)]
 pub struct Observer {
     election: Election,
@@ -120,11 +121,11 @@ impl Observer {
         try_unfold(self, |mut observer| async move { Ok(Some((observer.next().await?, observer))) })
     }
 
-    /// Waits until another one leads than was told last, or the leader says something else. Of
-    /// several that led meanwhile only the last is told.
+    /// Waits until the leader or its value differs from the last one returned. If there were
+    /// several leaders in between, only the latest is returned.
     ///
     /// # Errors
-    /// As for every read.
+    /// Any error of a read.
     pub async fn next(&mut self) -> Result<Leader, Error> {
         loop {
             if let Some(watch) = self.watch.as_mut().filter(|_| !self.must_look) {

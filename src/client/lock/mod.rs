@@ -35,10 +35,10 @@ const LEAVE_MAX: Duration = Duration::from_secs(2);
 /// The wait after the own key could not be watched or read.
 const WATCH_AGAIN: Duration = Duration::from_millis(250);
 
-/// Waits for a lock; made by [`Client::lock`].
+/// Acquires a lock. Returned by [`Client::lock`].
 pub type TakeLock = Call<TurnAtLock>;
 
-/// What a [`TakeLock`] sends.
+/// The request type of [`TakeLock`].
 #[derive(Clone, Debug)]
 pub struct TurnAtLock {
     name: Bytes,
@@ -54,13 +54,14 @@ impl TurnAtLock {
 }
 
 impl TakeLock {
-    /// For how long the lock outlives its holder when that dies, or is cut off. Default 10 s.
+    /// Sets the TTL: how long the lock stays held after its holder crashes or is partitioned from
+    /// the cluster. Default: 10 s.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.request.ttl = ttl;
         self
     }
 
-    /// How long to wait for the lock. Default: as long as it takes.
+    /// Sets the maximum time to wait for the lock. Default: no limit.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.request.wait = Some(wait);
         self
@@ -80,8 +81,8 @@ impl TakeLock {
     }
 }
 
-/// A lock that is held. Dropping it gives it back, as soon as the cluster can be reached;
-/// [`release`](Self::release) waits for that.
+/// An acquired lock. Dropping it releases the lock as soon as the cluster is reachable;
+/// [`release`](Self::release) waits for the release.
 #[derive(Debug)]
 pub struct Lock {
     client: Client,
@@ -91,7 +92,7 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// The key that stands for the holder.
+    /// Returns the lock holder's key.
     pub fn key(&self) -> &Bytes {
         &self.key
     }
@@ -101,13 +102,13 @@ impl Lock {
         self.token
     }
 
-    /// A condition that holds as long as the lock does. A transaction with it changes nothing once
-    /// somebody else may have the lock.
+    /// Returns a condition that is true while the lock is held. Use it to fence a transaction's
+    /// writes once another client may have acquired the lock.
     pub fn guard(&self) -> Compare {
         Condition::create_revision(self.key.clone()).equals(self.token)
     }
 
-    /// The lease that the lock lives with. Keys attached to it go with the lock.
+    /// Returns the lock's lease. Keys attached to it are deleted together with the lock.
     pub fn lease(&self) -> &HeldLease {
         &self.lease
     }
@@ -118,7 +119,7 @@ impl Lock {
         self.lease.lost()
     }
 
-    /// Gives the lock back.
+    /// Releases the lock.
     ///
     /// # Errors
     /// As for [`HeldLease::release`].

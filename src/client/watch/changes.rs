@@ -2,13 +2,13 @@
 
 use crate::types::WatchEvent;
 
-/// What a watch tells at a time.
+/// A batch of watch events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changes {
     /// The changes, in the order in which they happened.
     pub events: Vec<WatchEvent>,
-    /// Every change up to this main revision was told, the revision included. A watch from the next
-    /// one on goes on here. It lies before the last event while the rest of that revision is on
-    /// its way.
+    /// The revision up to and including which all events have been delivered. To resume, watch from
+    /// the next revision. It is lower than the last event's revision while more events of that
+    /// revision are pending.
     pub revision: u64,
 }

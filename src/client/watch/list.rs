@@ -5,20 +5,20 @@ use std::time::Duration;
 use super::{Call, Client, Error, Failure, Request, Watch, WatchCall, WatchKeys};
 use crate::types::{KeyValue, OperationError, WatchEnd};
 
-/// What [`WatchCall::list`] sends.
+/// The request type of [`WatchCall::list`].
 #[derive(Clone, Debug)]
 pub struct ListKeys {
     watch: WatchKeys,
 }
 
-/// The pairs at one revision, and a watch that tells of every change after it.
+/// The key-value pairs at one revision, and a watch of all later changes.
 #[derive(Debug)]
 pub struct Listed {
-    /// The pairs, in key order.
+    /// The key-value pairs, in key order.
     pub kvs: Vec<KeyValue>,
-    /// The main revision at which they were read.
+    /// The revision at which they were read.
     pub revision: u64,
-    /// What changes them from there on.
+    /// The watch of all changes after that revision.
     pub watch: Watch,
 }
 

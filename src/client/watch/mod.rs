@@ -30,10 +30,10 @@ use shared::{NewWatch, Refusal};
 /// How soon a watch that no node took is offered again.
 const OFFER_AGAIN: Duration = Duration::from_millis(50);
 
-/// Begins to watch keys; made by [`Client::watch`].
+/// Creates a watch. Returned by [`Client::watch`].
 pub type WatchCall = Call<WatchKeys>;
 
-/// What a [`WatchCall`] sends.
+/// The request type of [`WatchCall`].
 #[derive(Clone, Debug)]
 pub struct WatchKeys {
     create: CreateWatch,
@@ -47,39 +47,40 @@ impl WatchKeys {
 }
 
 impl WatchCall {
-    /// Tells of changes from this main revision on, which may lie ahead. Default 0 = of everything
-    /// that comes after the call.
+    /// Sets the start revision (inclusive), which may be in the future. Default: 0, all changes
+    /// after the call.
     pub fn from_revision(mut self, revision: u64) -> Self {
         self.request.create.start_revision = revision;
         self
     }
 
-    /// Tells with each change what was there before, if that is not compacted.
+    /// Includes the previous key-value pair in each event, unless it was compacted.
     pub fn prev_kv(mut self) -> Self {
         self.request.create.prev_kv = true;
         self
     }
 
-    /// Leaves puts out.
+    /// Filters out put events.
     pub fn skip_puts(mut self) -> Self {
         self.request.create.skip_puts = true;
         self
     }
 
-    /// Leaves deletes out.
+    /// Filters out delete events.
     pub fn skip_deletes(mut self) -> Self {
         self.request.create.skip_deletes = true;
         self
     }
 
-    /// Tells now and then how far the store is when nothing changed: [`Changes`] without events.
+    /// Enables periodic progress notifications while the watch is idle: [`Changes`] with the
+    /// store's revision and no events.
     pub fn progress(mut self) -> Self {
         self.request.reports = true;
         self
     }
 }
 
-/// The changes of some keys. Dropping it ends the watch.
+/// A watch on a range of keys. Dropping it cancels the watch.
 #[derive(Debug)]
 pub struct Watch {
     client: Client,
@@ -89,13 +90,13 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Waits for the next changes. Waiting may be given up and begun again.
+    /// Waits for the next batch of events. This method is cancel safe.
     ///
     /// # Errors
-    /// The watch has ended: what it should tell was compacted, or the right to read was taken away.
-    /// [`Failure::Refused`] says that the endpoints now belong to another cluster, as after a restore:
-    /// list the keys again with a new client. What else befalls nodes and connections is no error: the
-    /// watch goes on at another one.
+    /// The watch was cancelled because the revisions it needs were compacted, or read permission
+    /// was revoked. [`Failure::Refused`] means that the endpoints now belong to another cluster,
+    /// for example after a restore: list the keys again with a new client. Other node and
+    /// connection failures are not errors: the watch resumes on another node.
     pub async fn next(&mut self) -> Result<Changes, Error> {
         match self.changes.read().await {
             Some(Ok((mut changes, is_awaited))) => {
@@ -123,13 +124,13 @@ impl Watch {
         }
     }
 
-    /// The main revision up to which everything was read from this watch.
+    /// Returns the revision up to which all events have been read from this watch.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Asks for [`Changes`] that say how far the store is, for a watch with
-    /// [`progress`](WatchCall::progress).
+    /// Requests a progress notification: [`Changes`] with the store's revision. Requires a watch
+    /// created with [`progress`](WatchCall::progress).
     pub fn ask_progress(&self) {
         self.client.inner.watches.ask_report();
     }

@@ -11,7 +11,7 @@ use super::initial_cluster::{check_etcd_name, check_name, is_host_and_port};
 use super::{ConfigError, NodeConfig, StorageConfig};
 
 impl NodeConfig {
-    /// Says the first thing that does not fit.
+    /// Validates the configuration and returns the first error.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let check = if self.etcd_mode.is_some() { check_etcd_name } else { check_name };
         check(&self.name)

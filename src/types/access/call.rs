@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 use super::{AccessKey, AccessOperation, AccessOperationResponse, KeyLimits, Role, User};
 use crate::types::{KeyRange, RequestId};
 
-/// A question about users, roles or keys, or a change of them. Append only.
+/// A question about users, roles or access keys, or a change of them. Variants are only ever
+/// appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessRequest {
-    /// Change users, roles or keys. `Bootstrap` and `CreateKey` are not allowed here, because a
-    /// node must draw and seal the secrets.
+    /// Change users, roles or access keys. `Bootstrap` and `CreateKey` are not allowed here,
+    /// because a node must draw and seal the secrets.
     Change {
         /// Identifies the change, so that sending it again does not apply it again.
         request_id: RequestId,
@@ -76,7 +77,7 @@ pub struct Listing {
     pub after: String,
 }
 
-/// The response to an [`AccessRequest`]. Append only.
+/// The response to an [`AccessRequest`]. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessResponse {
     /// To `Change`.
@@ -87,7 +88,7 @@ pub enum AccessResponse {
     Users(AccessPage<User>),
     /// To `Roles`, by name.
     Roles(AccessPage<Role>),
-    /// To `Keys`, by id.
+    /// To `Keys`, by ID.
     Keys(AccessPage<KeyRecord>),
     /// To `WhoAmI`.
     WhoAmI(WhoAmI),
@@ -107,15 +108,15 @@ pub struct AccessPage<T> {
 /// An access key without its secret. No listing contains secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRecord {
-    /// The public id.
+    /// The access key ID.
     pub id: String,
     /// The owner.
     pub user: String,
     /// Whether requests signed with it are accepted, provided that its user is active.
     pub active: bool,
-    /// Until when and from where they are.
+    /// Its restrictions, such as expiry time and source networks.
     pub limits: KeyLimits,
-    /// The last day on which it was used, counted from 1970-01-01; 0 = never.
+    /// The day of its last use, in days since 1970-01-01, or 0 if it was never used.
     pub used_day: u32,
 }
 
@@ -131,30 +132,30 @@ impl From<&AccessKey> for KeyRecord {
     }
 }
 
-/// The user and key that signed a request.
+/// The user and access key that signed a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WhoAmI {
     /// The user.
     pub user: String,
-    /// The key.
+    /// The access key ID.
     pub access_key_id: String,
     /// The user's roles.
     pub roles: BTreeSet<String>,
-    /// The keys that may be read with this access key, which is good for nothing else; none = all that the
-    /// roles grant.
+    /// If set, the access key can only read this range. `None` allows everything that the roles
+    /// grant.
     pub only_reads: Option<KeyRange>,
 }
 
-/// A new key with its secret, which is returned only this once. `Debug` does not print it.
+/// A new access key with its secret, which is returned only once. `Debug` omits the secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreatedKey {
-    /// The revision of users, roles and keys that includes it.
+    /// The auth revision (of users, roles and access keys) that includes it.
     pub auth_revision: u64,
     /// The owner.
     pub user: String,
-    /// The public half.
+    /// The access key ID.
     pub access_key_id: String,
-    /// The secret half.
+    /// The secret access key.
     pub secret_access_key: String,
     /// The name of the cluster that accepts it.
     pub cluster_name: String,

@@ -8,21 +8,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::KeyRange;
 
-/// Most networks of one key. *Replicated.*
+/// Maximum number of networks of one key. *Replicated.*
 pub const KEY_NETWORKS_MAX: usize = 16;
 
-/// Until when and from where an access key is accepted, and what for. By default always, from everywhere,
-/// and for all that its user may do.
+/// Restrictions on an access key: expiry, source networks and scope. By default it never expires,
+/// is accepted from any address, and has all of its user's permissions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyLimits {
-    /// When it ends, in seconds since 1970; 0 = never. The clock of the serving node decides.
+    /// The expiry time in Unix seconds, by the serving node's clock. 0 means no expiry.
     pub ends_seconds: u64,
-    /// The networks from which it is accepted; none = every one.
+    /// The allowed source networks. An empty list allows all.
     pub networks: Vec<Network>,
-    /// With it one may read these keys and do nothing else; none = all that its user may do.
+    /// If set, the access key can only read this range. `None` allows all that its user may do.
     pub only_reads: Option<KeyRange>,
-    /// Whether it was made for a link or for a session in a browser. It must end. It is not one of the two
-    /// keys that its user may have, nobody is warned of its end, and it is removed afterwards.
+    /// Whether it was created for a link or a browser session. A temporary access key must have an
+    /// expiry time, does not count towards the limit of two per user, causes no expiry warning, and
+    /// is removed after it expires.
     pub is_temporary: bool,
 }
 
@@ -32,12 +33,12 @@ impl KeyLimits {
         *self == Self::default()
     }
 
-    /// Returns whether somebody can administer a cluster with the key, for as long as they like.
+    /// Returns whether the access key is fit for administration: neither temporary nor read-only.
     pub fn is_for_administrators(&self) -> bool {
         !self.is_temporary && self.only_reads.is_none()
     }
 
-    /// Returns whether the key has ended.
+    /// Returns whether the access key has expired.
     pub fn is_over(&self, now_seconds: u64) -> bool {
         self.ends_seconds != 0 && self.ends_seconds <= now_seconds
     }
@@ -50,14 +51,14 @@ impl KeyLimits {
     }
 }
 
-/// The addresses that begin with the same bits: `10.1.0.0/16`.
+/// An IP network in CIDR notation, such as `10.1.0.0/16`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Network {
     address: IpAddr,
     prefix_bits: u8,
 }
 
-/// Text that is no network.
+/// An error from parsing a network.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is no network; write for example 10.1.0.0/16, 2001:db8::/32 or one address")]
 pub struct NotANetwork {
@@ -65,8 +66,8 @@ pub struct NotANetwork {
 }
 
 impl Network {
-    /// Returns whether an address belongs to the network. An IPv4 address that arrives as an IPv6
-    /// one counts as what it is.
+    /// Returns whether the network contains `address`. An IPv4-mapped IPv6 address is treated as
+    /// IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
         let (own, own_width) = bits(self.address);
         let (other, width) = bits(address.to_canonical());
@@ -75,7 +76,7 @@ impl Network {
         own_width == width && shifted(own) == shifted(other)
     }
 
-    /// Returns whether the prefix is no longer than an address. Whoever sends one may have made it up.
+    /// Returns whether the prefix length fits the address. Check this for untrusted input.
     pub fn is_valid(&self) -> bool {
         self.prefix_bits <= bits(self.address).1
     }

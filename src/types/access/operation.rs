@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{AccessKey, Password, Permission};
 use crate::types::KeyRange;
 
-/// A change of users, roles or keys, in the log. Append only.
+/// A change of users, roles or access keys, in the log. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessOperation {
     /// Create the user root with this key. Does nothing when there is any user already.
@@ -66,7 +66,8 @@ pub enum AccessOperation {
         /// The range.
         range: KeyRange,
     },
-    /// Create an access key, whose id must be new. Temporary keys of its user that have ended make room.
+    /// Create an access key, whose ID must be new. Temporary keys of its user that have ended make
+    /// room.
     CreateKey {
         /// Boxed, as in `Bootstrap`: it is rare, and every operation would carry room for it.
         key: Box<AccessKey>,
@@ -97,7 +98,7 @@ pub enum AccessOperation {
     /// Replace secrets by themselves, sealed under another master key. What was changed meanwhile
     /// stays as it is.
     Reseal {
-        /// Of access keys, by their ids.
+        /// Of access keys, by their IDs.
         keys: Vec<Resealed>,
         /// Passwords, by their users.
         passwords: Vec<Resealed>,
@@ -106,7 +107,7 @@ pub enum AccessOperation {
     NoteUse {
         /// The day, counted from 1970-01-01.
         day: u32,
-        /// The ids of the keys.
+        /// The IDs of the keys.
         keys: Vec<String>,
     },
 }
@@ -122,17 +123,17 @@ pub struct Resealed {
     pub sealed: Bytes,
 }
 
-/// The response to a change of users, roles or keys.
+/// The response to a change of users, roles or access keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessOperationResponse {
-    /// The revision of users, roles and keys after the change.
+    /// The auth revision (of users, roles and access keys) after the change.
     pub auth_revision: u64,
-    /// The key that was created, or empty. A retry gets the id of the first attempt, whichever id
-    /// it proposed itself.
+    /// The ID of the created access key, or empty. A retry returns the ID from the first attempt,
+    /// regardless of the ID that it proposed.
     pub key_id: String,
 }
 
-/// Why users, roles or keys were not changed. Append only.
+/// Why users, roles or access keys were not changed. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum AccessError {
     /// No such user.
@@ -176,19 +177,19 @@ pub enum AccessError {
         /// The role.
         role: String,
     },
-    /// No such key.
+    /// No such access key.
     #[error("access key {id} does not exist; see `key list`")]
     KeyNotFound {
-        /// The id.
+        /// The access key ID.
         id: String,
     },
-    /// An access key with this id exists.
+    /// An access key with this ID exists.
     #[error("access key {id} already exists; create another")]
     KeyExists {
-        /// The id.
+        /// The access key ID.
         id: String,
     },
-    /// The user has as many keys as it may have.
+    /// The user has the maximum number of access keys.
     #[error("user {user} has the maximum of {max} access keys; remove one first")]
     TooManyKeys {
         /// The user.
@@ -202,7 +203,7 @@ pub enum AccessError {
          user with an active access key"
     )]
     LastAdministrator,
-    /// A limit on users, roles or permissions.
+    /// A limit on users, roles or permissions was exceeded.
     #[error("too many {what} (at most {max}); remove some first")]
     TooMany {
         /// What there are too many of.
@@ -210,7 +211,7 @@ pub enum AccessError {
         /// The limit.
         max: u64,
     },
-    /// A malformed name, id, range or secret.
+    /// A malformed name, ID, range or secret.
     #[error("invalid {what}")]
     Invalid {
         /// What is malformed, and how it should be.
