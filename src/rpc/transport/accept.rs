@@ -271,8 +271,13 @@ fn check_proof(
     let is_right = signer.verify_session(date, &Signature(proof.signature));
     let principal = principal.filter(|_| is_right).ok_or(Refusal::SignatureDoesNotMatch)?;
     let access_key_id = access_key_id.to_owned();
-    let authenticator =
-        ResponderAuthenticator::new(guard.keys.clone(), access_key_id.clone(), signer, responses);
+    let authenticator = ResponderAuthenticator::new(
+        guard.keys.clone(),
+        access_key_id.clone(),
+        signer,
+        responses,
+        transcript.version,
+    );
     let user = SessionUser { principal, access_key_id };
     Ok((user, mac, FrameAuthenticator::Responder(Box::new(authenticator))))
 }

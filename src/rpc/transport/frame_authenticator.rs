@@ -18,6 +18,7 @@
 //!
 //! [`session`]: crate::auth::session
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -144,6 +145,18 @@ impl FrameAuthenticator {
     }
 }
 
+/// Returns what the signature or MAC of a frame covers. SHA-256 is slow without processor support, so
+/// from protocol version 4 on it is the body's BLAKE3 digest. That goes for small frames too: otherwise
+/// a digest could be passed off as a body. The version is part of the channel, which is signed.
+fn payload(version: u16, body: &[u8]) -> Cow<'_, [u8]> {
+    #[cfg(feature = "server")]
+    if version >= 4 {
+        return blake3::hash(body).as_bytes().to_vec().into();
+    }
+    debug_assert!(version < 4, "the handshake refuses versions that this build lacks");
+    body.into()
+}
+
 /// Returns the next sequence number, from 1.
 fn next(last: &mut u64) -> Result<u64, FrameAuthError> {
     *last = last.checked_add(1).ok_or(FrameAuthError::SequenceExhausted)?;
@@ -178,6 +191,7 @@ pub struct CallerAuthenticator {
     credentials: Arc<Signer>,
     signer: FrameSigner,
     responses: ResponseMac,
+    version: u16,
     sealed: u64,
     opened: u64,
 }
@@ -188,8 +202,9 @@ impl CallerAuthenticator {
         credentials: Arc<Signer>,
         signer: FrameSigner,
         responses: ResponseMac,
+        version: u16,
     ) -> Self {
-        Self { credentials, signer, responses, sealed: 0, opened: 0 }
+        Self { credentials, signer, responses, version, sealed: 0, opened: 0 }
     }
 
     fn seal(&mut self, frame: &mut [u8], now: Duration) -> Result<u64, FrameAuthError> {
@@ -200,7 +215,8 @@ impl CallerAuthenticator {
         }
         let sequence = next(&mut self.sealed)?;
         let (head, body) = frame.split_at_mut(CALL_HEAD_BYTES);
-        let Signature(signature) = self.signer.sign(FrameFields { sequence, date }, body);
+        let Signature(signature) =
+            self.signer.sign(FrameFields { sequence, date }, &payload(self.version, body));
         head[..8].copy_from_slice(&sequence.to_be_bytes());
         head[8..16].copy_from_slice(&date.unix_seconds().to_be_bytes());
         head[16..].copy_from_slice(&signature);
@@ -212,7 +228,7 @@ impl CallerAuthenticator {
             .split_first_chunk::<TAG_BYTES>()
             .ok_or(FrameAuthError::TooShort { bytes: frame.len() })?;
         let sequence = next(&mut self.opened)?;
-        if !self.responses.verify(sequence, body, &Signature(*mac)) {
+        if !self.responses.verify(sequence, &payload(self.version, body), &Signature(*mac)) {
             return Err(FrameAuthError::Signature);
         }
         Ok(body)
@@ -225,6 +241,7 @@ pub struct ResponderAuthenticator {
     access_key_id: String,
     signer: FrameSigner,
     responses: ResponseMac,
+    version: u16,
     sealed: u64,
     opened: u64,
 }
@@ -236,14 +253,15 @@ impl ResponderAuthenticator {
         access_key_id: String,
         signer: FrameSigner,
         responses: ResponseMac,
+        version: u16,
     ) -> Self {
-        Self { keys, access_key_id, signer, responses, sealed: 0, opened: 0 }
+        Self { keys, access_key_id, signer, responses, version, sealed: 0, opened: 0 }
     }
 
     fn seal(&mut self, frame: &mut [u8]) -> Result<u64, FrameAuthError> {
         let sequence = next(&mut self.sealed)?;
         let (head, body) = frame.split_at_mut(TAG_BYTES);
-        head.copy_from_slice(&self.responses.sign(sequence, body).0);
+        head.copy_from_slice(&self.responses.sign(sequence, &payload(self.version, body)).0);
         Ok(sequence)
     }
 
@@ -271,7 +289,11 @@ impl ResponderAuthenticator {
             self.signer.rekey(scope, key);
         }
         let signature = head[16..].first_chunk().expect("the signature ends the head");
-        if !self.signer.verify(FrameFields { sequence, date }, body, &Signature(*signature)) {
+        if !self.signer.verify(
+            FrameFields { sequence, date },
+            &payload(self.version, body),
+            &Signature(*signature),
+        ) {
             return Err(FrameAuthError::Signature);
         }
         Ok(body)

@@ -2,7 +2,8 @@
 
 use tokio::io::duplex;
 
-use super::super::{Accepted, Guard, Hello, Identity, accept, greet_signed};
+use super::super::greet_signed::greet_signed_in;
+use super::super::{Accepted, Guard, Hello, Identity, PROTOCOL_VERSION, accept};
 use super::*;
 use crate::auth::{CLIENT_SERVICE, SecretKey};
 use crate::entropy;
@@ -26,6 +27,10 @@ impl SessionKeys for OneKey {
 
 /// The two ends of a new connection.
 async fn ends() -> (FrameAuthenticator, FrameAuthenticator) {
+    ends_in(PROTOCOL_VERSION).await
+}
+
+async fn ends_in(version: u16) -> (FrameAuthenticator, FrameAuthenticator) {
     let (mut near, mut far) = duplex(4_096);
     let signer =
         Arc::new(Signer::new("K", SecretKey::new("secret"), "c".to_owned(), CLIENT_SERVICE));
@@ -39,7 +44,7 @@ async fn ends() -> (FrameAuthenticator, FrameAuthenticator) {
     };
     let check_hello = |_: &Hello| Ok(());
     let (greeted, accepted) = tokio::join!(
-        greet_signed(&mut near, &hello, signer, WAIT),
+        greet_signed_in(version, &mut near, &hello, signer, WAIT),
         accept(&mut far, IDENTITY, Some(&guard), WAIT, check_hello),
     );
     let (identity, caller) = greeted.expect("confirmed");
@@ -196,4 +201,23 @@ fn a_frame_without_authentication_is_left_as_it_is() {
     let mut spent = FrameAuthenticator::from(PassThrough { sealed: u64::MAX, opened: u64::MAX });
     let exhausted = spent.seal(&mut bytes, Duration::ZERO);
     assert_eq!(exhausted, Err(FrameAuthError::SequenceExhausted));
+}
+
+#[tokio::test]
+async fn every_version_covers_the_whole_of_a_large_frame_and_takes_no_digest_for_it() {
+    let body = Vec::from_iter((0..1 << 17).map(|_| entropy::draw::<u8>()));
+    let digest = blake3::hash(&body);
+    assert_eq!((&*payload(3, &body), &*payload(4, &body)), (&body[..], &digest.as_bytes()[..]));
+    for version in 2..=PROTOCOL_VERSION {
+        let (first, second) = (ends_in(version).await, ends_in(version).await);
+        for (mut from, mut to) in [first, (second.1, second.0)] {
+            assert_eq!(open(&mut to, &frame(&mut from, &body)).as_ref(), Ok(&body));
+            let mut flipped = frame(&mut from, &body);
+            *flipped.last_mut().expect("it has a body") ^= 1;
+            assert_eq!(open(&mut to, &flipped), Err(FrameAuthError::Signature));
+            let replaced =
+                [&frame(&mut from, &body)[..from.head_bytes()], digest.as_bytes()].concat();
+            assert_eq!(open(&mut to, &replaced), Err(FrameAuthError::Signature));
+        }
+    }
 }

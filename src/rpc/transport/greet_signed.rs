@@ -76,7 +76,7 @@ pub(super) async fn greet_signed_in<S: AsyncRead + AsyncWrite + Unpin>(
             _ => return Err(HandshakeError::Unproven),
         }
         let responses = ResponseMac::new(&key, &channel);
-        let authenticator = CallerAuthenticator::new(credentials, signer, responses);
+        let authenticator = CallerAuthenticator::new(credentials, signer, responses, version);
         Ok((presence, FrameAuthenticator::Caller(Box::new(authenticator))))
     };
     timeout(wait, exchange).await.unwrap_or(Err(HandshakeError::Timeout))

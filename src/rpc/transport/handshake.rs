@@ -43,7 +43,8 @@ use crate::types::{ClusterId, NodeId, StartClaim};
 
 /// The newest version of the protocol that this release speaks. From version 3 on, a connection
 /// survives unknown calls and responses, and a response may gain fields at its end.
-pub const PROTOCOL_VERSION: u16 = 3;
+/// Version 4 only hashes frames faster, with a library that a client-only build does without.
+pub const PROTOCOL_VERSION: u16 = if cfg!(feature = "server") { 4 } else { 3 };
 
 /// The oldest version that a client falls back to.
 pub(super) const PROTOCOL_VERSION_MIN: u16 = 2;

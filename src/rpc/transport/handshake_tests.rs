@@ -7,9 +7,9 @@ const CLAIM_BYTES: &[u8] = b"\x06\x09\x08\0\0\0\0\0\0\0";
 #[test]
 fn the_bytes_of_a_hello_never_change() {
     let client = encode_hello(&Hello::Client { cluster_id: None });
-    assert_eq!(client, b"\x93CHFIRE\n\x00\x03\x00\x02\x00\x00");
+    assert_eq!(client, b"\x93CHFIRE\n\x00\x04\x00\x02\x00\x00");
     let client = encode_hello(&Hello::Client { cluster_id: Some(CLUSTER) });
-    assert_eq!(client, b"\x93CHFIRE\n\x00\x03\x00\x04\x00\x01\x82\x02");
+    assert_eq!(client, b"\x93CHFIRE\n\x00\x04\x00\x04\x00\x01\x82\x02");
     let peer = encode_hello(&Hello::Peer(PeerHello {
         cluster_id: CLUSTER,
         node_id: 1,
@@ -20,7 +20,7 @@ fn the_bytes_of_a_hello_never_change() {
     }));
     assert_eq!(
         peer,
-        b"\x93CHFIRE\n\x00\x03\x00\x12\x01\x82\x02\x01\xac\x02\x06\x09\x08\0\0\0\0\0\0\0\x02\x02"
+        b"\x93CHFIRE\n\x00\x04\x00\x12\x01\x82\x02\x01\xac\x02\x06\x09\x08\0\0\0\0\0\0\0\x02\x02"
     );
 }
 
@@ -83,7 +83,7 @@ fn the_bytes_of_a_reply_never_change() {
     ];
     for (reply, expected) in cases {
         let bytes = encode_handshake_response(&reply);
-        assert_eq!(&bytes[..10], b"\x93CHFIRE\n\x00\x03", "{reply:?}");
+        assert_eq!(&bytes[..10], b"\x93CHFIRE\n\x00\x04", "{reply:?}");
         assert_eq!(&bytes[10..], expected, "{reply:?}");
         assert_eq!(decode_handshake_response(&bytes[HEADER_BYTES..]), Ok(reply));
     }
