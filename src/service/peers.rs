@@ -11,6 +11,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use tarpc::ServerError;
 use tokio::time::Instant;
 
@@ -20,9 +21,12 @@ use crate::access::Action;
 use crate::actors::{MembershipHandle, RaftPeers, SnapshotHandle};
 use crate::auth::PEER_KEY_ID;
 use crate::rpc::message::{ServiceRequest as _, ServiceResponse as _};
-use crate::rpc::peer::{AppliedWrite, ForwardedWrite, PeerRequest, PeerResponse};
+use crate::rpc::peer::{
+    AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite, PeerRequest, PeerResponse,
+};
 use crate::telemetry::NodeMetrics;
 use crate::types::command_format::COMMAND_FORMAT_VERSION;
+use crate::types::limits::SHARING_MAX;
 use crate::types::{ClusterRequest, NodeId, Principal, RequestError, RequestName};
 
 /// The node at the other end of a connection.
@@ -98,6 +102,23 @@ impl PeerCalls {
         applied
     }
 
+    async fn propose_batch(
+        &self,
+        caller: CallingPeer,
+        writes: Vec<BatchedWrite>,
+        deadline: Instant,
+    ) -> Result<BatchOutcomes, RequestError> {
+        if writes.len() > SHARING_MAX {
+            return Err(RequestError::Refused {
+                reason: format!("a batch has at most {SHARING_MAX} writes"),
+            });
+        }
+        let now = Instant::now();
+        let propose =
+            |it: BatchedWrite| self.propose(caller, it.write, now + it.timeout.min(deadline - now));
+        Ok(join_all(writes.into_iter().map(propose)).await)
+    }
+
     async fn is_founded(&self) -> Result<bool, RequestError> {
         let founded = self.peers.is_founded().await;
         founded.map_err(|error| RequestError::Unavailable { reason: error.to_string() })
@@ -124,6 +145,9 @@ impl PeerCalls {
             }
             Request::Propose { request } => {
                 Response::Propose(Box::pin(self.propose(caller, request, deadline)).await)
+            }
+            Request::ProposeBatch { writes } => {
+                Response::ProposeBatch(Box::pin(self.propose_batch(caller, writes, deadline)).await)
             }
             Request::ReadIndex {} => {
                 Response::ReadIndex(Box::pin(raft.read_index(caller.node_id, deadline)).await)

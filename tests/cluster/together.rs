@@ -12,7 +12,8 @@ use chainfire::types::{
 };
 use futures_util::future::join_all;
 
-use crate::harness::{Cluster, PATIENCE, root_credentials};
+use crate::harness::{Cluster, PATIENCE, eventually, root_credentials};
+use crate::join::metric;
 
 const WRITES: u64 = 400;
 /// More values than one response has room for.
@@ -55,6 +56,35 @@ async fn each_write_of_an_entry_has_its_own_outcome() {
     }
     let taken = entries().await - before;
     assert!(taken < WRITES / 2, "{WRITES} writes took {taken} entries");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_forwards_writes_in_batches_each_with_its_own_outcome() {
+    let cluster = Cluster::start(3);
+    let leader = cluster.leader().await;
+    let place = (leader + 1) % 3;
+    let client = cluster.client_of(place);
+    eventually("the newest command format", async || {
+        let status = cluster.status_of(place).await?;
+        (status.written_format == status.reads_format).then_some(())
+    })
+    .await;
+    join_all((0..WRITES).map(async |number| {
+        let (key, value) = (format!("key/{number}"), rand::random::<[u8; 256]>().to_vec());
+        let put = client.put(key.clone(), value.clone());
+        if number % 4 == 0 {
+            let refused = put.lease(NO_LEASE).await.expect_err("there is no such lease");
+            return assert_eq!(refused, OperationError::LeaseNotFound { lease: NO_LEASE }.into());
+        }
+        let revision = put.await.expect("acknowledged").revision;
+        let pair = client.get(key.clone()).await.expect("served").expect("it was put");
+        assert_eq!((pair.value, pair.mod_revision, pair.version), (value.into(), revision, 1));
+        assert_eq!(client.delete(key).await.expect("acknowledged").deleted, 1);
+    }))
+    .await;
+    let batched = r#"chainfire_requests_total{method="propose_batch",result="ok"}"#;
+    let batched: f64 = cluster.nodes.iter().map(|node| metric(node, batched)).sum();
+    assert!(batched > 0.0, "no write was forwarded in a batch");
 }
 
 #[tokio::test(flavor = "multi_thread")]

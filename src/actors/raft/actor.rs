@@ -67,6 +67,7 @@ impl Actor for RaftActor {
             ..
         } = &*raft.parts;
         tasks.run_loop("proposals", writes.clone().submit_queued());
+        tasks.run_loop("forwarding", writes.clone().forward_queued());
         tasks.run_loop("staged-deletes", writes.clone().drive_deletes());
         tasks.run_loop("space", writes.clone().watch_space());
         tasks.run_loop("store-id", raft.clone().initialize_store());

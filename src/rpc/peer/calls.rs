@@ -17,13 +17,14 @@ use tokio::time::Instant;
 
 use super::lane_link::LaneLink;
 use super::messages::{
-    AppendRequest, AppendResponse, AppliedWrite, ForwardedWrite, HashReport, PeerClient,
-    PeerRefusal, SnapshotChunk, SnapshotOffer, SnapshotProgress, SnapshotRename,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite,
+    HashReport, PeerClient, PeerRefusal, SnapshotChunk, SnapshotOffer, SnapshotProgress,
+    SnapshotRename, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use super::seed::{SeedReport, SeedRequest, SnapshotStatus};
 use crate::clock::monotonic;
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
+use crate::rpc::sizes::WireSize as _;
 use crate::rpc::transport::is_refused;
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::types::member_health::NodeHealth;
@@ -81,7 +82,7 @@ impl PeerConnection {
         let bytes = serialized_size(&request).unwrap_or(0);
         let send = |peer: PeerClient, context| async move { peer.append(context, request).await };
         let started = Instant::now();
-        let result = self.call_carrying("append", bytes, timeout, send).await;
+        let result = self.call("append", bytes, timeout, send).await;
         match &result {
             // The call was not sent, so it says nothing about the connection.
             Err(PeerCallError::Unreachable { .. }) => {}
@@ -141,230 +142,8 @@ impl PeerConnection {
         self.link.dialer().observer.lost_entries(self.link.target);
     }
 
-    /// Asks for a vote.
-    pub async fn vote(
-        &self,
-        request: VoteRequest,
-        timeout: Duration,
-    ) -> Result<VoteResponse, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.vote(context, request).await };
-        self.call("vote", timeout, send).await
-    }
-
-    /// Asks whether the peer would grant a vote.
-    pub async fn pre_vote(
-        &self,
-        request: VoteRequest,
-        timeout: Duration,
-    ) -> Result<VoteResponse, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.pre_vote(context, request).await };
-        self.call("pre_vote", timeout, send).await
-    }
-
-    /// Asks a voter to start an election at once.
-    pub async fn transfer_leader(
-        &self,
-        request: TransferLeaderRequest,
-        timeout: Duration,
-    ) -> Result<bool, PeerCallError> {
-        let send =
-            |peer: PeerClient, context| async move { peer.transfer_leader(context, request).await };
-        self.call("transfer_leader", timeout, send).await
-    }
-
-    /// Proposes a write to the leader.
-    pub async fn propose(
-        &self,
-        write: ForwardedWrite,
-        timeout: Duration,
-    ) -> Result<AppliedWrite, PeerCallError> {
-        let bytes = serialized_size(&write).unwrap_or(0);
-        let send = |peer: PeerClient, context| async move { peer.propose(context, write).await };
-        self.call_carrying("propose", bytes, timeout, send).await
-    }
-
-    /// Asks the leader what must be applied before a linearizable read.
-    pub async fn read_index(&self, timeout: Duration) -> Result<Option<LogId>, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.read_index(context).await };
-        self.call("read_index", timeout, send).await
-    }
-
-    /// Asks how the peer voted last.
-    pub async fn last_vote(&self, timeout: Duration) -> Result<Option<Vote>, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.last_vote(context).await };
-        self.call("last_vote", timeout, send).await
-    }
-
-    /// Offers a snapshot.
-    pub async fn snapshot_offer(
-        &self,
-        offer: SnapshotOffer,
-        timeout: Duration,
-    ) -> Result<SnapshotProgress, PeerCallError> {
-        let send =
-            |peer: PeerClient, context| async move { peer.snapshot_offer(context, offer).await };
-        self.call("snapshot_offer", timeout, send).await
-    }
-
-    /// Sends a piece of an offered snapshot.
-    pub async fn snapshot_chunk(
-        &self,
-        chunk: SnapshotChunk,
-        timeout: Duration,
-    ) -> Result<SnapshotProgress, PeerCallError> {
-        let bytes = chunk.bytes.len();
-        let send =
-            |peer: PeerClient, context| async move { peer.snapshot_chunk(context, chunk).await };
-        self.call_carrying("snapshot_chunk", bytes, timeout, send).await
-    }
-
-    /// Reports that every piece was sent.
-    pub async fn snapshot_install(
-        &self,
-        digest: [u8; 32],
-        timeout: Duration,
-    ) -> Result<Vote, PeerCallError> {
-        let send =
-            |peer: PeerClient, context| async move { peer.snapshot_install(context, digest).await };
-        self.call("snapshot_install", timeout, send).await
-    }
-
-    /// Returns which snapshots the peer has.
-    pub async fn snapshot_status(
-        &self,
-        timeout: Duration,
-    ) -> Result<SnapshotStatus, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.snapshot_status(context).await };
-        self.call("snapshot_status", timeout, send).await
-    }
-
-    /// Asks the peer to send a snapshot to another node, or how far that has got.
-    pub async fn seed(
-        &self,
-        request: SeedRequest,
-        timeout: Duration,
-    ) -> Result<SeedReport, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.seed(context, request).await };
-        self.call("seed", timeout, send).await
-    }
-
-    /// Reports that no snapshot will be sent.
-    pub async fn snapshot_abandon(&self, timeout: Duration) -> Result<(), PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.snapshot_abandon(context).await };
-        self.call("snapshot_abandon", timeout, send).await
-    }
-
-    /// Sends a request about the membership to the leader.
-    pub async fn cluster(
-        &self,
-        request: ClusterRequest,
-        timeout: Duration,
-    ) -> Result<ClusterResponse, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.cluster(context, request).await };
-        self.call("cluster", timeout, send).await
-    }
-
-    /// Asks the peer to check whether it still belongs to the cluster.
-    pub async fn check_standing(&self, timeout: Duration) -> Result<(), PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.check_standing(context).await };
-        self.call("check_standing", timeout, send).await
-    }
-
-    /// Returns whether the peer has ever been part of a cluster.
-    pub async fn is_founded(&self, timeout: Duration) -> Result<bool, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.is_founded(context).await };
-        self.call("is_founded", timeout, send).await
-    }
-
-    /// Opens a snapshot of the state that the peer has applied.
-    pub async fn snapshot_open(
-        &self,
-        request: SnapshotOpenRequest,
-        timeout: Duration,
-    ) -> Result<SnapshotOpened, PeerCallError> {
-        let send =
-            |peer: PeerClient, context| async move { peer.snapshot_open(context, request).await };
-        self.call("snapshot_open", timeout, send).await
-    }
-
-    /// Reads a piece of an open snapshot.
-    pub async fn snapshot_read(
-        &self,
-        request: SnapshotReadRequest,
-        timeout: Duration,
-    ) -> Result<SnapshotPiece, PeerCallError> {
-        let send =
-            |peer: PeerClient, context| async move { peer.snapshot_read(context, request).await };
-        self.call_carrying("snapshot_read", SNAPSHOT_CHUNK_BYTES_MAX, timeout, send).await
-    }
-
-    /// Returns the hash of the peer's state after a log entry.
-    pub async fn state_hash(
-        &self,
-        index: u64,
-        timeout: Duration,
-    ) -> Result<HashReport, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.state_hash(context, index).await };
-        self.call("state_hash", timeout, send).await
-    }
-
-    /// Tells the peer that its state after a log entry differs from the majority's.
-    pub async fn state_differs(&self, index: u64, timeout: Duration) -> Result<(), PeerCallError> {
-        let send =
-            |peer: PeerClient, context| async move { peer.state_differs(context, index).await };
-        self.call("state_differs", timeout, send).await
-    }
-
-    /// Returns whether the peer knows a node as a member, or as one that joins.
-    pub async fn knows(&self, node_id: NodeId, timeout: Duration) -> Result<bool, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.knows(context, node_id).await };
-        self.call("knows", timeout, send).await
-    }
-
-    /// Returns the status of the peer.
-    pub async fn status(&self, timeout: Duration) -> Result<NodeStatus, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.status(context).await };
-        self.call("status", timeout, send).await
-    }
-
-    /// Returns what the peer did for clients in the last hour.
-    pub async fn rates(&self, timeout: Duration) -> Result<Vec<RateSample>, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.rates(context).await };
-        self.call("rates", timeout, send).await
-    }
-
-    /// Names the snapshot that a draft has become. Release 9167f3d closes the connection at this call.
-    pub(crate) async fn snapshot_rename(
-        &self,
-        request: SnapshotRename,
-        timeout: Duration,
-    ) -> Result<(), PeerCallError> {
-        let send =
-            |peer: PeerClient, context| async move { peer.snapshot_rename(context, request).await };
-        self.call("snapshot_rename", timeout, send).await
-    }
-
-    /// Returns the peer's report. Release 9167f3d closes the connection at this call.
-    pub async fn health(&self, timeout: Duration) -> Result<NodeHealth, PeerCallError> {
-        let send = |peer: PeerClient, context| async move { peer.health(context).await };
-        self.call("health", timeout, send).await
-    }
-
-    async fn call<T, E, Sent>(
-        &self,
-        method: &'static str,
-        timeout: Duration,
-        send: impl FnOnce(PeerClient, Context) -> Sent,
-    ) -> Result<T, PeerCallError>
-    where
-        Sent: Future<Output = Result<Result<T, E>, RpcError>>,
-        PeerCallError: From<E>,
-    {
-        self.call_carrying(method, 0, timeout, send).await
-    }
-
     /// Makes a call whose request or response has about `bytes`.
-    async fn call_carrying<T, E, Sent>(
+    async fn call<T, E, Sent>(
         &self,
         method: &'static str,
         bytes: usize,
@@ -387,4 +166,78 @@ impl PeerConnection {
         }
         result
     }
+}
+
+/// Declares the calls that need nothing but a time limit. `bytes` is the size of a large request or
+/// response, for which the connection may be silent longer.
+macro_rules! calls {
+    ($($(#[$doc:meta])* $name:ident($($argument:ident: $type:ty)?) -> $response:ty $(, bytes = $bytes:expr)?;)*) => {
+        impl PeerConnection {$(
+            $(#[$doc])*
+            pub async fn $name(
+                &self,
+                $($argument: $type,)?
+                timeout: Duration,
+            ) -> Result<$response, PeerCallError> {
+                let bytes = 0 $(+ $bytes)?;
+                let send = |peer: PeerClient, context| async move {
+                    peer.$name(context, $($argument)?).await
+                };
+                self.call(stringify!($name), bytes, timeout, send).await
+            }
+        )*}
+    };
+}
+
+calls! {
+    /// Asks for a vote.
+    vote(request: VoteRequest) -> VoteResponse;
+    /// Asks whether the peer would grant a vote.
+    pre_vote(request: VoteRequest) -> VoteResponse;
+    /// Asks a voter to start an election at once.
+    transfer_leader(request: TransferLeaderRequest) -> bool;
+    /// Proposes a write to the leader.
+    propose(write: ForwardedWrite) -> AppliedWrite, bytes = serialized_size(&write).unwrap_or(0);
+    /// Proposes several small writes to the leader.
+    propose_batch(writes: Vec<BatchedWrite>) -> BatchOutcomes, bytes = writes.wire_bytes();
+    /// Asks the leader what must be applied before a linearizable read.
+    read_index() -> Option<LogId>;
+    /// Asks how the peer voted last.
+    last_vote() -> Option<Vote>;
+    /// Offers a snapshot.
+    snapshot_offer(offer: SnapshotOffer) -> SnapshotProgress;
+    /// Sends a piece of an offered snapshot.
+    snapshot_chunk(chunk: SnapshotChunk) -> SnapshotProgress, bytes = chunk.bytes.len();
+    /// Reports that every piece was sent.
+    snapshot_install(digest: [u8; 32]) -> Vote;
+    /// Returns which snapshots the peer has.
+    snapshot_status() -> SnapshotStatus;
+    /// Asks the peer to send a snapshot to another node, or how far that has got.
+    seed(request: SeedRequest) -> SeedReport;
+    /// Reports that no snapshot will be sent.
+    snapshot_abandon() -> ();
+    /// Sends a request about the membership to the leader.
+    cluster(request: ClusterRequest) -> ClusterResponse;
+    /// Asks the peer to check whether it still belongs to the cluster.
+    check_standing() -> ();
+    /// Returns whether the peer has ever been part of a cluster.
+    is_founded() -> bool;
+    /// Opens a snapshot of the state that the peer has applied.
+    snapshot_open(request: SnapshotOpenRequest) -> SnapshotOpened;
+    /// Reads a piece of an open snapshot.
+    snapshot_read(request: SnapshotReadRequest) -> SnapshotPiece, bytes = SNAPSHOT_CHUNK_BYTES_MAX;
+    /// Returns the hash of the peer's state after a log entry.
+    state_hash(index: u64) -> HashReport;
+    /// Tells the peer that its state after a log entry differs from the majority's.
+    state_differs(index: u64) -> ();
+    /// Returns whether the peer knows a node as a member, or as one that joins.
+    knows(node_id: NodeId) -> bool;
+    /// Returns the status of the peer.
+    status() -> NodeStatus;
+    /// Returns what the peer did for clients in the last hour.
+    rates() -> Vec<RateSample>;
+    /// Names the snapshot that a draft has become. Release 0.2 closes the connection at this call.
+    snapshot_rename(request: SnapshotRename) -> ();
+    /// Returns the peer's report. Release 0.2 closes the connection at this call.
+    health() -> NodeHealth;
 }

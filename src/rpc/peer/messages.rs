@@ -4,13 +4,15 @@
 //! ([`Lane`](super::Lane)): one for votes, heartbeats, forwarded requests and read-index rounds,
 //! one for appends, and one for snapshots.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use tarpc::ServerError;
 
 use super::seed::{SeedReport, SeedRequest, SnapshotStatus};
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
 use crate::rpc::message::{CallError, service_table};
-use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, counts_nothing};
+use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, counts_nothing, together};
 use crate::types::etcd_records::URLS_BYTES_MAX;
 use crate::types::member_health::NodeHealth;
 use crate::types::{
@@ -114,6 +116,18 @@ impl ForwardedWrite {
         Self { request_id: None, principal: Principal::cluster(), auth_revision: 0, operation }
     }
 }
+
+/// A write that is forwarded together with others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchedWrite {
+    /// The write.
+    pub write: ForwardedWrite,
+    /// The time until its deadline.
+    pub timeout: Duration,
+}
+
+/// The outcome of each write of a batch, in order.
+pub type BatchOutcomes = Vec<Result<AppliedWrite, RequestError>>;
 
 /// Announces a snapshot that is about to be sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -253,6 +267,7 @@ service_table!(PeerRequest => PeerResponse {
     LastVote()               "last_vote"        Sustains,
     Health()                 "health"           Reads,
     SnapshotRename(request)  "snapshot_rename"  Sustains,
+    ProposeBatch(writes)     "propose_batch"    Changes,
 });
 
 counts_nothing!(
@@ -302,6 +317,16 @@ impl WireSize for ForwardedWrite {
             LogOperation::ScannedTxn(txn) => txn.0.wire_bytes(),
             LogOperation::SetAuthEnabled(_) | LogOperation::InitializeStore(_) => PART_BYTES,
         }
+    }
+}
+
+impl WireSize for Vec<BatchedWrite> {
+    fn wire_bytes(&self) -> usize {
+        self.iter().map(|batched| MESSAGE_BYTES + batched.write.wire_bytes()).sum()
+    }
+
+    fn requests(&self) -> usize {
+        together(self.len())
     }
 }
 
@@ -396,4 +421,7 @@ pub trait Peer {
     async fn health() -> Result<NodeHealth, RequestError>;
     /// Makes what was received of a draft the beginning of the finished snapshot.
     async fn snapshot_rename(request: SnapshotRename) -> Result<(), PeerRefusal>;
+
+    /// Proposes several small writes. Releases before 0.4 do not have this call.
+    async fn propose_batch(writes: Vec<BatchedWrite>) -> Result<BatchOutcomes, RequestError>;
 }

@@ -25,9 +25,9 @@ pub(crate) use messages::DRAFT_SIZE;
 #[doc(hidden)]
 pub use messages::SnapshotRename;
 pub use messages::{
-    AppendRequest, AppendResponse, AppliedWrite, ForwardedWrite, HashReport, Peer, PeerClient,
-    PeerRefusal, PeerRequest, PeerResponse, ServePeer, SnapshotChunk, SnapshotOffer,
-    SnapshotProgress, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite,
+    HashReport, Peer, PeerClient, PeerRefusal, PeerRequest, PeerResponse, ServePeer, SnapshotChunk,
+    SnapshotOffer, SnapshotProgress, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 pub use seed::{
     SeedFailure, SeedPhase, SeedReport, SeedRequest, SnapshotName, SnapshotPart, SnapshotStatus,

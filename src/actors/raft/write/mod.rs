@@ -3,9 +3,12 @@
 //! `propose` is their way, with `queue` (what comes together goes together), `long_writes` (retries
 //! of long ones) and `counts`. The leader also refuses them when a member is out of `space`, and
 //! drives large `deletes` in steps. It does the long `scans` of a transaction before proposing it.
+//! A follower will `forward` them, in `batches` where it can.
 
+mod batches;
 mod counts;
 mod deletes;
+mod forward;
 mod long_writes;
 mod propose;
 mod queue;
@@ -15,6 +18,7 @@ mod space;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use self::batches::ForwardQueue;
 use self::counts::ProposalCounts;
 pub use self::counts::Proposals;
 use self::long_writes::LongWrites;
@@ -37,6 +41,7 @@ pub struct Writes {
     slow: Arc<SlowLog>,
     proposals: ProposalCounts,
     queue: ProposalQueue,
+    forwards: ForwardQueue,
     long_writes: LongWrites,
     limits: Limits,
     scans: LongScans,
@@ -64,6 +69,7 @@ impl Writes {
             slow,
             proposals,
             queue,
+            forwards: ForwardQueue::new(),
             long_writes,
             limits,
             scans,
@@ -84,5 +90,6 @@ impl Writes {
     /// Refuses further writes, and tells those that wait that consensus has stopped.
     pub fn close(&self) {
         self.queue.close();
+        self.forwards.close();
     }
 }

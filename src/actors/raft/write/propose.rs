@@ -4,21 +4,15 @@
 //! - "Not applied" is only said when it is certain. Once a command may be in any log, the response
 //!   is the state machine's or [`RequestError::OutcomeUnknown`].
 //! - A write is forwarded at most once: a node that receives a forwarded write never forwards it.
-//! - A node has applied a write itself when it says that the write is applied: whatever it is asked next,
-//!   it shows the new state, also where it does not ask the leader (a serializable read, the revision at
-//!   which a watch begins, who may do what). Only a node that lags by more than [`FOLLOW_MAX`] responds
-//!   before.
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::Writes;
 use super::counts::Pending;
@@ -27,17 +21,10 @@ use super::queue::ProposedEntry;
 use crate::actors::raft::engine::Leadership;
 use crate::clock;
 use crate::consensus::{EncodedCommands, Told, TypeConfig};
-use crate::rpc::peer::{AppliedWrite, ForwardedWrite, Lane, PeerCallError};
+use crate::rpc::peer::{AppliedWrite, ForwardedWrite};
 use crate::telemetry::SlowPart;
 use crate::types::entry_commands::join_commands;
-use crate::types::{LogCommand, LogOperation, NodeId, OperationResponse, RequestError};
-
-/// How long the response to a forwarded write waits until this node has applied the write too. One that
-/// lags far behind, because it installs a snapshot for example, does not hold up the response.
-const FOLLOW_MAX: Duration = Duration::from_secs(1);
-
-/// How long a former leader may still take to respond to a forwarded write.
-const REPLACED_PATIENCE: Duration = Duration::from_millis(300);
+use crate::types::{LogCommand, LogOperation, OperationResponse, RequestError};
 
 impl Writes {
     /// Proposes a write on any node and returns the state machine's response.
@@ -51,30 +38,7 @@ impl Writes {
             let attempt = match self.engine.leadership() {
                 Leadership::Local => self.propose_here(write, deadline).await,
                 Leadership::Remote { node_id, addr } => {
-                    // This direction of the append lane is free: only a leader appends. Large
-                    // values on the control lane would hold up heartbeats.
-                    let peer = self.engine.peers().peer(node_id, &addr, Lane::Append);
-                    let _awaits = self.replication.await_commits();
-                    let left = deadline.saturating_duration_since(Instant::now());
-                    // The leader may run an older release until the upgrade is finished.
-                    let mut write = write.clone();
-                    if write.operation.base().is_none() {
-                        let format = self.members.format_for(&write.operation)?;
-                        write.operation = write.operation.into_format(format);
-                    }
-                    // Boxed: a call to a peer is large, and every write would carry room for it.
-                    let answered = Box::pin(async {
-                        tokio::select! {
-                            biased;
-                            answered = peer.propose(write, left) => answered,
-                            lost = self.replaced(node_id) => Err(lost),
-                        }
-                    })
-                    .await;
-                    if let Ok(applied) = &answered {
-                        self.follow(applied.index, deadline).await;
-                    }
-                    forwarded(answered)
+                    self.forward((node_id, addr), write, deadline).await
                 }
                 Leadership::Unknown => Attempt::NotTaken("no leader is known".to_owned()),
             };
@@ -140,35 +104,6 @@ impl Writes {
             self.slow.write(part, format_args!("bytes={bytes}"));
         }
         attempt
-    }
-
-    /// Returns a while after another node has taken over from `leader`. A leader that has handed over
-    /// responds meanwhile; one that hangs or is cut off never does.
-    async fn replaced(&self, leader: NodeId) -> PeerCallError {
-        loop {
-            let is_replaced = self.engine.leader_id().is_some_and(|current| current != leader);
-            sleep(REPLACED_PATIENCE).await;
-            if is_replaced {
-                return PeerCallError::Lost { reason: "another node leads".to_owned() };
-            }
-        }
-    }
-
-    /// Waits until this node has applied the entry `index`, which the leader has. If it does not in
-    /// time, the write is applied all the same.
-    async fn follow(&self, index: u64, deadline: Instant) {
-        // It still lacks an entry that it was late for, so waiting would only slow every write.
-        if self.engine.applied_log_id().map_or(0, |id| id.index) < self.late_for.load(Relaxed) {
-            return;
-        }
-        let mut applied = self.engine.state().applied();
-        let follows =
-            applied.wait_for(|applied| applied.log_id.is_some_and(|id| id.index >= index));
-        let late = Instant::now() + FOLLOW_MAX;
-        let give_up = self.engine.give_up_at(deadline).min(late);
-        if timeout_at(give_up, follows).await.is_err() && give_up == late {
-            self.late_for.fetch_max(index, Relaxed);
-        }
     }
 
     /// Hands over commands as they come. Ends with consensus.
@@ -242,11 +177,11 @@ async fn attempted(mut outcome: Outcome, deadline: Instant) -> Attempt {
     }
 }
 
-fn late() -> Attempt {
+pub(super) fn late() -> Attempt {
     unknown("the deadline passed before the write was committed")
 }
 
-fn unknown(reason: &str) -> Attempt {
+pub(super) fn unknown(reason: &str) -> Attempt {
     Attempt::Done(Err(RequestError::OutcomeUnknown { reason: reason.to_owned() }))
 }
 
@@ -260,22 +195,5 @@ fn refused(error: &ClientWriteError<TypeConfig>) -> Attempt {
         }
         // The other errors are of membership changes; whatever comes here may have failed late.
         other => unknown(&other.to_string()),
-    }
-}
-
-fn forwarded(result: Result<AppliedWrite, PeerCallError>) -> Attempt {
-    match result {
-        Ok(applied) => Attempt::Done(Ok(applied)),
-        Err(PeerCallError::Unreachable { reason }) => {
-            Attempt::NotTaken(format!("the leader cannot be reached: {reason}"))
-        }
-        Err(PeerCallError::Request(RequestError::Unavailable { reason })) => {
-            Attempt::NotTaken(reason)
-        }
-        Err(PeerCallError::Request(error)) => Attempt::Done(Err(error)),
-        Err(PeerCallError::Lost { reason }) => {
-            unknown(&format!("the connection to the leader was lost: {reason}"))
-        }
-        Err(PeerCallError::Refused(refusal)) => unknown(&refusal.to_string()),
     }
 }

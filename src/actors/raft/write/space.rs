@@ -200,7 +200,7 @@ fn deleted_ranges(request: &TxnRequest, ranges: &mut Vec<KeyRange>) {
 }
 
 /// Whether an operation can make the state larger for good.
-fn adds(operation: &LogOperation) -> bool {
+pub(super) fn adds(operation: &LogOperation) -> bool {
     match operation {
         LogOperation::Base(Operation::Put(_) | Operation::GrantLease(_)) => true,
         LogOperation::Base(Operation::Txn(request)) => txn_adds(request),

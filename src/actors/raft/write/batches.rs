@@ -1,0 +1,157 @@
+//! Groups the small writes that a follower receives at the same time, so that one call forwards them.
+//!
+//! A batch is answered as a whole. So it has no write that may take long or have a large response,
+//! and a delete never shares one with a put, which may wait for space.
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+
+use super::long_writes::Attempt;
+use super::space::adds;
+use crate::net::gather;
+use crate::rpc::peer::ForwardedWrite;
+use crate::rpc::sizes::WireSize as _;
+use crate::types::limits::SHARING_MAX;
+use crate::types::{NodeId, Operation, TxnOperation};
+
+/// The largest write in a batch. For a larger one, the cost of its own call does not matter.
+const WRITE_BYTES_MAX: usize = 16 * 1_024;
+
+/// The most writes that wait for a batch. Further ones are sent alone.
+const QUEUED_MAX: usize = 4_096;
+
+/// The ID and peer address of a leader.
+pub(super) type Leader = (NodeId, String);
+
+/// A write that waits for a batch.
+pub(super) struct Queued {
+    pub(super) leader: Leader,
+    pub(super) write: ForwardedWrite,
+    pub(super) deadline: Instant,
+    pub(super) outcome: oneshot::Sender<Attempt>,
+}
+
+/// The writes that wait for a batch.
+pub(super) struct ForwardQueue {
+    /// None once consensus has stopped.
+    queued: Mutex<Option<Vec<Queued>>>,
+    arrived: Notify,
+}
+
+impl ForwardQueue {
+    pub(super) fn new() -> Self {
+        Self { queued: Mutex::new(Some(Vec::new())), arrived: Notify::new() }
+    }
+
+    /// Returns none when the queue is full or closed.
+    pub(super) fn push(
+        &self,
+        leader: &Leader,
+        write: &ForwardedWrite,
+        deadline: Instant,
+    ) -> Option<oneshot::Receiver<Attempt>> {
+        let (outcome, receiver) = oneshot::channel();
+        let queued = Queued { leader: leader.clone(), write: write.clone(), deadline, outcome };
+        self.queued.lock().as_mut().filter(|all| all.len() < QUEUED_MAX)?.push(queued);
+        self.arrived.notify_one();
+        Some(receiver)
+    }
+
+    /// Waits for writes, and returns the batches of all that arrive together.
+    pub(super) async fn next(&self) -> Vec<Vec<Queued>> {
+        let count = || self.queued.lock().as_ref().map_or(0, Vec::len);
+        while count() == 0 {
+            self.arrived.notified().await;
+        }
+        gather(count).await;
+        let queued = self.queued.lock().as_mut().map(std::mem::take);
+        batches(queued.unwrap_or_default())
+    }
+
+    pub(super) fn close(&self) {
+        *self.queued.lock() = None;
+    }
+}
+
+/// Returns whether a write is small and quick, and returns no values.
+pub(super) fn may_batch(write: &ForwardedWrite) -> bool {
+    let returns_no_value = |operation: &TxnOperation| match operation {
+        TxnOperation::Put(put) => !put.prev_kv,
+        TxnOperation::DeleteRange(delete) => !delete.prev_kv,
+        TxnOperation::Range(_) | TxnOperation::Txn(_) => false,
+    };
+    let is_brief = match write.operation.base() {
+        Some(Operation::Txn(txn)) => txn.success.iter().chain(&txn.failure).all(returns_no_value),
+        other => other.is_some_and(Operation::is_brief),
+    };
+    is_brief && !write.operation.may_take_long() && write.wire_bytes() <= WRITE_BYTES_MAX
+}
+
+fn batches(queued: Vec<Queued>) -> Vec<Vec<Queued>> {
+    let kind = |it: &Queued| (it.leader.0, adds(&it.write.operation));
+    let mut batches: Vec<Vec<Queued>> = Vec::new();
+    for next in queued.into_iter().filter(|it| !it.outcome.is_closed()) {
+        match batches.iter_mut().rfind(|batch| kind(&batch[0]) == kind(&next)) {
+            Some(batch) if batch.len() < SHARING_MAX => batch.push(next),
+            _ => batches.push(vec![next]),
+        }
+    }
+    batches
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{DeleteRangeRequest, KeyRange, PutRequest, TxnRequest};
+
+    fn put(bytes: usize, prev_kv: bool) -> PutRequest {
+        PutRequest {
+            key: "k".into(),
+            value: vec![0; bytes].into(),
+            prev_kv,
+            ..PutRequest::default()
+        }
+    }
+
+    fn delete(range: KeyRange) -> DeleteRangeRequest {
+        DeleteRangeRequest { range, prev_kv: false }
+    }
+
+    #[test]
+    fn a_write_that_is_large_or_long_or_returns_values_goes_alone() {
+        let txn = |operation| {
+            Operation::Txn(TxnRequest { failure: vec![operation], ..TxnRequest::default() })
+        };
+        for (operation, expected) in [
+            (Operation::Put(put(4_096, false)), true),
+            (Operation::Put(put(WRITE_BYTES_MAX, false)), false),
+            (Operation::Put(put(1, true)), false),
+            (txn(TxnOperation::Put(put(1, false))), true),
+            (txn(TxnOperation::Put(put(1, true))), false),
+            (txn(TxnOperation::DeleteRange(delete(KeyRange::all()))), false),
+        ] {
+            let write = ForwardedWrite::of_cluster(operation);
+            assert_eq!(may_batch(&write), expected, "{write:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn batches_are_bounded_and_have_one_leader_and_one_kind_of_write() {
+        let queue = ForwardQueue::new();
+        let put = ForwardedWrite::of_cluster(Operation::Put(put(1, false)));
+        let delete =
+            ForwardedWrite::of_cluster(Operation::DeleteRange(delete(KeyRange::single("k"))));
+        let push = |leader, write| queue.push(&(leader, String::new()), write, Instant::now());
+        let mut waiting = vec![push(1, &put), push(1, &delete), push(2, &put), push(1, &delete)];
+        drop(push(3, &put));
+        waiting.extend((0..SHARING_MAX).map(|_| push(1, &put)));
+        assert_eq!(Vec::from_iter(queue.next().await.iter().map(Vec::len)), [SHARING_MAX, 2, 1, 1]);
+
+        waiting = (0..=QUEUED_MAX).map(|_| push(1, &put)).collect();
+        assert_eq!(waiting.iter().flatten().count(), QUEUED_MAX);
+        queue.close();
+        assert!(waiting.remove(0).expect("it was queued").await.is_err());
+        assert!(push(1, &put).is_none());
+    }
+}

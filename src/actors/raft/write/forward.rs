@@ -1,0 +1,172 @@
+//! Forwards a follower's writes to the leader, small ones in [batches](super::batches).
+//!
+//! # What must stay true
+//! - A node has applied a write before it acknowledges it, so its serializable reads, new watches and
+//!   permission checks see the write. The exception is a node that lags by more than [`FOLLOW_MAX`].
+//! - Each write keeps its own ID, deadline and outcome. A caller that gives up affects no other, and
+//!   a call is cancelled when all its callers have.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use futures_util::stream;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::Writes;
+use super::batches::{Leader, Queued, may_batch};
+use super::long_writes::Attempt;
+use super::propose::{late, unknown};
+use crate::rpc::peer::{
+    AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite, Lane, PeerCallError, PeerConnection,
+};
+use crate::types::command_format::COMMAND_FORMAT_4;
+use crate::types::{NodeId, RequestError};
+
+/// How long the response to a forwarded write waits until this node has applied the write too. One that
+/// lags far behind, because it installs a snapshot for example, does not hold up the response.
+const FOLLOW_MAX: Duration = Duration::from_secs(1);
+
+/// How long a former leader may still take to respond to a forwarded write.
+const REPLACED_PATIENCE: Duration = Duration::from_millis(300);
+
+impl Writes {
+    pub(super) async fn forward(
+        &self,
+        leader: Leader,
+        write: &ForwardedWrite,
+        deadline: Instant,
+    ) -> Attempt {
+        // The leader may run an older release until the upgrade is finished.
+        let format = self.engine.node_registry().written_format();
+        let is_batched = format >= COMMAND_FORMAT_4 && may_batch(write);
+        let _awaits = self.replication.await_commits();
+        let attempt =
+            match is_batched.then(|| self.forwards.push(&leader, write, deadline)).flatten() {
+                Some(outcome) => match timeout_at(deadline, outcome).await {
+                    Ok(outcome) => outcome.unwrap_or_else(|_dropped| unknown("forwarding stopped")),
+                    Err(_elapsed) => late(),
+                },
+                // Boxed: a call to a peer is large, and every write would have its size.
+                None => forwarded(Box::pin(self.send_one(&leader, write.clone(), deadline)).await),
+            };
+        if let Attempt::Done(Ok(applied)) = &attempt {
+            self.follow(applied.index, deadline).await;
+        }
+        attempt
+    }
+
+    /// Sends batches as they form, without waiting for earlier ones. Each has a caller that waits, so
+    /// admission bounds their number.
+    pub async fn forward_queued(self: Arc<Self>) {
+        let formed = stream::repeat(()).then(|()| self.forwards.next()).flat_map(stream::iter);
+        formed.for_each_concurrent(None, |batch| self.forward_batch(batch)).await;
+    }
+
+    async fn forward_batch(&self, batch: Vec<Queued>) {
+        let Some(leader) = batch.first().map(|first| first.leader.clone()) else { return };
+        let now = Instant::now();
+        let split =
+            |it: Queued| (BatchedWrite { write: it.write, timeout: it.deadline - now }, it.outcome);
+        let (writes, mut callers): (Vec<_>, Vec<_>) = batch.into_iter().map(split).unzip();
+        let response = tokio::select! {
+        biased;
+        response = self.send_batch(&leader, writes) => response,
+        _ = join_all(callers.iter_mut().map(|caller| caller.closed())) => return,
+        };
+        let outcomes = match response {
+            Ok(outcomes) => outcomes.into_iter().map(|outcome| Ok(outcome?)).collect(),
+            Err(error) => vec![Err(error); callers.len()],
+        };
+        for (caller, outcome) in callers.into_iter().zip(outcomes) {
+            // The caller may have given up.
+            let _ = caller.send(forwarded(outcome));
+        }
+    }
+
+    async fn send_batch(
+        &self,
+        leader: &Leader,
+        writes: Vec<BatchedWrite>,
+    ) -> Result<BatchOutcomes, PeerCallError> {
+        let timeout = writes.iter().map(|it| it.timeout).max().unwrap_or_default();
+        let peer = self.connection_to(leader);
+        tokio::select! {
+        biased;
+        response = peer.propose_batch(writes, timeout) => response,
+        lost = self.replaced(leader.0) => Err(lost),
+        }
+    }
+
+    async fn send_one(
+        &self,
+        leader: &Leader,
+        mut write: ForwardedWrite,
+        deadline: Instant,
+    ) -> Result<AppliedWrite, PeerCallError> {
+        if write.operation.base().is_none() {
+            let format = self.members.format_for(&write.operation)?;
+            write.operation = write.operation.into_format(format);
+        }
+        let peer = self.connection_to(leader);
+        tokio::select! {
+        biased;
+        response = peer.propose(write, deadline - Instant::now()) => response,
+        lost = self.replaced(leader.0) => Err(lost),
+        }
+    }
+
+    /// This direction of the append lane is free, because only a leader appends. Large values on the
+    /// control lane would delay heartbeats.
+    fn connection_to(&self, (node_id, address): &Leader) -> PeerConnection {
+        self.engine.peers().peer(*node_id, address, Lane::Append)
+    }
+
+    /// Returns a while after another node has taken over from `leader`. A leader that has handed over
+    /// responds meanwhile; one that hangs or is cut off never does.
+    async fn replaced(&self, leader: NodeId) -> PeerCallError {
+        loop {
+            let is_replaced = self.engine.leader_id().is_some_and(|current| current != leader);
+            sleep(REPLACED_PATIENCE).await;
+            if is_replaced {
+                return PeerCallError::Lost { reason: "another node leads".to_owned() };
+            }
+        }
+    }
+
+    /// Waits until this node has applied the entry `index`, which the leader has. If it does not in
+    /// time, the write is applied all the same.
+    async fn follow(&self, index: u64, deadline: Instant) {
+        // It still lacks an entry that it was late for, so waiting would only slow every write.
+        if self.engine.applied_log_id().map_or(0, |id| id.index) < self.late_for.load(Relaxed) {
+            return;
+        }
+        let mut applied = self.engine.state().applied();
+        let follows =
+            applied.wait_for(|applied| applied.log_id.is_some_and(|id| id.index >= index));
+        let late = Instant::now() + FOLLOW_MAX;
+        let give_up = self.engine.give_up_at(deadline).min(late);
+        if timeout_at(give_up, follows).await.is_err() && give_up == late {
+            self.late_for.fetch_max(index, Relaxed);
+        }
+    }
+}
+
+fn forwarded(result: Result<AppliedWrite, PeerCallError>) -> Attempt {
+    match result {
+        Ok(applied) => Attempt::Done(Ok(applied)),
+        Err(PeerCallError::Unreachable { reason }) => {
+            Attempt::NotTaken(format!("the leader cannot be reached: {reason}"))
+        }
+        Err(PeerCallError::Request(RequestError::Unavailable { reason })) => {
+            Attempt::NotTaken(reason)
+        }
+        Err(PeerCallError::Request(error)) => Attempt::Done(Err(error)),
+        Err(PeerCallError::Lost { reason }) => {
+            unknown(&format!("the connection to the leader was lost: {reason}"))
+        }
+        Err(PeerCallError::Refused(refusal)) => unknown(&refusal.to_string()),
+    }
+}
