@@ -205,3 +205,22 @@ fn the_limits_in_descriptions_are_those_in_force() {
         assert!(metric.description.contains(&limit.to_string()), "{metric:?}: {limit}");
     }
 }
+
+#[test]
+fn every_series_has_its_declared_labels() {
+    let text = busy_metrics().render();
+    for metric in catalogue::all() {
+        let suffix = if matches!(metric.kind, Kind::Histogram(_)) { "_count" } else { "" };
+        let series =
+            text.lines().filter_map(|line| line.strip_prefix(metric.name)?.strip_prefix(suffix));
+        for rest in series.filter(|rest| rest.starts_with(['{', ' '])) {
+            let labels = rest.split(['{', ',']).filter_map(|pair| Some(pair.split_once('=')?.0));
+            assert_eq!(
+                BTreeSet::from_iter(labels),
+                metric.labels.iter().copied().collect(),
+                "{}",
+                metric.name
+            );
+        }
+    }
+}

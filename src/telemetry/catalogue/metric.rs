@@ -11,6 +11,8 @@ pub struct Metric {
     pub kind: Kind,
     /// What it is measured in.
     pub unit: Unit,
+    /// The names of its labels.
+    pub labels: &'static [&'static str],
     /// What it says, for people.
     pub description: &'static str,
 }
@@ -47,11 +49,11 @@ pub(super) const BATCH_COUNTS: &[f64] =
     &[0.0, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1_024.0, 4_096.0];
 
 pub(super) const fn counter(name: &'static str, description: &'static str) -> Metric {
-    Metric { name, kind: Kind::Counter, unit: Unit::Count, description }
+    Metric { name, kind: Kind::Counter, unit: Unit::Count, labels: &[], description }
 }
 
 pub(super) const fn gauge(name: &'static str, unit: Unit, description: &'static str) -> Metric {
-    Metric { name, kind: Kind::Gauge, unit, description }
+    Metric { name, kind: Kind::Gauge, unit, labels: &[], description }
 }
 
 pub(super) const fn histogram(
@@ -60,5 +62,18 @@ pub(super) const fn histogram(
     buckets: &'static [f64],
     description: &'static str,
 ) -> Metric {
-    Metric { name, kind: Kind::Histogram(buckets), unit, description }
+    Metric { name, kind: Kind::Histogram(buckets), unit, labels: &[], description }
 }
+
+/// Declares a constant for each metric, and the list `ALL`: `CONSTANT[labels] = kind(name, ...) "help";`.
+macro_rules! declare {
+    ($($constant:ident[$($label:ident),*] = $kind:ident($($argument:expr),*) $help:literal;)*) => {
+        $(
+            #[doc = $help]
+            pub const $constant: Metric =
+                Metric { labels: &[$(stringify!($label)),*], ..$kind($($argument,)* $help) };
+        )*
+        pub(super) const ALL: &[Metric] = &[$($constant),*];
+    };
+}
+pub(super) use declare;

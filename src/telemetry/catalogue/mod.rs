@@ -1,11 +1,13 @@
 //! Every metric: its name, what it says, and for a histogram its buckets.
 //!
-//! One file for each subject, and one list of its metrics in each.
+//! One file for each subject. `docs/metrics.md` is generated from them.
 
 mod metric;
 pub mod node;
 pub mod peers;
 pub mod raft;
+#[cfg(test)]
+mod reference;
 pub mod requests;
 pub mod storage;
 

@@ -2,116 +2,39 @@
 
 use metrics::Unit;
 
-use super::metric::{Metric, counter, gauge};
+use super::metric::{Metric, counter, declare, gauge};
 
-/// Label: `version`.
-pub const BUILD_INFO: Metric = gauge(
-    "chainfire_build_info",
-    Unit::Count,
-    "Always 1; the release that runs is in the label version.",
-);
-
-/// Label: `actor`.
-pub const MAILBOX_DEPTH: Metric =
-    gauge("chainfire_mailbox_depth", Unit::Count, "Messages that wait in an actor's mailbox.");
-
-/// Label: `actor`.
-pub const ACTOR_RESTARTS: Metric =
-    counter("chainfire_actor_restarts_total", "Actors that failed and were started again.");
-
-/// Label: `actor`. 0 or 1.
-pub const ACTOR_UP: Metric = gauge(
-    "chainfire_actor_up",
-    Unit::Count,
-    "Whether the actor is running: 1 yes, 0 while it waits for its restart.",
-);
-
-/// Labels: `actor`, `task`.
-pub const TASKS_RUNNING: Metric =
-    gauge("chainfire_tasks_running", Unit::Count, "Background tasks and threads that are running.");
-
-/// Labels: `actor`, `task`.
-pub const TASK_FAILURES: Metric = counter(
-    "chainfire_task_failures_total",
-    "Background tasks and threads that panicked or ended early.",
-);
-
-/// Label: `reason`. 0 or 1.
-pub const UNTRUSTED: Metric = gauge(
-    "chainfire_untrusted",
-    Unit::Count,
-    "Whether the node does not trust what it holds, by reason: 1 yes, 0 no. While one is 1 it \
-     serves nothing and does not vote; it repairs itself from its peers where it can.",
-);
-
-/// 0 or 1.
-pub const STATES_DIFFER: Metric = gauge(
-    "chainfire_states_differ",
-    Unit::Count,
-    "Whether members' states differ and no majority holds one of them, as this node found as the \
-     leader: 1 yes, 0 no.",
-);
-
-/// Log index.
-pub const STATES_AGREED_INDEX: Metric = gauge(
-    "chainfire_states_agreed_index",
-    Unit::Count,
-    "The last log entry after which every member that answered held the same state, as this node \
-     found as the leader.",
-);
-
-/// Label: `outcome` (`healed`, `failed`).
-pub const HEALS: Metric = counter(
-    "chainfire_heals_total",
-    "Repairs of a state that was not to be trusted, by how they ended.",
-);
-
-/// No label.
-pub const BACKUP_LAST: Metric = gauge(
-    "chainfire_backup_last_seconds",
-    Unit::Seconds,
-    "When the newest backup that this node took by itself was begun, in seconds since 1970; 0 = never.",
-);
-
-/// No label.
-pub const BACKUP_INTERVAL: Metric = gauge(
-    "chainfire_backup_interval_seconds",
-    Unit::Seconds,
-    "The time between two backups that this node takes by itself; 0 = it takes none.",
-);
-
-/// No label.
-pub const BACKUP_FAILING: Metric = gauge(
-    "chainfire_backup_failing",
-    Unit::Count,
-    "1 while the last scheduled backup has failed, or its directory or command cannot be used.",
-);
-
-/// No label.
-pub const BACKUPS_FAILED: Metric =
-    counter("chainfire_backups_failed_total", "Backups that this node could not take or hand on.");
-
-/// No label.
-pub const LOG_LINES_DROPPED: Metric = counter(
-    "chainfire_log_lines_dropped_total",
-    "Log lines that were dropped because standard error could not be written.",
-);
-
-/// All of them.
-pub(super) const ALL: &[Metric] = &[
-    BUILD_INFO,
-    MAILBOX_DEPTH,
-    ACTOR_RESTARTS,
-    ACTOR_UP,
-    TASKS_RUNNING,
-    TASK_FAILURES,
-    UNTRUSTED,
-    STATES_DIFFER,
-    STATES_AGREED_INDEX,
-    HEALS,
-    BACKUP_LAST,
-    BACKUP_INTERVAL,
-    BACKUP_FAILING,
-    BACKUPS_FAILED,
-    LOG_LINES_DROPPED,
-];
+declare! {
+    BUILD_INFO[version] = gauge("chainfire_build_info", Unit::Count)
+        "Always 1. The label has the release.";
+    MAILBOX_DEPTH[actor] = gauge("chainfire_mailbox_depth", Unit::Count)
+        "Messages that wait in an actor's mailbox.";
+    ACTOR_RESTARTS[actor] = counter("chainfire_actor_restarts_total")
+        "Actors that failed and were started again.";
+    ACTOR_UP[actor] = gauge("chainfire_actor_up", Unit::Count)
+        "1 if the actor is running, 0 while it waits for a restart.";
+    TASKS_RUNNING[actor, task] = gauge("chainfire_tasks_running", Unit::Count)
+        "Background tasks and threads that are running.";
+    TASK_FAILURES[actor, task] = counter("chainfire_task_failures_total")
+        "Background tasks and threads that panicked or ended early.";
+    UNTRUSTED[reason] = gauge("chainfire_untrusted", Unit::Count)
+        "1 while this node does not trust its data. It neither serves nor votes, and repairs itself \
+         from its peers if it can.";
+    STATES_DIFFER[] = gauge("chainfire_states_differ", Unit::Count)
+        "1 if this node, as leader, found that no majority has the same state.";
+    STATES_AGREED_INDEX[] = gauge("chainfire_states_agreed_index", Unit::Count)
+        "The last log index at which this node, as leader, found the same state on all members that \
+         responded.";
+    HEALS[outcome] = counter("chainfire_heals_total")
+        "Repairs of an untrusted state: healed or failed.";
+    BACKUP_LAST[] = gauge("chainfire_backup_last_seconds", Unit::Seconds)
+        "Start of this node's newest scheduled backup, in Unix time; 0 if there is none.";
+    BACKUP_INTERVAL[] = gauge("chainfire_backup_interval_seconds", Unit::Seconds)
+        "Interval of scheduled backups; 0 if they are disabled.";
+    BACKUP_FAILING[] = gauge("chainfire_backup_failing", Unit::Count)
+        "1 while the last scheduled backup has failed, or its directory or command cannot be used.";
+    BACKUPS_FAILED[] = counter("chainfire_backups_failed_total")
+        "Scheduled backups that failed, or whose command failed.";
+    LOG_LINES_DROPPED[] = counter("chainfire_log_lines_dropped_total")
+        "Log lines that were dropped because standard error could not be written.";
+}
