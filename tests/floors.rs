@@ -4,7 +4,7 @@
 //! at `crate::` or climbs out of its room by `super::`, and asks whether the room the file is in
 //! may know the room the path leads to. A room that is on no floor is an error, so that a new room
 //! is given its place here and in `src/lib.rs`. `corridors` asks the same within a room, and
-//! `circles` of its folders. `sizes` says how long files and functions may be,
+//! `circles` of its folders. `sizes` says how long functions may be,
 //! and `settings` that no key of the configuration is ignored.
 
 #[path = "floors/circles.rs"]

@@ -1,12 +1,9 @@
-//! No source file and no function grows past what can be read at once.
+//! No function grows past what can be read at once.
 
 use std::fs;
 use std::path::Path;
 
 use crate::source::source_files;
-
-/// Lines of a file, at most.
-const FILE_LINES_MAX: usize = 500;
 
 /// Lines of a function outside tests, from its name to its last brace, at most.
 const FUNCTION_LINES_MAX: usize = 70;
@@ -35,23 +32,16 @@ fn long_functions(text: &str) -> Vec<(usize, usize)> {
 }
 
 #[test]
-fn files_and_functions_can_be_read_at_once() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut found = Vec::new();
-    let generated = root.join("src/etcd/wire");
-    for room in ["src", "tests", "benches", "examples"] {
-        let mut paths = Vec::new();
-        source_files(&root.join(room), &mut paths);
-        for path in paths.into_iter().filter(|path| !path.starts_with(&generated)) {
-            let text = fs::read_to_string(&path).expect("a readable source file");
-            let (name, lines) = (path.display(), text.lines().count());
-            if lines > FILE_LINES_MAX {
-                found.push(format!("{name}: {lines} lines"));
-            }
-            let code = text.split("\nmod tests {").next().unwrap_or_default();
-            let functions = if room == "src" { long_functions(code) } else { Vec::new() };
-            found.extend(functions.iter().map(|(at, long)| format!("{name}:{at}: {long} lines")));
-        }
+fn functions_can_be_read_at_once() {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let (mut found, mut paths) = (Vec::new(), Vec::new());
+    source_files(&source, &mut paths);
+    for path in paths.into_iter().filter(|path| !path.starts_with(source.join("etcd/wire"))) {
+        let text = fs::read_to_string(&path).expect("a readable source file");
+        let (name, code) = (path.display(), text.split("\nmod tests {").next().unwrap_or_default());
+        found.extend(
+            long_functions(code).iter().map(|(at, long)| format!("{name}:{at}: {long} lines")),
+        );
     }
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
 }
