@@ -12,9 +12,10 @@ use crate::auth::{CLIENT_SERVICE, Credentials, Signer};
 use crate::net::TlsClient;
 use crate::rpc::transport::ConnectOptions;
 use crate::rpc::transport::rejection::Rejections;
+use crate::types::etcd_records::socket_file;
 use crate::types::limits::ADDRESS_BYTES_MAX;
 
-/// The endpoint used when none is given.
+/// The default endpoint.
 pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:4601";
 
 /// How long a request may take in all, unless told.
@@ -29,7 +30,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Most connections to one endpoint. More would slow both sides down.
 const CONNECTIONS_MAX: usize = 1_024;
 
-/// Sets up a [`Client`]. Made by [`Client::builder`].
+/// A builder for a [`Client`]. Returned by [`Client::builder`].
 #[derive(Clone, Debug)]
 #[must_use = "a builder does nothing until it connects"]
 pub struct ClientBuilder {
@@ -61,8 +62,8 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// The client listeners of the cluster's nodes, each `HOST:PORT`. Any subset does; the client
-    /// talks to no other address. Default: [`DEFAULT_ENDPOINT`].
+    /// Sets the client addresses of the nodes, each `HOST:PORT`. Any subset of the nodes is enough;
+    /// the client connects to no other address. Default: [`DEFAULT_ENDPOINT`].
     pub fn endpoints<E: Into<String>>(mut self, endpoints: impl IntoIterator<Item = E>) -> Self {
         self.endpoints.clear();
         for endpoint in endpoints {
@@ -74,52 +75,50 @@ impl ClientBuilder {
         self
     }
 
-    /// What requests are signed with. Without credentials only nodes that run without
-    /// authentication take them.
+    /// Sets the credentials that sign requests. Only nodes with authentication disabled accept
+    /// unsigned requests.
     pub fn credentials(mut self, credentials: &Credentials) -> Self {
         self.credentials = Some(Arc::new(credentials.signer(CLIENT_SERVICE)));
         self
     }
 
-    /// What to speak TLS with. Without it only nodes whose client listeners do not speak TLS are
-    /// reached, and with it only those that do. The host of each endpoint must be one that its
-    /// node's certificate is for.
+    /// Enables TLS. A client with TLS connects only to TLS listeners, and one without only to
+    /// plaintext listeners. Each node's certificate must be valid for the host of its endpoint.
     #[cfg(feature = "tls")]
     pub fn tls(mut self, tls: TlsClient) -> Self {
         self.tls = Some(tls);
         self
     }
 
-    /// How long a request may take in all, retries included, unless the request says otherwise.
-    /// Default 10 s; at most 10 minutes, beyond which retries would not be recognised.
+    /// Sets the request timeout, including retries; a request can override it. Default: 10 s. The
+    /// maximum is 10 minutes, after which retries would not be deduplicated.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// How long one attempt may go unanswered before another endpoint is tried. Doubles with
-    /// each attempt of a request that runs into it. Default 2 s.
+    /// Sets the timeout of one attempt, after which another endpoint is tried. It doubles each time
+    /// an attempt of the same request times out. Default: 2 s.
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout;
         self
     }
 
-    /// How long opening one connection may take. Default 2 s.
+    /// Sets the timeout for opening a connection. Default: 2 s.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// Connections to each endpoint in use, 1 to 1,024. Default 1, which serves thousands of
-    /// tasks best; more help only where large values share the connection with small ones.
+    /// Sets the number of connections per endpoint in use, 1 to 1,024. The default, 1, is best even
+    /// for thousands of tasks; more help only when large and small values share a connection.
     pub fn connections_per_endpoint(mut self, connections: usize) -> Self {
         self.connections = connections.clamp(1, CONNECTIONS_MAX);
         self
     }
 
-    /// Whether to move to the leader's endpoint when it is among the endpoints. Saves the way
-    /// from a follower to the leader. Default true; false stays with the first endpoint that
-    /// works.
+    /// Sets whether to switch to the leader if it is one of the endpoints, which avoids forwarding
+    /// by a follower. Default: true. If false, the client stays on the first working endpoint.
     pub fn follow_leader(mut self, follow: bool) -> Self {
         self.follow_leader = follow;
         self
@@ -131,7 +130,7 @@ impl ClientBuilder {
         Self { rejections, ..self }
     }
 
-    /// Connects to the first endpoint that can be reached; fails when none can.
+    /// Connects to the first reachable endpoint. Fails if none is reachable.
     pub async fn connect(self) -> Result<Client, Error> {
         let client = self.connect_lazy()?;
         client.reach_any().await?;
@@ -139,10 +138,10 @@ impl ClientBuilder {
         Ok(client)
     }
 
-    /// A client that connects with its first request.
+    /// Builds a client that connects lazily, on its first request.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// If called outside a tokio runtime.
     pub fn build(self) -> Result<Client, Error> {
         let client = self.connect_lazy()?;
         client.follow();
@@ -186,7 +185,7 @@ impl ClientBuilder {
 }
 
 impl Client {
-    /// Sets up a client.
+    /// Returns a client builder.
     pub fn builder() -> ClientBuilder {
         ClientBuilder::default()
     }
@@ -194,7 +193,9 @@ impl Client {
 
 /// Whether `text` is `HOST:PORT`, `[IPV6]:PORT` included. The host is not resolved.
 fn is_endpoint(text: &str) -> bool {
-    let Some((host, port)) = text.rsplit_once(':') else { return false };
+    let Some((host, port)) = socket_file(text).unwrap_or(text).rsplit_once(':') else {
+        return false;
+    };
     let bracketed = host.starts_with('[') && host.ends_with(']');
     let plain = !host.contains([':', '[', ']']);
     let in_host = |c: char| c.is_ascii_graphic() && !matches!(c, '/' | '@' | ',' | '?' | '#');

@@ -11,6 +11,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::sha256::Sha256;
+use crate::types::etcd_records::socket_file;
 use crate::types::limits::{ADDRESS_BYTES_MAX, NODE_NAME_BYTES_MAX};
 use crate::types::{ClusterId, NodeId, PeerAddress};
 
@@ -82,10 +83,9 @@ impl InitialCluster {
     /// Parses a list with the names and URLs that etcd allows.
     #[cfg(feature = "cli")]
     pub(crate) fn of_etcd(text: &str, token: Option<&str>) -> Result<Self, InitialClusterError> {
-        Ok(Self {
-            token: token.map(str::to_owned),
-            ..Self::parse(&text.replace("=https://", "=http://"), check_etcd_name)?
-        })
+        let schemes = [("=https://", "=http://"), ("=unixs://", "=unix:"), ("=unix://", "=unix:")];
+        let text = schemes.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to));
+        Ok(Self { token: token.map(str::to_owned), ..Self::parse(&text, check_etcd_name)? })
     }
 
     /// Where the named member is reached by its peers.
@@ -216,7 +216,9 @@ pub(super) fn is_host_and_port(text: &str) -> bool {
     if let Ok(address) = text.parse::<std::net::SocketAddr>() {
         return address.port() != 0;
     }
-    let Some((host, port)) = text.rsplit_once(':') else { return false };
+    let Some((host, port)) = socket_file(text).unwrap_or(text).rsplit_once(':') else {
+        return false;
+    };
     let is_host_character = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     let is_port = port.bytes().all(|byte| byte.is_ascii_digit())
         && port.parse::<u16>().is_ok_and(|port| port != 0);

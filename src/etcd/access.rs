@@ -23,6 +23,8 @@ use super::wire::etcdserverpb::{
 use crate::actors::Keyring;
 use crate::entropy;
 use crate::types::access::{Listing, NewPassword, ROOT};
+use crate::types::command_format::COMMAND_FORMAT_4;
+use crate::types::etcd_records::EtcdChange;
 use crate::types::legacy::roles::AUTH_ENABLED;
 use crate::types::{
     AccessOperation, AccessRequest, AccessResponse, KeyRange, LogOperation, Permission,
@@ -36,6 +38,22 @@ impl Api {
         self.catch_up(context).await?;
         let lacks = |keyring: &Arc<Keyring>| !keyring.view().tables().passwords.contains_key(ROOT);
         Ok(self.is_open() && self.keyring.as_ref().is_some_and(lacks))
+    }
+
+    /// Returns whether etcd would list the role root, which is built in here.
+    fn has_root_role(&self) -> bool {
+        let recorded = self.service.node_registry().etcd.has_root_role;
+        self.trusted.is_none() || recorded.unwrap_or(!self.is_open())
+    }
+
+    /// Until an upgrade is finished, nothing is recorded.
+    async fn set_root_role(&self, context: &Context, is_added: bool) -> Result<(), Failure> {
+        self.administer(context)?;
+        if self.service.node_registry().written_format() >= COMMAND_FORMAT_4 {
+            let change = LogOperation::Etcd(EtcdChange::SetRootRole(is_added));
+            self.service.administer(context.caller()?, change, context.within).await?;
+        }
+        Ok(())
     }
 
     async fn change_access(
@@ -209,7 +227,12 @@ pub(super) async fn user_grant_role(
     request: AuthUserGrantRoleRequest,
 ) -> Result<AuthUserGrantRoleResponse, Failure> {
     let AuthUserGrantRoleRequest { user, role } = request;
+    let is_root = user == ROOT && role == ROOT;
     api.change_access(context, AccessOperation::GrantRole { user, role }).await?;
+    // On etcd, `etcdctl auth enable` would now succeed without adding the role.
+    if is_root && !api.has_root_role() {
+        api.set_root_role(context, false).await?;
+    }
     Ok(AuthUserGrantRoleResponse { header: api.header_now() })
 }
 
@@ -232,8 +255,9 @@ pub(super) async fn role_add(
     if name.is_empty() {
         return Err(Failure::NO_ROLE);
     }
-    match name == ROOT && api.is_open() {
-        true => api.administer(context)?,
+    api.catch_up(context).await?;
+    match name == ROOT && !api.has_root_role() {
+        true => api.set_root_role(context, true).await?,
         false => api.change_access(context, AccessOperation::AddRole { name }).await?,
     }
     Ok(AuthRoleAddResponse { header: api.header_now() })
@@ -279,7 +303,7 @@ pub(super) async fn role_list(
     let roles = api.roles(context, Listing::default()).await?;
     let mut roles: Vec<_> = roles.into_iter().map(|role| role.name).collect();
     roles.retain(|name| name != AUTH_ENABLED);
-    roles.push(ROOT.to_owned());
+    roles.extend(api.has_root_role().then(|| ROOT.to_owned()));
     roles.sort();
     Ok(AuthRoleListResponse { header: api.header_now(), roles })
 }
@@ -289,7 +313,13 @@ pub(super) async fn role_delete(
     context: &Context,
     request: AuthRoleDeleteRequest,
 ) -> Result<AuthRoleDeleteResponse, Failure> {
-    api.change_access(context, AccessOperation::RemoveRole { name: request.role }).await?;
+    api.catch_up(context).await?;
+    match request.role == ROOT && api.is_open() {
+        true => api.set_root_role(context, false).await?,
+        false => {
+            api.change_access(context, AccessOperation::RemoveRole { name: request.role }).await?
+        }
+    }
     Ok(AuthRoleDeleteResponse { header: api.header_now() })
 }
 
@@ -307,7 +337,14 @@ pub(super) async fn role_grant_permission(
     };
     let range = key_range(first_key(granted.key), granted.range_end)?;
     let permission = Permission { kind, range };
-    api.change_access(context, AccessOperation::GrantPermission { role, permission }).await?;
+    match &role[..] {
+        // It has every permission already.
+        ROOT => api.administer(context)?,
+        _ => {
+            api.change_access(context, AccessOperation::GrantPermission { role, permission })
+                .await?
+        }
+    }
     Ok(AuthRoleGrantPermissionResponse { header: api.header_now() })
 }
 

@@ -13,7 +13,7 @@ use super::wire::etcdserverpb::{
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::etcd_records::{EtcdChange, address_of, fits};
 use crate::types::{
-    ClusterRequest, JoinTarget, LogOperation, Member, MemberRole, NodeId, NodeRegistry,
+    ClusterRequest, JoinPhase, JoinTarget, LogOperation, Member, MemberRole, NodeId, NodeRegistry,
 };
 
 /// How long a response waits until this node sees the change that it made.
@@ -153,12 +153,20 @@ pub(super) async fn update(
     if members.iter().any(|other| other.id != member.id && other.peer_addr == peer_addr) {
         return Err(Failure::PEER_URL_EXISTS);
     }
-    if member.role == MemberRole::Joining {
-        let text = "etcdserver: the member has not joined yet; remove it and add it again";
-        return Err(Failure::told(tonic::Code::FailedPrecondition, text));
+    let registry = api.service.node_registry();
+    match registry.open_join_of(member.id).map(|join| join.progress.phase) {
+        None => {
+            let (node, peer_addr) = (member.id.to_string(), Some(peer_addr));
+            api.change(context, ClusterRequest::Update { node, peer_addr, client_addr: None })
+                .await?;
+        }
+        Some(JoinPhase::Expected) if registry.written_format() >= COMMAND_FORMAT_4 => {}
+        Some(_) => {
+            let text =
+                "etcdserver: the member has not joined yet; wait, or remove it and add it again";
+            return Err(Failure::told(tonic::Code::FailedPrecondition, text));
+        }
     }
-    let (node, peer_addr) = (member.id.to_string(), Some(peer_addr));
-    api.change(context, ClusterRequest::Update { node, peer_addr, client_addr: None }).await?;
     api.set_peer_urls(context, member.id, request.peer_ur_ls).await?;
     let members = api.members(context).await?;
     Ok(MemberUpdateResponse { header: api.cluster_header(), members })

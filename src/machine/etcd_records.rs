@@ -1,16 +1,19 @@
-//! Changes of members' URLs and of alarms.
+//! Changes of the records that only etcd's API shows.
 
 use std::sync::Arc;
 
 use super::Change;
-use crate::types::etcd_records::{ALARMS_MAX, EtcdChange, URLS_BYTES_MAX, fits};
-use crate::types::{ClusterOperationResponse, NodeRegistry, OperationError, OperationResponse};
+use super::member::validate_address;
+use crate::types::etcd_records::{ALARMS_MAX, EtcdChange, URLS_BYTES_MAX, address_of, fits};
+use crate::types::{
+    ClusterOperationResponse, JoinPhase, NodeId, NodeRegistry, OperationError, OperationResponse,
+};
 
 pub(super) fn validate(change: &EtcdChange) -> Result<(), OperationError> {
     let is_valid = match change {
         EtcdChange::SetPeerUrls(_, urls) => fits(urls),
         EtcdChange::Advertise(_, urls) => fits(&urls.peers) && fits(&urls.clients),
-        EtcdChange::Activate(..) | EtcdChange::Deactivate(..) => true,
+        EtcdChange::Activate(..) | EtcdChange::Deactivate(..) | EtcdChange::SetRootRole(_) => true,
     };
     let reason = format!("its URLs exceed {URLS_BYTES_MAX} bytes");
     is_valid.then_some(()).ok_or(OperationError::InvalidMember { reason })
@@ -29,7 +32,33 @@ pub(super) fn apply(
     etcd.urls.retain(|node, _| {
         registry.incarnations.contains_key(node) || registry.open_join_of(*node).is_some()
     });
-    let next = (etcd != registry.etcd).then(|| Arc::new(NodeRegistry { etcd, ..registry.clone() }));
+    let mut next = NodeRegistry { etcd, ..registry.clone() };
+    if let EtcdChange::SetPeerUrls(node, urls) = change
+        && let Some(address) = urls.first().and_then(|url| address_of(url))
+    {
+        move_expected(&mut next, *node, address)?;
+    }
+    let next = (next != *registry).then(|| Arc::new(next));
     let changes = next.map(Change::SetNodeRegistry).into_iter().collect();
     Ok((OperationResponse::Cluster(ClusterOperationResponse::Done), changes))
+}
+
+/// Changes the address from which a node may join, if it has not started.
+fn move_expected(
+    registry: &mut NodeRegistry,
+    node: NodeId,
+    address: String,
+) -> Result<(), OperationError> {
+    let is_taken =
+        registry.open_joins().any(|it| it.node_id != node && it.request.peer_addr == address);
+    let mut expected =
+        registry.joins.values_mut().filter(|it| it.progress.phase == JoinPhase::Expected);
+    let Some(join) = expected.find(|join| join.node_id == node) else { return Ok(()) };
+    validate_address("peer", &address)?;
+    if is_taken {
+        let reason = format!("another node is joining from {address}");
+        return Err(OperationError::InvalidMember { reason });
+    }
+    join.request.peer_addr = address;
+    Ok(())
 }

@@ -56,7 +56,7 @@ pub(crate) fn bind_dual_stack(port: u16) -> io::Result<TcpListener> {
 
 /// Gives a Unix socket the type of all connections. Reading, writing, peeking and shutting down are
 /// the same system calls; it has no TCP options and no IP address.
-#[cfg(feature = "server")]
+#[cfg(unix)]
 pub(crate) fn from_unix(stream: tokio::net::UnixStream) -> io::Result<TcpStream> {
     TcpStream::from_std(std::os::fd::OwnedFd::from(stream.into_std()?).into())
 }

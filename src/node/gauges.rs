@@ -58,7 +58,7 @@ pub(super) fn register(
             };
             metrics.database("state", &gauges);
             #[cfg(feature = "etcd")]
-            etcd(metrics, &handles, stats.keys);
+            super::etcd_gauges::set(metrics, &handles, &state, &stats);
             metrics.backfill_versions(stats.backfill_versions);
             metrics.remembered(stats.sessions, stats.session_response_bytes, stats.signatures);
         }
@@ -122,27 +122,4 @@ fn raft_gauges(handles: &NodeHandles) -> RaftGauges {
         committed_index: progress.committed_index,
         applied_index: progress.applied_index,
     }
-}
-
-#[cfg(feature = "etcd")]
-fn etcd(metrics: &NodeMetrics, handles: &NodeHandles, keys: u64) {
-    use crate::etcd::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
-
-    let status = handles.raft.status();
-    let (id, minor) = (
-        status.cluster_id.etcd_member_id(status.node_id),
-        ETCD_CLUSTER_VERSION.trim_end_matches(".0"),
-    );
-    let is_learner = status.role == crate::types::NodeRole::Learner;
-    metrics.etcd_gauges(&[
-        (&format!("etcd_server_version{{server_version=\"{ETCD_VERSION}\"}}"), "API version.", 1),
-        (&format!("etcd_cluster_version{{cluster_version=\"{minor}\"}}"), "Minor version.", 1),
-        (&format!("etcd_server_id{{server_id=\"{id:x}\"}}"), "Member ID.", 1),
-        ("etcd_server_is_learner", "Whether this member is a learner.", is_learner.into()),
-        ("etcd_debugging_mvcc_current_revision", "Current revision.", status.revision),
-        ("etcd_debugging_mvcc_compact_revision", "Compact revision.", status.compact_revision),
-        ("etcd_debugging_mvcc_keys_total", "Keys on disk.", keys),
-        ("etcd_debugging_mvcc_watcher_total", "Open watches.", handles.watches.watches() as u64),
-        ("etcd_debugging_auth_revision", "Revision of users.", handles.auth.view().revision()),
-    ]);
 }

@@ -1,4 +1,4 @@
-//! Assembles one node from top to bottom, and takes it down in order.
+//! Node startup and graceful shutdown.
 //!
 //! ```no_run
 //! use chainfire::config::NodeConfig;
@@ -13,20 +13,21 @@
 //! # }
 //! ```
 //!
-//! # The way up
-//! Listeners are bound, the data directory is locked and opened, consensus starts over the storage,
-//! the actors start over consensus, and last the listeners serve: peers first, then clients. The
-//! stages are types (`start`).
+//! # Startup
+//! The node binds its listeners, locks and opens the data directory, starts consensus and then the
+//! actors, and finally serves peers and then clients. Each stage is a type (`start`).
 //!
-//! # The way down
-//! The other way round: the node says that it is not ready, gives leadership away, stops taking
-//! requests and answers those in flight, stops the actors (consensus with them), and brings the
-//! storage to the disk. Each step has a time limit (`instance`). A repair is a stop and a start (`life`).
+//! # Shutdown
+//! In reverse order: the node reports that it is not ready, transfers leadership, stops accepting
+//! requests and drains those in flight, stops the actors (including consensus), and flushes the
+//! storage to disk. Each step has a timeout (`instance`). A repair is a restart (`life`).
 
 mod claims;
 mod counters;
 mod discovery;
 mod error;
+#[cfg(feature = "etcd")]
+mod etcd_gauges;
 mod etcd_mode;
 mod faults;
 mod founding;

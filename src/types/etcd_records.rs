@@ -1,4 +1,4 @@
-//! What only etcd's API shows of members: their URLs, their IDs and the alarms raised by request.
+//! What only etcd's API shows: members' URLs and IDs, alarms raised by request, and the role `root`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +18,9 @@ pub struct EtcdRecords {
     pub urls: BTreeMap<NodeId, MemberUrls>,
     /// Each with the member ID in its request, which need not exist.
     pub alarms: BTreeSet<(Alarm, u64)>,
+    /// Whether the role `root` counts as added; none = it does while authentication is enabled, because
+    /// `etcdctl auth enable` adds it. The role is built in, so this decides no permission.
+    pub has_root_role: Option<bool>,
 }
 
 /// The URLs of a member.
@@ -43,7 +46,7 @@ pub enum Alarm {
 /// A change of the records. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EtcdChange {
-    /// Sets a member's peer URLs.
+    /// Sets a member's peer URLs. One that has not started is then expected at the first.
     SetPeerUrls(NodeId, Vec<String>),
     /// Records a member's start. Its peer URLs count only if there are none yet.
     Advertise(NodeId, MemberUrls),
@@ -51,6 +54,8 @@ pub enum EtcdChange {
     Activate(Alarm, u64),
     /// Clears an alarm.
     Deactivate(Alarm, u64),
+    /// Sets whether the role `root` counts as added.
+    SetRootRole(bool),
 }
 
 impl EtcdRecords {
@@ -74,6 +79,7 @@ impl EtcdRecords {
             }
             EtcdChange::Activate(alarm, member) => drop(next.alarms.insert((*alarm, *member))),
             EtcdChange::Deactivate(alarm, member) => drop(next.alarms.remove(&(*alarm, *member))),
+            EtcdChange::SetRootRole(is_added) => next.has_root_role = Some(*is_added),
         }
         next
     }
@@ -82,7 +88,7 @@ impl EtcdRecords {
 impl MemberUrls {
     /// Returns whether the member may be reached without TLS.
     pub fn allows_plain(&self) -> bool {
-        self.is_plain || self.peers.iter().any(|url| url.starts_with("http://"))
+        self.is_plain || self.peers.iter().any(|url| is_plain(url))
     }
 }
 
@@ -91,8 +97,23 @@ pub fn fits(urls: &[String]) -> bool {
     urls.iter().map(|url| url.len() + 1).sum::<usize>() <= URLS_BYTES_MAX
 }
 
-/// Returns the `HOST:PORT` at which an http or https URL is reached.
+/// Returns whether a URL has a scheme without TLS.
+pub fn is_plain(url: &str) -> bool {
+    url.starts_with("http:") || url.starts_with("unix:")
+}
+
+/// Returns the socket file of an address of the form `unix:NAME:PORT`. As in etcd, it is the file
+/// `NAME:PORT` in the working directory.
+pub fn socket_file(address: &str) -> Option<&str> {
+    address.strip_prefix("unix:").filter(|file| file.contains(':') && !file.contains('/'))
+}
+
+/// Returns the address at which a URL is reached: `HOST:PORT`, or `unix:NAME:PORT`.
 pub fn address_of(url: &str) -> Option<String> {
+    if let Some(file) = url.strip_prefix("unix://").or(url.strip_prefix("unixs://")) {
+        let file = address_of(&format!("http://{file}")).filter(|parsed| parsed == file)?;
+        return Some(format!("unix:{file}"));
+    }
     let rest = url.strip_prefix("http://").or(url.strip_prefix("https://"))?;
     let (host, port) = rest.trim_end_matches('/').rsplit_once(':')?;
     let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-_.:[]%".contains(it);

@@ -41,6 +41,47 @@ def listeners(cluster):
         expect("\nchainfire_etcd_protocol_errors_total 1\n" in a.curl("localhost:2379/metrics"), "not counted")
 
 
+def unix_peers(cluster):
+    """The third member is added with a wrong URL, which is corrected before it starts."""
+
+    def add(name):
+        (member,) = cluster.add(name)
+        member.peer_url = f"unix://{name}.socket:1"
+        member.flags |= dict.fromkeys(("listen_peer_urls", "initial_advertise_peer_urls"), member.peer_url)
+        return member
+
+    a, b = add("a"), add("b")
+    cluster.start()
+    cluster.check()
+    c = add("c")
+    added = wait_for("member add", lambda: a.query("member", "add", "c", "--peer-urls=unix://wrong:1"))["member"]
+    b.ctl("member", "update", f"{added['ID']:x}", f"--peer-urls={c.peer_url}")
+    c.start(initial_cluster=cluster.initial(), initial_cluster_state="existing").wait_logged()
+    cluster.check()
+    listed = wait_for("the new member", lambda: a.listed().get("c"))
+    expect_equal((listed["ID"], listed["peerURLs"]), (added["ID"], [c.peer_url]), "the new member")
+    cluster.kill()
+    cluster.start()
+    cluster.check()
+
+
+def root_role(cluster):
+    a, b, c = cluster.add("abc")
+    cluster.start()
+    for command in ("user add root:r", "user grant-role root root", "auth enable"):
+        a.ctl(*command.split())
+    cluster.kill()
+    cluster.start()
+    for member in cluster.members:
+        member.client_flags = ["--user=root:r"]
+    expect_equal(b.ctl("role", "list").split(), [], "the roles before root is added")
+    c.ctl("role", "add", "root")
+    refused(a.ctl, "role", "add", "root", saying="already exists")
+    b.ctl("role", "grant-permission", "root", "read", "/", "--prefix")
+    expect_equal(a.ctl("role", "list").split(), ["root"], "the roles")
+    cluster.check()
+
+
 def monitoring(cluster):
     a, b, c = cluster.add("abc")
     cluster.start(listen_metrics_urls="http://0.0.0.0:2381", quota_backend_bytes=1 << 20)
@@ -55,6 +96,10 @@ def monitoring(cluster):
     members = json.loads(http_get(a.address, 2380, "/members")[1])
     expect_equal({it["id"] for it in members}, {it["ID"] for it in a.listed().values()}, "/members")
     expect("\netcd_server_is_learner 0\n" in http_get(a.address, 2381, "/metrics")[1], "a series")
+    a.ctl("put", "gone", "v")
+    a.ctl("del", "gone")
+    for series in ("mvcc_put_total 4", "mvcc_delete_total 1", "debugging_mvcc_keys_total 3"):
+        expect(f"\netcd_{series}\n" in http_get(a.address, 2381, "/metrics")[1], series)
     for line in a.server.log.read_text().splitlines():
         expect(line.startswith("ready ") or {"level", "ts", "caller", "msg"} <= json.loads(line).keys(), line)
     for alarm, error in (("NOSPACE", "database space exceeded"), ("CORRUPT", "corrupt cluster")):

@@ -51,7 +51,10 @@ fn quorum(survey: &Survey) -> Finding {
     }
     match answering - needed {
         0 if all > 1 => {
-            let advice = "start the other voters, or add members: one more failure loses quorum";
+            let advice = match answering == all {
+                true => "add a voter: one failure loses quorum",
+                false => "start the other voters, or add members: one more failure loses quorum",
+            };
             Finding::warning("quorum", found, advice)
         }
         spare => Finding::ok("quorum", format!("{found}; fault tolerance {spare}")),

@@ -90,6 +90,7 @@ impl Plan {
         config.advertise_etcd = mode
             .client_urls
             .iter()
+            .filter(|url| url.starts_with("http"))
             .find_map(|url| address_of(url))
             .filter(|it| !it.ends_with(":0"));
         config.etcd_mode = Some(Box::new(mode));
@@ -163,7 +164,12 @@ impl Plan {
             }
         }
         api.streams_max = u32::try_from(streams_max).unwrap_or(u32::MAX);
-        // A configuration file gives it in nanoseconds.
+        // A configuration file gives times in nanoseconds.
+        let slow = duration(given, "warning-unary-request-duration", Duration::from_nanos)?;
+        if let Some(slow) = slow.filter(|slow| !slow.is_zero()) {
+            self.config.limits.slow_request_ms =
+                u32::try_from(slow.as_millis()).unwrap_or(u32::MAX).max(1).into();
+        }
         let interval = duration(given, "watch-progress-notify-interval", Duration::from_nanos)?;
         if let Some(interval) = interval.filter(|interval| !interval.is_zero()) {
             api.progress_interval_ms =

@@ -61,6 +61,7 @@ const HONOURED: &[(&str, &str, &str)] = &[
     ("auto-compaction-mode", "MODE", "periodic or revision [periodic]"),
     ("auto-compaction-retention", "N", "Hours, a time, or revisions [0: off]"),
     ("log-level", "LEVEL", "debug, info, warn or error [info]"),
+    ("warning-unary-request-duration", "TIME", "Log slower requests [1s]"),
     ("log-format", "FORMAT", "json or console [json]"),
     ("log-outputs", "TARGETS", "stderr, stdout or files [stderr]"),
     ("trust-network", "", "Trust whoever reaches a port, as etcd does"),
@@ -89,7 +90,7 @@ const IGNORED: &str = "apply-warning-duration backend-batch-interval backend-bat
     snapshot-catchup-entries snapshot-count socket-reuse-address socket-reuse-port \
     stop-grpc-service-on-defrag set-member-localaddr \
     txn-mode-write-with-shared-buffer \
-    unsupported-arch v2-deprecation warning-apply-duration warning-unary-request-duration \
+    unsupported-arch v2-deprecation warning-apply-duration \
     discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-srv-name \
     discovery-proxy discovery-cert discovery-key discovery-cacert discovery-user discovery-password";
 

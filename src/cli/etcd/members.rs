@@ -13,6 +13,7 @@ use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::cli::shell::quoted;
 use crate::config::{InitialCluster, NodeConfig, TlsSection};
 use crate::storage::directory::{holds_data, is_made};
+use crate::types::etcd_records::is_plain;
 
 const LIST: &str = "initial-cluster";
 const ADVERTISED: &str = "initial-advertise-peer-urls";
@@ -56,8 +57,7 @@ pub(super) fn configure(given: &Given, config: &mut NodeConfig) -> Result<(), Fl
     members.insert(config.name.clone(), own);
     let mode = config.etcd_mode.get_or_insert_default();
     mode.peer_urls = own_urls;
-    mode.plain_peers
-        .extend(listed.into_iter().filter(|it| it.url.starts_with("http:")).map(|it| it.address));
+    mode.plain_peers.extend(listed.into_iter().filter(|it| is_plain(it.url)).map(|it| it.address));
     let is_alone = members.len() == 1;
     refuse_etcd_data(config, is_alone)?;
     let joins = match given.text("initial-cluster-state").unwrap_or("new") {

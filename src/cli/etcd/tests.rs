@@ -107,7 +107,7 @@ fn what_cannot_be_honoured_is_an_error_that_names_the_flag() {
         ("--auth-token jwt,pub-key=x", "--auth-token"),
         ("--client-cert-auth", "--trusted-ca-file"),
         ("--listen-client-urls https://127.0.0.1:1", "--cert-file"),
-        ("--listen-peer-urls unix://x:1", "--listen-peer-urls"),
+        ("--listen-peer-urls unix:///run/x", "--listen-peer-urls"),
         ("--listen-peer-urls http://example.org:1", "IP address"),
         ("--max-txn-ops -1", "--max-txn-ops"),
         ("--initial-cluster a=http://h:1", "--initial-cluster"),

@@ -8,16 +8,16 @@ use super::sources::Given;
 use crate::config::ListenUrl;
 use crate::types::etcd_records::{URLS_BYTES_MAX, address_of, fits};
 
-/// Returns the `HOST:PORT` at which an http or https URL is reached.
+/// Returns the address at which a URL is reached.
 pub(super) fn address(flag: &str, url: &str) -> Result<String, FlagError> {
-    let reason = || format!("{url:?} is not http://HOST:PORT or https://HOST:PORT");
+    let reason = || format!("{url:?} is not SCHEME://HOST:PORT, with http, https, unix or unixs");
     address_of(url).ok_or_else(|| FlagError::invalid(flag, reason()))
 }
 
-/// Returns the file of a Unix socket. Peers use TCP only.
+/// Returns the file of a Unix socket. That of a peer must be named `NAME:PORT`.
 fn socket_path(flag: &str, url: &str) -> Option<PathBuf> {
     let path = url.strip_prefix("unix://").or(url.strip_prefix("unixs://"))?;
-    (!path.is_empty() && !flag.contains("peer")).then(|| path.into())
+    (!path.is_empty() && (!flag.contains("peer") || address_of(url).is_some())).then(|| path.into())
 }
 
 /// Returns the URLs of a flag.

@@ -46,6 +46,7 @@ pub use server::{FileStamp, Opened, TlsServer, is_for_host_of};
 
 use super::tls_error::TlsError;
 use crate::net::socket::TcpStream;
+use crate::types::etcd_records::socket_file;
 
 /// TLS over a socket, either end.
 pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;
@@ -71,6 +72,7 @@ fn provider() -> Arc<CryptoProvider> {
 
 /// The name that the certificate of whoever is at `address` (`HOST:PORT`) must be for.
 fn name_at(address: &str) -> Result<ServerName<'static>, TlsError> {
+    let address = socket_file(address).unwrap_or(address);
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     ServerName::try_from(host.to_owned()).map_err(|_| TlsError::NoName { host: host.to_owned() })

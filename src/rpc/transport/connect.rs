@@ -168,7 +168,7 @@ async fn dial_in(
 /// there is no reply.
 #[cfg(feature = "server")]
 pub(in crate::rpc) async fn is_refused(address: &str, wait: Duration) -> bool {
-    let connected = timeout_at(Instant::now() + wait, TcpStream::connect(address)).await;
+    let connected = timeout_at(Instant::now() + wait, connect_socket(address, None, wait)).await;
     connected.is_ok_and(|connected| {
         connected.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
     })
@@ -189,6 +189,23 @@ async fn connect_peer(address: &str, wait: Duration) -> std::io::Result<TcpStrea
     Err(last)
 }
 
+async fn connect_socket(
+    address: &str,
+    unacknowledged_max: Option<Duration>,
+    wait: Duration,
+) -> std::io::Result<TcpStream> {
+    #[cfg(unix)]
+    if let Some(file) = crate::types::etcd_records::socket_file(address) {
+        return crate::net::socket::from_unix(tokio::net::UnixStream::connect(file).await?);
+    }
+    let socket = match unacknowledged_max {
+        None => TcpStream::connect(address).await?,
+        Some(_) => connect_peer(address, wait).await?,
+    };
+    configure_socket(&socket, unacknowledged_max)?;
+    Ok(socket)
+}
+
 /// Opens a socket to `address`, with TLS when a configuration is given.
 pub(in crate::rpc) async fn open(
     address: &str,
@@ -197,12 +214,7 @@ pub(in crate::rpc) async fn open(
     wait: Duration,
 ) -> Result<Stream, ConnectError> {
     let unreachable = |source| ConnectError::Unreachable { address: address.to_owned(), source };
-    let socket = match unacknowledged_max {
-        None => TcpStream::connect(address).await,
-        Some(_) => connect_peer(address, wait).await,
-    };
-    let socket = socket.map_err(unreachable)?;
-    configure_socket(&socket, unacknowledged_max).map_err(unreachable)?;
+    let socket = connect_socket(address, unacknowledged_max, wait).await.map_err(unreachable)?;
     let Some(tls) = tls else { return Ok(Stream::Plain(socket)) };
     match Box::pin(tls.connect(socket, address)).await {
         Ok(stream) => Ok(Stream::Tls(Box::new(stream))),

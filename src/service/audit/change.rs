@@ -68,6 +68,7 @@ pub(in crate::service) fn action_name(action: Action<'_>) -> &'static str {
         Action::Etcd(EtcdChange::SetPeerUrls(..) | EtcdChange::Advertise(..)) => "member_urls",
         Action::Etcd(EtcdChange::Activate(..)) => "alarm_activate",
         Action::Etcd(EtcdChange::Deactivate(..)) => "alarm_deactivate",
+        Action::Etcd(EtcdChange::SetRootRole(_)) => "root_role",
         Action::Operation(Operation::Put(_)) => "put",
         Action::Operation(Operation::DeleteRange(_)) => "delete_range",
         Action::Operation(Operation::Txn(_)) => "txn",
@@ -174,6 +175,7 @@ pub(in crate::service) fn target(action: Action<'_>) -> String {
         Action::Etcd(EtcdChange::Activate(alarm, _) | EtcdChange::Deactivate(alarm, _)) => {
             format!("{alarm:?}")
         }
+        Action::Etcd(EtcdChange::SetRootRole(is_added)) => format!("listed={is_added}"),
         Action::Operation(_) | Action::Range(_) | Action::ReadTxn(_) => keys(action),
         Action::Access(AccessRequest::WhoAmI)
         | Action::Import

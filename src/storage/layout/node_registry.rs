@@ -121,10 +121,14 @@ mod tests {
         assert_eq!((bytes[0], decode_node_registry(&bytes)), (2, Ok(with_id.clone())));
 
         let urls = MemberUrls { peers: vec!["p".into()], clients: Vec::new(), is_plain: true };
-        let etcd = EtcdRecords { urls: [(2, urls)].into(), alarms: [(Alarm::Corrupt, 7)].into() };
+        let etcd = EtcdRecords {
+            urls: [(2, urls)].into(),
+            alarms: [(Alarm::Corrupt, 7)].into(),
+            has_root_role: Some(false),
+        };
         let with_etcd = NodeRegistry { etcd, ..with_id };
         let bytes = encode_node_registry(&with_etcd);
-        let appended = vec![1, 0xac, 2, 1, 2, 1, 1, b'p', 0, 1, 1, 1, 7];
+        let appended = vec![1, 0xac, 2, 1, 2, 1, 1, b'p', 0, 1, 1, 1, 7, 1, 0];
         assert_eq!(bytes[envelope::ENVELOPE_BYTES..], [expected.concat(), appended].concat());
         assert_eq!((bytes[0], decode_node_registry(&bytes)), (3, Ok(with_etcd)));
     }

@@ -107,6 +107,8 @@ impl StateStore {
             pins: Default::default(),
             snapshot_refused: Default::default(),
             open_views: Default::default(),
+            keys_put: Default::default(),
+            keys_deleted: Default::default(),
             scrub: Default::default(),
             snapshots,
             exporting: Default::default(),

@@ -105,10 +105,9 @@ INTENDED = [
         Case("UserAdd with an odd name", "error", "OK", "INVALID_ARGUMENT: .*invalid user name.*"),
     ),
     Intended(
-        "the role `root` must be added and granted, and lists no permissions",
-        "it always exists, the user `root` has it, and it lists all keys",
-        "Adding and granting it still succeed, so setup scripts work",
-        Case("RoleList before root", "names", "absent", r"\['root'\]"),
+        "the role `root` must be granted, and lists the permissions that it was given",
+        "the user `root` has it, and it always lists all keys",
+        "Granting still succeeds, so setup scripts work",
         Case("root: RoleGet root", "perm", "absent", ANY),
         Case("AuthEnable without the role root", "error", "FAILED_PRECONDITION: .*root role", "OK"),
     ),
@@ -157,12 +156,6 @@ INTENDED = [
         Case(".*: (Lock|Leader|Hash|HashKV|Defragment)", "error", "UNKNOWN: .*permission denied", DENIED),
         Case("(Unlock|Proclaim|Resign).*", "error", f"UNKNOWN: {NO_KEY}", f"INVALID_ARGUMENT: {NO_KEY}"),
         Case("MemberRemove of the only voter", "error", "UNKNOWN: .*started members", "FAILED_PRECONDITION: .*"),
-    ),
-    Intended(
-        "`member update` works before the member has started",
-        "`FailedPrecondition`; remove the member and add it again",
-        "The peer URL identifies the node that may join",
-        Case("MemberUpdate of a learner", "error", "OK", "FAILED_PRECONDITION: .*not joined yet.*"),
     ),
     Intended(
         "etcd 3.5 reports its version, lacks some fields of `Status` and `HashKV`, and gives `Status` only to `root`",

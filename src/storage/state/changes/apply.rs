@@ -420,6 +420,7 @@ fn take_changes(core: &StateCore, head: &mut Head, changes: Vec<Change>) -> usiz
                 deletes::change(&mut head.position.deletes, &change);
                 if let Change::FinishDelete { revision, deleted } = &change {
                     finished = Some((*revision, *deleted));
+                    core.keys_deleted.fetch_add(*deleted, Ordering::Relaxed);
                 }
                 deletes_changed = true;
             }
@@ -427,7 +428,8 @@ fn take_changes(core: &StateCore, head: &mut Head, changes: Vec<Change>) -> usiz
                 head.node_registry = std::sync::Arc::clone(node_registry);
                 core.node_registry.send_replace(std::sync::Arc::clone(node_registry));
             }
-            Change::Put { .. } | Change::Delete { .. } => {}
+            Change::Put { .. } => _ = core.keys_put.fetch_add(1, Ordering::Relaxed),
+            Change::Delete { .. } => _ = core.keys_deleted.fetch_add(1, Ordering::Relaxed),
         }
         bytes += contents.push(change);
     }

@@ -72,6 +72,10 @@ pub(crate) struct StateCore {
     /// When a follower last refused a snapshot for lack of space.
     pub(crate) snapshot_refused: Mutex<Option<std::time::Instant>>,
     pub(crate) open_views: Arc<AtomicUsize>,
+    /// Keys put since the start.
+    pub(crate) keys_put: AtomicU64,
+    /// Keys deleted since the start.
+    pub(crate) keys_deleted: AtomicU64,
     pub(crate) scrub: ScrubControl,
     pub(crate) snapshots: SnapshotStore,
     /// Held by whoever writes a snapshot file: one at a time, and those who wait share it.

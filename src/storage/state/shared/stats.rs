@@ -34,6 +34,10 @@ pub struct StateStats {
     pub unflushed_bytes: usize,
     /// Views open now.
     pub open_views: usize,
+    /// Keys put since the start.
+    pub keys_put: u64,
+    /// Keys deleted since the start.
+    pub keys_deleted: u64,
     /// Finished snapshot files.
     pub snapshots: usize,
     /// The last entry in the newest snapshot; none without one.
@@ -78,6 +82,8 @@ pub(crate) fn stats(core: &StateCore) -> Result<StateStats, StorageError> {
         signatures,
         unflushed_bytes: core.unflushed_bytes.load(Ordering::Relaxed),
         open_views: core.open_views.load(Ordering::Relaxed),
+        keys_put: core.keys_put.load(Ordering::Relaxed),
+        keys_deleted: core.keys_deleted.load(Ordering::Relaxed),
         snapshots: core.snapshots.len(),
         snapshot_log_id: current.as_ref().and_then(|file| file.header().last_log_id),
         snapshot_bytes: current.map_or(0, |file| file.size_bytes()),

@@ -35,7 +35,9 @@ def journey(client):
     manage(client)
     client.call("UserAdd", name="root", password="secret")
     client.call("UserAdd", "again", name="root", password="other")
-    client.call("RoleAdd", name="root")
+    for method, field in (("RoleAdd", "name"), ("RoleAdd", "name"), ("RoleDelete", "role"), ("RoleAdd", "name")):
+        client.call(method, "of root", **{field: "root"})
+        client.call("RoleList", f"after {method} of root")
     client.call("UserGrantRole", user="root", role="root")
     client.call("AuthEnable")
     anonymous(client)
