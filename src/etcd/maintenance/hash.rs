@@ -26,7 +26,8 @@ pub(in crate::etcd) async fn hash_kv(
 ) -> Result<HashKvResponse, Failure> {
     let (hash, revision, hashed) = hash_at(api, context, to_u64(request.revision)).await?;
     let status = api.service.status(context.caller()?, context.within).await?;
-    let compact_revision = to_i64(status.compact_revision);
+    let compact_revision =
+        if status.compact_revision == 0 { -1 } else { to_i64(status.compact_revision) };
     let hash_revision = to_i64(hashed);
     Ok(HashKvResponse { header: api.header(revision), hash, compact_revision, hash_revision })
 }

@@ -167,10 +167,10 @@ INTENDED = [
         Case(".*: Status", "error", ".*permission denied", "OK"),
     ),
     Intended(
-        "`HashKV` can report the compact revision as -1",
-        "the compact revision, or 0",
+        "`HashKV` can report the compact revision as -1 after a compaction",
+        "-1 only before the first",
         "It only tells whether two members' hashes are comparable",
-        Case("HashKV .*", "compact_revision", "-1", "absent|3"),
+        Case("HashKV .*", "compact_revision", "-1", "3"),
     ),
     Intended(
         "`downgrade`",
