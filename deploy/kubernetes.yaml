@@ -1,18 +1,51 @@
-# Three members under Kubernetes, with TLS and hourly backups. Every pod has the same command line: it
-# bootstraps the cluster, joins it, or replaces the member that it was before it lost its volume.
+# Three members with TLS and hourly backups. docs/operations/kubernetes.md shows how to create the
+# secrets chainfire-keys and chainfire-tls, and how to scale and restore.
 #
-# docs/operations/kubernetes.md shows how to create the secrets chainfire-keys and chainfire-tls, and
-# how to scale and restore.
+# Generated from deploy/chart by: deploy/render-manifest >deploy/kubernetes.yaml
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: "chainfire"
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: "chainfire"}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: "chainfire"
+data:
+  node.toml: |
+    [backup]
+    directory = "/backup"
+    every_seconds = 3600
+    keep = 3
+    seal = false
+    [storage]
+    quota_bytes = 8589934592
+    [tls.client]
+    certificate = "/tls/tls.crt"
+    key = "/tls/tls.key"
+    [tls.http]
+    certificate = "/tls/tls.crt"
+    key = "/tls/tls.key"
+    [tls.peer]
+    ca = "/tls/ca.crt"
+    certificate = "/tls/tls.crt"
+    key = "/tls/tls.key"
+---
 apiVersion: v1
 kind: Service
 metadata:
-  name: chainfire
-  labels: {app: chainfire}
+  name: "chainfire"
+  labels: {app: "chainfire"}
 spec:
   # The names of single pods. Members must find each other before they are ready.
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {app: chainfire}
+  selector: {app: "chainfire"}
   ports:
     - {name: client, port: 4601}
     - {name: peer, port: 4602}
@@ -24,79 +57,49 @@ apiVersion: v1
 kind: Service
 metadata:
   name: chainfire-client
-  labels: {app: chainfire}
+  labels: {app: "chainfire"}
 spec:
   # Only ready pods receive connections.
-  selector: {app: chainfire}
+  selector: {app: "chainfire"}
   ports:
     - {name: client, port: 4601}
     - {name: etcd, port: 2379}
 ---
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: chainfire
-data:
-  node.toml: |
-    [storage]
-    quota_bytes = 8589934592
-
-    [backup]
-    every_seconds = 3600
-    directory = "/backup"
-    keep = 3
-
-    [tls.client]
-    certificate = "/tls/tls.crt"
-    key = "/tls/tls.key"
-
-    [tls.peer]
-    certificate = "/tls/tls.crt"
-    key = "/tls/tls.key"
-    ca = "/tls/ca.crt"
-
-    [tls.http]
-    certificate = "/tls/tls.crt"
-    key = "/tls/tls.key"
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: chainfire
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app: chainfire}
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: chainfire
+  name: "chainfire"
+  annotations:
+    chainfire/restore-generation: "0"
 spec:
-  serviceName: chainfire
+  serviceName: "chainfire"
   replicas: 3
   # A new cluster is bootstrapped when all initial members run.
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {app: chainfire}
+    matchLabels: {app: "chainfire"}
   template:
     metadata:
-      labels: {app: chainfire}
+      labels:
+        app: chainfire
       annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "4604"
+        "checksum/settings": "d7a5d7cd6cb6a5144d2030ee4440bdf8176d51e34d4d2eb39aeca2cad89f9a9c"
+        "prometheus.io/port": "4604"
+        "prometheus.io/scrape": "true"
     spec:
       # On SIGTERM a node transfers leadership and finishes its requests.
       terminationGracePeriodSeconds: 60
       # Kubernetes would set CHAINFIRE_* variables for the services.
       enableServiceLinks: false
+      automountServiceAccountToken: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -104,10 +107,25 @@ spec:
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {app: chainfire}
+                  matchLabels: {app: "chainfire"}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: "chainfire"}
       containers:
         - name: chainfire
-          image: chainfire
+          image: "chainfire:0.4.0"
+          imagePullPolicy: IfNotPresent
+          resources:
+            requests:
+              cpu: 250m
+              memory: 256Mi
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
           args:
             - serve
             - --config=/config/node.toml
@@ -143,12 +161,6 @@ spec:
             httpGet: {path: /livez, port: metrics}
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
-          resources:
-            requests: {cpu: 250m, memory: 256Mi}
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: backup, mountPath: /backup}
@@ -157,20 +169,18 @@ spec:
             - {name: tls, mountPath: /tls, readOnly: true}
       volumes:
         - name: config
-          configMap: {name: chainfire}
+          configMap: {name: "chainfire"}
         - name: keys
-          secret: {secretName: chainfire-keys, defaultMode: 0440}
+          secret: {secretName: "chainfire-keys", defaultMode: 0440}
         - name: tls
-          secret: {secretName: chainfire-tls, defaultMode: 0440}
+          secret: {secretName: "chainfire-tls", defaultMode: 0440}
   volumeClaimTemplates:
-    # Three times the quota, plus 4 GiB.
     - metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 28Gi}
-    # The backups that are kept, and the one being written.
     - metadata:
         name: backup
       spec:

@@ -16,6 +16,8 @@ need() {
         coredns) cached from_conda "$tool" 1.8.4 ;;
         etcd) cached from_debian_suite etcd-server trixie ;;
         etcdctl) cached from_debian_suite etcd-client trixie ;;
+        helm) cached from_conda kubernetes-helm 4.2.0 ;;
+        kubectl) cached from_conda kubernetes-client 1.34.3 ;;
         kubernetes) cached from_conda_kubernetes "$tool" 1.34.3 ;;
         kubernetes-validate) cached from_pypi "$tool" 1.37.0 ;;
         mypy) cached from_pypi "$tool" 2.5.0 ;;

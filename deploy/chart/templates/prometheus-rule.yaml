@@ -1,0 +1,21 @@
+{{- if .Values.prometheusRule.enabled }}
+{{- $alerts := .Files.Get "alerts.yml" | fromYaml }}
+{{- $job := include "chainfire.job" . }}
+{{- $matcher := printf "job=%q" $job }}
+{{- /* Restrict every selector to this release, or each release would repeat the alerts of the others. */}}
+{{- range required "the chart's alerts.yml must be a link to deploy/alerts.yml, or a copy" $alerts.groups }}
+  {{- range .rules }}
+    {{- $expr := replace `job="chainfire"` $matcher .expr }}
+    {{- $expr = regexReplaceAll `\bchainfire_\w+` $expr (printf "${0}{%s}" $matcher) | replace "}{" "," }}
+    {{- $_ := set . "expr" $expr }}
+    {{- /* Some expressions aggregate these labels away. Alertmanager needs them to route the alert. */}}
+    {{- $_ := set . "labels" (merge (dict "job" $job "namespace" $.Release.Namespace) .labels) }}
+  {{- end }}
+{{- end -}}
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ include "chainfire.name" . | quote }}
+  labels: {{ .Values.prometheusRule.labels | default dict | toJson }}
+spec: {{- toYaml $alerts | nindent 2 }}
+{{- end }}

@@ -1,0 +1,179 @@
+# Three members under Kubernetes, with TLS and hourly backups. Every pod has the same command line: it
+# bootstraps the cluster, joins it, or replaces the member that it was before it lost its volume.
+#
+# docs/operations/kubernetes.md shows how to create the secrets chainfire-keys and chainfire-tls, and
+# how to scale and restore.
+apiVersion: v1
+kind: Service
+metadata:
+  name: chainfire
+  labels: {app: chainfire}
+spec:
+  # The names of single pods. Members must find each other before they are ready.
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app: chainfire}
+  ports:
+    - {name: client, port: 4601}
+    - {name: peer, port: 4602}
+    - {name: http, port: 4603}
+    - {name: etcd, port: 2379}
+    - {name: metrics, port: 4604}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: chainfire-client
+  labels: {app: chainfire}
+spec:
+  # Only ready pods receive connections.
+  selector: {app: chainfire}
+  ports:
+    - {name: client, port: 4601}
+    - {name: etcd, port: 2379}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: chainfire
+data:
+  node.toml: |
+    [storage]
+    quota_bytes = 8589934592
+
+    [backup]
+    every_seconds = 3600
+    directory = "/backup"
+    keep = 3
+
+    [tls.client]
+    certificate = "/tls/tls.crt"
+    key = "/tls/tls.key"
+
+    [tls.peer]
+    certificate = "/tls/tls.crt"
+    key = "/tls/tls.key"
+    ca = "/tls/ca.crt"
+
+    [tls.http]
+    certificate = "/tls/tls.crt"
+    key = "/tls/tls.key"
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: chainfire
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: chainfire}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: chainfire
+spec:
+  serviceName: chainfire
+  replicas: 3
+  # A new cluster is bootstrapped when all initial members run.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {app: chainfire}
+  template:
+    metadata:
+      labels: {app: chainfire}
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "4604"
+    spec:
+      # On SIGTERM a node transfers leadership and finishes its requests.
+      terminationGracePeriodSeconds: 60
+      # Kubernetes would set CHAINFIRE_* variables for the services.
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app: chainfire}
+      containers:
+        - name: chainfire
+          image: chainfire
+          args:
+            - serve
+            - --config=/config/node.toml
+            - --name=$(POD)
+            - --data-dir=/data/node
+            - --cluster-key=/keys/cluster-key.toml
+            - --initial-cluster=chainfire-0=chainfire-0.chainfire:4602,chainfire-1=chainfire-1.chainfire:4602,chainfire-2=chainfire-2.chainfire:4602
+            # Every pod that may ever hold data. No pod bootstraps while one of these has any.
+            - --join=chainfire-0.chainfire:4601,chainfire-1.chainfire:4601,chainfire-2.chainfire:4601,chainfire-3.chainfire:4601,chainfire-4.chainfire:4601
+            - --listen-client=0.0.0.0:4601
+            - --listen-peer=0.0.0.0:4602
+            - --listen-http=0.0.0.0:4603
+            - --listen-etcd=0.0.0.0:2379
+            - --listen-metrics=0.0.0.0:4604
+            - --advertise-client=$(POD).chainfire:4601
+            - --advertise-peer=$(POD).chainfire:4602
+            - --advertise-http=$(POD).chainfire:4603
+            - --advertise-etcd=$(POD).chainfire:2379
+          env:
+            - name: POD
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+          ports:
+            - {name: client, containerPort: 4601}
+            - {name: peer, containerPort: 4602}
+            - {name: http, containerPort: 4603}
+            - {name: etcd, containerPort: 2379}
+            - {name: metrics, containerPort: 4604}
+          startupProbe:
+            httpGet: {path: /livez, port: metrics}
+            failureThreshold: 60
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+          resources:
+            requests: {cpu: 250m, memory: 256Mi}
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: backup, mountPath: /backup}
+            - {name: config, mountPath: /config, readOnly: true}
+            - {name: keys, mountPath: /keys, readOnly: true}
+            - {name: tls, mountPath: /tls, readOnly: true}
+      volumes:
+        - name: config
+          configMap: {name: chainfire}
+        - name: keys
+          secret: {secretName: chainfire-keys, defaultMode: 0440}
+        - name: tls
+          secret: {secretName: chainfire-tls, defaultMode: 0440}
+  volumeClaimTemplates:
+    # Three times the quota, plus 3.5 GiB.
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 28Gi}
+    # The backups that are kept, and the one being written.
+    - metadata:
+        name: backup
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 32Gi}

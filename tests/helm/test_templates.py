@@ -1,0 +1,162 @@
+"""What the chart renders and refuses without a cluster. `run` tests it on a control plane."""
+
+import json
+import re
+import subprocess
+import tempfile
+import tomllib
+import unittest
+from pathlib import Path
+
+import yaml
+
+ROOT = Path(__file__).resolve().parents[2]
+MONITORING = {"serviceMonitor": {"enabled": True}, "prometheusRule": {"enabled": True}}
+BAD_VALUES = {
+    "replica=3": "'replica' not allowed",
+    "replicas=three": "/replicas",
+    "replicas=null": "missing property 'replicas'",
+    "replicas=2": "tolerates no failure",
+    "replicas=7": "raise maxReplicas",
+    "fullnameOverride=a.b": "invalid name",
+    "image.repository=chainfire:1": "/image/repository",
+    "storage.size=28GB": "/storage/size",
+    "storage.quota=1Mi": "at least 2Mi",
+    "backup.everySeconds=9": "/backup/everySeconds",
+    "podLabels.app=x": "selector",
+    "prometheusRule.enabled=true": "requires serviceMonitor.enabled",
+    "tls.certManager.issuerRef.name=x": "require tls.certManager.enabled",
+    "settings.data_dir=/x": "managed by the chart",
+    "settings.storage=1": "must be a map",
+    "settings.storage.quota_bytes=1": "use the value storage.quota",
+    "restore.file=x": "requires restore.generation",
+    "restore.file=x,restore.inspect=true": "not both",
+    "restore.file=/backup/x,restore.generation=1": "must be relative",
+    "restore.file=x,restore.generation=1,restore.member=3": "less than replicas",
+    "restore.file=x,restore.generation=1,backup.enabled=false": "set restore.claim",
+}
+
+
+def template(values, *flags):
+    command = ["helm", "template", "db", ROOT / "deploy/chart", "--namespace=prod", "--values=-", *flags]
+    return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, check=False)
+
+
+def by_kind(manifest):
+    objects = {}
+    for entry in filter(None, yaml.safe_load_all(manifest)):
+        objects.setdefault(entry["kind"], []).append(entry)
+    return objects
+
+
+def render(**values):
+    result = template(values)
+    assert result.returncode == 0, result.stderr
+    return by_kind(result.stdout)
+
+
+def settings(objects):
+    return tomllib.loads(objects["ConfigMap"][0]["data"]["node.toml"])
+
+
+def pod(objects, kind="StatefulSet"):
+    return objects[kind][0]["spec"]["template"]
+
+
+class Templates(unittest.TestCase):
+    def test_the_chart_has_the_version_of_the_crate(self):
+        chart = yaml.safe_load((ROOT / "deploy/chart/Chart.yaml").read_text())
+        version = tomllib.loads((ROOT / "Cargo.toml").read_text())["package"]["version"]
+        self.assertEqual((chart["version"], chart["appVersion"]), (version, version))
+
+    def test_the_manifest_keeps_the_names_and_immutable_fields_of_the_released_one(self):
+        def fixed(path):
+            objects = by_kind((ROOT / path).read_text())
+            del objects["StatefulSet"][0]["spec"]["template"]
+            return {(kind, it["metadata"]["name"]): it.get("spec") for kind in objects for it in objects[kind]}
+
+        self.assertEqual(fixed("deploy/kubernetes.yaml"), fixed("tests/helm/manifest-0.3.yaml"))
+
+    def test_bad_values_are_refused_with_the_reason(self):
+        for values, reason in BAD_VALUES.items():
+            with self.subTest(values):
+                result = template({}, "--set", values)
+                self.assertNotEqual(result.returncode, 0)
+                self.assertIn(reason, result.stderr)
+
+    def test_an_optional_value_may_be_left_blank(self):
+        def blank(value):
+            if value in ("", [], {}):
+                return None
+            return {key: blank(it) for key, it in value.items()} if isinstance(value, dict) else value
+
+        defaults = yaml.safe_load((ROOT / "deploy/chart/values.yaml").read_text())
+        self.assertEqual(render(**blank(defaults)), render())
+
+    def test_text_stays_text(self):
+        text = "a: \"b\" 'c' \\ #{{ .Release.Name }} $(POD) %s é\u0085\u2028\n---\n[tls]\n"
+        objects = render(
+            fullnameOverride="no", clusterKeySecret="123", storage={"className": "true"},
+            podAnnotations={"on": text}, podLabels={"version": "1.10"}, settings={"log": text},
+            restore={"generation": 1, "file": text},
+        )  # fmt: skip
+        self.assertEqual(settings(objects)["log"], text)
+        for kind in ("StatefulSet", "Job"):
+            self.assertEqual(pod(objects, kind)["metadata"]["annotations"]["on"], text)
+            self.assertEqual(pod(objects, kind)["metadata"]["labels"]["version"], "1.10")
+        job, members = pod(objects, "Job")["spec"], objects["StatefulSet"][0]["spec"]
+        self.assertIn("/backup/" + text.replace("$", "$$"), job["containers"][0]["args"])
+        self.assertEqual(job["volumes"][-1]["secret"]["secretName"], "123")
+        self.assertEqual(members["selector"]["matchLabels"], {"app": "no"})
+        self.assertEqual(members["volumeClaimTemplates"][0]["spec"]["storageClassName"], "true")
+
+    def test_settings_are_merged_and_keep_their_types(self):
+        extra = {"storage": {"state_map_bytes": 2**42, "scrub_rest_s": 0}, "http": {"console": False}}
+        merged = settings(render(settings=extra, storage={"quota": "1Ti"}))
+        self.assertEqual(merged["storage"], extra["storage"] | {"quota_bytes": 2**40})
+        self.assertEqual({type(value) for value in merged["storage"].values()}, {int})
+        self.assertIs(merged["http"]["console"], False)
+
+    def test_settings_restart_the_pods_and_scaling_does_not(self):
+        default = pod(render())
+        self.assertEqual(pod(render(replicas=5)), default)
+        self.assertNotEqual(pod(render(backup={"keep": 4})), default)
+
+    def test_an_existing_issuer_replaces_the_generated_ca(self):
+        issuer = {"name": "company", "kind": "ClusterIssuer"}
+        objects = render(maxReplicas=7, tls={"certManager": {"enabled": True, "issuerRef": issuer}})
+        (certificate,) = objects["Certificate"]
+        self.assertNotIn("Issuer", objects)
+        self.assertEqual(certificate["spec"]["issuerRef"], issuer)
+        self.assertIn("db-6.db", certificate["spec"]["dnsNames"])
+
+    def test_the_service_monitor_finds_each_pod_once(self):
+        objects = render(**MONITORING)
+        monitor = objects["ServiceMonitor"][0]["spec"]
+        (endpoint,) = monitor["endpoints"]
+        (service,) = (
+            it for it in objects["Service"] if any(port["name"] == endpoint["port"] for port in it["spec"]["ports"])
+        )
+        self.assertEqual(service["metadata"]["labels"], monitor["selector"]["matchLabels"])
+        self.assertNotIn("prometheus.io/scrape", pod(objects)["metadata"]["annotations"])
+
+
+class Alerts(unittest.TestCase):
+    """Slow, so it belongs to the step `helm`."""
+
+    def test_the_alerts_pass_their_tests_and_ignore_other_releases(self):
+        objects = render(**MONITORING)
+        job = objects["ServiceMonitor"][0]["spec"]["endpoints"][0]["relabelings"][0]["replacement"]
+        # Every scalar as text: the series 0x200 is not a hexadecimal number.
+        suite = yaml.load((ROOT / "deploy/alerts_test.yml").read_text(), yaml.BaseLoader)
+        for test in suite["tests"]:
+            own = json.dumps(test["input_series"]).replace(r"job=\"chainfire", rf"job=\"{job}")
+            other = re.sub(r'(job|instance)=\\"', r"\g<0>other-", own)
+            test["input_series"] = json.loads(own) + json.loads(other)
+            for case in test["alert_rule_test"]:
+                for alert in case["exp_alerts"]:
+                    alert["exp_labels"] |= {"job": job, "namespace": "prod"}
+        with tempfile.TemporaryDirectory() as directory:
+            Path(directory, "alerts.yml").write_text(json.dumps(objects["PrometheusRule"][0]["spec"]))
+            Path(directory, "tests.yml").write_text(json.dumps(suite))
+            subprocess.run(["promtool", "test", "rules", "tests.yml"], cwd=directory, check=True)
