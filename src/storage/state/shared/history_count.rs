@@ -26,9 +26,10 @@ struct Mark {
 }
 
 impl HistoryCount {
-    /// Forgets what compaction has passed.
+    /// Forgets the revisions that compaction has passed. One that it is halfway through is counted from
+    /// its start, because its tombstones stay if it is the target.
     pub(crate) fn skip_to(&mut self, progress: CompactionProgress) {
-        let start = position(progress);
+        let start = Revision::new(position(progress).main, 0);
         if self.next < start {
             *self = Self { next: start, marks: Vec::new() };
         }
@@ -119,6 +120,24 @@ mod tests {
         count.next = Revision::new(1_001, 0);
         count.skip_to(compacted(750));
         assert_eq!((count.stored(compacted(750)), count.marks.len()), ((2_500, 0), 27));
+    }
+
+    #[test]
+    fn all_tombstones_are_counted_wherever_compaction_overtakes_the_count() {
+        for (counted, cursor) in [(0, 0), (0, 50), (0, 100), (30, 50), (70, 50)] {
+            let mut count = HistoryCount::default();
+            let count_to = |count: &mut HistoryCount, end| {
+                for sub in count.next.sub..end {
+                    count.add(Revision::new(7, sub), (10, 20), 100);
+                    count.next = Revision::new(7, sub + 1);
+                }
+            };
+            count_to(&mut count, counted);
+            let cursor = Revision::new(7, cursor);
+            count.skip_to(CompactionProgress { target: 7, cursor, complete: false });
+            count_to(&mut count, 100);
+            assert_eq!(count.stored(compacted(7)), (2_000, 2_000), "{counted} counted, {cursor:?}");
+        }
     }
 
     #[test]
