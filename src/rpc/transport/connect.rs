@@ -315,13 +315,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_falls_back_to_the_newest_version_that_both_ends_speak() {
-        for (newest, expected) in [(4, &[3][..]), (3, &[3]), (2, &[3, 2])] {
+        for (newest, expected) in [(5, &[4][..]), (4, &[4]), (3, &[4, 3]), (2, &[4, 2])] {
             let (offered, outcome) = negotiate(newest).await;
             assert_eq!(offered, expected);
             outcome.expect("connected");
         }
         let (offered, outcome) = negotiate(1).await;
-        assert_eq!(offered, [3]);
+        assert_eq!(offered, [4]);
         assert!(outcome.expect_err("too old").to_string().contains("version 1 at most"));
     }
 }
