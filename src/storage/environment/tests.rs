@@ -57,3 +57,24 @@ fn a_second_open_in_this_process_is_an_error() {
     let message = Environment::open(directory.path(), &options).unwrap_err().to_string();
     assert!(message.contains("already open in this program"), "{message}");
 }
+
+#[test]
+fn records_and_free_lists_that_shrank_in_their_transaction_are_no_damage() {
+    // Freeing about so many pages makes LMDB reserve one more for its free list than it then needs.
+    for pages in 1_010..1_024 {
+        let directory = tempfile::tempdir().unwrap();
+        let options = EnvironmentOptions { map_bytes: 64 << 20, ..options(Durability::OnDemand) };
+        let environment = Environment::open(directory.path(), &options).unwrap();
+        let table = table(&environment);
+        for lengths in [&[pages * 4_096][..], &[1], &[1], &[1], &[1], &[20_000, 5_000]] {
+            let mut txn = environment.write().unwrap();
+            for length in lengths {
+                table.put(&mut txn, "key", &"v".repeat(*length)).unwrap();
+            }
+            environment.commit(txn).unwrap();
+            environment.read_pages(|file| file.verify(&mut |_, _, _| Ok(()))).unwrap();
+            let mut cursor = PageCursor::default();
+            while environment.check_pages(&mut cursor, 1).unwrap().is_some() {}
+        }
+    }
+}

@@ -105,6 +105,14 @@ impl PageFile {
             _ => Ok(()),
         })?;
         let read_bytes = walk.pages_read() as usize * self.page_bytes() + free_bytes;
+        if walk.has_surplus {
+            // Only the count of the whole tree tells that from a damaged header.
+            Walk::new(self, &mut PageSet::new(self.pages())).tree(
+                name,
+                tree,
+                &mut |_, _| Ok(()),
+            )?;
+        }
         check_free(&free, &used)?;
         cursor.tables += usize::from(next.is_none());
         cursor.key = next;

@@ -57,21 +57,28 @@ impl PageFile {
         self.read(number, bytes)
     }
 
-    /// Checks the begin of data of this length on page `number`; returns how many pages it takes.
+    /// Returns how many overflow pages data of this length needs.
+    pub(super) fn pages_needed(&self, length: usize) -> u64 {
+        (HEADER_BYTES + length).div_ceil(self.meta.page_bytes) as u64
+    }
+
+    /// Checks the header of overflow data on page `number`, and returns how many pages it has. That can
+    /// be more than it needs: LMDB keeps the pages of a record that shrinks within one transaction.
     pub(super) fn large_pages(&self, number: u64, length: usize) -> Result<u64, PageError> {
         let wrong = |reason| PageError::Page { page: number, reason };
-        let pages = (HEADER_BYTES + length).div_ceil(self.meta.page_bytes) as u64;
-        let last = number.checked_add(pages - 1).filter(|last| *last <= self.meta.last_page);
-        let last = last.ok_or_else(|| wrong("it reaches past the last page"))?;
-        self.check_end(number, last, HEADER_BYTES + length)?;
+        let last_of = |pages: u64| {
+            let last = number.checked_add(pages - 1).filter(|last| *last <= self.meta.last_page);
+            last.ok_or_else(|| wrong("it reaches past the last page"))
+        };
+        let needed = self.pages_needed(length);
+        self.check_end(number, last_of(needed)?, HEADER_BYTES + length)?;
         let mut header = [0; HEADER_BYTES];
         self.read(number, &mut header)?;
-        if kind(&header, number)? != LARGE
-            || u32_of(&header, LARGE_PAGES).map(u64::from) != Some(pages)
-        {
+        let pages = u32_of(&header, LARGE_PAGES).map_or(0, u64::from);
+        if kind(&header, number)? != LARGE || pages < needed {
             return Err(wrong("it is not the begin of data of that length"));
         }
-        Ok(pages)
+        last_of(pages).map(|_| pages)
     }
 
     /// Reads data that begins on page `number`.

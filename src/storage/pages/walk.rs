@@ -28,6 +28,8 @@ pub(super) struct Walk<'a> {
     pub(super) from: Option<&'a [u8]>,
     /// The walk stops behind a leaf when it has read so many pages.
     pub(super) pages_max: u64,
+    /// Whether a record had more overflow pages than it needs.
+    pub(super) has_surplus: bool,
     found: Found,
 }
 
@@ -44,7 +46,15 @@ impl<'a> Walk<'a> {
     /// A walk over the whole of a tree of `file`, whose pages are added to `used`.
     pub(super) fn new(file: &'a PageFile, used: &'a mut PageSet) -> Self {
         let found = Found::default();
-        Self { file, used, integer_keys: false, from: None, pages_max: u64::MAX, found }
+        Self {
+            file,
+            used,
+            integer_keys: false,
+            from: None,
+            pages_max: u64::MAX,
+            has_surplus: false,
+            found,
+        }
     }
 
     /// Pages that were read: those of long data are not.
@@ -113,6 +123,7 @@ impl<'a> Walk<'a> {
                 let pages = self.file.large_pages(page, length)?;
                 self.used.take(page, pages)?;
                 self.found.large_pages += pages;
+                self.has_surplus |= pages > self.file.pages_needed(length);
             }
             self.found.records += 1;
             visit(number, node)?;
