@@ -56,6 +56,27 @@ async fn a_flipped_bit_in_an_entry_is_detected_and_named_by_its_index() {
 }
 
 #[tokio::test]
+async fn the_scrub_finds_a_damaged_page_whose_entries_are_intact() {
+    let directory = tempfile::tempdir().unwrap();
+    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    append(&log, entries(7, 0..500)).await.unwrap();
+    drop(log);
+    let payload = [7u64.to_be_bytes(), 250u64.to_be_bytes()].concat();
+    let mut bytes = std::fs::read(database(directory.path())).unwrap();
+    for page in bytes.chunks_mut(4_096) {
+        // LMDB would later free the page with this wrong number.
+        page[0] ^= u8::from(page.windows(payload.len()).any(|window| window == payload));
+    }
+    std::fs::write(database(directory.path()), bytes).unwrap();
+
+    let (log, watch) = open(directory.path(), SMALL).unwrap();
+    assert_eq!(read(&log, 0..500).await.unwrap().len(), 500);
+    let message = log.reader().read_through(&|_| true).unwrap_err().to_string();
+    assert!(message.contains("it has another page's number"), "{message}");
+    assert_eq!(watch.current().unwrap().to_string(), message, "the node is told");
+}
+
+#[tokio::test]
 async fn a_flipped_bit_in_the_last_entry_is_named_when_the_log_is_opened() {
     let directory = tempfile::tempdir().unwrap();
     let (log, _watch) = open(directory.path(), SMALL).unwrap();

@@ -22,6 +22,7 @@ use super::log_core::{LockedState, LogCore};
 use super::running::RunningLog;
 use crate::consensus::{RaftEntry, RaftVote, TypeConfig};
 use crate::storage::StorageError;
+use crate::storage::pages::PageCursor;
 
 /// Bytes of entries read in one transaction when all are, about.
 const SLICE_BYTES: usize = 256 << 10;
@@ -37,14 +38,28 @@ impl LogReader {
         Self { running }
     }
 
-    /// Reads every entry that the tables hold, for the sake of its checks alone. `rate_limiter` is told the
+    /// Checks the pages of the database, and then every entry in them. `rate_limiter` is told the
     /// most bytes that were read since the last time, and returns false to have it end. Returns
     /// whether it came to the end.
     ///
     /// # Errors
-    /// An entry is damaged or missing; the node is told, as of any read.
+    /// A page or entry is damaged or missing; the node is told, as of any read.
     pub fn read_through(&self, rate_limiter: &dyn Fn(usize) -> bool) -> io::Result<bool> {
         let core = &self.running.core;
+        let mut cursor = PageCursor::default();
+        loop {
+            match core.tables.environment().check_pages(&mut cursor, SLICE_BYTES) {
+                Ok(Some(bytes)) if rate_limiter(bytes) => {}
+                Ok(Some(_)) => return Ok(false),
+                Ok(None) => break,
+                Err(error) if error.is_damage() => return Err(core.read_failed(error)),
+                // A lack of file descriptors, for example, must not stop the node.
+                Err(error) => {
+                    tracing::error!(%error, "cannot check the pages of the log");
+                    break;
+                }
+            }
+        }
         let mut next = 0;
         loop {
             let state = core.lock();
