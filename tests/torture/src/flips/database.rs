@@ -12,7 +12,7 @@
 use std::collections::HashSet;
 use std::ops::Range;
 
-const PAGE_BYTES: usize = 4096;
+pub const PAGE_BYTES: usize = 4096;
 const HEADER_BYTES: usize = 16;
 const META_BYTES: usize = 136;
 const DB_BYTES: usize = 48;

@@ -202,7 +202,8 @@ async fn flip(
     start_all(c);
     let (mut outcome, words) = watch(c, &prepared.model, slot).await;
     if outcome == Outcome::Unnoticed {
-        c.kill(slot);
+        // Purged entries are never read again, but stay in the file until a checkpoint. A stop makes one.
+        c.stop(slot).await;
         if !places::is_in_use(&c.slots[slot].dir, &place, &flipped)? {
             outcome = Outcome::Dropped;
         }

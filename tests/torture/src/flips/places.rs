@@ -48,8 +48,14 @@ pub fn is_in_use(dir: &Path, place: &Place, flipped: &[u8]) -> Result<bool, Stri
     let path = dir.join(&place.file);
     let Ok(bytes) = fs::read(&path) else { return Ok(false) };
     let at = usize::try_from(place.offset).map_err(|error| error.to_string())?;
-    let reached = database::used(&bytes)?.ranges.iter().any(|range| range.contains(&at));
-    Ok(reached && around(dir, place)? == flipped)
+    // A file that cannot be walked still has the damage.
+    let Ok(used) = database::used(&bytes) else { return Ok(true) };
+    // A commit may have copied the page elsewhere.
+    let mut copies = (at % database::PAGE_BYTES..bytes.len()).step_by(database::PAGE_BYTES);
+    Ok(copies.any(|at| {
+        bytes[at.saturating_sub(AROUND)..].starts_with(flipped)
+            && used.ranges.iter().any(|range| range.contains(&at))
+    }))
 }
 
 /// A bit of a byte in use of a kind, or none when there is no such byte. Of the journal only what
