@@ -20,6 +20,7 @@ use super::{AuditCaller, AuditLog, AuditRecord, Decision};
 use crate::access::Action;
 use crate::actors::{MembershipHandle, RaftPeers, SnapshotHandle};
 use crate::auth::PEER_KEY_ID;
+use crate::rpc::api::{SnapshotPiece, SnapshotReadRequest};
 use crate::rpc::message::{ServiceRequest as _, ServiceResponse as _};
 use crate::rpc::peer::{
     AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite, PeerRequest, PeerResponse,
@@ -119,6 +120,10 @@ impl PeerCalls {
         Ok(join_all(writes.into_iter().map(propose)).await)
     }
 
+    async fn read(&self, request: SnapshotReadRequest) -> Result<SnapshotPiece, RequestError> {
+        Box::pin(self.snapshots.read_download(request.digest, request.offset_bytes)).await
+    }
+
     async fn is_founded(&self) -> Result<bool, RequestError> {
         let founded = self.peers.is_founded().await;
         founded.map_err(|error| RequestError::Unavailable { reason: error.to_string() })
@@ -183,10 +188,7 @@ impl PeerCalls {
             Request::SnapshotOpen { request } => {
                 Response::SnapshotOpen(Box::pin(snapshots.open_download(request)).await)
             }
-            Request::SnapshotRead { request } => {
-                let read = snapshots.read_download(request.digest, request.offset_bytes);
-                Response::SnapshotRead(Box::pin(read).await)
-            }
+            Request::SnapshotRead { request } => Response::SnapshotRead(self.read(request).await),
             Request::StateHash { index } => Response::StateHash(Ok(raft.state_hash(index))),
             Request::StateDiffers { index } => {
                 raft.state_differs(index);
