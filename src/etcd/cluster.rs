@@ -131,7 +131,11 @@ pub(super) async fn remove(
 ) -> Result<MemberRemoveResponse, Failure> {
     let member = api.find(context, request.id).await?;
     let node = member.id.to_string();
+    let is_other_voter = |it: &Member| it.role == MemberRole::Voter && it.id != member.id;
     let change = match member.role {
+        MemberRole::Voter if !api.service.membership().0.iter().any(is_other_voter) => {
+            return Err(Failure::LAST_VOTER);
+        }
         MemberRole::Joining => ClusterRequest::CancelJoin { node },
         MemberRole::Voter | MemberRole::Learner => {
             ClusterRequest::Remove { node, force: api.mode.forces_removals }

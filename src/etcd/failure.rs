@@ -53,6 +53,8 @@ impl Failure {
     pub(super) const MEMBER_NOT_FOUND: Self =
         Self::new(Code::NotFound, "etcdserver: member not found");
     pub(super) const BAD_MEMBER_URLS: Self = invalid("etcdserver: given member URLs are invalid");
+    pub(super) const LAST_VOTER: Self =
+        precondition("etcdserver: re-configuration failed due to not enough started members");
     pub(super) const PEER_URL_EXISTS: Self = precondition("etcdserver: Peer URLs already exists");
     pub(super) const NOT_A_LEARNER: Self =
         precondition("etcdserver: can only promote a learner member");
@@ -306,6 +308,8 @@ impl From<RequestError> for Failure {
             }
             RequestError::PermissionDenied { .. } => Self::PERMISSION_DENIED,
             RequestError::Refused { reason } => {
+                // The leader, of any release, words it. etcd's clients have no such flag.
+                let reason = reason.split(", or give --force").next().unwrap_or_default();
                 Self::told(Code::FailedPrecondition, format!("etcdserver: {reason}"))
             }
             RequestError::NoSpace { .. } => {

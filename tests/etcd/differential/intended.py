@@ -155,7 +155,7 @@ INTENDED = [
         "etcd loses the code, and some clients retry `Unknown`",
         Case(".*: (Lock|Leader|Hash|HashKV|Defragment)", "error", "UNKNOWN: .*permission denied", DENIED),
         Case("(Unlock|Proclaim|Resign).*", "error", f"UNKNOWN: {NO_KEY}", f"INVALID_ARGUMENT: {NO_KEY}"),
-        Case("MemberRemove of the only voter", "error", "UNKNOWN: .*started members", "FAILED_PRECONDITION: .*"),
+        Case("MemberRemove of the only voter", "error", "UNKNOWN: .*started members", "FAILED_PRE.*started members"),
     ),
     Intended(
         "etcd 3.5 reports its version, lacks some fields of `Status` and `HashKV`, and gives `Status` only to `root`",
