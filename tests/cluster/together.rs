@@ -70,7 +70,8 @@ async fn a_follower_forwards_writes_in_batches_each_with_its_own_outcome() {
     })
     .await;
     join_all((0..WRITES).map(async |number| {
-        let (key, value) = (format!("key/{number}"), rand::random::<[u8; 256]>().to_vec());
+        let (key, value) =
+            (format!("key/{number}"), chainfire::entropy::draw::<[u8; 256]>().to_vec());
         let put = client.put(key.clone(), value.clone());
         if number % 4 == 0 {
             let refused = put.lease(NO_LEASE).await.expect_err("there is no such lease");
