@@ -38,6 +38,7 @@ INTENDED = [
         Case(ANY, r"(.*\.)?header\.(cluster_id|member_id|raft_term)", NUMBER, NUMBER),
         Case(".*Member.*", r"members?(\.\d+)?\.ID", NUMBER, NUMBER),
         Case(".*Status", "leader|raftIndex|raftTerm|raftAppliedIndex|dbSize|dbSizeInUse", NUMBER, NUMBER),
+        Case("Alarm .*", r"alarms\.\d+\.memberID", NUMBER, "1"),
         Case(".*Hash.*", "hash", NUMBER, NUMBER),
         Case(".*AuthStatus.*", "authRevision", NUMBER, NUMBER),
     ),
@@ -156,6 +157,12 @@ INTENDED = [
         Case(".*: (Lock|Leader|Hash|HashKV|Defragment)", "error", "UNKNOWN: .*permission denied", DENIED),
         Case("(Unlock|Proclaim|Resign).*", "error", f"UNKNOWN: {NO_KEY}", f"INVALID_ARGUMENT: {NO_KEY}"),
         Case("MemberRemove of the only voter", "error", "UNKNOWN: .*started members", "FAILED_PRE.*started members"),
+    ),
+    Intended(
+        "`member update` makes etcd 3.5 list a learner as a voter",
+        "it stays a learner",
+        "The request changes only its URLs",
+        Case("MemberUpdate of a learner", r"members\.1\.isLearner", "absent", "True"),
     ),
     Intended(
         "etcd 3.5 reports its version, lacks some fields of `Status` and `HashKV`, and gives `Status` only to `root`",
