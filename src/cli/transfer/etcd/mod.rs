@@ -30,6 +30,8 @@ mod target;
 mod wal;
 mod writers;
 
+use std::time::Duration;
+
 use crate::cli::bytes::from_argument;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
@@ -70,7 +72,8 @@ pub(in crate::cli) async fn run(
     let mut job = Job {
         global,
         terminal,
-        client: global.client()?.connect().await?,
+        // Longer than a write waits for space, so that a full store is not an unknown outcome.
+        client: global.client()?.attempt_timeout(Duration::from_secs(5)).connect().await?,
         range: KeyRange::prefix(from_argument(arguments.prefix)),
         follows: arguments.follow,
         prunes: arguments.prune,
