@@ -48,7 +48,6 @@ impl Api {
 
     /// Until an upgrade is finished, nothing is recorded.
     async fn set_root_role(&self, context: &Context, is_added: bool) -> Result<(), Failure> {
-        self.administer(context)?;
         if self.service.node_registry().written_format() >= COMMAND_FORMAT_4 {
             let change = LogOperation::Etcd(EtcdChange::SetRootRole(is_added));
             self.service.administer(context.caller()?, change, context.within).await?;
@@ -255,7 +254,10 @@ pub(super) async fn role_add(
     if name.is_empty() {
         return Err(Failure::NO_ROLE);
     }
-    api.catch_up(context).await?;
+    if name == ROOT {
+        api.administer(context)?;
+        api.catch_up(context).await?;
+    }
     match name == ROOT && !api.has_root_role() {
         true => api.set_root_role(context, true).await?,
         false => api.change_access(context, AccessOperation::AddRole { name }).await?,
@@ -303,7 +305,9 @@ pub(super) async fn role_list(
     let roles = api.roles(context, Listing::default()).await?;
     let mut roles: Vec<_> = roles.into_iter().map(|role| role.name).collect();
     roles.retain(|name| name != AUTH_ENABLED);
-    roles.extend(api.has_root_role().then(|| ROOT.to_owned()));
+    // Until an upgrade is finished, adding the role cannot be recorded.
+    let is_upgrading = api.service.node_registry().written_format() < COMMAND_FORMAT_4;
+    roles.extend((is_upgrading || api.has_root_role()).then(|| ROOT.to_owned()));
     roles.sort();
     Ok(AuthRoleListResponse { header: api.header_now(), roles })
 }
@@ -313,7 +317,10 @@ pub(super) async fn role_delete(
     context: &Context,
     request: AuthRoleDeleteRequest,
 ) -> Result<AuthRoleDeleteResponse, Failure> {
-    api.catch_up(context).await?;
+    if request.role == ROOT {
+        api.administer(context)?;
+        api.catch_up(context).await?;
+    }
     match request.role == ROOT && api.is_open() {
         true => api.set_root_role(context, false).await?,
         false => {
