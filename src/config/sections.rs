@@ -110,8 +110,8 @@ pub struct RaftConfig {
     pub round_trip_max_ms: u64,
     /// How often a leader that has lost its quorum probes for it.
     pub quorum_loss_probe_interval_ms: u64,
-    /// A snapshot is built after so many applied entries, or 16 MiB of them, while the state is at most
-    /// 32 MiB. A larger state is written to a file only for a member or a backup.
+    /// The older half of the log is purged when it has this many entries and is as large as the state,
+    /// or at 64 MiB. Entries that a member still needs are kept.
     pub snapshot_every_entries: u64,
     /// The number of additional entries kept when the log is purged, so that a follower catches up
     /// from the log after a short outage.

@@ -59,7 +59,7 @@ pub(super) fn register(
             metrics.database("state", &gauges);
             #[cfg(feature = "etcd")]
             super::etcd_gauges::set(metrics, &handles, &state, &stats);
-            metrics.backfill_versions(stats.backfill_versions);
+            metrics.backfill_versions(0);
             metrics.remembered(stats.sessions, stats.session_response_bytes, stats.signatures);
         }
     });

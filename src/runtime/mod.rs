@@ -32,11 +32,21 @@ pub use tree::TaskTree;
 
 /// Runs `work` on a thread that may block. It continues to its end when the caller is dropped.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(|error| error.try_into_panic()) {
-        Ok(outcome) => outcome,
-        Err(Ok(panic)) => resume_unwind(panic),
-        // The runtime is shutting down, and drops the caller next.
-        Err(Err(_cancelled)) => pending().await,
+    start_blocking(work).await
+}
+
+/// Like [`blocking`], but `work` starts before the result is awaited.
+pub fn start_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = T> {
+    let task = tokio::task::spawn_blocking(work);
+    async {
+        match task.await.map_err(|error| error.try_into_panic()) {
+            Ok(outcome) => outcome,
+            Err(Ok(panic)) => resume_unwind(panic),
+            // The runtime is shutting down, and drops the caller next.
+            Err(Err(_cancelled)) => pending().await,
+        }
     }
 }
 

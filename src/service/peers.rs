@@ -23,7 +23,8 @@ use crate::auth::PEER_KEY_ID;
 use crate::rpc::api::{SnapshotPiece, SnapshotReadRequest};
 use crate::rpc::message::{ServiceRequest as _, ServiceResponse as _};
 use crate::rpc::peer::{
-    AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite, PeerRequest, PeerResponse,
+    AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite, PeerRefusal, PeerRequest,
+    PeerResponse,
 };
 use crate::telemetry::NodeMetrics;
 use crate::types::command_format::COMMAND_FORMAT_VERSION;
@@ -158,16 +159,26 @@ impl PeerCalls {
                 Response::ReadIndex(Box::pin(raft.read_index(caller.node_id, deadline)).await)
             }
             Request::SnapshotOffer { request } => {
-                Response::SnapshotOffer(Box::pin(snapshots.offer(request)).await)
+                Response::SnapshotOffer(snapshots.offer(request).await)
             }
             Request::SnapshotChunk { request } => {
-                Response::SnapshotChunk(Box::pin(snapshots.chunk(request)).await)
+                Response::SnapshotChunk(snapshots.chunk(request).await)
             }
             Request::SnapshotInstall { digest } => {
-                Response::SnapshotInstall(Box::pin(snapshots.install(digest)).await)
+                Response::SnapshotInstall(snapshots.install(digest).await)
             }
-            Request::SnapshotRename { request } => {
-                Response::SnapshotRename(Box::pin(snapshots.rename(request)).await)
+            Request::SnapshotRename { .. } => {
+                Response::SnapshotRename(Err(PeerRefusal::NoSuchTransfer))
+            }
+            Request::StreamOffer { request } => {
+                Response::StreamOffer(snapshots.offer_stream(request).await)
+            }
+            Request::StreamPiece { piece } => Response::StreamPiece(snapshots.piece(piece).await),
+            Request::StreamOpen { least_index } => Response::StreamOpen(
+                Box::pin(snapshots.open_stream(caller.node_id, least_index)).await,
+            ),
+            Request::StreamRead { request } => {
+                Response::StreamRead(Box::pin(snapshots.read_stream(caller.node_id, request)).await)
             }
             Request::Status {} => Response::Status(Ok(raft.status())),
             Request::SnapshotStatus {} => {

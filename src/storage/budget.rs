@@ -64,8 +64,7 @@ pub struct Budget {
     pub limit: u64,
     /// From this size on, the log is purged whoever lacks the entries.
     pub log_max: u64,
-    /// Whether there is space for snapshots that nobody has asked for.
-    pub keeps_snapshots: bool,
+
     /// How much the state can grow by deletes, which the limit does not stop.
     pub growable: u64,
     /// How much may still be written before the member takes no more entries.
@@ -97,8 +96,7 @@ pub(crate) fn divide(usage: &Usage) -> Budget {
         // Free pages of the state do not help the log.
         limit: if unused < margin / 2 { 0 } else { capacity.min(limit_of(share)) },
         log_max,
-        // Two snapshots are kept while a third is written.
-        keeps_snapshots: share.saturating_sub(usage.state_file) / COPIES >= state_used,
+
         growable: growable.min(usage.map.saturating_sub(state_used)),
         writable: free.saturating_sub(reserve / 2),
     }

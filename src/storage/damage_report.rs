@@ -1,7 +1,7 @@
 //! Reporting damage in the state to the node, whoever finds it.
 //!
-//! The files of the current epoch report damage when they create the error: the LMDB environment,
-//! its tables, and the snapshot file of a backfill. So no reader has to remember to, and the node
+//! The files of the current epoch report damage when they create the error: the LMDB environment
+//! and its tables. So no reader has to remember to, and the node
 //! repairs itself even when the caller only logs the error or returns it to a client.
 
 use std::sync::{Arc, OnceLock};

@@ -217,22 +217,6 @@ impl Environment {
         self.env.force_sync().map_err(|source| self.error("sync", source))
     }
 
-    /// Has the file system set room aside for the database file to grow by `bytes`, where it can do
-    /// that. The file does not grow by it.
-    ///
-    /// # Errors
-    /// There is no such room, on the disk or in the environment.
-    pub(crate) fn reserve(&self, bytes: u64) -> Result<(), StorageError> {
-        let path = self.path.join(DATABASE);
-        let failed = |source| self.error("reserve room for", heed::Error::Io(source));
-        let file = fs::File::options().write(true).open(path).map_err(failed)?;
-        let end = self.used_bytes();
-        if end.saturating_add(bytes) > self.map_bytes {
-            return Err(self.error("reserve room in", heed::Error::Mdb(heed::MdbError::MapFull)));
-        }
-        allocate_after(&file, end, bytes).map_err(failed)
-    }
-
     /// Checks some of the pages that LMDB believes, about `bytes_max` of them from `cursor` on, and
     /// moves it on. Returns the bytes read; none when all were checked. Others may write meanwhile.
     pub(crate) fn check_pages(

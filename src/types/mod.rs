@@ -65,6 +65,8 @@ pub mod revision;
 #[doc(hidden)]
 pub mod scanned;
 #[doc(hidden)]
+pub mod snapshot_stream;
+#[doc(hidden)]
 pub mod space;
 #[doc(hidden)]
 pub mod staged_delete;

@@ -116,7 +116,7 @@ async fn a_live_follower_with_entries_on_their_way_to_the_disk_takes_a_snapshot_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_state_is_written_to_a_file_only_for_a_member_that_needs_it() {
+async fn a_large_state_reaches_a_follower_without_a_file() {
     const MIB: u64 = 1 << 20;
     let (cluster, _holds, client) = small_logs().await;
     // The quorum needs the second node from here on, so it never needs a snapshot itself.
@@ -124,12 +124,10 @@ async fn a_large_state_is_written_to_a_file_only_for_a_member_that_needs_it() {
     put_all(&client, 48, MIB as usize).await;
     fall_behind(&cluster, &client).await;
     check_equal(&cluster).await;
-    let largest_file = |place: usize| {
-        let files = fs::read_dir(cluster.nodes[place].data_dir.join("snapshots")).expect("listed");
-        files.flatten().filter_map(|file| Some(file.metadata().ok()?.len())).max().unwrap_or(0)
-    };
-    assert!(largest_file(FOLLOWER) >= 48 * MIB, "the log was enough");
-    assert!(largest_file(1) < 48 * MIB, "{} bytes that nobody asked for", largest_file(1));
+    assert!(snapshots_given(&cluster) > 0.0, "the log was enough");
+    for node in &cluster.nodes {
+        assert_eq!(fs::read_dir(node.data_dir.join("snapshots")).expect("listed").count(), 0);
+    }
     check_unharmed(&cluster);
 }
 

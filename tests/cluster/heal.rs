@@ -60,6 +60,7 @@ async fn a_follower_whose_state_does_not_open_heals_before_it_serves() {
     let client = cluster.client();
     fill(&client, "before").await;
     let follower = (cluster.leader().await + 1) % 3;
+    cluster.client_of(follower).snapshot().open().await.expect("a file is written");
     assert!(cluster.nodes[follower].terminate().success());
     fill(&client, "meanwhile").await;
     damage_state(&cluster.nodes[follower]);
@@ -72,6 +73,8 @@ async fn a_follower_whose_state_does_not_open_heals_before_it_serves() {
     cluster.nodes[follower].wait_ready();
     assert!(cluster.nodes[follower].log().contains("the state was replaced by a healthy one"));
     assert!(fs::read_dir(incoming).expect("a directory").count() <= 1, "the disk would fill up");
+    let files = fs::read_dir(cluster.nodes[follower].data_dir.join("snapshots")).expect("listed");
+    assert_eq!(files.count(), 0, "a file of the untrusted state could be passed on");
     is_whole(&mut cluster, follower).await;
 
     // What it took is there after a restart as well.

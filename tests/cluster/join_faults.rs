@@ -15,8 +15,7 @@ use tokio::runtime::Handle;
 use crate::harness::{Cluster, Holds, Link, Load, Node, Proxy, eventually, last_for};
 use crate::join::{join_of, put_all};
 
-/// The phases in their order, and the places that lie in them. Only a first join exports: one after
-/// it uses the snapshot that is there.
+/// The phases in their order, and the places that lie in them.
 const PHASES: [(&str, &str); 7] = [
     ("exporting", "snapshot.in_export"),
     ("transferring", "snapshot.piece"),
@@ -249,6 +248,7 @@ impl Scene {
         .await;
         let pieces = std::fs::read_dir(data_dir.join("incoming")).expect("a directory").count();
         assert_eq!(pieces, 0, "pieces of a snapshot stay");
+        assert!(!data_dir.join("state/0").exists(), "a part of a stream stays");
     }
 }
 

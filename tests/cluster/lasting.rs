@@ -96,7 +96,7 @@ async fn members_that_slept_through_changes_elect_a_member_they_do_not_know() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_snapshot_is_rebuilt_when_a_follower_or_a_new_member_needs_it() {
+async fn a_damaged_snapshot_file_stops_neither_a_follower_nor_a_new_member() {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {
         node.set_config("[raft]\nlog_bytes_max = 2097152\n[storage]\nscrub_bytes_per_second = 0\n");

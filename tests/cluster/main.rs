@@ -14,8 +14,7 @@ mod lmdb;
 
 mod access;
 mod addresses;
-#[cfg(debug_assertions)]
-mod backfilling;
+
 mod backup;
 mod bad_input;
 mod bounded;
@@ -23,7 +22,7 @@ mod defragmenting;
 mod distances;
 mod doctor;
 mod du_and_search;
-mod early_transfer;
+
 mod etcd_clients;
 mod etcd_command;
 mod etcd_limits;
@@ -67,6 +66,8 @@ mod space;
 #[cfg(debug_assertions)]
 mod spare;
 mod strangers;
+#[cfg(debug_assertions)]
+mod streams;
 mod together;
 #[cfg(all(debug_assertions, feature = "etcd"))]
 mod trouble;

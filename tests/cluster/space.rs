@@ -134,7 +134,7 @@ async fn a_member_refuses_a_snapshot_that_does_not_fit_and_catches_up_after_a_de
     cluster.wait_converged().await;
     cluster.nodes[2].kill();
     let client = cluster.client();
-    put_all(&client, 192, 64 << 10).await;
+    put_all(&client, 384, 64 << 10).await;
     let leader = cluster.leader().await;
     eventually("the log is purged", async || {
         (metric(&cluster.nodes[leader], "chainfire_raft_purged_log_index") > 50.0).then_some(())
@@ -142,9 +142,7 @@ async fn a_member_refuses_a_snapshot_that_does_not_fit_and_catches_up_after_a_de
     .await;
     cluster.nodes[2].start();
     cluster.nodes[2].wait_logged("the snapshot does not fit").await;
-    let incoming = cluster.nodes[2].data_dir.join("incoming");
-    let parts = fs::read_dir(incoming).expect("listed").flatten();
-    assert_eq!(parts.filter_map(|part| Some(part.metadata().ok()?.len())).sum::<u64>(), 0);
+    assert_eq!(metric(&cluster.nodes[2], "chainfire_snapshot_received_bytes_total"), 0.0);
     client.put("during", "1").await.expect("the majority serves");
     assert_eq!(cluster.status_of(leader).await.expect("it runs").compact_revision, 0);
     client.delete_range(KeyRange::all()).await.expect("deleted");

@@ -51,9 +51,12 @@ const CORRIDORS: &[(&str, &[&str])] = &[(
 )];
 
 /// Imports against the direction. The code for old formats is kept in one folder, and the state
-/// calls it for an old log entry or snapshot record.
-const EXCEPTIONS: [(&str, &str); 2] =
-    [("storage/state/changes/apply.rs", "migrate"), ("storage/state/snapshots/fill.rs", "migrate")];
+/// calls it for an old log entry, snapshot record or backlog.
+const EXCEPTIONS: [(&str, &str); 3] = [
+    ("storage/state/changes/apply.rs", "migrate"),
+    ("storage/state/snapshots/fill.rs", "migrate"),
+    ("storage/state/snapshots/load.rs", "migrate"),
+];
 
 /// What a room's `mod.rs` hands on: the name, and the corridor it comes from.
 type HandedOn = BTreeMap<String, String>;

@@ -39,6 +39,23 @@ fn a_history_backlog_is_migrated() {
     assert!(!site.log('b').contains("repairing"));
 }
 
+#[cfg(debug_assertions)]
+#[test]
+fn a_backlog_of_the_previous_release_is_merged_across_kills() {
+    let mut site = Site::unpack("98a12fe-backlog");
+    for commit in [1, 2] {
+        let mut program = std::process::Command::new(crate::launch::PROGRAM);
+        site.spawn('b', program.env("CHAINFIRE_CRASH_POINT", format!("migrate.backlog:{commit}")));
+        site.node('b').line("crash point").expect("the node reaches the point");
+        site.kill_all();
+    }
+    site.start("ab");
+    assert_contents(&site, 'b');
+    site.run('b', "snapshot save b.snap");
+    assert!(!site.log('b').contains("repairing"));
+    assert!(!site.path("b/state/2/backlog.snap").exists());
+}
+
 /// 8844516 applied most of the log on b and nothing of it on c.
 #[test]
 fn an_old_entry_has_the_same_result_whichever_build_applies_it() {

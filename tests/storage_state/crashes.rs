@@ -8,7 +8,6 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use chainfire::consensus::RaftEntry;
 use chainfire::failpoint;
@@ -100,24 +99,14 @@ fn small() -> StateOptions {
     StateOptions { flush_bytes: 8 << 10, ..hasty() }
 }
 
-/// The same, and an installed snapshot's history follows a few versions at a time.
-fn backfilling() -> StateOptions {
-    StateOptions {
-        install_history_bytes: 0,
-        backfill_step_bytes: 4_000,
-        backfill_rest: Duration::ZERO,
-        ..small()
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "the other tests start it"]
 #[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 async fn as_a_child() {
     let directory = std::env::var(DIRECTORY).unwrap();
     let scenario = std::env::var(SCENARIO).unwrap();
-    let options = if scenario == "settle" { backfilling() } else { small() };
-    let (store, mut watch) = open(Path::new(&directory), options).unwrap();
+
+    let (store, mut watch) = open(Path::new(&directory), small()).unwrap();
     match scenario.as_str() {
         "apply" => apply_for_ever(&store).await,
         "compact" => {
@@ -134,7 +123,7 @@ async fn as_a_child() {
             build_snapshot(&store).await.unwrap();
             apply_for_ever(&store).await;
         }
-        "install" | "settle" => {
+        "install" => {
             apply_up_to(&store, 100).await;
             store.flush().await.unwrap();
             let donor = std::env::var(DONOR).unwrap();
@@ -386,49 +375,18 @@ async fn killed_in_an_install_the_old_state_or_the_new_one_is_there() {
     let (donor_store, _watch) = open(donor.path(), unhurried()).unwrap();
     apply_up_to(&donor_store, 700).await;
     let snapshot = build_snapshot(&donor_store).await.unwrap();
-    let points = [
-        ("install.built", 99, None),
-        ("install.before_switch", 99, None),
-        ("install.after_switch", 699, Some(699)),
-    ];
-    for (point, state, current) in points {
+    let points =
+        [("install.built", 99), ("install.before_switch", 99), ("install.after_switch", 699)];
+    for (point, state) in points {
         let directory = tempfile::tempdir().unwrap();
         crash("install", point, directory.path(), Some(snapshot.path()));
         let (mut store, _watch) = open(directory.path(), unhurried()).unwrap();
         assert_eq!(whole(&store), Some(state), "{point}");
         assert_eq!(store.applied_state().await.unwrap().0, Some(log_id(1, state)), "{point}");
-        let found = store.current_snapshot().as_ref().and_then(last_index);
-        assert_eq!(found, current, "{point}");
+
         let epochs = std::fs::read_dir(directory.path().join("state")).unwrap().count();
         assert_eq!(epochs, 2, "{point}: CURRENT and one epoch");
         goes_on(store, directory.path()).await;
-    }
-}
-
-#[tokio::test]
-async fn killed_while_history_follows_none_of_it_is_lost() {
-    let donor = tempfile::tempdir().unwrap();
-    let (donor_store, _watch) = open(donor.path(), unhurried()).unwrap();
-    apply_up_to(&donor_store, 200).await;
-    let snapshot = build_snapshot(&donor_store).await.unwrap();
-    let old_state = ["install.built", "install.before_switch"];
-    let new_state = [
-        "install.after_switch",
-        "state.before_settle_commit",
-        "state.before_settle_commit:3",
-        "state.after_settle_commit",
-        "state.after_settle_commit:5",
-    ];
-    for point in old_state.into_iter().chain(new_state) {
-        let directory = tempfile::tempdir().unwrap();
-        let durable = crash("settle", point, directory.path(), Some(snapshot.path()));
-        let (store, _watch) = open(directory.path(), backfilling()).unwrap();
-        let found = whole(&store);
-        assert!(found >= durable, "{point}: {found:?} of {durable:?}");
-        assert_eq!(found >= Some(199), new_state.contains(&point), "{point}");
-        goes_on(store, directory.path()).await;
-        let backfill = directory.path().join("state/2/backlog.snap");
-        assert!(!backfill.exists(), "{point}: it was gone when every version was counted");
     }
 }
 

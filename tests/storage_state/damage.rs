@@ -154,16 +154,15 @@ async fn a_new_epoch_survives_the_loss_of_its_newest_meta_page() {
     let (source, _watch) = open(source_path.path(), unhurried()).unwrap();
     fill(&source).await;
     let snapshot = build_snapshot(&source).await.unwrap();
-    for case in ["installed", "installed with a backfill", "defragmented"] {
+    for case in ["installed", "streamed", "defragmented"] {
         let path = TempDir::new().unwrap();
-        let mut options = unhurried();
-        if case == "installed with a backfill" {
-            options.install_history_bytes = 0;
-        }
+        let options = unhurried();
         let (store, _watch) = open(path.path(), options.clone()).unwrap();
         if case == "defragmented" {
             fill(&store).await;
             store.defragment().await.unwrap();
+        } else if case == "streamed" {
+            crate::streams::transfer(&source.open_export().await.unwrap(), &store).await;
         } else {
             install_snapshot(&store, receive(path.path(), snapshot.path())).await.unwrap();
         }

@@ -11,10 +11,7 @@ use tempfile::TempDir;
 
 use crate::crashes::{apply_up_to, crash, goes_on, whole};
 use crate::shared_support::requests::{compact, delete, put_request};
-use crate::support::{
-    build_snapshot, execute, hasty, install_snapshot, next_index, noise, open, pairs, receive,
-    unhurried, until,
-};
+use crate::support::{execute, hasty, next_index, noise, open, pairs, unhurried, until};
 
 fn epochs(directory: &Path) -> usize {
     let state = std::fs::read_dir(directory.join("state")).unwrap();
@@ -95,25 +92,6 @@ async fn one_copy_is_made_at_a_time_and_nobody_queues_for_another() {
         }
     }
     assert!((1..32).contains(&done), "{done} copies");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_state_whose_history_still_follows_is_left_alone() {
-    let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
-    let (donor, _watch) = open(from.path(), unhurried()).unwrap();
-    apply_up_to(&donor, 300).await;
-    let file = build_snapshot(&donor).await.unwrap();
-    let options = chainfire::storage::StateOptions {
-        install_history_bytes: 0,
-        backfill_step_bytes: 1,
-        backfill_rest: std::time::Duration::from_secs(3_600),
-        ..hasty()
-    };
-    let (store, _watch) = open(to.path(), options).unwrap();
-    install_snapshot(&store, receive(to.path(), file.path())).await.unwrap();
-    let refused = store.defragment().await.unwrap_err();
-    assert!(matches!(refused, DefragmentError::Busy), "{refused}");
-    assert_eq!(epochs(to.path()), 1);
 }
 
 #[tokio::test]

@@ -1,9 +1,7 @@
 //! The rolling hash over what applying the log changed: one for each applied entry, the same at
 //! every member whatever it did with the changes.
 
-use std::time::Duration;
-
-use chainfire::storage::{StateOptions, StateStore};
+use chainfire::storage::StateStore;
 use chainfire::types::{KeyRange, Operation, StateHash};
 use tempfile::TempDir;
 
@@ -62,19 +60,13 @@ async fn members_at_one_entry_have_one_hash_however_they_flushed_and_compacted()
     run_to(&reopened, ENTRIES).await;
     assert_eq!(hashes(&reopened, 30), expected[30..]);
 
-    // From a snapshot, all of whose history stays in its file.
     let (donor, _watch) = open(path[3].path(), hasty()).unwrap();
     run_to(&donor, 43).await;
     let snapshot = build_snapshot(&donor).await.unwrap();
     assert_eq!(snapshot.header().hash, expected[42]);
-    let leaving_it = StateOptions {
-        install_history_bytes: 0,
-        backfill_step_bytes: 1,
-        backfill_rest: Duration::from_secs(3_600),
-        ..hasty()
-    };
+
     let directory = TempDir::new().unwrap();
-    let (installed, _watch) = open(directory.path(), leaving_it).unwrap();
+    let (installed, _watch) = open(directory.path(), hasty()).unwrap();
     run_to(&installed, 5).await;
     let received = receive(directory.path(), snapshot.path());
     install_snapshot(&installed, received).await.unwrap();

@@ -57,6 +57,7 @@ impl History {
             }
             if step % 50 == 49 {
                 self.check(&place);
+                self.check_export(&place).await;
             }
         }
         while let Some(staged) = self.model.deletes.first() {
@@ -115,14 +116,29 @@ impl History {
 
     /// Carries the state over by a snapshot, onto a store with something else in it.
     async fn move_to_another_directory(&mut self, place: &str) {
-        let file = build_snapshot(&self.store).await.unwrap();
         let path = TempDir::new().unwrap();
         let (store, watch) = open(path.path(), self.options.clone()).unwrap();
         apply(&store, [crate::support::blank(0)]).await.unwrap();
-        install_snapshot(&store, file).await.unwrap_or_else(|error| panic!("{place}: {error}"));
+        if self.generator.chance(50) {
+            crate::streams::transfer(&self.store.open_export().await.unwrap(), &store).await;
+        } else {
+            let file = build_snapshot(&self.store).await.unwrap();
+            install_snapshot(&store, file).await.unwrap_or_else(|error| panic!("{place}: {error}"));
+        }
         assert_eq!(*store.applied().borrow(), *self.store.applied().borrow(), "{place}");
         assert_eq!(*store.durable().borrow(), store.applied().borrow().log_id, "{place}");
         (self.store, self.watch, self.path) = (store, watch, path);
+    }
+
+    /// An export that is read after further changes has the bytes that it had before them.
+    async fn check_export(&mut self, place: &str) {
+        let export = self.store.open_export().await.unwrap();
+        let before = crate::streams::pieces(&export);
+        for _ in 0..12 {
+            self.write(place).await;
+            self.store.flush().await.unwrap();
+            assert!(crate::streams::pieces(&export) == before, "{place}");
+        }
     }
 
     /// What is readable at many revisions, and every session.

@@ -5,8 +5,7 @@
 
 mod access;
 mod applying;
-mod arriving;
-mod backfill;
+
 #[allow(dead_code, reason = "the machine's own tests use the rest")]
 #[path = "../machine_properties/clients.rs"]
 mod clients;
@@ -30,6 +29,7 @@ mod scans;
 #[path = "../support/mod.rs"]
 mod shared_support;
 mod snapshots;
+mod streams;
 mod suite;
 mod support;
 mod views;

@@ -85,7 +85,7 @@ async fn an_installed_snapshot_is_the_state_now_and_after_a_restart() {
     let before = receiver.view().unwrap();
 
     let received = receive(to.path(), file.path());
-    let incoming = received.path().to_owned();
+
     install_snapshot(&receiver, received).await.unwrap();
 
     let everything = |store: &StateStore| {
@@ -96,7 +96,7 @@ async fn an_installed_snapshot_is_the_state_now_and_after_a_restart() {
     assert!(everything(&receiver) == expected);
     assert_eq!(value(&before, "other").unwrap(), "2", "a view from before stays what it was");
     assert_eq!(before.revision(), 3);
-    assert!(!incoming.exists(), "the file was moved");
+
     let current = receiver.current_snapshot().unwrap();
     assert_eq!(last_index(&current), last_index(&file));
     assert_eq!(names(&to.path().join("state")), ["2", "CURRENT"]);

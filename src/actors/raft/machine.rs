@@ -1,9 +1,8 @@
 //! The state as consensus sees it: its part on the disk counts as a snapshot.
 //!
-//! openraft purges the log only behind a snapshot. Writing one takes space, which is short exactly when
-//! the log must shrink. So it is told of a snapshot without a file, and the file is written when a
-//! follower needs it (`replication/network`). That file may be newer than what openraft was told: the
-//! follower then gets some entries that it has already.
+//! openraft purges the log only behind a snapshot. So it is told of a snapshot without data, and the
+//! state is exported when a follower needs it (`replication/network`). The export may be newer than what
+//! openraft was told: the follower then gets some entries that it has already.
 
 use std::io;
 
@@ -11,28 +10,29 @@ use futures_util::Stream;
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 
+use crate::actors::transfer::Outbox;
 use crate::consensus::{RaftLogId, TypeConfig};
-use crate::storage::SnapshotFile;
 use crate::storage::log::LogStore;
-use crate::storage::state::StateStore;
+use crate::storage::state::{Prepared, StateStore};
 
-/// A snapshot, which has a file only when it was received.
-pub(super) type Snapshot = SnapshotOf<TypeConfig, Option<SnapshotFile>>;
+/// A snapshot, which has data only when it was received.
+pub(super) type Snapshot = SnapshotOf<TypeConfig, Option<Prepared>>;
 
 /// See the module.
 pub struct Machine {
     state: StateStore,
     log: LogStore,
+    outbox: Outbox,
 }
 
 impl Machine {
-    pub(super) fn new(state: StateStore, log: LogStore) -> Self {
-        Self { state, log }
+    pub(super) fn new(state: StateStore, log: LogStore, outbox: Outbox) -> Self {
+        Self { state, log, outbox }
     }
 }
 
 impl RaftStateMachine<TypeConfig> for Machine {
-    type SnapshotData = Option<SnapshotFile>;
+    type SnapshotData = Option<Prepared>;
     type SnapshotBuilder = Durable;
 
     async fn applied_state(
@@ -59,18 +59,19 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
     async fn install_snapshot(
         &mut self,
-        meta: &SnapshotMetaOf<TypeConfig>,
-        file: Option<SnapshotFile>,
+        _meta: &SnapshotMetaOf<TypeConfig>,
+        prepared: Option<Prepared>,
     ) -> io::Result<()> {
-        let file =
-            file.ok_or_else(|| io::Error::other("a snapshot without a file was received"))?;
-        self.state.install_snapshot(meta, file).await
+        let prepared =
+            prepared.ok_or_else(|| io::Error::other("a snapshot without data was received"))?;
+        Ok(self.state.install(prepared).await?)
     }
 
-    /// Prefers a file that the log continues: a transfer of it may have begun.
+    /// Prefers the oldest open snapshot that the log continues, so that transfers resume.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        let written = self.state.current_snapshot().map(|file| file.meta()).transpose()?;
-        let meta = match written.filter(|meta| meta.last_log_id >= self.log.purged()) {
+        let open = self.outbox.sources().into_iter().filter_map(|it| it.header().meta().ok());
+        let continued = open.filter(|meta| meta.last_log_id >= self.log.purged());
+        let meta = match continued.min_by_key(|meta| meta.last_log_id) {
             Some(meta) => meta,
             None => self.state.durable_meta()?,
         };
@@ -82,7 +83,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
 pub struct Durable(Option<io::Result<SnapshotMetaOf<TypeConfig>>>);
 
 impl RaftSnapshotBuilder<TypeConfig> for Durable {
-    type SnapshotData = Option<SnapshotFile>;
+    type SnapshotData = Option<Prepared>;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let meta = self.0.take().expect("a builder is used once")?;

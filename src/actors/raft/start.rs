@@ -17,7 +17,7 @@ use super::read::Reads;
 use super::replication::{AllAcknowledged, Network, Replication};
 use super::write::Writes;
 use crate::actors::exit::ExitReason;
-use crate::actors::transfer::RateLimiter;
+use crate::actors::transfer::{Outbox, RateLimiter};
 use crate::actors::trust::{Duty, Trust};
 use crate::config::RaftConfig;
 use crate::rpc::peer::PeerConnections;
@@ -97,18 +97,19 @@ impl Consensus {
 pub async fn start(parts: ConsensusParts) -> Result<Consensus, ConsensusError> {
     let config = openraft_config(&parts.config, parts.trust.may(Duty::Votes))?;
     let acknowledged = AllAcknowledged::default();
+    let outbox = Outbox::new(parts.state.clone(), parts.rate_limiter);
     let raft = Raft::new(
         parts.node.node_id,
         config,
         Network::new(
             parts.peers.clone(),
-            parts.rate_limiter.clone(),
+            outbox.clone(),
             acknowledged.clone(),
             parts.log.clone(),
             parts.state.clone(),
         ),
         parts.log.clone(),
-        Machine::new(parts.state.clone(), parts.log.clone()),
+        Machine::new(parts.state.clone(), parts.log.clone(), outbox.clone()),
     )
     .await
     .map_err(|error| ConsensusError::Start(error.to_string()))?;
@@ -124,12 +125,8 @@ pub async fn start(parts: ConsensusParts) -> Result<Consensus, ConsensusError> {
         replication.clone(),
         parts.command_format,
     );
-    let snapshots = RaftSnapshots::new(
-        engine.clone(),
-        integrity.clone(),
-        replication.clone(),
-        parts.rate_limiter,
-    );
+    let snapshots =
+        RaftSnapshots::new(engine.clone(), integrity.clone(), replication.clone(), outbox);
     let writes = Writes::new(
         engine.clone(),
         clock.clone(),

@@ -26,7 +26,8 @@ impl RaftHandle {
         vote: Vote,
         file: SnapshotFile,
     ) -> Result<Vote, PeerRefusal> {
-        self.parts.snapshots.install(vote, file).await
+        let prepared = self.parts.engine.state().loader().file(file).await.expect("loaded");
+        self.parts.snapshots.install(vote, prepared).await
     }
 
     /// Adds a learner at once, as it is.

@@ -24,11 +24,11 @@ pub enum SnapshotMessage {
     Preseed(Preseed, Slot),
     /// On the source: export and transfer a snapshot for the leader. Replies how far that is.
     Transfer(SeedRequest, apply::Reply<SeedReport>, Slot),
-    /// On the target: receive and apply a snapshot. The actor's own tasks take no slot.
-    Apply(ApplyMessage, Option<Slot>),
+    /// On the target: receive and apply a snapshot.
+    Apply(ApplyMessage, Slot),
     /// Export a snapshot that contains the entry of this index. Replies with the file.
     Export(u64, Reply<SnapshotFile>, Slot),
-    /// Close the snapshots that no client reads any more. Sent by its own timer.
+    /// Close the snapshots that nobody reads or sends any more. Sent by its own timer.
     Sweep,
     /// Fail, to prove supervision.
     #[cfg(test)]
@@ -69,12 +69,13 @@ impl Actor for SnapshotActor {
         SnapshotArgs { handle, config, metrics, tasks }: SnapshotArgs,
     ) -> Result<SnapshotState, ActorProcessingErr> {
         let myself = Myself::new(myself, tasks.clone());
-        myself.every("timer", UNREAD_MAX / 2, || SnapshotMessage::Sweep);
+
         let stall_max = Duration::from_millis(config.transfer_stall_ms);
+        myself.every("timer", UNREAD_MAX.min(stall_max) / 2, || SnapshotMessage::Sweep);
         let (raft, incoming) = (handle.shared.raft.clone(), handle.shared.incoming.clone());
         let seedings = Seedings::new(raft.clone(), stall_max, tasks.clone());
-        let receiving = myself.map(|message| SnapshotMessage::Apply(message, None));
-        let receiver = Receiver::new(raft, incoming, metrics, stall_max, receiving);
+
+        let receiver = Receiver::new(raft, incoming, metrics, stall_max, tasks.clone());
         Ok(SnapshotState { handle, tasks, seedings, receiver })
     }
 
@@ -96,7 +97,11 @@ impl Actor for SnapshotActor {
                 let exported = export(state.handle.shared.raft.clone(), least);
                 state.tasks.run_job("export", async move { drop(reply.send(exported.await)) });
             }
-            SnapshotMessage::Sweep => state.handle.shared.downloads.sweep(),
+            SnapshotMessage::Sweep => {
+                state.handle.shared.downloads.sweep();
+                state.handle.shared.raft.outbox().sweep();
+                state.receiver.sweep();
+            }
             #[cfg(test)]
             SnapshotMessage::Panic => panic!("asked to fail"),
         }

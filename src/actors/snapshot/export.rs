@@ -15,7 +15,6 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-use super::sources::name_of;
 use crate::actors::raft::RaftSnapshots;
 use crate::actors::transfer::read_piece;
 use crate::rpc::api::{SnapshotInfo, SnapshotOpenRequest, SnapshotOpened, SnapshotPiece};
@@ -116,6 +115,7 @@ impl Downloads {
             return Ok(SnapshotPiece { checksum: crc32fast::hash(&[]), bytes: Default::default() });
         }
         self.raft
+            .outbox()
             .rate_limiter()
             .admit(crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX)
             .await;
@@ -144,13 +144,13 @@ impl Downloads {
 /// Returns a snapshot that contains the entry `least`, and that no majority contradicts.
 pub(super) async fn export(raft: RaftSnapshots, least: u64) -> Result<SnapshotFile, RequestError> {
     let holds = |last: Option<LogId>| last.is_some_and(|last| last.index >= least);
-    let exported = raft.state().export(|file| holds(name_of(file).last_log_id)).await;
+    let exported = raft.state().export(|file| holds(file.header().last_log_id)).await;
     let file = exported.map_err(|error| raft.unreadable(&error))?;
     // After it was written: so the others confirm everything that is in it.
     raft.check_not_contradicted().await?;
     Ok(file)
 }
 
-fn unavailable(reason: &str) -> RequestError {
+pub(super) fn unavailable(reason: &str) -> RequestError {
     RequestError::Unavailable { reason: reason.to_owned() }
 }

@@ -7,20 +7,21 @@ use tokio::sync::oneshot;
 
 use super::actor::SnapshotMessage;
 use super::apply::{ApplyMessage, Reply};
-use super::export::Downloads;
+use super::export::{Downloads, unavailable};
 use super::parts;
 use super::preseed::Preseed;
-use super::sources::name_of;
 use crate::actors::mailbox::{Mailbox, Slot};
 use crate::actors::raft::RaftSnapshots;
+use crate::actors::transfer::Source;
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece};
 use crate::rpc::peer::{
-    PeerRefusal, SeedReport, SeedRequest, SnapshotChunk, SnapshotOffer, SnapshotProgress,
-    SnapshotRename, SnapshotStatus,
+    PeerRefusal, SeedReport, SeedRequest, SnapshotChunk, SnapshotOffer, SnapshotPart,
+    SnapshotProgress, SnapshotStatus, StreamOffer, StreamRead,
 };
 use crate::runtime::blocking;
 use crate::storage::{DefragmentError, SnapshotFile};
-use crate::types::{Defragmented, LogId, RequestError, Vote};
+use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
+use crate::types::{Defragmented, LogId, NodeId, RequestError, Vote};
 
 /// Messages that may wait. Each transfer and each client has one at a time.
 const WAITING_MAX: usize = 256;
@@ -55,9 +56,51 @@ impl SnapshotHandle {
         self.apply(|reply| ApplyMessage::Chunk(chunk, reply)).await
     }
 
-    /// A peer names the snapshot that its draft has become.
-    pub(crate) async fn rename(&self, request: SnapshotRename) -> Result<(), PeerRefusal> {
-        self.apply(|reply| ApplyMessage::Rename(request, reply)).await
+    /// A peer offers a stream. Returns where it begins or resumes.
+    pub async fn offer_stream(&self, offer: StreamOffer) -> Result<StreamCursor, PeerRefusal> {
+        self.apply(|reply| ApplyMessage::OfferStream(offer, reply)).await
+    }
+
+    /// A peer sends the next piece of a stream.
+    pub async fn piece(&self, piece: StreamPiece) -> Result<(), PeerRefusal> {
+        self.apply(|reply| ApplyMessage::Piece(piece, reply)).await
+    }
+
+    /// Opens an export for a member that repairs its state. Returns none if it must fetch a file.
+    pub async fn open_stream(
+        &self,
+        node: NodeId,
+        least: u64,
+    ) -> Result<Option<StreamHead>, RequestError> {
+        let raft = &self.shared.raft;
+        raft.trust().check_gives()?;
+        if raft.applied_log_id().is_none_or(|applied| applied.index < least) {
+            return Err(unavailable(&format!("the node has not applied entry {least}")));
+        }
+        let export = raft.outbox().open_stream(node, least).await;
+        let export = export.map_err(|error| raft.unreadable(&error))?;
+        raft.check_not_contradicted().await?;
+        Ok(export.map(|export| export.head().clone()))
+    }
+
+    /// Reads a piece of the export that a member has opened. The last piece closes it.
+    pub async fn read_stream(
+        &self,
+        node: NodeId,
+        request: StreamRead,
+    ) -> Result<StreamPiece, RequestError> {
+        self.shared.raft.trust().check_gives()?;
+        let outbox = self.shared.raft.outbox();
+        let export = match outbox.source_of(node) {
+            Some(Source::Stream(export)) if export.head().id == request.id => export,
+            _ => return Err(unavailable("the snapshot is no longer open; open it")),
+        };
+        let piece = outbox.piece(node, &export, request.from).await;
+        let piece = piece.map_err(|error| unavailable(&error.to_string()))?;
+        if export.ends_at(&piece.next) {
+            outbox.close(node);
+        }
+        Ok(piece)
     }
 
     /// A peer says that all was sent. Returns this node's vote once the snapshot is installed.
@@ -73,10 +116,13 @@ impl SnapshotHandle {
     /// What this node holds.
     pub async fn status(&self) -> Result<SnapshotStatus, PeerRefusal> {
         let raft = &self.shared.raft;
-        let incoming = self.shared.incoming.clone();
-        let parts = blocking(move || parts::list(&incoming)).await;
-        let parts = parts.map_err(|error| PeerRefusal::Storage { reason: error.to_string() })?;
-        let files = raft.state().snapshots().iter().map(name_of).collect();
+        let (incoming, loader) = (self.shared.incoming.clone(), raft.state().loader().clone());
+        let (parts, stream) = blocking(move || (parts::list(&incoming), loader.resumable())).await;
+        let mut parts =
+            parts.map_err(|error| PeerRefusal::Storage { reason: error.to_string() })?;
+        // The size only ranks the sources, and a stream is always the latest transfer.
+        parts.extend(stream.map(|digest| SnapshotPart { digest, received_bytes: u64::MAX }));
+        let files = raft.outbox().sources().iter().map(Source::name).collect();
         Ok(SnapshotStatus { vote: raft.vote_now(), held: raft.applied_log_id(), parts, files })
     }
 
@@ -154,7 +200,7 @@ impl SnapshotHandle {
 
     /// Waits until the rate limit of snapshots allows so many more bytes to be sent.
     pub async fn pace(&self, bytes: usize) {
-        self.shared.raft.rate_limiter().admit(bytes).await;
+        self.shared.raft.outbox().rate_limiter().admit(bytes).await;
     }
 
     async fn export_from(&self, least: u64) -> Result<SnapshotFile, RequestError> {
@@ -167,7 +213,7 @@ impl SnapshotHandle {
         &self,
         message: impl FnOnce(Reply<T>) -> ApplyMessage,
     ) -> Result<T, PeerRefusal> {
-        self.ask(|reply, slot| SnapshotMessage::Apply(message(reply), Some(slot))).await
+        Box::pin(self.ask(|reply, slot| SnapshotMessage::Apply(message(reply), slot))).await
     }
 
     async fn ask<T>(

@@ -2,27 +2,25 @@
 //!
 //! ```text
 //! leader                     source (a follower, or the leader)        target (not yet a member)
-//! preseed ── seed, polled ──> transfer: export (shared) ── status ───> what it holds
-//!                                      offer, pieces  ────────────────> apply: incoming/DIGEST.part
-//!         <── how far it is ──         install        ────────────────> verify, build, switch
+//! preseed ── seed, polled ──> transfer: open an export ─── status ───> what it holds
+//!                                      offer, pieces  ────────────────> apply: load into state/0
+//!         <── how far it is ──         install        ────────────────> check, switch
 //! ```
 //!
 //! Reading order: `actor` (its messages), `preseed` (the leader's side: choosing a source and
-//! following it), `transfer` (the source's side, which sends with `actors/transfer` and `early`), `apply`, `parts`
-//! and `ahead` (the target's side), `export` (snapshots for clients and backups).
+//! following it), `transfer` (the source's side, which sends with `actors/transfer`), `apply` and
+//! `parts` (the target's side), `export` (snapshot files for clients and backups).
 //!
 //! # What must stay true
-//! - A transfer is named by the digest of the file. The target keeps what it has received; a source
-//!   that still has that file goes on with it, whoever leads by then. A source keeps a file open
-//!   for as long as it sends it. It also keeps the two newest snapshots, so it can go on after a
-//!   restart unless two newer ones were written meanwhile.
-//! - A target that stalls is given up after `snapshot.transfer_stall_ms`, and the file with it; a
+//! - A transfer is named by the ID of its export, or the digest of its file. The target keeps what it
+//!   has received, and a source that still has the snapshot open resumes it, whoever leads by then.
+//! - A target that stalls is given up after `snapshot.transfer_stall_ms`; a
 //!   leader that no longer asks is given up as well.
 
 mod actor;
-mod ahead;
+
 mod apply;
-mod early;
+
 mod export;
 mod handle;
 pub(crate) mod parts;

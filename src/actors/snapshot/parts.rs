@@ -12,8 +12,6 @@ use crate::rpc::peer::SnapshotPart;
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::storage::writeback;
 
-/// Incomplete files kept: the one under way and the one before it.
-const PARTS_KEPT: usize = 2;
 const SUFFIX: &str = ".part";
 
 /// Where the pieces of a snapshot are collected.
@@ -25,13 +23,7 @@ pub(crate) fn path(incoming: &Path, digest: &[u8; 32]) -> PathBuf {
 /// Makes the file to collect pieces in and returns how much of it is there already.
 pub(crate) fn prepare(incoming: &Path, part: &Path, size_bytes: u64) -> io::Result<u64> {
     fs::create_dir_all(incoming)?;
-    let mut others: Vec<_> = fs::read_dir(incoming)?.collect::<Result<_, _>>()?;
-    others.retain(|entry| entry.path() != *part);
-    others.sort_by_key(|entry| entry.metadata().and_then(|meta| meta.modified()).ok());
-    let surplus = others.len().saturating_sub(PARTS_KEPT - 1);
-    for entry in others.drain(..surplus) {
-        fs::remove_file(entry.path())?;
-    }
+    remove_others(part)?;
     let file: File = OpenOptions::new().create(true).append(true).open(part)?;
     let length = file.metadata()?.len();
     let resume_at = if length == size_bytes { length } else { whole_pieces(length, size_bytes) };
@@ -72,7 +64,7 @@ pub(crate) fn remove_all(incoming: &Path) -> io::Result<()> {
 }
 
 /// Removes everything received but `part`.
-pub(crate) fn remove_others(part: &Path) -> io::Result<()> {
+fn remove_others(part: &Path) -> io::Result<()> {
     let entries = fs::read_dir(part.parent().unwrap_or(part))?.flatten().map(|entry| entry.path());
     entries.filter(|path| path != part).try_for_each(fs::remove_file)
 }
@@ -116,13 +108,13 @@ mod tests {
     }
 
     #[test]
-    fn the_file_before_is_kept_and_older_ones_go() {
+    fn a_new_file_replaces_the_others() {
         let directory = tempfile::tempdir().unwrap();
         for digest in 1..=4 {
             let part = path(directory.path(), &[digest; 32]);
             prepare(directory.path(), &part, PIECE).unwrap();
         }
-        assert_eq!(list(directory.path()).unwrap().len(), PARTS_KEPT);
+        assert_eq!(list(directory.path()).unwrap().len(), 1);
         remove_all(directory.path()).unwrap();
         assert_eq!(list(directory.path()).unwrap(), []);
     }

@@ -11,8 +11,9 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::handle::SnapshotHandle;
-use super::sources::{Candidate, name_of, order};
+use super::sources::{Candidate, order};
 use super::transfer::{UNASKED_MAX, is_over};
+use crate::actors::transfer::Source;
 use crate::failpoint::{Fault, crash_point, planted};
 use crate::rpc::peer::{
     Lane, PeerCallError, PeerRefusal, SeedFailure, SeedPhase, SeedReport, SeedRequest,
@@ -248,7 +249,7 @@ impl SnapshotHandle {
                 others.push(Candidate { node_id: follower.node_id, peer_addr, files });
             }
         }
-        let files = raft.state().snapshots().iter().map(name_of).collect();
+        let files = raft.outbox().sources().iter().map(Source::name).collect();
         let leader = Candidate { node_id: raft.node().node_id, peer_addr: None, files };
         order(others, leader, &parts, purged)
     }

@@ -1,22 +1,8 @@
 //! Who gives a snapshot, and which: pure decisions.
 
 use crate::rpc::peer::{SnapshotName, SnapshotPart};
-use crate::storage::snapshot::SnapshotFile;
+
 use crate::types::{NodeId, Vote};
-
-/// Entries, and revisions, behind the state up to which a snapshot that is there is given, rather than a
-/// new one written: replaying so many costs less than building a new one upon it. An entry may make many
-/// revisions, and also none.
-const REUSED_TAIL_MAX: u64 = 20_000;
-
-/// What a finished snapshot is called between nodes.
-pub(super) fn name_of(file: &SnapshotFile) -> SnapshotName {
-    SnapshotName {
-        digest: file.digest(),
-        last_log_id: file.header().last_log_id,
-        size_bytes: file.size_bytes(),
-    }
-}
 
 /// A node that could give a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +11,7 @@ pub(super) struct Candidate {
     pub(super) node_id: NodeId,
     /// Where it listens for peers; none = this node, which leads.
     pub(super) peer_addr: Option<String>,
-    /// Its finished snapshots.
+    /// Its open snapshots.
     pub(super) files: Vec<SnapshotName>,
 }
 
@@ -47,31 +33,6 @@ pub(super) fn order(
         std::cmp::Reverse(received.unwrap_or(0))
     });
     ordered
-}
-
-/// The file of which the target has received the most, if it has received any of one that reaches
-/// what the leader's log has lost.
-pub(super) fn begun(
-    files: &[SnapshotName],
-    parts: &[SnapshotPart],
-    purged: Option<u64>,
-) -> Option<SnapshotName> {
-    let usable = files.iter().filter(|file| reaches(file, purged));
-    let begun = usable.filter(|file| received_of(file, parts).is_some_and(|bytes| bytes > 0));
-    begun.max_by_key(|file| received_of(file, parts)).copied()
-}
-
-/// Whether a snapshot that is there is good enough for a node whose state is at the entry `applied`, with
-/// so many revisions after the snapshot.
-pub(super) fn is_good_enough(
-    file: &SnapshotName,
-    applied: u64,
-    revisions_since: u64,
-    purged: Option<u64>,
-) -> bool {
-    let Some(last) = file.last_log_id else { return false };
-    let since = applied.saturating_sub(last.index).max(revisions_since);
-    reaches(file, purged) && since <= REUSED_TAIL_MAX
 }
 
 /// Whether the snapshot has entries of a later leader than the one with this vote. Its target would
@@ -128,32 +89,11 @@ mod tests {
     }
 
     #[test]
-    fn what_was_begun_goes_on_only_when_the_log_goes_on_behind_it() {
-        let files = [file(7, 50), file(8, 40)];
-        assert_eq!(begun(&files, &[part(8, 1), part(7, 2)], None), Some(files[0]));
-        assert_eq!(begun(&files, &[part(8, 3), part(7, 2)], Some(40)), Some(files[1]));
-        assert_eq!(begun(&files, &[part(8, 3), part(7, 2)], Some(41)), Some(files[0]));
-        assert_eq!(begun(&files, &[part(8, 3)], Some(41)), None);
-        assert_eq!(begun(&files, &[part(9, 3), part(8, 0)], None), None);
-    }
-
-    #[test]
     fn a_leader_gives_no_snapshot_with_entries_of_the_next_one() {
         let led_by = |term| Vote { term, node_id: 1, committed: true };
         let file = SnapshotName { last_log_id: Some(LogId { term: 2, index: 50 }), ..file(1, 50) };
         assert!(is_newer_than(&file, &led_by(1)));
         assert!(!is_newer_than(&file, &led_by(2)));
         assert!(!is_newer_than(&file, &led_by(3)));
-    }
-
-    #[test]
-    fn an_old_snapshot_is_not_good_enough() {
-        assert!(is_good_enough(&file(1, 50), 50, 0, None));
-        assert!(is_good_enough(&file(1, 50), 50 + REUSED_TAIL_MAX, REUSED_TAIL_MAX, Some(50)));
-        assert!(!is_good_enough(&file(1, 50), 51 + REUSED_TAIL_MAX, 0, Some(50)));
-        assert!(!is_good_enough(&file(1, 50), 51, REUSED_TAIL_MAX + 1, Some(50)));
-        assert!(!is_good_enough(&file(1, 50), 50, 0, Some(51)));
-        let empty = SnapshotName { last_log_id: None, ..file(1, 0) };
-        assert!(!is_good_enough(&empty, 0, 0, None));
     }
 }

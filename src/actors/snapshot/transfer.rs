@@ -18,21 +18,20 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::early::EarlySender;
-use super::sources::{begun, is_good_enough, is_newer_than, name_of};
+use super::sources::is_newer_than;
 use crate::actors::raft::RaftSnapshots;
-use crate::actors::transfer::{INSTALL_MAX, PIECE_MAX, RateLimiter, SendError, send};
+use crate::actors::transfer::{INSTALL_MAX, PIECE_MAX, SendError, Source};
 use crate::actors::trust::Duty;
 use crate::failpoint::crash_point;
 use crate::rpc::peer::{
     Lane, PeerCallError, PeerConnection, PeerRefusal, SeedFailure, SeedPhase, SeedReport,
-    SeedRequest, SnapshotStatus,
+    SeedRequest, SnapshotName, SnapshotStatus,
 };
 use crate::runtime::Tasks;
-use crate::storage::snapshot::SnapshotFile;
+use crate::storage::StorageError;
 use crate::types::{LogId, NodeId, Vote};
 
-/// Seedings at one time. They share one snapshot and one allowance of bytes.
+/// Seedings at one time. They share the rate limit.
 const SEEDINGS_MAX: usize = 16;
 /// A seeding that nobody asks about for this long is given up.
 pub(super) const UNASKED_MAX: Duration = Duration::from_secs(15);
@@ -40,7 +39,7 @@ pub(super) const UNASKED_MAX: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How long the target may take to say what it holds.
 const STATUS_MAX: Duration = Duration::from_secs(5);
-/// Snapshots written for one seeding: one, and others when the log went away under it.
+/// Snapshots opened for one seeding: one, and others when the log went away under it.
 const EXPORTS_MAX: u32 = 4;
 
 /// The seedings of which this node is the source.
@@ -88,10 +87,10 @@ impl Seedings {
         let work = Work {
             raft: self.raft.clone(),
             stall_max: self.stall_max,
-            rate_limiter: self.raft.rate_limiter(),
+
             requests,
             report,
-            pinned: None,
+            sending: None,
             exports: 0,
         };
         let _task = AbortOnDropHandle::new(self.tasks.run_job("transfer", work.run()));
@@ -115,11 +114,10 @@ pub(super) fn is_over(report: &SeedReport) -> bool {
 struct Work {
     raft: RaftSnapshots,
     stall_max: Duration,
-    rate_limiter: RateLimiter,
+
     requests: watch::Receiver<(SeedRequest, Instant)>,
     report: watch::Sender<SeedReport>,
-    /// What is being sent; open for as long as this lives.
-    pinned: Option<SnapshotFile>,
+    sending: Option<SnapshotName>,
     exports: u32,
 }
 
@@ -184,27 +182,29 @@ impl Work {
         if let Some(held) = self.usable(&status, request.purged_index).await {
             return Ok(held);
         }
-        let file = self.file(&target, &status, &request).await?;
-        // After it was written: so the others confirm everything that is in it. When they do not,
+        let source = self.open(&target, request.purged_index).await?;
+        // After it was opened: so the others confirm everything that is in it. When they do not,
         // another source may hold a state that they confirm.
         let agrees = self.raft.check_agrees().await;
         agrees
             .map_err(|error| TryError::Final(SeedFailure::Source { reason: error.to_string() }))?;
         // The newest: another leader may have asked while the snapshot was written.
         let vote = self.request().vote;
-        if is_newer_than(&name_of(&file), &vote) {
+        if is_newer_than(&source.name(), &vote) {
             let reason = "the leader that asked has been replaced; the next one will ask";
             return Err(TryError::Again(reason.to_owned()));
         }
         self.report.send_modify(|report| {
             report.phase = SeedPhase::Transferring;
-            report.snapshot = Some(name_of(&file));
+            report.snapshot = Some(source.name());
         });
-        if let Err(error) = self.transfer(&target, &file, vote).await {
+        let sent = Box::pin(self.transfer(&target, &source, vote)).await;
+        self.raft.outbox().settle(request.node_id, &sent);
+        if let Err(error) = sent.map_err(send_error) {
             // The fault may be the file's; then another one is written.
-            if matches!(error, TryError::Final(_)) && !self.raft.state().check_snapshot(&file).await
+            if let (TryError::Final(_), Some(file)) = (&error, source.file())
+                && !self.raft.state().check_snapshot(file).await
             {
-                self.pinned = None;
                 return Err(TryError::Again("the snapshot was damaged".to_owned()));
             }
             return Err(error);
@@ -220,87 +220,50 @@ impl Work {
     async fn transfer(
         &self,
         target: &PeerConnection,
-        file: &SnapshotFile,
+        source: &Source,
         vote: Vote,
-    ) -> Result<(), TryError> {
+    ) -> Result<(), SendError> {
         let sent = |bytes| self.report.send_modify(|report| report.sent_bytes = bytes);
-        let done = send(target, file, vote, &self.rate_limiter, sent).await;
-        done.map_err(|error| match error {
-            SendError::Call(error) => try_error(error),
-            SendError::Unreadable { .. } => {
-                TryError::Final(SeedFailure::Export { reason: error.to_string() })
-            }
-        })?;
+        self.raft.outbox().send(target, source, vote, &sent).await?;
         self.report.send_modify(|report| report.phase = SeedPhase::Installing);
         loop {
-            let installed = target.snapshot_install(file.digest(), INSTALL_MAX).await;
+            let installed = target.snapshot_install(source.name().digest, INSTALL_MAX).await;
             match installed {
                 Ok(_vote) => return Ok(()),
                 // Asked again after a cut: it is still at it.
                 Err(PeerCallError::Refused(PeerRefusal::Busy)) => sleep(RETRY_PAUSE).await,
-                Err(error) => return Err(try_error(error)),
+                Err(error) => return Err(error.into()),
             }
         }
     }
 
-    /// The snapshot to give: the one begun, the one there is, or a new one.
-    async fn file(
-        &mut self,
-        target: &PeerConnection,
-        status: &SnapshotStatus,
-        request: &SeedRequest,
-    ) -> Result<SnapshotFile, TryError> {
-        let purged = request.purged_index;
-        let reaches = |file: &SnapshotFile| {
-            let last = file.header().last_log_id;
-            last.is_some_and(|last| purged.is_none_or(|purged| last.index >= purged))
-        };
-        if let Some(pinned) = self.pinned.clone().filter(reaches) {
-            return Ok(pinned);
-        }
-        let files: Vec<_> = self.raft.state().snapshots().iter().map(name_of).collect();
-        let begun = begun(&files, &status.parts, purged);
-        if let Some(file) = begun.and_then(|name| self.raft.state().snapshot(&name.digest)) {
-            self.pinned = Some(file.clone());
-            return Ok(file);
-        }
-        self.export(target, purged).await
-    }
-
-    async fn export(
+    /// Returns the snapshot to send: the one that is open, if the leader's log continues it.
+    async fn open(
         &mut self,
         target: &PeerConnection,
         purged: Option<u64>,
-    ) -> Result<SnapshotFile, TryError> {
-        self.report.send_modify(|report| report.phase = SeedPhase::Exporting);
+    ) -> Result<Source, TryError> {
         let applied = self.raft.applied_log_id().map_or(0, |log_id| log_id.index);
         if let Some(purged) = purged.filter(|purged| applied < *purged) {
             return Err(TryError::Final(SeedFailure::SourceBehind { applied, purged }));
         }
-        self.exports += 1;
+        crash_point("seeding.before_export");
+        let source = Box::pin(self.raft.outbox().open(target, purged.unwrap_or(0)))
+            .await
+            .map_err(send_error)?;
+        self.exports += u32::from(self.sending.replace(source.name()) != self.sending);
         if self.exports > EXPORTS_MAX {
             let reason = "the log went away under each snapshot; raise raft.log_bytes_max";
             return Err(TryError::Final(SeedFailure::Source { reason: reason.to_owned() }));
         }
-        crash_point("seeding.before_export");
-        let revision = self.raft.state().applied().borrow().revision;
-        let good_enough = |file: &SnapshotFile| {
-            let since = revision.saturating_sub(file.header().revision);
-            is_good_enough(&name_of(file), applied, since, purged)
-        };
-        let early = EarlySender::new(&self.raft, target, self.request().vote);
-        let exported = Box::pin(early.beside(self.raft.state().export(good_enough))).await;
-        let file = exported
-            .map_err(|error| TryError::Final(SeedFailure::Export { reason: error.to_string() }))?;
-        self.pinned = Some(file.clone());
-        Ok(file)
+        Ok(source)
     }
 
     /// What the target holds, if the leader's log goes on behind it. What it did not get from here
     /// must be in this node's log as well: an index alone says nothing of what came before it.
     async fn usable(&self, status: &SnapshotStatus, purged: Option<u64>) -> Option<LogId> {
         let held = status.held.filter(|held| purged.is_none_or(|purged| held.index >= purged))?;
-        let sent = self.pinned.as_ref().and_then(|file| file.header().last_log_id);
+        let sent = self.sending.and_then(|snapshot| snapshot.last_log_id);
         if sent == Some(held) {
             return Some(held);
         }
@@ -322,6 +285,14 @@ async fn unasked(requests: watch::Receiver<(SeedRequest, Instant)>) {
             return;
         }
         sleep_until(gives_up).await;
+    }
+}
+
+fn send_error(error: SendError) -> TryError {
+    match error {
+        SendError::Call(error) => try_error(error),
+        SendError::Export(StorageError::ExportOutdated) => TryError::Again(error.to_string()),
+        SendError::Export(_) => TryError::Final(SeedFailure::Export { reason: error.to_string() }),
     }
 }
 

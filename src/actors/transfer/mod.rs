@@ -1,7 +1,9 @@
-//! Sending a snapshot file to another node: consensus does it, and so does a join.
+//! Sends snapshots to other nodes: to a lagging follower, a joining node, or a member under repair.
 
+mod file;
+mod outbox;
 mod rate_limiter;
-mod send;
 
+pub(super) use file::read_piece;
+pub(super) use outbox::{INSTALL_MAX, Outbox, PIECE_MAX, SendError, Source};
 pub use rate_limiter::RateLimiter;
-pub(super) use send::{INSTALL_MAX, PIECE_MAX, SendError, offer, read_piece, send};

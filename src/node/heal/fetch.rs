@@ -1,7 +1,6 @@
-//! Fetches a snapshot from a peer for a stopped node.
+//! Loads the snapshot of a peer on a stopped node, as a stream or through a file in `incoming/`.
 //!
-//! The received part is in `incoming/`, as that of any other transfer. So the next attempt continues an
-//! interrupted one, if the peer still has that file, and else replaces what is there.
+//! The next attempt resumes an interrupted one if the peer still has that snapshot open.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -12,10 +11,12 @@ use tokio::time::sleep;
 
 use crate::actors::snapshot::parts;
 use crate::rpc::api::{SnapshotInfo, SnapshotOpenRequest, SnapshotOpened, SnapshotReadRequest};
-use crate::rpc::peer::{PeerCallError, PeerConnection};
+use crate::rpc::peer::{PeerCallError, PeerConnection, StreamRead};
 use crate::runtime::blocking;
-use crate::storage::snapshot::SnapshotFile;
+use crate::storage::snapshot::{SnapshotFile, SnapshotHeader};
+use crate::storage::state::{Loader, Prepared};
 use crate::storage::{DataDir, StorageError};
+use crate::types::snapshot_stream::StreamHead;
 
 /// How long a peer may take to answer one call.
 const CALL_MAX: Duration = Duration::from_secs(15);
@@ -23,6 +24,9 @@ const CALL_MAX: Duration = Duration::from_secs(15);
 const WRITING_PAUSE: Duration = Duration::from_millis(200);
 /// How often a peer that writes a snapshot is asked.
 const WRITING_ASKED_MAX: u32 = 3_000;
+/// How often a piece is requested again. The next peer would have to start from the beginning.
+const RETRIES_MAX: u32 = 3;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Pieces of one transfer that may arrive damaged.
 const DAMAGED_MAX: u32 = 3;
 
@@ -38,16 +42,72 @@ pub(super) enum FetchError {
     /// What it sent is not what it has.
     #[error("what it sends arrives damaged")]
     Damaged,
+    /// Its state differs from that of the others.
+    #[error("other members held another state after its last entry")]
+    Contradicted,
     /// It did not finish writing one.
     #[error("it does not finish writing a snapshot")]
     NeverWritten,
-    /// This node's disk refused.
+    /// The snapshot is invalid, or this node's disk failed.
     #[error(transparent)]
-    Disk(StorageError),
+    Disk(#[from] StorageError),
+}
+
+/// Loads a snapshot that contains the entry `least`. `is_held` asks the other members about it, as early
+/// as possible, because they remember only their recent states.
+pub(super) async fn fetch<F: Future<Output = bool>>(
+    peer: &PeerConnection,
+    directory: &DataDir,
+    loader: &Loader,
+    least: Option<u64>,
+    is_held: impl FnOnce(&SnapshotHeader) -> F,
+) -> Result<Prepared, FetchError> {
+    if peer.has_streams(CALL_MAX).await?
+        && let Some(head) = peer.stream_open(least.unwrap_or(0), CALL_MAX).await?
+    {
+        discard(directory);
+        if !is_held(&loader.header(&head)?).await {
+            return Err(FetchError::Contradicted);
+        }
+        return stream(peer, loader, &head).await;
+    }
+    loader.discard().await;
+    let file = fetch_file(peer, directory, least).await?;
+    // The open file stays readable.
+    discard(directory);
+    if !is_held(file.header()).await {
+        return Err(FetchError::Contradicted);
+    }
+    Ok(loader.file(file).await?)
+}
+
+async fn stream(
+    peer: &PeerConnection,
+    loader: &Loader,
+    head: &StreamHead,
+) -> Result<Prepared, FetchError> {
+    let (mut load, mut failures) = (loader.stream(head).await?, 0);
+    while !load.is_complete() {
+        let request = StreamRead { id: head.id, from: load.cursor().clone() };
+        match peer.stream_read(request, CALL_MAX).await {
+            Ok(piece) => (load, failures) = (load.push(piece).await?, 0),
+            Err(PeerCallError::Lost { .. } | PeerCallError::Unreachable { .. })
+                if failures < RETRIES_MAX =>
+            {
+                failures += 1;
+                sleep(RETRY_PAUSE).await;
+            }
+            Err(error) => {
+                load.flush().await?;
+                return Err(error.into());
+            }
+        }
+    }
+    Ok(load.finish().await?)
 }
 
 /// Fetches a snapshot that holds the entry `least` at least, into the directory's `incoming/`.
-pub(super) async fn fetch(
+async fn fetch_file(
     peer: &PeerConnection,
     directory: &DataDir,
     least: Option<u64>,
@@ -57,7 +117,7 @@ pub(super) async fn fetch(
     let applied = info.last_log_id.map_or(0, |last| last.index);
     if let Some(least) = least.filter(|least| *least > applied) {
         // Else the next attempt would ask for it again.
-        discard(directory, &info.digest);
+        discard(directory);
         return Err(FetchError::Behind { applied, least });
     }
     let path = parts::path(&incoming, &info.digest);
@@ -66,15 +126,15 @@ pub(super) async fn fetch(
     match opened {
         Ok(file) if file.digest() == info.digest => Ok(file),
         _ => {
-            discard(directory, &info.digest);
+            discard(directory);
             Err(FetchError::Damaged)
         }
     }
 }
 
-/// Removes a received file that cannot be used.
-pub(super) fn discard(directory: &DataDir, digest: &[u8; 32]) {
-    if let Err(error) = std::fs::remove_file(parts::path(&directory.incoming_path(), digest)) {
+/// Removes the received files.
+fn discard(directory: &DataDir) {
+    if let Err(error) = parts::remove_all(&directory.incoming_path()) {
         tracing::debug!(%error, "what was received is removed with the next snapshot");
     }
 }

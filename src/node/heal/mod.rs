@@ -39,9 +39,11 @@ use crate::net::Listener;
 use crate::rpc::peer::{Lane, PeerConnections, PeerDialer};
 use crate::rpc::transport;
 use crate::runtime::blocking;
-use crate::storage::repair::{DistrustMark, PeerBook, least_index, replace_state};
-use crate::storage::snapshot::SnapshotFile;
-use crate::storage::{DataDir, StorageError};
+use crate::storage::repair::{
+    DistrustMark, PeerBook, least_index, remove_unused_states, replace_state,
+};
+use crate::storage::state::{Loader, Prepared};
+use crate::storage::{DataDir, SnapshotHeader, StorageError};
 use crate::telemetry::NodeMetrics;
 use crate::types::{ClusterRequest, ClusterResponse, Distrust, MembershipStatus, NodeId};
 
@@ -57,7 +59,8 @@ struct Repair<'a> {
     reason: Distrust,
     /// The entry that a snapshot must contain at least.
     least: Option<u64>,
-    fetched: Option<SnapshotFile>,
+    loader: Loader,
+    fetched: Option<Prepared>,
     /// The last logged reason for each peer; only a new reason is logged.
     said: BTreeMap<NodeId, String>,
     failure: Option<StorageError>,
@@ -125,9 +128,21 @@ async fn repair(
         ..PeerDialer::new(ours)
     });
     let least = least_index(&directory, &log_options(config)).await?;
+    remove_unused_states(&directory)?;
+    let loader = Loader::new(directory.clone(), config.storage.state_map_bytes);
     let (said, failure, fetched) = (BTreeMap::new(), None, None);
-    let repair =
-        Repair { config, directory, peers, connections, reason, least, fetched, said, failure };
+    let repair = Repair {
+        config,
+        directory,
+        peers,
+        connections,
+        reason,
+        least,
+        loader,
+        fetched,
+        said,
+        failure,
+    };
     Box::pin(repair.run()).await
 }
 
@@ -242,16 +257,15 @@ impl Repair<'_> {
     async fn fetch(&mut self, peer: usize) -> Outcome {
         let (node, address) = self.peers[peer].clone();
         let connection = self.connections.peer(node, &address, Lane::Snapshot);
-        match fetch(&connection, &self.directory, self.least).await {
-            Ok(file) if !self.is_held(&file).await => {
-                fetch::discard(&self.directory, &file.digest());
-                self.peer_failed(node, "other members held another state after its last entry")
-            }
-            Ok(file) => {
-                self.fetched = Some(file);
+        let is_held = |header: &SnapshotHeader| self.is_held(header.clone());
+        let fetched =
+            Box::pin(fetch(&connection, &self.directory, &self.loader, self.least, is_held)).await;
+        match fetched {
+            Ok(prepared) => {
+                self.fetched = Some(prepared);
                 Outcome::Done
             }
-            Err(FetchError::Disk(error)) => {
+            Err(FetchError::Disk(error)) if !matches!(error, StorageError::Snapshot { .. }) => {
                 self.failure = Some(error);
                 Outcome::DiskFailed
             }
@@ -260,8 +274,7 @@ impl Repair<'_> {
     }
 
     /// Returns whether the other members that answer had the same state at the end of the snapshot.
-    async fn is_held(&self, file: &SnapshotFile) -> bool {
-        let header = file.header();
+    async fn is_held(&self, header: SnapshotHeader) -> bool {
         let index = header.last_log_id.map_or(0, |last| last.index);
         let asked = self.peers.iter().map(|(node, address)| async {
             ask_hash(&self.connections.peer(*node, address, Lane::Control), index).await
@@ -272,19 +285,14 @@ impl Repair<'_> {
 
     async fn install(&mut self, peer: usize) -> Outcome {
         let (node, _) = self.peers[peer];
-        let Some(file) = self.fetched.take() else { return Outcome::PeerFailed };
-        let digest = file.digest();
-        let (log, map_bytes) = (log_options(self.config), self.config.storage.state_map_bytes);
-        match replace_state(&self.directory, &log, map_bytes, file).await {
+        let Some(prepared) = self.fetched.take() else { return Outcome::PeerFailed };
+        match replace_state(&self.directory, &log_options(self.config), prepared).await {
             Ok(applied) => {
                 let applied = applied.map(|applied| applied.index);
                 tracing::warn!(source = node, applied, "the state was replaced by a healthy one");
                 Outcome::Done
             }
-            Err(error @ StorageError::Snapshot { .. }) => {
-                fetch::discard(&self.directory, &digest);
-                self.peer_failed(node, &error.to_string())
-            }
+
             Err(error) => {
                 self.failure = Some(error);
                 Outcome::DiskFailed

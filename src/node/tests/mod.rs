@@ -1,6 +1,5 @@
 //! Facts about whole nodes, several of them in this process.
 
-mod arriving;
 mod draining;
 mod preseeding;
 mod reads;

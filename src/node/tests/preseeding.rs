@@ -128,7 +128,7 @@ pub(super) const INSTALLED: &str = "chainfire_snapshots_total{kind=\"installed\"
 const BUILT: &str = "chainfire_snapshots_total{kind=\"built\"} ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn preseeded_nodes_share_one_export_and_get_only_the_tail_afterwards() {
+async fn preseeded_nodes_need_no_file_and_get_only_the_tail_afterwards() {
     let directories: Vec<_> = (0..4).map(|_| tempfile::tempdir().expect("a directory")).collect();
     let leader = leader(directories[0].path()).await;
     fill(&leader, 300, 8_192).await;
@@ -144,7 +144,7 @@ async fn preseeded_nodes_share_one_export_and_get_only_the_tail_afterwards() {
         preseed(&leader, &joiners[2], 3)
     );
     assert_eq!((held.0, held.0), (held.1, held.2));
-    assert_eq!(counted(&leader, BUILT), built, "the one there was is shared");
+    assert_eq!(counted(&leader, BUILT), built, "no file is written");
     let at = leader.handles().raft.status();
     for node in &joiners {
         assert_eq!(node.handles().raft.status().revision, at.revision);
@@ -371,7 +371,14 @@ async fn bad_snapshots_are_refused_by_name_and_the_state_stays_as_it_was() {
     // Nothing of it stayed, and the good one is taken.
     assert_eq!(node.handles().raft.status().revision, 1);
     assert_eq!(counted(&node, INSTALLED), 0);
-    preseed(&leader, &node, 1).await;
+    let (request, events) = request(&node, 1);
+    leader.handles().snapshot.preseed(request);
+    let events = events.await;
+    use PreseedEvent::{Applied, Exported, Transferred};
+    assert!(
+        matches!(events[..], [Exported { source: 1, .. }, Transferred, Applied(_)]),
+        "{events:?}"
+    );
     let stale = SnapshotOffer { vote: Vote { term: 0, ..vote }, ..offer() };
     let refusal = to.snapshot_offer(stale, WAIT_MAX).await.expect_err("refused").to_string();
     assert!(refusal.contains("since replaced"), "{refusal}");
@@ -386,8 +393,7 @@ async fn bad_snapshots_are_refused_by_name_and_the_state_stays_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-async fn a_transfer_goes_on_where_it_was_after_a_restart_of_either_end() {
+async fn a_file_resumes_after_a_restart_of_its_receiver() {
     let directory = tempfile::tempdir().expect("a directory");
     let leader_dir = directory.path().join("1");
     let leader = leader(&leader_dir).await;
@@ -405,34 +411,17 @@ async fn a_transfer_goes_on_where_it_was_after_a_restart_of_either_end() {
     to.snapshot_offer(offer_of(&file, vote), WAIT_MAX).await.expect("offered");
     let first = chunk_of(&bytes[..SNAPSHOT_CHUNK_BYTES_MAX], file.digest(), 0);
     to.snapshot_chunk(first, WAIT_MAX).await.expect("taken");
-    let built = counted(&leader, BUILT);
-    assert_eq!(built, 1);
-
-    // Both go down; the file on the source and the piece on the target stay.
     node.shutdown().await;
-    leader.shutdown().await;
-    let leader = self::leader(&leader_dir).await;
     let node = joiner(&node_dir, &leader, 2).await;
-    let (request, events) = request(&node, 1);
-    let mut reports = request.progress();
-    let follow = tokio::spawn(async move {
-        let mut least = u64::MAX;
-        while reports.changed().await.is_ok() {
-            let report = reports.borrow_and_update().report.clone();
-            let sent = report.map_or(0, |report| report.sent_bytes);
-            least = if sent > 0 { least.min(sent) } else { least };
-        }
-        least
-    });
-    leader.handles().snapshot.preseed(request);
-    let events = events.await;
-    use PreseedEvent::{Applied, Exported, Transferred};
-    assert!(
-        matches!(events[..], [Exported { source: 1, .. }, Transferred, Applied(_)]),
-        "{events:?}"
-    );
-    assert!(follow.await.expect("it only reads") >= SNAPSHOT_CHUNK_BYTES_MAX as u64);
-    assert_eq!(counted(&leader, BUILT), 0, "the file from before the restart is the one sent");
+    let to = lane(&leader, &node);
+    let mut progress = to.snapshot_offer(offer_of(&file, vote), WAIT_MAX).await.expect("offered");
+    assert_eq!(progress.offset_bytes, SNAPSHOT_CHUNK_BYTES_MAX as u64);
+    for piece in bytes.chunks(SNAPSHOT_CHUNK_BYTES_MAX).skip(1) {
+        let chunk = chunk_of(piece, file.digest(), progress.offset_bytes);
+        progress = to.snapshot_chunk(chunk, WAIT_MAX).await.expect("taken");
+    }
+    to.snapshot_install(file.digest(), WAIT_MAX).await.expect("installed");
+    assert_eq!(node.handles().raft.status().revision, file.header().revision);
     assert_eq!(counted(&node, INSTALLED), 1);
     node.shutdown().await;
     leader.shutdown().await;

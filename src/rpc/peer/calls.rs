@@ -19,7 +19,7 @@ use super::lane_link::LaneLink;
 use super::messages::{
     AppendRequest, AppendResponse, AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite,
     HashReport, PeerClient, PeerRefusal, SnapshotChunk, SnapshotOffer, SnapshotProgress,
-    SnapshotRename, TransferLeaderRequest, VoteRequest, VoteResponse,
+    StreamOffer, StreamRead, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use super::seed::{SeedReport, SeedRequest, SnapshotStatus};
 use crate::clock::monotonic;
@@ -27,7 +27,9 @@ use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, Snapsh
 use crate::rpc::sizes::WireSize as _;
 use crate::rpc::transport::is_refused;
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
+use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::member_health::NodeHealth;
+use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 use crate::types::{
     ClusterRequest, ClusterResponse, LogId, NodeId, NodeStatus, RateSample, RequestError, Vote,
 };
@@ -97,6 +99,16 @@ impl PeerConnection {
     pub async fn is_refused(&self, wait: Duration) -> bool {
         let tried = self.link.addresses.iter().map(|address| is_refused(address, wait));
         join_all(tried).await.into_iter().all(|refused| refused)
+    }
+
+    /// Returns whether the peer's release sends and receives snapshots as streams.
+    pub async fn has_streams(&self, timeout: Duration) -> Result<bool, PeerCallError> {
+        Ok(self.status(timeout).await?.reads_format >= COMMAND_FORMAT_4)
+    }
+
+    /// Returns the peer's ID.
+    pub fn node_id(&self) -> NodeId {
+        self.link.target
     }
 
     /// Returns the time limit for a call that the peer answers from memory.
@@ -236,8 +248,14 @@ calls! {
     status() -> NodeStatus;
     /// Returns what the peer did for clients in the last hour.
     rates() -> Vec<RateSample>;
-    /// Names the snapshot that a draft has become. Release 0.2 closes the connection at this call.
-    snapshot_rename(request: SnapshotRename) -> ();
+    /// Offers a stream.
+    stream_offer(offer: StreamOffer) -> StreamCursor;
+    /// Sends the next piece of an offered stream.
+    stream_piece(piece: StreamPiece) -> (), bytes = piece.chunks.len();
+    /// Opens an export of the peer's state.
+    stream_open(least_index: u64) -> Option<StreamHead>;
+    /// Reads a piece of an export.
+    stream_read(request: StreamRead) -> StreamPiece, bytes = SNAPSHOT_CHUNK_BYTES_MAX;
     /// Returns the peer's report. Release 0.2 closes the connection at this call.
     health() -> NodeHealth;
 }

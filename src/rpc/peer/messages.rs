@@ -15,6 +15,7 @@ use crate::rpc::message::{CallError, service_table};
 use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, counts_nothing, together};
 use crate::types::etcd_records::URLS_BYTES_MAX;
 use crate::types::member_health::NodeHealth;
+use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 use crate::types::{
     ClusterRequest, ClusterResponse, LogEntry, LogEntryPayload, LogId, LogOperation,
     MembershipConfig, NodeId, NodeStatus, OperationResponse, Principal, RateSample, RequestError,
@@ -147,7 +148,7 @@ pub struct SnapshotOffer {
     pub digest: [u8; 32],
 }
 
-/// The size in the offer of a draft: a snapshot that is still being written. Its digest is a random name.
+/// The size in the offer of a draft: a file that release 0.3 sends while it writes it.
 pub(crate) const DRAFT_SIZE: u64 = u64::MAX;
 
 /// Tells the receiver of a draft which snapshot it is the beginning of.
@@ -158,6 +159,24 @@ pub struct SnapshotRename {
     pub draft: [u8; 32],
     /// The digest of the finished file.
     pub digest: [u8; 32],
+}
+
+/// Announces a snapshot that is about to be streamed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamOffer {
+    /// The leader's vote.
+    pub vote: Vote,
+    /// The export.
+    pub head: StreamHead,
+}
+
+/// Asks for a piece of an export.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamRead {
+    /// The ID of the export.
+    pub id: [u8; 32],
+    /// Where the piece begins.
+    pub from: StreamCursor,
 }
 
 /// Where to resume a transfer.
@@ -268,6 +287,10 @@ service_table!(PeerRequest => PeerResponse {
     Health()                 "health"           Reads,
     SnapshotRename(request)  "snapshot_rename"  Sustains,
     ProposeBatch(writes)     "propose_batch"    Changes,
+    StreamOffer(request)     "stream_offer"     Sustains,
+    StreamPiece(piece)       "stream_piece"     Sustains,
+    StreamOpen(least_index)  "stream_open"      Reads,
+    StreamRead(request)      "stream_read"      Reads,
 });
 
 counts_nothing!(
@@ -287,6 +310,10 @@ counts_nothing!(
     SnapshotStatus,
     SeedReport,
     HashReport,
+    StreamOffer,
+    StreamRead,
+    StreamCursor,
+    Option<StreamHead>,
 );
 
 impl WireSize for AppendRequest {
@@ -339,6 +366,12 @@ impl WireSize for AppliedWrite {
 impl WireSize for SnapshotChunk {
     fn wire_bytes(&self) -> usize {
         self.bytes.len()
+    }
+}
+
+impl WireSize for StreamPiece {
+    fn wire_bytes(&self) -> usize {
+        self.chunks.len()
     }
 }
 
@@ -419,9 +452,18 @@ pub trait Peer {
     async fn last_vote() -> Result<Option<Vote>, PeerRefusal>;
     /// Returns the node's report of its backups, certificates and cluster key.
     async fn health() -> Result<NodeHealth, RequestError>;
-    /// Makes what was received of a draft the beginning of the finished snapshot.
+    /// Ends a draft of release 0.3. Always refused, like the draft itself.
     async fn snapshot_rename(request: SnapshotRename) -> Result<(), PeerRefusal>;
 
-    /// Proposes several small writes. Releases before 0.4 do not have this call.
+    /// Proposes several small writes. Releases before 0.4 have neither this call nor the later ones.
     async fn propose_batch(writes: Vec<BatchedWrite>) -> Result<BatchOutcomes, RequestError>;
+    /// Offers a stream, and returns where it begins or resumes. `snapshot_install` ends it.
+    async fn stream_offer(request: StreamOffer) -> Result<StreamCursor, PeerRefusal>;
+    /// Sends the next piece of an offered stream.
+    async fn stream_piece(piece: StreamPiece) -> Result<(), PeerRefusal>;
+    /// Opens an export that contains an entry, for a member that repairs its state. Returns none if the
+    /// member must use `snapshot_open` instead.
+    async fn stream_open(least_index: u64) -> Result<Option<StreamHead>, RequestError>;
+    /// Reads a piece of such an export.
+    async fn stream_read(request: StreamRead) -> Result<StreamPiece, RequestError>;
 }

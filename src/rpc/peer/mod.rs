@@ -27,7 +27,8 @@ pub use messages::SnapshotRename;
 pub use messages::{
     AppendRequest, AppendResponse, AppliedWrite, BatchOutcomes, BatchedWrite, ForwardedWrite,
     HashReport, Peer, PeerClient, PeerRefusal, PeerRequest, PeerResponse, ServePeer, SnapshotChunk,
-    SnapshotOffer, SnapshotProgress, TransferLeaderRequest, VoteRequest, VoteResponse,
+    SnapshotOffer, SnapshotProgress, StreamOffer, StreamRead, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 pub use seed::{
     SeedFailure, SeedPhase, SeedReport, SeedRequest, SnapshotName, SnapshotPart, SnapshotStatus,

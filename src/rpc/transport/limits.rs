@@ -33,8 +33,9 @@ pub const APPEND_BYTES_MAX: usize = 4 * 1_024 * 1_024;
 /// Largest piece of a snapshot in one message, in bytes.
 pub const SNAPSHOT_CHUNK_BYTES_MAX: usize = 1_024 * 1_024;
 
-/// Longest frame on the snapshot lane, in bytes.
-pub const SNAPSHOT_FRAME_BYTES_MAX: usize = SNAPSHOT_CHUNK_BYTES_MAX + ENVELOPE_BYTES_MAX;
+/// Longest frame on the snapshot lane, in bytes. A piece of a stream has at least one whole record.
+pub const SNAPSHOT_FRAME_BYTES_MAX: usize =
+    REQUEST_BYTES_CEILING + SNAPSHOT_CHUNK_BYTES_MAX + ENVELOPE_BYTES_MAX;
 
 /// When this many bytes wait to be written, a connection accepts no further messages until the
 /// socket has accepted some. Below it, frames are collected into one write.

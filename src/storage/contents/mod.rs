@@ -54,7 +54,8 @@ fn visit_table<E: From<StorageError>>(
         let mut chunk = chunk.records_in(&mut raw).map_err(|source| file.error(source))?;
         while let Some((key, value)) = file.next_record(&mut chunk)? {
             count += 1;
-            if let Some(value) = records::of_snapshot(file, table, key, value)? {
+            let value = records::of_snapshot(file.header(), table, key, value);
+            if let Some(value) = value.map_err(|source| file.error(source))? {
                 visit(key, &value)?;
             }
         }

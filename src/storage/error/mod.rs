@@ -175,6 +175,9 @@ pub enum StorageError {
         /// What is wrong with it.
         source: SnapshotError,
     },
+    /// Records of an export were removed before they were read, because their space was needed.
+    #[error("the history of the snapshot was compacted during its transfer")]
+    ExportOutdated,
     /// A committed command that this release cannot read, so that it must not go on.
     #[error("cannot apply log entry {index}: {source}")]
     UnreadableCommand {

@@ -9,7 +9,9 @@
 //! - `commands`, `sessions`: decode and apply the commands that remain in a migrated log.
 //! - `state`, `log`: build and verify the new databases.
 //! - `directory`: the order of the steps on disk.
+//! - `backlog`: completes a state of format 2 or 3 whose history is partly in a snapshot file.
 
+pub(super) mod backlog;
 pub(super) mod commands;
 mod directory;
 #[cfg(fuzzing)]

@@ -9,13 +9,13 @@ use bytes::Bytes;
 use serde::Deserialize;
 
 use super::sessions;
-use crate::storage::StorageError;
+use crate::storage::SnapshotError;
 use crate::storage::envelope::{self, EnvelopeError};
 use crate::storage::layout::Table;
 use crate::storage::layout::access::encode_edit;
 use crate::storage::layout::meta::{CompactionProgress, META_KEY, StateMeta, encode_meta};
 use crate::storage::layout::node_registry::{ROSTER_KEY, encode_node_registry};
-use crate::storage::snapshot::SnapshotFile;
+use crate::storage::snapshot::SnapshotHeader;
 use crate::types::access::KeyLimits;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::state_hash::UNHASHED;
@@ -62,15 +62,16 @@ pub(super) struct OldAccessKey(String, String, u64, bool, Bytes);
 
 /// A record of `file` in the current layout; none if it is dropped.
 pub(in crate::storage) fn of_snapshot<'a>(
-    file: &SnapshotFile,
+    header: &SnapshotHeader,
     table: Table,
     key: &[u8],
     value: &'a [u8],
-) -> Result<Option<Cow<'a, [u8]>>, StorageError> {
-    if file.header().layout_version != OLD_LAYOUT {
+) -> Result<Option<Cow<'a, [u8]>>, SnapshotError> {
+    if header.layout_version != OLD_LAYOUT {
         return Ok(Some(value.into()));
     }
-    convert(table, key, value).map_err(|_| file.contradiction("a record is not in layout 1"))
+    convert(table, key, value)
+        .map_err(|_| SnapshotError::Contradiction { reason: "a record is not in layout 1" })
 }
 
 /// Converts the value of a record; none if the record is dropped.

@@ -24,7 +24,8 @@ pub fn converted_digest(file: &SnapshotFile) -> Result<[u8; 32], StorageError> {
     let mut reader = file.reader()?;
     while let Some(mut chunk) = reader.next_chunk().map_err(|source| file.error(source))? {
         while let Some((key, value)) = file.next_record(&mut chunk)? {
-            if let Some(value) = records::of_snapshot(file, chunk.table, key, value)? {
+            let value = records::of_snapshot(file.header(), chunk.table, key, value);
+            if let Some(value) = value.map_err(|source| file.error(source))? {
                 writer.record(chunk.table, key, &value).map_err(failed)?;
             }
         }

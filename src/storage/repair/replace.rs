@@ -1,7 +1,7 @@
 //! Building a new state from a snapshot, beside the log that is there.
 //!
 //! The order on the disk: the new state is complete and synced; the log loses the entries that
-//! contradict it; the snapshot file is moved to the others; `CURRENT` points to the new state; the
+//! contradict it; the snapshot files are deleted;   `CURRENT` points to the new state; the
 //! mark is removed. After a crash before the last step, everything is done again.
 
 use std::path::Path;
@@ -14,8 +14,9 @@ use crate::consensus::{RaftLogId, log_id_to_openraft};
 use crate::runtime::blocking;
 use crate::storage::directory::{Joining, is_made};
 use crate::storage::log::{LogOptions, LogStore};
-use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
-use crate::storage::state::{rebuild, summary_of};
+
+use crate::storage::snapshot::SnapshotStore;
+use crate::storage::state::{EpochDirectory, Prepared, summary_of};
 use crate::storage::{DataDir, FatalSink, NoHooks, StorageError};
 use crate::types::LogId;
 
@@ -67,33 +68,32 @@ pub async fn discard_if_unused(
     Ok(is_unused)
 }
 
-/// Makes what `file` holds the state. The file must lie in the directory's `incoming/`. Returns the
-/// last entry in the state.
+/// Removes the states that an interrupted repair left beside the current one. Blocks.
 ///
 /// # Errors
-/// The file is damaged, of another cluster or newer: nothing of it stays. Or the disk's.
+/// The disk's.
+pub fn remove_unused_states(directory: &DataDir) -> Result<(), StorageError> {
+    EpochDirectory::remove_unused(&directory.state_path())
+}
+
+/// Makes `prepared` the state. Returns the last entry in it.
+///
+/// # Errors
+/// The disk's.
 pub async fn replace_state(
     directory: &DataDir,
     options: &LogOptions,
-    map_bytes: u64,
-    file: SnapshotFile,
+    prepared: Prepared,
 ) -> Result<Option<LogId>, StorageError> {
-    let (state, cluster_id) = (directory.state_path(), directory.identity().cluster_id);
-    let source = file.clone();
-    let (epoch, applied) = blocking(move || {
-        source.check_cluster(cluster_id)?;
-        rebuild(&state, map_bytes, &source)
-    })
-    .await?;
+    let applied = prepared.header().last_log_id;
     if let Some(applied) = applied {
         cut_what_contradicts(directory, options, log_id_to_openraft(&applied)).await?;
     }
     let directory = directory.clone();
     blocking(move || {
-        let snapshots = directory.snapshots_path();
-        let snapshot_store = SnapshotStore::open(snapshots, cluster_id, applied)?;
-        snapshot_store.put(file.path())?;
-        epoch.make_current()?;
+        // They were written from the state that is not trusted.
+        SnapshotStore::clear(&directory.snapshots_path())?;
+        prepared.into_epoch()?.make_current()?;
         DistrustMark::remove(directory.path())
     })
     .await?;

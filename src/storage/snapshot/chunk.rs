@@ -7,26 +7,26 @@ use crate::storage::layout::Table;
 /// A record's key and value.
 pub(crate) type Record<'a> = (&'a [u8], &'a [u8]);
 
+/// A sequence of chunks, from a file or from a stream.
+pub(crate) trait Chunks {
+    /// Returns the next chunk, checked and unpacked; none after the last.
+    fn next_chunk(&mut self) -> Result<Option<Chunk<'_>>, SnapshotError>;
+}
+
 /// Records of one table.
 #[derive(Clone, Copy)]
 pub(crate) struct Chunk<'a> {
     pub(crate) table: Table,
-    /// Where in the file it begins, in bytes.
-    pub(crate) offset: u64,
+
     /// Which chunk of the file, from 0.
-    pub(crate) number: u64,
+    number: u64,
     raw: &'a [u8],
 }
 
 impl<'a> Chunk<'a> {
-    /// The records `raw` of chunk `number`, which begins at `offset`.
-    pub(super) fn new(table: Table, number: u64, offset: u64, raw: &'a [u8]) -> Self {
-        Self { table, offset, number, raw }
-    }
-
-    /// Bytes of the records that are left.
-    pub(crate) fn raw_bytes(&self) -> usize {
-        self.raw.len()
+    /// The records `raw` of chunk `number`.
+    pub(super) fn new(table: Table, number: u64, raw: &'a [u8]) -> Self {
+        Self { table, number, raw }
     }
 
     /// The next record's key and value; none after the last one.

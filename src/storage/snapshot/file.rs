@@ -8,19 +8,18 @@ use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 
-use super::arriving::Arrived;
 use super::chunk::{Chunk, Record};
 use super::embedded;
 use super::format::DIGEST_BYTES;
 use super::header::SnapshotHeader;
 use super::reader::SnapshotReader;
 use super::stored::StoredChunk;
-use crate::consensus::{TypeConfig, log_id_to_openraft};
+
 use crate::storage::StorageError;
-use crate::storage::damage_report::DamageReport;
+
 use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
 use crate::types::ClusterId;
@@ -44,8 +43,6 @@ struct OpenFile {
     head_bytes: u64,
     digest: [u8; DIGEST_BYTES],
     given_up: AtomicBool,
-    /// Set when the file is a part of the state.
-    damage: OnceLock<DamageReport>,
 }
 
 /// The bytes of a file.
@@ -57,8 +54,6 @@ struct Source {
     /// The length of the snapshot.
     size_bytes: u64,
     file_bytes: u64,
-    /// How many are there already; none = all.
-    arrived: Option<Arrived>,
 }
 
 impl Drop for OpenFile {
@@ -89,47 +84,15 @@ impl SnapshotFile {
         let start = embedded::snapshot_start(&file, file_bytes).map_err(failed)?;
         let end = super::trailer::snapshot_end(&file, file_bytes).map_err(io)?;
         let size_bytes = end.saturating_sub(start);
-        let source = Source { file, start, size_bytes, file_bytes, arrived: None };
-        let head = source.head().map_err(failed)?;
+        let source = Source { file, start, size_bytes, file_bytes };
+        let (header, head_bytes) = source.head().map_err(failed)?;
         let mut digest = [0; DIGEST_BYTES];
         let end = end
             .checked_sub(DIGEST_BYTES as u64)
             .ok_or_else(|| failed(SnapshotError::Truncated { place: "its digest".into() }))?;
         source.file.read_exact_at(&mut digest, end).map_err(io)?;
-        Ok(Self::new(path, source, head, digest))
-    }
-
-    /// Opens a file that is still arriving, to be read as it does. It must have `size_bytes` in the end,
-    /// and end with `digest`; else reading all of it fails. Blocks until its header is there.
-    ///
-    /// # Errors
-    /// As for [`open`](Self::open), or the header did not come.
-    pub fn open_arriving(
-        path: &Path,
-        size_bytes: u64,
-        digest: [u8; DIGEST_BYTES],
-        arrived: Arrived,
-    ) -> Result<Self, StorageError> {
-        let failed = |source| StorageError::Snapshot { path: path.to_owned(), source };
-        let file = File::open(path);
-        let file = file.map_err(|source| failed(SnapshotError::Io { action: "open", source }))?;
-        let source =
-            Source { file, start: 0, size_bytes, file_bytes: size_bytes, arrived: Some(arrived) };
-        let head = source.head().map_err(failed)?;
-        Ok(Self::new(path, source, head, digest))
-    }
-
-    fn new(
-        path: &Path,
-        source: Source,
-        (header, head_bytes): (SnapshotHeader, u64),
-        digest: [u8; DIGEST_BYTES],
-    ) -> Self {
         let (path, given_up) = (path.to_owned(), AtomicBool::new(false));
-        let damage = OnceLock::new();
-        Self {
-            open: Arc::new(OpenFile { path, source, header, head_bytes, digest, given_up, damage }),
-        }
+        Ok(Self { open: Arc::new(OpenFile { path, source, header, head_bytes, digest, given_up }) })
     }
 
     /// Opens a file and reads all of it. Blocks for as long as that takes.
@@ -197,31 +160,9 @@ impl SnapshotFile {
         self.open.source.read_at(bytes, offset)
     }
 
-    /// What openraft wants to know of it.
-    pub(crate) fn meta(&self) -> Result<openraft::alias::SnapshotMetaOf<TypeConfig>, StorageError> {
-        let header = self.header();
-        let last_membership = header.stored_membership().ok_or_else(|| {
-            self.error(SnapshotError::Contradiction { reason: "its membership is impossible" })
-        })?;
-        let last_log_id = header.last_log_id.as_ref().map(log_id_to_openraft);
-        Ok(openraft::SnapshotMeta { last_log_id, last_membership })
-    }
-
     /// Refuses a file of another cluster.
     pub(crate) fn check_cluster(&self, expected: ClusterId) -> Result<(), StorageError> {
-        let found = self.header().cluster_id;
-        if found == expected {
-            Ok(())
-        } else {
-            Err(self.error(SnapshotError::OtherCluster { found, expected }))
-        }
-    }
-
-    /// Refuses a file that was still arriving, and that its receiver has given up since.
-    pub(crate) fn check_wanted(&self) -> Result<(), StorageError> {
-        let Some(arrived) = &self.open.source.arrived else { return Ok(()) };
-        let there = arrived.beyond(0);
-        there.map(drop).map_err(|source| self.error(SnapshotError::Io { action: "read", source }))
+        self.header().check_cluster(expected).map_err(|source| self.error(source))
     }
 
     /// Reads the contents from the start. Whoever reaches their end knows that they are those that the
@@ -236,22 +177,6 @@ impl SnapshotFile {
     pub(crate) fn stored_chunks(&self, table: Table) -> StoredChunks<'_> {
         let input = self.open.source.from(self.open.head_bytes);
         StoredChunks { file: self, input, table, number: 0, chunk: StoredChunk::empty() }
-    }
-
-    /// Chunk `number`, which begins at `offset`, checked and unpacked.
-    pub(crate) fn unpacked_chunk(
-        &self,
-        number: u64,
-        offset: u64,
-    ) -> Result<UnpackedChunk, StorageError> {
-        let mut stored = StoredChunk::empty();
-        let mut raw = Vec::new();
-        let mut read = || {
-            stored.read(&mut self.open.source.from(offset), number, offset)?;
-            stored.records_in(&mut raw).map(|chunk| chunk.table)
-        };
-        let table = read().map_err(|source| self.error(source))?;
-        Ok(UnpackedChunk { table, number, offset, raw })
     }
 
     /// The next record of a chunk of this file; none after the last one.
@@ -269,16 +194,7 @@ impl SnapshotFile {
 
     /// An error of this file.
     pub(crate) fn error(&self, source: SnapshotError) -> StorageError {
-        let error = StorageError::Snapshot { path: self.open.path.clone(), source };
-        match self.open.damage.get() {
-            Some(damage) => damage.report(error),
-            None => error,
-        }
-    }
-
-    /// Makes damage in this file count as damage in the state, whoever finds it.
-    pub(crate) fn report_damage_to(&self, damage: &DamageReport) {
-        self.open.damage.get_or_init(|| damage.clone());
+        StorageError::Snapshot { path: self.open.path.clone(), source }
     }
 
     /// Has the file removed when the last handle is gone.
@@ -306,7 +222,7 @@ impl StoredChunks<'_> {
     fn seek(&mut self) -> Result<bool, SnapshotError> {
         loop {
             let offset = self.input.offset;
-            self.chunk.read_head(&mut self.input, self.number, offset)?;
+            self.chunk.read_head(&mut self.input, self.number)?;
             self.number += 1;
             match self.chunk.table() {
                 Some(table) if table < self.table => {
@@ -318,22 +234,6 @@ impl StoredChunks<'_> {
                 _ => return Ok(false),
             }
         }
-    }
-}
-
-/// The records of a chunk that was read by itself.
-#[derive(Debug)]
-pub(crate) struct UnpackedChunk {
-    table: Table,
-    number: u64,
-    offset: u64,
-    raw: Vec<u8>,
-}
-
-impl UnpackedChunk {
-    /// Its records, from the first.
-    pub(crate) fn records(&self) -> Chunk<'_> {
-        Chunk::new(self.table, self.number, self.offset, &self.raw)
     }
 }
 
@@ -366,7 +266,7 @@ impl Source {
     }
 }
 
-/// Reads through a handle's own offset: handles share the file's. Waits for what has not arrived.
+/// Reads through a handle's own offset: handles share the file's.
 struct FromOffset<'a> {
     source: &'a Source,
     offset: u64,
@@ -374,13 +274,7 @@ struct FromOffset<'a> {
 
 impl io::Read for FromOffset<'_> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
-        let Source { size_bytes, arrived, .. } = self.source;
-        let mut length = bytes.len();
-        if let Some(arrived) = arrived.as_ref().filter(|_| self.offset < *size_bytes) {
-            let there = arrived.beyond(self.offset)? - self.offset;
-            length = length.min(usize::try_from(there).unwrap_or(usize::MAX));
-        }
-        let read = self.source.read_at(&mut bytes[..length], self.offset)?;
+        let read = self.source.read_at(bytes, self.offset)?;
         self.offset += read as u64;
         Ok(read)
     }

@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::{RaftStoredMembership, log_id_to_openraft, membership_to_openraft};
+use crate::consensus::{
+    RaftStoredMembership, TypeConfig, log_id_to_openraft, membership_to_openraft,
+};
 use crate::storage::envelope::{self, EnvelopeError};
 use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
@@ -134,10 +136,30 @@ impl SnapshotHeader {
             && self.hash == meta.hash
     }
 
-    /// The membership as openraft has it; none when no such membership is ever written.
-    pub(crate) fn stored_membership(&self) -> Option<RaftStoredMembership> {
+    /// The number of records in all tables.
+    pub(crate) fn record_count(&self) -> u64 {
+        self.records.0.into_iter().fold(0, u64::saturating_add)
+    }
+
+    /// Refuses a snapshot of another cluster.
+    pub(crate) fn check_cluster(&self, expected: ClusterId) -> Result<(), SnapshotError> {
+        let found = self.cluster_id;
+        if found == expected {
+            Ok(())
+        } else {
+            Err(SnapshotError::OtherCluster { found, expected })
+        }
+    }
+
+    /// The position and the membership, in openraft's types.
+    pub(crate) fn meta(&self) -> std::io::Result<openraft::alias::SnapshotMetaOf<TypeConfig>> {
+        let membership = membership_to_openraft(&self.membership)
+            .ok_or_else(|| std::io::Error::other("the membership of the snapshot is invalid"))?;
         let log_id = self.membership_log_id.as_ref().map(log_id_to_openraft);
-        Some(RaftStoredMembership::new(log_id, membership_to_openraft(&self.membership)?))
+        Ok(openraft::SnapshotMeta {
+            last_log_id: self.last_log_id.as_ref().map(log_id_to_openraft),
+            last_membership: RaftStoredMembership::new(log_id, membership),
+        })
     }
 }
 

@@ -21,12 +21,12 @@
 //! memory than one chunk, whatever the file says.
 //!
 //! `header`, `format` (limits and chunk headers), `chunk`, `stored`, `writer` and `reader` are pure over bytes;
-//! `file` is one file on the disk, which may still be `arriving` or be `embedded` in one of etcd's format;
-//! `draft` is one that is being written; `snapshot_store` is the directory that keeps the newest ones.
+//! `file` is one file on the disk, which may be `embedded` in one of etcd's format;
+//! `snapshot_store` is the directory that keeps the newest ones. A stream has the same header and chunks,
+//! without the end marker and the digest.
 
-mod arriving;
 mod chunk;
-mod draft;
+
 mod embedded;
 mod file;
 pub(crate) mod format;
@@ -37,16 +37,16 @@ mod stored;
 pub(crate) mod trailer;
 mod writer;
 
-pub use arriving::{Arrival, Arrived, arrival};
-pub(crate) use chunk::Chunk;
-pub(crate) use draft::Draft;
+pub(crate) use chunk::Chunks;
+pub(crate) use stored::PieceReader;
+
 #[cfg(feature = "etcd")]
 pub(crate) use embedded::BOLT_MAGIC;
 pub use file::SnapshotFile;
-pub(crate) use file::UnpackedChunk;
+
 pub(crate) use header::RecordCounts;
 pub use header::SnapshotHeader;
 pub(crate) use header::data_format;
 pub(crate) use reader::SnapshotReader;
 pub(crate) use snapshot_store::SnapshotStore;
-pub(crate) use writer::SnapshotWriter;
+pub(crate) use writer::{ChunkWriter, SnapshotWriter, encode_head};

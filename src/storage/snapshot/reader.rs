@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use super::chunk::Chunk;
+use super::chunk::{Chunk, Chunks};
 use super::format::{DIGEST_BYTES, PREFIX_BYTES, decode_prefix};
 use super::header::{SnapshotHeader, check_data_format, decode_header};
 use super::stored::{StoredChunk, read_exact};
@@ -73,8 +73,7 @@ impl<R: Read> SnapshotReader<R> {
 
     /// The next chunk; none after the last one, when the whole file was found to be right.
     pub(crate) fn next_chunk(&mut self) -> Result<Option<Chunk<'_>>, SnapshotError> {
-        let (number, offset) = (self.chunk, self.head_bytes + self.read_bytes);
-        self.stored.read(&mut self.input, number, offset)?;
+        self.stored.read(&mut self.input, self.chunk)?;
         for part in self.stored.parts() {
             self.digest.update(part);
         }
@@ -112,6 +111,12 @@ impl<R: Read> SnapshotReader<R> {
             return Err(SnapshotError::DigestMismatch);
         }
         Ok(())
+    }
+}
+
+impl<R: Read> Chunks for SnapshotReader<R> {
+    fn next_chunk(&mut self) -> Result<Option<Chunk<'_>>, SnapshotError> {
+        Self::next_chunk(self)
     }
 }
 

@@ -2,10 +2,9 @@
 //!
 //! A file is written under a temporary name, synced and renamed. So every file with a finished name
 //! is whole. At start the newest becomes the current one, with two exceptions:
-//! - A file that is ahead of the state was received but not installed, because the process died in
-//!   between. It is removed, and the leader sends it again.
-//! - When the newest file cannot be opened, an older one does not take its place, because the log
-//!   may have been purged up to the newest. Consensus then has a new snapshot built.
+//! - A file that is ahead of the state was received by an earlier release and never installed. It is
+//!   removed.
+//! - When the newest file cannot be opened, an older one does not take its place.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -62,6 +61,12 @@ impl SnapshotStore {
         let snapshot_store = Self { directory, files: Mutex::new(files) };
         drop(surplus(&mut snapshot_store.lock()));
         Ok(snapshot_store)
+    }
+
+    /// Deletes all files of a store that is not open.
+    pub(crate) fn clear(directory: &Path) -> Result<(), StorageError> {
+        list(directory)?.iter().try_for_each(|(_, path)| remove(path))?;
+        durable_file::sync_directory(directory)
     }
 
     /// The newest snapshot.

@@ -2,8 +2,10 @@
 
 use std::io::{self, Read};
 
-use super::chunk::Chunk;
-use super::format::{CHUNK_BYTES, CHUNK_HEADER_BYTES, ChunkHeader, checksum};
+use bytes::{Buf as _, Bytes};
+
+use super::chunk::{Chunk, Chunks};
+use super::format::{CHUNK_HEADER_BYTES, ChunkHeader, checksum};
 use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
 
@@ -11,8 +13,7 @@ use crate::storage::layout::Table;
 #[derive(Debug)]
 pub(crate) struct StoredChunk {
     number: u64,
-    /// Where in the file it begins, in bytes.
-    offset: u64,
+
     head: [u8; CHUNK_HEADER_BYTES],
     header: ChunkHeader,
     expected: u32,
@@ -24,7 +25,7 @@ impl StoredChunk {
     pub(super) fn empty() -> Self {
         Self {
             number: 0,
-            offset: 0,
+
             head: [0; CHUNK_HEADER_BYTES],
             header: ChunkHeader::END,
             expected: 0,
@@ -32,15 +33,9 @@ impl StoredChunk {
         }
     }
 
-    /// Reads chunk `number`, the next of `input`, in place of this one, and checks it. It begins at
-    /// `offset`.
-    pub(super) fn read(
-        &mut self,
-        input: &mut impl Read,
-        number: u64,
-        offset: u64,
-    ) -> Result<(), SnapshotError> {
-        self.read_head(input, number, offset)?;
+    /// Reads chunk `number`, the next of `input`, in place of this one, and checks it.
+    pub(super) fn read(&mut self, input: &mut impl Read, number: u64) -> Result<(), SnapshotError> {
+        self.read_head(input, number)?;
         self.read_bytes(input)
     }
 
@@ -49,9 +44,8 @@ impl StoredChunk {
         &mut self,
         input: &mut impl Read,
         number: u64,
-        offset: u64,
     ) -> Result<(), SnapshotError> {
-        (self.number, self.offset) = (number, offset);
+        self.number = number;
         read_exact(input, &mut self.head, || place(number))?;
         let decoded = ChunkHeader::decode(&self.head);
         (self.header, self.expected) =
@@ -94,16 +88,11 @@ impl StoredChunk {
         [&self.head, &self.bytes]
     }
 
-    /// Whether there is enough in it to be taken over as it is.
-    pub(crate) fn is_full_enough(&self) -> bool {
-        self.raw_bytes() >= CHUNK_BYTES / 2
-    }
-
     /// Its records, unpacked into `raw`.
     pub(crate) fn records_in<'a>(&self, raw: &'a mut Vec<u8>) -> Result<Chunk<'a>, SnapshotError> {
         let table = self.table().ok_or_else(|| self.corrupt("it holds no records"))?;
         self.unpack(raw)?;
-        Ok(Chunk::new(table, self.number, self.offset, raw))
+        Ok(Chunk::new(table, self.number, raw))
     }
 
     fn unpack(&self, raw: &mut Vec<u8>) -> Result<(), SnapshotError> {
@@ -119,6 +108,31 @@ impl StoredChunk {
     /// That it is damaged.
     pub(super) fn corrupt(&self, reason: &'static str) -> SnapshotError {
         SnapshotError::CorruptChunk { chunk: self.number, reason }
+    }
+}
+
+/// Reads the chunks in pieces of a stream.
+pub(crate) struct PieceReader {
+    pieces: std::iter::Peekable<std::vec::IntoIter<Bytes>>,
+    number: u64,
+    stored: StoredChunk,
+    raw: Vec<u8>,
+}
+
+impl PieceReader {
+    pub(crate) fn new(pieces: Vec<Bytes>) -> Self {
+        let pieces = pieces.into_iter().peekable();
+        Self { pieces, number: 0, stored: StoredChunk::empty(), raw: Vec::new() }
+    }
+}
+
+impl Chunks for PieceReader {
+    fn next_chunk(&mut self) -> Result<Option<Chunk<'_>>, SnapshotError> {
+        self.pieces.next_if(Bytes::is_empty);
+        let Some(piece) = self.pieces.peek_mut() else { return Ok(None) };
+        self.stored.read(&mut piece.reader(), self.number)?;
+        self.number += 1;
+        self.stored.records_in(&mut self.raw).map(Some)
     }
 }
 

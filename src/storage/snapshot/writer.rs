@@ -7,41 +7,78 @@ use super::format::{
     encode_prefix,
 };
 use super::header::{SnapshotHeader, encode_header};
-use super::stored::StoredChunk;
+
 use crate::sha256::Sha256;
 use crate::storage::layout::{Table, VALUE_BYTES_MAX};
 
-/// Writes a snapshot to `W`.
-pub(crate) struct SnapshotWriter<W> {
+/// Returns what stands before the first chunk.
+pub(crate) fn encode_head(header: &SnapshotHeader) -> io::Result<Vec<u8>> {
+    let header = encode_header(header);
+    if header.len() > HEADER_BYTES_MAX {
+        return Err(io::Error::other("the membership is too large for a snapshot's header"));
+    }
+    let header_bytes = u32::try_from(header.len()).expect("it is bounded above");
+    Ok([&encode_prefix(FORMAT_VERSION, header_bytes)[..], &header].concat())
+}
+
+/// Writes a snapshot file to `W`.
+pub(crate) struct SnapshotWriter<W>(ChunkWriter<Hashed<W>>);
+
+impl<W: Write> SnapshotWriter<W> {
+    /// Begins with the header, whose counts must be those of the records to come.
+    pub(crate) fn new(output: W, header: &SnapshotHeader) -> io::Result<Self> {
+        let mut output = Hashed { output, digest: Sha256::new(), size_bytes: 0 };
+        output.write_all(&encode_head(header)?)?;
+        Ok(Self(ChunkWriter::new(output)))
+    }
+
+    /// See [`ChunkWriter::record`].
+    pub(crate) fn record(&mut self, table: Table, key: &[u8], value: &[u8]) -> io::Result<()> {
+        self.0.record(table, key, value)
+    }
+
+    /// Ends the file. Returns the output, the size in bytes and the digest.
+    pub(crate) fn finish(self) -> io::Result<(W, u64, [u8; DIGEST_BYTES])> {
+        let mut hashed = self.0.finish()?;
+        hashed.write_all(&ChunkHeader::END.encode(&[]))?;
+        let digest: [u8; DIGEST_BYTES] = hashed.digest.clone().finish();
+        hashed.write_all(&digest)?;
+        hashed.flush()?;
+        Ok((hashed.output, hashed.size_bytes, digest))
+    }
+}
+
+struct Hashed<W> {
     output: W,
     digest: Sha256,
     size_bytes: u64,
+}
+
+impl<W: Write> Write for Hashed<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.output.write(bytes)?;
+        self.digest.update(&bytes[..written]);
+        self.size_bytes += written as u64;
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.output.flush()
+    }
+}
+
+/// Packs records into chunks.
+pub(crate) struct ChunkWriter<W> {
+    output: W,
     table: Table,
     raw: Vec<u8>,
     records: u32,
     stored: Vec<u8>,
 }
 
-impl<W: Write> SnapshotWriter<W> {
-    /// Begins with the header, whose counts must be those of the records to come.
-    pub(crate) fn new(output: W, header: &SnapshotHeader) -> io::Result<Self> {
-        let header = encode_header(header);
-        if header.len() > HEADER_BYTES_MAX {
-            return Err(io::Error::other("the membership is too large for a snapshot's header"));
-        }
-        let header_bytes = u32::try_from(header.len()).expect("it is bounded above");
-        let mut writer = Self {
-            output,
-            digest: Sha256::new(),
-            size_bytes: 0,
-            table: Table::Keys,
-            raw: Vec::new(),
-            records: 0,
-            stored: Vec::new(),
-        };
-        writer.write(&encode_prefix(FORMAT_VERSION, header_bytes))?;
-        writer.write(&header)?;
-        Ok(writer)
+impl<W: Write> ChunkWriter<W> {
+    pub(crate) fn new(output: W) -> Self {
+        Self { output, table: Table::Keys, raw: Vec::new(), records: 0, stored: Vec::new() }
     }
 
     /// Adds a record. They come by table, and by key within a table.
@@ -67,24 +104,10 @@ impl<W: Write> SnapshotWriter<W> {
         if self.raw.len() >= CHUNK_BYTES { self.close_chunk() } else { Ok(()) }
     }
 
-    /// Adds a chunk of another file as it is. Its table is that of the records around it, and its
-    /// records lie between theirs.
-    pub(crate) fn chunk(&mut self, chunk: &StoredChunk) -> io::Result<()> {
+    /// Writes the last chunk, and returns the output.
+    pub(crate) fn finish(mut self) -> io::Result<W> {
         self.close_chunk()?;
-        for part in chunk.parts() {
-            self.write(part)?;
-        }
-        Ok(())
-    }
-
-    /// Ends the file. Returns the output, the size in bytes and the digest.
-    pub(crate) fn finish(mut self) -> io::Result<(W, u64, [u8; DIGEST_BYTES])> {
-        self.close_chunk()?;
-        self.write(&ChunkHeader::END.encode(&[]))?;
-        let digest: [u8; DIGEST_BYTES] = self.digest.clone().finish();
-        self.write(&digest)?;
-        self.output.flush()?;
-        Ok((self.output, self.size_bytes, digest))
+        Ok(self.output)
     }
 
     fn close_chunk(&mut self) -> io::Result<()> {
@@ -102,18 +125,10 @@ impl<W: Write> SnapshotWriter<W> {
             raw_bytes: length(self.raw.len()),
             stored_bytes: length(stored_bytes),
         };
-        self.write(&header.encode(&self.stored))?;
-        let stored = std::mem::take(&mut self.stored);
-        self.write(&stored)?;
-        self.stored = stored;
+        self.output.write_all(&header.encode(&self.stored))?;
+        self.output.write_all(&self.stored)?;
         self.raw.clear();
         self.records = 0;
         Ok(())
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.digest.update(bytes);
-        self.size_bytes += bytes.len() as u64;
-        self.output.write_all(bytes)
     }
 }

@@ -23,7 +23,7 @@
 //!
 //! Invariants:
 //! - A view sees every change up to its revision and none after it (`view` explains why).
-//! - LMDB, together with the file of a backfill, holds exactly the state at `meta.applied`, never
+//! - LMDB holds exactly the state at `meta.applied`, never
 //!   half an entry.
 //! - Entries are applied in the order of their indexes, without gaps.
 //!
@@ -54,6 +54,8 @@ pub use shared::head::Applied;
 pub use shared::pins::{HistoryPin, HistoryPins};
 pub use shared::space::Space;
 pub use shared::stats::StateStats;
+pub use snapshots::export::Export;
+pub use snapshots::loader::{Loader, Prepared, StreamLoad};
 pub use snapshots::restore::{Founding, StateSummary};
-pub(super) use snapshots::restore::{current_database, rebuild, restore, summary_of};
+pub(super) use snapshots::restore::{current_database, restore, summary_of};
 pub use store::StateStore;

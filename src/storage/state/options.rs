@@ -25,14 +25,7 @@ pub struct StateOptions {
     /// Applying waits for the disk while changes that are not written take more than this many
     /// bytes of memory.
     pub unflushed_bytes_max: usize,
-    /// Bytes of history that are in the tables before a received snapshot is the state. The rest
-    /// follows while the node is at work already.
-    pub install_history_bytes: usize,
-    /// Bytes of that rest that follow in one transaction, about.
-    pub backfill_step_bytes: usize,
-    /// The flusher rests between two of them for this long at least, and as long as there is some
-    /// in the file for several times as long as the one before took.
-    pub backfill_rest: Duration,
+
     /// What one command may do. *Replicated:* tests alone use others than the default.
     pub apply_limits: ApplyLimits,
     /// How fast the scrub reads what is stored, in bytes a second; 0 = there is none.
@@ -54,9 +47,7 @@ impl Default for StateOptions {
             flush_interval: Duration::from_secs(5),
             flush_bytes: 8 << 20,
             unflushed_bytes_max: 32 << 20,
-            install_history_bytes: 8 << 20,
-            backfill_step_bytes: 4 << 20,
-            backfill_rest: Duration::from_millis(20),
+
             apply_limits: ApplyLimits::default(),
             scrub_bytes_per_second: 8 << 20,
             scrub_rest: Duration::from_secs(3_600),

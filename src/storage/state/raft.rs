@@ -10,6 +10,7 @@ use super::changes::apply::apply_stream;
 use super::memory::recent_keys::RecentKeys;
 use super::shared::head::Position;
 use super::snapshots::install::install;
+use super::snapshots::loader::Prepared;
 use super::store::StateStore;
 use crate::consensus::{RaftLogId, TypeConfig, log_id_to_openraft};
 use crate::runtime::blocking;
@@ -48,23 +49,33 @@ impl RaftStateMachine<TypeConfig> for StateStore {
         _meta: &SnapshotMetaOf<TypeConfig>,
         snapshot: SnapshotFile,
     ) -> Result<(), io::Error> {
-        let core = self.core.clone();
-        // Nobody applies meanwhile, and what was known of keys is of the state that goes.
-        let mut recent_keys = self.core.applying.lock().await;
-        *recent_keys = RecentKeys::default();
-        core.check()?;
-        blocking(move || install(&core, &snapshot)).await?;
+        self.install(self.loader().file(snapshot).await?).await?;
+        // The trait demands a current snapshot from now on.
+        self.export(|_| false).await?;
         Ok(())
     }
 
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotFile>>, io::Error> {
-        Ok(self.core.snapshots.current().map(describe).transpose()?)
+        self.core.snapshots.current().map(describe).transpose()
     }
 }
 
 impl StateStore {
+    /// Replaces the state.
+    ///
+    /// # Errors
+    /// The disk failed, or the store is shut down.
+    pub async fn install(&self, prepared: Prepared) -> Result<(), StorageError> {
+        let core = self.core.clone();
+        // Nobody applies meanwhile, and what was known of keys is of the state that goes.
+        let mut recent_keys = self.core.applying.lock().await;
+        *recent_keys = RecentKeys::default();
+        core.check()?;
+        blocking(move || install(&core, prepared)).await
+    }
+
     /// Describes the state on the disk as if it were a snapshot.
     pub(crate) fn durable_meta(&self) -> Result<SnapshotMetaOf<TypeConfig>, StorageError> {
         let reader = self.core.head().tables.read()?;
@@ -83,10 +94,10 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotFile>, io::Error> {
-        Ok(describe(self.store.export(|_| false).await?)?)
+        describe(self.store.export(|_| false).await?)
     }
 }
 
-fn describe(file: SnapshotFile) -> Result<SnapshotOf<TypeConfig, SnapshotFile>, StorageError> {
-    Ok(openraft::Snapshot { meta: file.meta()?, snapshot: file })
+fn describe(file: SnapshotFile) -> Result<SnapshotOf<TypeConfig, SnapshotFile>, io::Error> {
+    Ok(openraft::Snapshot { meta: file.header().meta()?, snapshot: file })
 }

@@ -22,14 +22,15 @@ use super::shared::head::Applied;
 use super::shared::space::{Space, make_space, measure};
 use super::shared::state_core::StateCore;
 use super::shared::stats::{StateStats, stats};
-use super::snapshots::export::export;
-use super::snapshots::install::{discard_prepared, prepare};
+use super::snapshots::export::{Export, Isolation};
 use super::snapshots::load::{Loaded, load_current};
+use super::snapshots::loader::Loader;
+use super::snapshots::save::save;
 use crate::machine::{StateView as _, Visits};
 use crate::runtime::blocking;
 use crate::storage::layout::meta::removable_revision;
 use crate::storage::log::LogReader;
-use crate::storage::snapshot::{Draft, SnapshotFile, SnapshotStore};
+use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks, budget, reserve};
 use crate::types::{
     AccessTables, Defragmented, KeyRange, LeaseId, LogId, NodeId, NodeRegistry, PeerAddress,
@@ -45,6 +46,7 @@ const SNAPSHOT_REFUSED_FOR: Duration = Duration::from_secs(5);
 pub struct StateStore {
     pub(super) core: Arc<StateCore>,
     flusher: Arc<Flusher>,
+    loader: Loader,
 }
 
 /// Joins the thread when the last handle is gone.
@@ -112,8 +114,7 @@ impl StateStore {
             scrub: Default::default(),
             snapshots,
             exporting: Default::default(),
-            draft: Default::default(),
-            prepared: Default::default(),
+
             applying: Default::default(),
             whole_entries: Default::default(),
             building: Default::default(),
@@ -127,7 +128,8 @@ impl StateStore {
         let flusher = Arc::new(Flusher { core: Arc::clone(&core), thread, scrub });
         let scrub = scrub::spawn(Arc::clone(&core))?;
         *flusher.scrub.lock() = scrub;
-        Ok(Self { core, flusher })
+        let loader = Loader::new(directory.clone(), core.options.map_bytes);
+        Ok(Self { core, flusher, loader })
     }
 
     /// Has the node distrust the state when an error says that it is not what was written. Whoever
@@ -308,10 +310,11 @@ impl StateStore {
         Duration::from_micros(micros)
     }
 
-    /// Notes that a follower has no space for `file`. If the state has shrunk since, the file is
+    /// Notes that a follower has no space for a snapshot. If the state has shrunk since, its `file` is
     /// discarded, so that a smaller one is sent next.
-    pub async fn note_snapshot_refused(&self, file: SnapshotFile) {
+    pub async fn note_snapshot_refused(&self, file: Option<SnapshotFile>) {
         *self.core.snapshot_refused.lock() = Some(crate::clock::monotonic());
+        let Some(file) = file else { return };
         let core = self.core.clone();
         blocking(move || {
             let has_shrunk = |now: StateStats| {
@@ -348,7 +351,7 @@ impl StateStore {
     /// Removes compacted history that is no longer pinned.
     pub fn remove_unpinned(&self) {
         let removable = self.core.pins.limit(self.core.head().position.removable_revision());
-        if self.core.removed_revision.load(Relaxed) < removable {
+        if Some(self.core.removed_revision.load(Relaxed)) < removable {
             self.core.control.set_compacting(true);
         }
     }
@@ -401,12 +404,17 @@ impl StateStore {
         }
         self.flush().await?;
         let core = self.core.clone();
-        blocking(move || export(&core)).await
+        blocking(move || save(&core)).await
     }
 
-    /// Follows the snapshot file that is being written.
-    pub(crate) fn drafts(&self) -> watch::Receiver<Option<Arc<Draft>>> {
-        self.core.draft.subscribe()
+    /// Opens an export of everything that is applied.
+    ///
+    /// # Errors
+    /// The state cannot be written or read.
+    pub async fn open_export(&self) -> Result<Export, StorageError> {
+        self.flush().await?;
+        let core = self.core.clone();
+        blocking(move || Export::open(&core, Isolation::Pause)).await
     }
 
     /// Whether a snapshot is wanted and intact. One of the newest state is checked anyway, because
@@ -424,24 +432,9 @@ impl StateStore {
         blocking(verify).await.is_ok()
     }
 
-    /// Verifies a received snapshot and builds the state in it beside the current one, so that
-    /// installing it is no more than a switch, and everything that can go wrong has gone wrong
-    /// before consensus hears of it. The file may still be arriving. Done once for a file, it is not
-    /// done again.
-    ///
-    /// # Errors
-    /// The file is damaged, of another cluster or newer, or the disk is full. Nothing of it stays
-    /// but the file itself.
-    pub async fn prepare_install(&self, file: SnapshotFile) -> Result<(), StorageError> {
-        let core = self.core.clone();
-        blocking(move || prepare(&core, &file)).await
-    }
-
-    /// Removes what [`prepare_install`](Self::prepare_install) built of the file with this digest, if
-    /// it was not installed.
-    pub async fn discard_prepared(&self, digest: [u8; 32]) {
-        let core = self.core.clone();
-        blocking(move || discard_prepared(&core, &digest)).await;
+    /// Loads received snapshots.
+    pub fn loader(&self) -> &Loader {
+        &self.loader
     }
 
     /// Makes the state's file as small as what is in it, while everybody reads and writes.

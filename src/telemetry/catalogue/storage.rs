@@ -41,7 +41,7 @@ declare! {
     LEASES[] = gauge("chainfire_leases", Unit::Count)
         "Current leases; at most 1048576, and half for one user.";
     UNSETTLED_VERSIONS[] = gauge("chainfire_unsettled_versions", Unit::Count)
-        "Key versions that are still read from an installed snapshot's file.";
+        "Always 0: a snapshot is loaded completely before it is installed.";
     SNAPSHOTS[kind] = counter("chainfire_snapshots_total")
         "Snapshots that were built, or received and installed.";
     SNAPSHOT_SECONDS[kind] = histogram("chainfire_snapshot_seconds", Unit::Seconds, LONG_SECONDS)

@@ -202,6 +202,7 @@ def main() -> None:
     scenarios: list[tuple[str, str, Callable[[Site], None]]] = [
         (THIRD, "stopped", lambda site: stopped(site, with_etcd_format=True)),
         *[(THIRD, it.__name__, it) for it in (killed, importing, imported, authenticated)],
+        (THIRD, "backlog", backlog),
         *[(SECOND, it.__name__, it) for it in (stopped, killed, staged)],
         *[(FIRST, it.__name__, it) for it in (stopped, killed, backlog, cluster)],
         (FIRST, "refused", lambda site: refused(site, binary(SECOND))),

@@ -7,14 +7,13 @@
 //!
 //! 1. The vote is not older than this node's, and the snapshot not newer than the vote. The members
 //!    held the same state.
-//! 2. The new state is built beside the current one, from a file that is verified meanwhile. This
-//!    begins while the file arrives.
+//! 2. The new state is loaded beside the current one, and verified.
 //! 3. The node is drained: new appends are refused, those under way reach the disk, and no entry is
 //!    being applied.
 //! 4. openraft switches to the new state by one rename.
 //!
 //! # On failure
-//! Before the last step nothing has changed, and whoever asked removes what was built. A failure in
+//! Before the last step nothing has changed. A failure in
 //! the last step is a failure of the storage and stops the node.
 
 use std::cmp::Ordering;
@@ -29,7 +28,8 @@ use crate::actors::raft::engine::stopped_for_good;
 use crate::consensus::{log_id_from_openraft, vote_from_openraft, vote_to_openraft};
 use crate::failpoint::crash_point;
 use crate::rpc::peer::PeerRefusal;
-use crate::storage::{SnapshotError, SnapshotFile, StorageError};
+use crate::storage::SnapshotHeader;
+use crate::storage::state::Prepared;
 use crate::types::{LogId, Vote};
 
 /// How long draining may take. The sender tries again after that.
@@ -38,26 +38,14 @@ const DRAIN_MAX: Duration = Duration::from_secs(30);
 const IDLE_MAX: Duration = Duration::from_secs(1);
 
 impl RaftSnapshots {
-    /// Verifies and installs a snapshot that came with `vote`. Returns this node's vote.
-    pub(in crate::actors) async fn install(
+    /// Checks a snapshot that came with `vote`, before it is loaded.
+    pub(in crate::actors) async fn check_offer(
         &self,
-        vote: Vote,
-        file: SnapshotFile,
-    ) -> Result<Vote, PeerRefusal> {
-        self.build(vote, file.clone()).await?;
-        self.switch_to(vote, file).await
-    }
-
-    /// Verifies a snapshot that came with `vote`, and builds its state beside the current one. The
-    /// file may still be arriving.
-    pub(in crate::actors) async fn build(
-        &self,
-        vote: Vote,
-        file: SnapshotFile,
+        vote: &Vote,
+        header: &SnapshotHeader,
     ) -> Result<(), PeerRefusal> {
-        self.check_snapshot(&vote, file.header().last_log_id)?;
-        self.integrity.check_held(file.header()).await?;
-        self.engine.state().prepare_install(file).await.map_err(refusal)
+        self.check_snapshot(vote, header.last_log_id)?;
+        self.integrity.check_held(header).await
     }
 
     /// Refuses a vote when this node has seen a newer one.
@@ -92,9 +80,13 @@ impl RaftSnapshots {
         Ok(())
     }
 
-    /// Drains the node and makes openraft switch to the snapshot.
-    async fn switch_to(&self, vote: Vote, file: SnapshotFile) -> Result<Vote, PeerRefusal> {
-        let meta = file.meta().map_err(|error| invalid(&error.to_string()))?;
+    /// Drains the node and makes openraft switch to the snapshot. Returns this node's vote.
+    pub(in crate::actors) async fn install(
+        &self,
+        vote: Vote,
+        prepared: Prepared,
+    ) -> Result<Vote, PeerRefusal> {
+        let meta = prepared.header().meta().map_err(|error| invalid(&error.to_string()))?;
         // Waits for appends under way and turns away new ones.
         let closed = timeout(DRAIN_MAX, self.replication.suspend_appends()).await;
         let Ok(_closed) = closed else { return Err(PeerRefusal::Busy) };
@@ -103,8 +95,8 @@ impl RaftSnapshots {
             return Err(PeerRefusal::Busy);
         }
         crash_point("install.drained");
-        self.check_snapshot(&vote, file.header().last_log_id)?;
-        let snapshot = openraft::Snapshot { meta, snapshot: Some(file) };
+        self.check_snapshot(&vote, prepared.header().last_log_id)?;
+        let snapshot = openraft::Snapshot { meta, snapshot: Some(prepared) };
         let offered = vote_to_openraft(&vote);
         let installed = self.engine.raft().install_full_snapshot(offered, snapshot).await;
         let known = vote_from_openraft(&installed.map_err(stopped_for_good)?.vote);
@@ -149,18 +141,6 @@ impl RaftSnapshots {
         let applied = self.engine.metrics().last_applied.map_or(0, |log_id| log_id.index);
         let log = self.engine.log();
         applied >= log.committed_index() && log.saving_vote().borrow().is_none()
-    }
-}
-
-/// Distinguishes a bad file from a bad disk.
-fn refusal(error: StorageError) -> PeerRefusal {
-    let reason = error.to_string();
-    match error {
-        StorageError::Snapshot { source: SnapshotError::Io { .. }, .. } => {
-            PeerRefusal::Storage { reason }
-        }
-        StorageError::Snapshot { .. } => PeerRefusal::Invalid { reason },
-        _ => PeerRefusal::Storage { reason },
     }
 }
 

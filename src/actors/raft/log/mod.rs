@@ -1,6 +1,6 @@
 //! The log and the snapshots that replace its beginning.
 //!
-//! `retention` decides when a snapshot is built and how much log is kept, and `upkeep` does it.
+//! `retention` decides how much log is kept, and `upkeep` does it.
 //! `install` replaces log and state by a received snapshot. `continuity` tells whether the log
 //! continues another node's state.
 
@@ -11,12 +11,10 @@ mod upkeep;
 
 use std::sync::Arc;
 
-use tokio::sync::Notify;
-
 use super::engine::{Engine, NodeDescription};
 use super::integrity::Integrity;
 use super::replication::{LiveFollower, Replication};
-use crate::actors::transfer::RateLimiter;
+use crate::actors::transfer::Outbox;
 use crate::actors::trust::Trust;
 use crate::consensus::vote_from_openraft;
 use crate::rpc::peer::{Lane, PeerConnection};
@@ -32,9 +30,7 @@ pub struct RaftSnapshots {
     engine: Arc<Engine>,
     integrity: Arc<Integrity>,
     replication: Arc<Replication>,
-    rate_limiter: RateLimiter,
-    /// Notified while the log waits for a snapshot.
-    snapshot_due: Arc<Notify>,
+    outbox: Outbox,
 }
 
 impl RaftSnapshots {
@@ -42,9 +38,9 @@ impl RaftSnapshots {
         engine: Arc<Engine>,
         integrity: Arc<Integrity>,
         replication: Arc<Replication>,
-        rate_limiter: RateLimiter,
+        outbox: Outbox,
     ) -> Self {
-        Self { engine, integrity, replication, rate_limiter, snapshot_due: Arc::default() }
+        Self { engine, integrity, replication, outbox }
     }
 
     /// Who this node is.
@@ -119,8 +115,8 @@ impl RaftSnapshots {
         self.engine.peers().peer(node_id, peer_addr, lane)
     }
 
-    /// How fast snapshots are sent.
-    pub(in crate::actors) fn rate_limiter(&self) -> RateLimiter {
-        self.rate_limiter.clone()
+    /// The snapshots that this node is sending.
+    pub(in crate::actors) fn outbox(&self) -> &Outbox {
+        &self.outbox
     }
 }

@@ -1,4 +1,4 @@
-//! When to build a snapshot, and how much log to keep: pure decisions.
+//! How much log to keep. Pure.
 //!
 //! The log is the only cheap way to bring a follower up to date, and openraft cannot safely give a
 //! snapshot to a live follower under load (its issue 2116). So entries stay until every
@@ -6,24 +6,16 @@
 //! limit in bytes, followers and joins that need older entries are given up.
 //!
 //! # What must stay true
-//! - Purging needs no disk space. While there is space and the log is below its limit, it stops at the
-//!   last snapshot file of a small state, so that a new member can begin with that file.
-//! - A large state is written to a file only on request: a join uses a file only while it is recent.
+//! - Purging needs no disk space.
 //! - Never purge past what the state has on its own disk: after a crash those entries are applied
 //!   again.
 
-/// Bytes of entries that are worth a snapshot of a state that is no larger, however few the entries are.
-const MUCH_BYTES: u64 = 16 * 1_024 * 1_024;
-/// The largest state that gets periodic snapshots.
-const SMALL_STATE_BYTES_MAX: u64 = 32 * 1_024 * 1_024;
+/// The most log that is kept although nobody is known to lack it.
+const TAIL_BYTES_MAX: u64 = 64 << 20;
 
 /// What the decision rests on. Indexes are of the last entry that ...
 #[derive(Clone, Debug, Default)]
 pub(super) struct RetentionInput {
-    /// ... the last snapshot holds.
-    pub(super) snapshot: Option<u64>,
-    /// Whether there is space for snapshot files that nobody has asked for.
-    pub(super) keeps_snapshots: bool,
     /// ... the state has on its disk.
     pub(super) durable: Option<u64>,
     /// ... was purged.
@@ -38,49 +30,21 @@ pub(super) struct RetentionInput {
     pub(super) log_bytes: u64,
     /// Bytes at which followers are given up.
     pub(super) log_bytes_max: u64,
-    /// Bytes the state takes: about what a snapshot costs to write.
+    /// Bytes the state takes: about what a snapshot costs to send.
     pub(super) state_bytes: u64,
-    /// Entries after which a snapshot is due, if it is worth its cost; fewer when they are large.
+    /// The length that the log of a small state reaches before it is purged.
     pub(super) snapshot_every_entries: u64,
-    /// The last entry the state has applied.
-    pub(super) applied: Option<u64>,
+
     /// Entries kept behind everybody's need, so that a follower that was away for a moment finds
     /// them.
     pub(super) kept_entries: u64,
-}
-
-/// Whether to build a snapshot now.
-///
-/// A snapshot writes the whole state, so one is due only for a small state, and when the log since the
-/// last one has grown as large as that state. A log at half its cap does not wait for that when the last
-/// snapshot alone stands in the way of purging it; one that comes near its cap has one not much older, so
-/// that it can be purged at once when it is there.
-pub(super) fn is_snapshot_due(input: &RetentionInput) -> bool {
-    let is_wanted = input.keeps_snapshots && input.state_bytes <= SMALL_STATE_BYTES_MAX;
-    let Some(applied) = input.applied.filter(|_| is_wanted) else { return false };
-    let since = applied.saturating_sub(input.snapshot.unwrap_or(0));
-    let bytes_since = since.saturating_mul(entry_bytes(input));
-    let has_passed = |bytes| since >= input.snapshot_every_entries || bytes_since >= bytes;
-    let (half, quarter) = (input.log_bytes_max / 2, input.log_bytes_max / 4);
-    has_passed(MUCH_BYTES) && bytes_since >= input.state_bytes
-        || has_passed(quarter) && input.log_bytes >= half && unneeded(input) > input.snapshot
-        || input.log_bytes >= half + quarter && bytes_since >= quarter
-}
-
-/// Whether an existing snapshot file that ends at `last` makes a new one unnecessary.
-pub(super) fn is_snapshot_recent(input: &RetentionInput, last: Option<u64>) -> bool {
-    !is_snapshot_due(&RetentionInput { snapshot: last, ..input.clone() })
 }
 
 /// The index up to which to purge (inclusive), or none when there is nothing worth purging.
 pub(super) fn purge_up_to(input: &RetentionInput) -> Option<u64> {
     let mut up_to = unneeded(input)?;
     if input.log_bytes <= input.log_bytes_max {
-        if input.keeps_snapshots {
-            let is_small = input.state_bytes <= SMALL_STATE_BYTES_MAX;
-            up_to = up_to.min(if is_small { input.snapshot? } else { older_half(input)? });
-        }
-        up_to = up_to.checked_sub(input.kept_entries)?;
+        up_to = up_to.min(older_half(input)?).checked_sub(input.kept_entries)?;
     }
     match input.purged {
         Some(purged) if up_to <= purged => None,
@@ -88,10 +52,12 @@ pub(super) fn purge_up_to(input: &RetentionInput) -> Option<u64> {
     }
 }
 
-/// Where a large state may purge. Its log grows until it is as large as the state, beyond which a snapshot
-/// is cheaper to send, or to half its cap. Then the older half goes.
+/// Only the leader knows what the others lack, so every member keeps a tail. It grows to the size of the
+/// state, beyond which a snapshot is cheaper to send, within limits. Then its older half goes.
 fn older_half(input: &RetentionInput) -> Option<u64> {
-    let bytes_max = input.state_bytes.min(input.log_bytes_max / 2);
+    let bytes_min = input.snapshot_every_entries.saturating_mul(entry_bytes(input));
+    let bytes_max =
+        input.state_bytes.max(bytes_min).min(TAIL_BYTES_MAX).min(input.log_bytes_max / 2);
     let newer_half = bytes_max / 2 / entry_bytes(input);
     input.last.filter(|_| input.log_bytes >= bytes_max)?.checked_sub(newer_half)
 }
@@ -133,18 +99,16 @@ mod tests {
 
     fn ample() -> RetentionInput {
         RetentionInput {
-            snapshot: Some(100_000),
-            keeps_snapshots: true,
             durable: Some(100_000),
             purged: None,
             followers: vec![Some(100_000), Some(100_000)],
             held: None,
             last: Some(120_000),
-            log_bytes: 1_000,
+            log_bytes: 120_001,
             log_bytes_max: 1_000_000,
             state_bytes: 100,
             snapshot_every_entries: 20_000,
-            applied: Some(120_000),
+
             kept_entries: 10_000,
         }
     }
@@ -161,62 +125,13 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_due_when_the_log_has_outgrown_the_state() {
-        // 20,000 entries since the last one, of 10 bytes each.
-        let grown = RetentionInput { log_bytes: 1_200_010, log_bytes_max: 1 << 40, ..ample() };
-        assert!(is_snapshot_due(&grown));
-        assert!(!is_snapshot_due(&RetentionInput { applied: Some(119_999), ..grown.clone() }));
-        let few = RetentionInput { applied: Some(101_000), ..grown.clone() };
-        assert!(!is_snapshot_due(&few));
-        let large_entries = RetentionInput { log_bytes: 120_001 * MUCH_BYTES / 999, ..few };
-        assert!(is_snapshot_due(&large_entries), "as large as many small ones");
-        let large_state = RetentionInput { state_bytes: 1_000_000, ..grown.clone() };
-        assert!(!is_snapshot_due(&large_state), "it would write more than was written");
-        let near_the_cap =
-            RetentionInput { log_bytes_max: 2_000_000, durable: Some(119_000), ..large_state };
-        assert!(!is_snapshot_due(&near_the_cap), "the followers stand in the way");
-        let near_the_cap = RetentionInput { followers: vec![Some(119_000)], ..near_the_cap };
-        assert!(is_snapshot_due(&near_the_cap));
-        let held = RetentionInput { held: Some(80_000), ..near_the_cap.clone() };
-        assert!(!is_snapshot_due(&held), "a join stands in the way");
-        let over_the_cap = RetentionInput { log_bytes_max: 1_000_000, ..held.clone() };
-        assert!(!is_snapshot_due(&over_the_cap), "the one there is lets go enough");
-        let old = RetentionInput { snapshot: Some(1_000), ..over_the_cap };
-        assert!(is_snapshot_due(&old));
-        let nearly = RetentionInput { log_bytes_max: 1_500_000, ..held };
-        assert!(!is_snapshot_due(&nearly), "the last one is recent");
-        assert!(is_snapshot_due(&RetentionInput { snapshot: Some(70_000), ..nearly }));
-        assert!(!is_snapshot_due(&RetentionInput { applied: None, ..grown }));
-    }
-
-    #[test]
-    fn a_small_state_is_not_written_again_for_a_few_entries() {
-        // Entries of 100 bytes, which fill two thirds of the log's cap.
-        let log_bytes = 120_001 * 100;
-        let at = |applied| RetentionInput {
-            snapshot: Some(10_000),
-            durable: Some(applied),
-            followers: vec![Some(applied)],
-            applied: Some(applied),
-            log_bytes,
-            log_bytes_max: log_bytes / 2 * 3,
-            state_bytes: SMALL_STATE_BYTES_MAX,
-            snapshot_every_entries: 100_000,
-            ..ample()
-        };
-        assert!(!is_snapshot_due(&at(10_100)));
-        assert!(is_snapshot_due(&at(56_000)), "a quarter of the cap was written since");
-    }
-
-    #[test]
-    fn a_large_state_purges_the_older_half_of_its_log_without_a_snapshot() {
-        const ENTRY_BYTES: u64 = 1_024;
+    fn the_older_half_of_a_full_tail_is_purged() {
+        const ENTRY_BYTES: u64 = 512;
         // The log has `entries` after the purged ones; the other sizes are in entries too.
         let with = |entries: u64, state: u64, cap: u64| RetentionInput {
-            snapshot: Some(10),
             purged: Some(1_000_000 - entries),
             last: Some(1_000_000),
-            applied: Some(1_000_000),
+
             durable: Some(1_000_000),
             followers: vec![Some(1_000_000)],
             log_bytes: entries * ENTRY_BYTES,
@@ -228,29 +143,21 @@ mod tests {
             assert_eq!(purge_up_to(&with(99_999, state, cap)), None);
             let grown = with(100_000, state, cap);
             assert_eq!(purge_up_to(&grown), Some(1_000_000 - 50_000 - 10_000));
-            assert!(!is_snapshot_due(&grown));
-            assert!(!is_snapshot_due(&with(cap + 1, state, cap)));
+
             let slow = RetentionInput { followers: vec![Some(920_000)], ..grown.clone() };
             assert_eq!(purge_up_to(&slow), Some(920_000 - 10_000));
             assert_eq!(purge_up_to(&RetentionInput { held: Some(900_000), ..grown }), None);
         }
+        assert_eq!(purge_up_to(&with(19_999, 10, 900_000)), None);
+        let most = TAIL_BYTES_MAX / ENTRY_BYTES;
+        assert_eq!(purge_up_to(&with(most, 900_000, 900_000)), Some(1_000_000 - most / 2 - 10_000));
     }
 
     #[test]
-    fn nothing_goes_without_a_snapshot_or_a_durable_state_or_a_followers_word() {
-        assert_eq!(purge_up_to(&RetentionInput { snapshot: None, ..ample() }), None);
+    fn nothing_goes_without_a_durable_state_or_a_followers_word() {
         assert_eq!(purge_up_to(&RetentionInput { durable: None, ..ample() }), None);
         assert_eq!(purge_up_to(&RetentionInput { followers: vec![None], ..ample() }), None);
         assert_eq!(purge_up_to(&RetentionInput { purged: Some(95_000), ..ample() }), None);
-    }
-
-    #[test]
-    fn purging_does_not_wait_for_a_snapshot_that_has_no_space_or_is_late() {
-        let none = RetentionInput { snapshot: None, ..ample() };
-        let tight = RetentionInput { keeps_snapshots: false, ..none.clone() };
-        assert_eq!(purge_up_to(&tight), Some(100_000 - 10_000));
-        assert!(!is_snapshot_due(&tight));
-        assert!(purge_up_to(&RetentionInput { log_bytes: 2_000_000, ..none }).is_some());
     }
 
     #[test]

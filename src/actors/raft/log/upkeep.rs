@@ -1,4 +1,4 @@
-//! Builds snapshots and purges the log, as `retention` decides.
+//! Purges the log, as `retention` decides.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,20 +6,17 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::RaftSnapshots;
-use super::retention::{RetentionInput, is_snapshot_due, is_snapshot_recent, purge_up_to};
+use super::retention::{RetentionInput, purge_up_to};
 use crate::actors::raft::engine::{Engine, Metrics};
 use crate::config::RaftConfig;
 use crate::runtime::blocking;
 use crate::storage::log::LogStats;
-use crate::storage::snapshot::SnapshotFile;
 
 /// How often the log's length is looked at.
 const RETENTION_INTERVAL: Duration = Duration::from_millis(1_000);
-/// The pause after a snapshot could not be built.
-const BUILD_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 impl RaftSnapshots {
-    /// Purges the log where that is due, and asks for snapshots.
+    /// Purges the log where that is due.
     pub(in crate::actors::raft) async fn purge_log(self, config: RaftConfig) {
         let mut bytes_before = 0;
         loop {
@@ -27,9 +24,7 @@ impl RaftSnapshots {
             if let Some(up_to) = purge_up_to(&input) {
                 self.purge(up_to).await;
             }
-            if is_snapshot_due(&input) {
-                self.snapshot_due.notify_waiters();
-            }
+
             let change =
                 input.log_bytes.abs_diff(std::mem::replace(&mut bytes_before, input.log_bytes));
             let is_busy = change > input.log_bytes_max / 256;
@@ -52,22 +47,6 @@ impl RaftSnapshots {
         let _ = raft.trigger().purge_log(up_to).await;
     }
 
-    /// Builds a snapshot whenever one is due.
-    pub(in crate::actors::raft) async fn build_snapshots(self, config: RaftConfig) {
-        loop {
-            self.snapshot_due.notified().await;
-            let input = self.retention_input(&config).await;
-            // One that was written to be given away serves as well.
-            let is_recent = |file: &SnapshotFile| {
-                is_snapshot_recent(&input, file.header().last_log_id.map(|last| last.index))
-            };
-            if let Err(error) = self.state().export(is_recent).await {
-                tracing::warn!(%error, "no snapshot was built");
-                sleep(BUILD_RETRY_PAUSE).await;
-            }
-        }
-    }
-
     async fn retention_input(&self, config: &RaftConfig) -> RetentionInput {
         let (engine, config) = (Arc::clone(&self.engine), config.clone());
         // The sizes are read from the databases, which may block.
@@ -79,10 +58,8 @@ fn retention_input(engine: &Engine, config: &RaftConfig) -> RetentionInput {
     let metrics = engine.metrics();
     let me = engine.node().node_id;
     let followers = metrics.replication.iter().flatten().filter(|(id, _)| **id != me);
-    let (file, budget) = (engine.state().current_snapshot(), engine.state().space(0).budget);
+
     RetentionInput {
-        snapshot: file.and_then(|file| file.header().last_log_id).map(|log_id| log_id.index),
-        keeps_snapshots: budget.keeps_snapshots,
         durable: engine.state().durable().borrow().map(|log_id| log_id.index),
         purged: metrics.purged.map(|log_id| log_id.index),
         followers: followers.map(|(_, matched)| matched.map(|log_id| log_id.index)).collect(),
@@ -90,13 +67,10 @@ fn retention_input(engine: &Engine, config: &RaftConfig) -> RetentionInput {
         last: metrics.last_log_index,
         // Unreadable sizes only delay purging: the store reports its failures itself.
         log_bytes: engine.log().stats().map_or(0, |stats| live_bytes(&stats)),
-        log_bytes_max: budget.log_max,
-        state_bytes: engine
-            .state()
-            .stats()
-            .map_or(u64::MAX, |stats| stats.used_bytes.saturating_add(stats.backfill_bytes)),
+        log_bytes_max: engine.state().space(0).budget.log_max,
+        state_bytes: engine.state().stats().map_or(u64::MAX, |stats| stats.used_bytes),
         snapshot_every_entries: config.snapshot_every_entries,
-        applied: engine.state().applied().borrow().log_id.map(|log_id| log_id.index),
+
         kept_entries: config.log_kept_entries,
     }
 }

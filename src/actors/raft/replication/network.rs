@@ -27,7 +27,7 @@ use super::acknowledged::{Acknowledged, AllAcknowledged};
 use super::pacing::paced;
 use super::pipeline::{FAR, Pipeline};
 use crate::actors::raft::machine::Snapshot;
-use crate::actors::transfer::{self, RateLimiter, SendError};
+use crate::actors::transfer::{self, Outbox, SendError, Source};
 use crate::consensus::{
     RaftEntry, RaftVote, TypeConfig, entry_from_openraft, log_id_from_openraft, log_id_to_openraft,
     vote_from_openraft, vote_to_openraft,
@@ -37,9 +37,9 @@ use crate::rpc::peer::{
     PeerRefusal,
 };
 use crate::storage::log::LogStore;
-use crate::storage::snapshot::SnapshotFile;
-use crate::storage::state::StateStore;
-use crate::types::{NodeId, PeerAddress};
+
+use crate::storage::state::{Prepared, StateStore};
+use crate::types::{NodeId, PeerAddress, Vote};
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -50,28 +50,30 @@ const BACKOFF_MAX: Duration = Duration::from_millis(250);
 
 /// The pause after a snapshot was not sent, or not installed.
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The further pause when the follower has no space. Each attempt opens a new export.
+const NO_SPACE_PAUSE: Duration = Duration::from_secs(2);
 /// How much longer than the round trip a heartbeat may take before the peer's disk is suspected.
 const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(100);
 
 /// Makes openraft's clients for each peer.
 pub struct Network {
     peers: PeerConnections,
-    rate_limiter: RateLimiter,
+    outbox: Outbox,
     acknowledged: AllAcknowledged,
     log: LogStore,
     state: StateStore,
 }
 
 impl Network {
-    /// Over these connections; snapshots no faster than `rate_limiter`.
+    /// Over these connections.
     pub fn new(
         peers: PeerConnections,
-        rate_limiter: RateLimiter,
+        outbox: Outbox,
         acknowledged: AllAcknowledged,
         log: LogStore,
         state: StateStore,
     ) -> Self {
-        Self { peers, rate_limiter, acknowledged, log, state }
+        Self { peers, outbox, acknowledged, log, state }
     }
 
     fn connection(&self, target: NodeId, node: &PeerAddress, entries: Lane) -> PeerNetwork {
@@ -80,7 +82,7 @@ impl Network {
             address: node.peer_addr.clone(),
             entries,
             peers: self.peers.clone(),
-            rate_limiter: self.rate_limiter.clone(),
+            outbox: self.outbox.clone(),
             acknowledged: self.acknowledged.by(target),
             log: self.log.clone(),
             state: self.state.clone(),
@@ -107,7 +109,7 @@ pub struct PeerNetwork {
     address: String,
     entries: Lane,
     peers: PeerConnections,
-    rate_limiter: RateLimiter,
+    outbox: Outbox,
     acknowledged: Arc<Acknowledged>,
     log: LogStore,
     state: StateStore,
@@ -145,7 +147,7 @@ impl PeerNetwork {
 }
 
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
-    type SnapshotData = Option<SnapshotFile>;
+    type SnapshotData = Option<Prepared>;
 
     async fn append_entries(
         &mut self,
@@ -333,46 +335,39 @@ impl PeerNetwork {
         vote: RaftVote,
         snapshot: Snapshot,
     ) -> Rpc<raft::SnapshotResponse<TypeConfig>> {
-        let snapshots = self.lane(Lane::Snapshot);
-        // None is written for a follower that is down.
-        snapshots.snapshot_status(transfer::PIECE_MAX).await.map_err(failed)?;
-        let least = snapshot.meta.last_log_id.as_ref().map(log_id_from_openraft);
-        let file = self.state.export(|file| file.header().last_log_id >= least).await;
-        let file = file.map_err(|error| {
-            tracing::error!(peer = self.target, %error, "cannot write the snapshot that a follower needs");
-            RPCError::Network(NetworkError::new(&error))
-        })?;
-        snapshots.note_consensus_snapshot();
-        let sent = transfer::send(
-            &snapshots,
-            &file,
-            vote_from_openraft(&vote),
-            &self.rate_limiter,
-            |_| {},
-        );
-        if let Err(error) = sent.await {
-            if let SendError::Call(error) = &error {
-                self.note_refusal(error, &file).await;
-            }
-            return Err(not_sent(error));
-        }
-        let losses = self.acknowledged.losses();
-        let installed = snapshots.snapshot_install(file.digest(), transfer::INSTALL_MAX).await;
-        match self.acknowledged.check_no_loss_since(losses).and(installed) {
-            Ok(vote) | Err(PeerCallError::Refused(PeerRefusal::StaleVote { known: vote })) => {
-                Ok(raft::SnapshotResponse::new(vote_to_openraft(&vote)))
-            }
-            Err(error) => {
-                self.note_refusal(&error, &file).await;
+        let least = snapshot.meta.last_log_id.map_or(0, |last| last.index);
+        let installed = Box::pin(self.transfer(vote_from_openraft(&vote), least)).await;
+        let source = self.outbox.source_of(self.target);
+        self.outbox.settle(self.target, &installed);
+        match installed {
+            Ok(vote)
+            | Err(SendError::Call(PeerCallError::Refused(PeerRefusal::StaleVote {
+                known: vote,
+            }))) => Ok(raft::SnapshotResponse::new(vote_to_openraft(&vote))),
+            Err(SendError::Call(error)) => {
+                if matches!(error, PeerCallError::Refused(PeerRefusal::Storage { .. })) {
+                    self.state
+                        .note_snapshot_refused(source.as_ref().and_then(Source::file).cloned())
+                        .await;
+                    sleep(NO_SPACE_PAUSE).await;
+                }
                 Err(failed(error))
+            }
+            Err(SendError::Export(error)) => {
+                tracing::error!(peer = self.target, %error, "cannot export the snapshot that a follower needs");
+                Err(RPCError::Network(NetworkError::new(&error)))
             }
         }
     }
 
-    async fn note_refusal(&self, error: &PeerCallError, file: &SnapshotFile) {
-        if matches!(error, PeerCallError::Refused(PeerRefusal::Storage { .. })) {
-            self.state.note_snapshot_refused(file.clone()).await;
-        }
+    async fn transfer(&self, vote: Vote, least: u64) -> Result<Vote, SendError> {
+        let target = self.lane(Lane::Snapshot);
+        let source = self.outbox.open(&target, least).await?;
+        target.note_consensus_snapshot();
+        self.outbox.send(&target, &source, vote, &|_| {}).await?;
+        let losses = self.acknowledged.losses();
+        let installed = target.snapshot_install(source.name().digest, transfer::INSTALL_MAX).await;
+        Ok(self.acknowledged.check_no_loss_since(losses).and(installed)?)
     }
 }
 
@@ -420,13 +415,6 @@ fn entry_bytes(entry: &RaftEntry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(command) => command.0.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-    }
-}
-
-fn not_sent(error: SendError) -> RPCError<TypeConfig> {
-    match error {
-        SendError::Call(error) => failed(error),
-        SendError::Unreadable { .. } => RPCError::Network(NetworkError::new(&error)),
     }
 }
 

@@ -28,7 +28,7 @@ use crate::storage::layout::Table;
 use crate::storage::layout::history::decode_history_record;
 use crate::storage::layout::meta::{CompactionProgress, removable_revision};
 use crate::storage::layout::version::{REVISION_BYTES, decode_revision, encode_revision};
-use crate::storage::state::records::backfill::stored_bytes;
+
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::write::TableWriter;
 use crate::storage::state::shared::history_count::HistoryCount;
@@ -117,9 +117,7 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
     let reader = core.head().tables.read()?;
     let (tables, txn) = (reader.tables(), reader.txn());
     let meta = tables.meta(txn)?;
-    if meta.backfill.is_some() {
-        return Ok(false);
-    }
+
     let mut count: HistoryCount = core.measured.history.lock().clone();
     count.skip_to(meta.compaction);
     let last = removable_revision(meta.revision, &meta.deletes);
@@ -146,6 +144,20 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
     }
     *core.measured.history.lock() = count;
     Ok(seen.len() == COUNT_STEP)
+}
+
+/// The bytes of pages that a `history` record takes among others of its size. LMDB never splits a
+/// record between pages, and puts the value of one that exceeds half a page on overflow pages.
+fn stored_bytes(value_bytes: usize) -> u64 {
+    const PAGE: u64 = 4_096;
+    const PAGE_HEADER: u64 = 16;
+    // The node's header, its key, and its offset in the page.
+    const NODE: u64 = 8 + REVISION_BYTES as u64 + 2;
+    let (inline, overflow_pages) = match value_bytes as u64 {
+        value if NODE + value <= (PAGE - PAGE_HEADER) / 2 => (value, 0),
+        value => (8, (PAGE_HEADER + value).div_ceil(PAGE)),
+    };
+    overflow_pages * PAGE + PAGE / ((PAGE - PAGE_HEADER) / (NODE + inline).next_multiple_of(2))
 }
 
 /// The most that a key takes of the table `keys`: pages are half full after a split, and long keys
@@ -213,4 +225,13 @@ fn remove_tombstone(writer: &mut TableWriter<'_>, version: &Seen) -> Result<(), 
         writer.delete(Table::Keys, &version.key)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_record_takes_its_share_of_a_page_and_its_overflow_pages() {
+        let sizes = [1_000, 2_018, 2_019, 4_081].map(super::stored_bytes);
+        assert_eq!(sizes, [4_096 / 3, 4_096 / 2, 4_096 + 30, 8_192 + 30]);
+    }
 }

@@ -36,8 +36,7 @@ const ROUNDS_MAX: usize = 8;
 /// Why no room was given back. Nothing has changed.
 #[derive(Debug, thiserror::Error)]
 pub enum DefragmentError {
-    /// The state is being replaced, was installed from a snapshot a short while ago, or is being copied
-    /// already.
+    /// The state is being replaced, or is being copied already.
     #[error(
         "this node is taking over a snapshot, or is being defragmented already; try again when that is done"
     )]
@@ -108,9 +107,7 @@ fn begin(core: &StateCore) -> Result<(Arc<Tables>, EpochDirectory), DefragmentEr
         return Err(DefragmentError::NoRoom { needed_bytes, free_bytes });
     }
     let mut flushing = core.flushing();
-    if flushing.backfill.is_some() || core.prepared().is_some() {
-        return Err(DefragmentError::Busy);
-    }
+
     flushing.missed = Some(Missed::default());
     Ok((Arc::clone(&core.head().tables), flushing.epoch.clone()))
 }
@@ -196,7 +193,7 @@ impl Copy {
             writer.write_generation(&generation.read())?;
         }
         if last.applied > held {
-            writer.write_meta(&last.to_meta(self.compaction, None))?;
+            writer.write_meta(&last.to_meta(self.compaction))?;
         }
         writer.commit()
     }

@@ -4,7 +4,7 @@
 //! Soon after a start a thread of its own checks the state's pages, the finished snapshots and the
 //! log's tables, whose damage no read would show.
 //! After a rest it begins a pass: the pages of LMDB's file, every record of
-//! every table, the file of a backlog, the snapshots and the log. Then it rests, and begins anew. It
+//! every table,  the snapshots and the log. Then it rests, and begins anew. It
 //! reads the tables a slice at a time, and no transaction is open between two slices, so no page is
 //! kept from being used again. Its rate leaves the disk and the processor to others.
 //!
@@ -15,7 +15,7 @@
 //! - every table must have as many records as were written.
 //!
 //! Failure: damage in the state is told to the hooks, as a read tells it, and ends the pass. A
-//! snapshot that is damaged is given up; consensus has another built. A log that is damaged says so
+//! snapshot that is damaged is given up. A log that is damaged says so
 //! itself, as to whoever reads it. Whatever the system refuses is logged, and tried again by the next
 //! pass.
 
@@ -84,13 +84,7 @@ fn pass(core: &StateCore) -> Result<Pass, StorageError> {
     }
     let reader = core.head().tables.read()?;
     reader.tables().check_counts(reader.txn())?;
-    let backfill = reader.backfill().map(|backfill| backfill.file().clone());
     drop(reader);
-    if let Some(file) = backfill
-        && !read_through(core, &file)?
-    {
-        return Ok(Pass::Stopped);
-    }
     files(core)
 }
 

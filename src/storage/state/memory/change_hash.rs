@@ -16,7 +16,7 @@
 //! hash of a released version. What is hashed whole is pinned by the log or the wire.
 //!
 //! What must stay true: the hash depends on the hash before and on the entry's changes alone. It
-//! does not depend on when changes are flushed, on what compaction has removed, or on a backfill.
+//! does not depend on when changes are flushed, or on what compaction has removed.
 //! So members that have applied the same entries have the same hash.
 
 use std::hash::Hasher as _;

@@ -1,7 +1,7 @@
 //! What happened, read from the history: the events of a range of revisions.
 //!
-//! History lies in several places: the generations in memory, the tables, and the file from which a
-//! new member's history still follows. Each is in the order of revisions, and what two of them have
+//! History lies in the generations in memory and in the tables.
+//! Each is in the order of revisions, and what two of them have
 //! is the same, so they are merged by revision. Tombstones of staged deletes were written at a
 //! revision of the past: up to the first delete that is still being written out nothing more can
 //! come, and no further are events read ([`View::settled_revision`]).
@@ -17,7 +17,7 @@ use crate::storage::layout::Table;
 use crate::storage::layout::history::HistoryRecord;
 use crate::storage::layout::version::{decode_revision, encode_revision};
 use crate::storage::state::memory::memtable::{Generation, MemoryRecord};
-use crate::storage::state::records::backfill::{Backfill, revision_of};
+
 use crate::storage::state::records::checked::CheckedTable;
 use crate::storage::state::records::tables::TableReader;
 use crate::types::{Event, EventKind, Revision};
@@ -71,10 +71,7 @@ impl View {
         let reader = &self.reader;
         merge.take_table(reader, reader.tables().table(Table::History))?;
         merge.take_table(reader, reader.tables().table(Table::Tombstones))?;
-        if let Some(backfill) = reader.backfill() {
-            merge.take_table(reader, reader.tables().recent())?;
-            merge.take_file(reader, backfill)?;
-        }
+
         Ok(merge.finish())
     }
 }
@@ -148,26 +145,6 @@ impl Merge {
             if !self.take(revision, event, &mut bytes) {
                 break;
             }
-        }
-        Ok(())
-    }
-
-    fn take_file(&mut self, reader: &TableReader, backfill: &Backfill) -> Result<(), StorageError> {
-        let mut bytes = 0;
-        let mut place = backfill.place_of(self.from).unwrap_or(0);
-        while let Some(chunk) = backfill.chunk(place)? {
-            let mut records = chunk.records();
-            while let Some((key, value)) = backfill.file().next_record(&mut records)? {
-                let revision = revision_of(backfill.file(), key)?;
-                if revision < self.from {
-                    continue;
-                }
-                let event = event_of(revision, reader.tables().decode_history(value)?);
-                if revision >= self.end || !self.take(revision, event, &mut bytes) {
-                    return Ok(());
-                }
-            }
-            place += 1;
         }
         Ok(())
     }

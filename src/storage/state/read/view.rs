@@ -3,8 +3,8 @@
 //! A view is made under the lock of the state's head. It takes the current revision, references to
 //! the generations of the memory table, and an LMDB transaction, all at once. The flusher releases
 //! a generation only after its commit to LMDB, and under the same lock. So every change at or below
-//! the view's revision is in the view's generations, in its transaction, or in the snapshot file of
-//! a backfill, which its reader keeps open. It stays there while the view lives, whatever is
+//! the view's revision is in the view's generations or in its transaction.
+//! It stays there while the view lives, whatever is
 //! flushed, compacted or installed meanwhile.
 //!
 //! A view pins generations in memory and pages on the disk. It is made for the computation of one

@@ -137,6 +137,15 @@ impl CheckedTable {
         Ok(self.stat(txn)?.entries as u64)
     }
 
+    /// The greatest key; none in an empty table.
+    pub(crate) fn last_key<'txn>(
+        &self,
+        txn: &'txn RoTxn<'_>,
+    ) -> Result<Option<&'txn [u8]>, StorageError> {
+        let last = self.database.last(txn).map_err(|source| self.failed("read", source))?;
+        last.map(|(key, stored)| self.open(key, stored).map(|_| key)).transpose()
+    }
+
     /// The first record after `key`, with its link; none when `key` comes last.
     pub(crate) fn first_after<'txn>(
         &self,

@@ -2,14 +2,15 @@
 //!
 //! ```text
 //! state/CURRENT   the number of the current epoch
-//! state/1/        its environment, and while history has a backlog, backlog.snap
-//! state/2/        one being built from a snapshot, or one that was current before
+//! state/0/        a snapshot that is being loaded, and EXPORT, the ID of its stream
+//! state/1/        the environment of the current epoch
+//! state/2/        one that is about to be current, or was before
 //! ```
 //!
 //! Installing a snapshot builds the next epoch from nothing, beside the current one, and then
 //! points `CURRENT` at it: the file is replaced by a rename, so a crash at any moment leaves the
 //! old state or the new one, whole. Directories that are not current are leftovers, and removed at
-//! the next open.
+//! the next open, except for a stream that can be resumed.
 //!
 //! `CURRENT` holds the number in decimal and a checksum: `EPOCH CRC32`, the checksum in
 //! hexadecimal over the digits before it.
@@ -21,7 +22,10 @@ use crate::storage::environment::Environment;
 use crate::storage::{StorageError, durable_file};
 
 const CURRENT: &str = "CURRENT";
+const EXPORT: &str = "EXPORT";
 const BACKLOG: &str = "backlog.snap";
+/// Never current. Earlier releases remove it as a leftover.
+const STAGING: u64 = 0;
 /// The epoch of a store that never installed a snapshot.
 const FIRST_EPOCH: u64 = 1;
 
@@ -92,11 +96,14 @@ impl EpochDirectory {
         }
     }
 
-    /// The next epoch, with nothing in it: what was left there by a failed build is removed.
-    pub(crate) fn next(&self) -> Result<Self, StorageError> {
-        let next = Self { state: self.state.clone(), number: self.number + 1 };
-        next.remove()?;
-        Ok(next)
+    /// The directory into which snapshots are loaded.
+    pub(crate) fn staging(state: &Path) -> Self {
+        Self { state: state.to_owned(), number: STAGING }
+    }
+
+    /// The file with the ID of the stream that is being loaded.
+    pub(crate) fn export_path(&self) -> PathBuf {
+        self.path().join(EXPORT)
     }
 
     /// Where its environment lies.
@@ -132,7 +139,9 @@ impl EpochDirectory {
 
     fn remove_leftovers(&self) -> Result<(), StorageError> {
         for number in epochs(&self.state)? {
-            if number != self.number {
+            let is_resumable =
+                number == STAGING && Self::staging(&self.state).export_path().exists();
+            if number != self.number && !is_resumable {
                 remove_directory(&self.state.join(number.to_string()))?;
             }
         }
@@ -215,7 +224,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let first = first(directory.path());
         assert_eq!(first.number, 1);
-        let next = first.next().unwrap();
+        let next = EpochDirectory { number: 2, ..first.clone() };
         make(&next);
 
         assert_eq!(EpochDirectory::open(directory.path()).unwrap(), first);
@@ -235,7 +244,7 @@ mod tests {
         let error = EpochDirectory::open(directory.path()).unwrap_err();
         assert!(matches!(error, StorageError::Missing { .. }), "{error}");
 
-        let next = first.next().unwrap();
+        let next = EpochDirectory { number: 2, ..first.clone() };
         make(&next);
         fs::remove_file(directory.path().join(CURRENT)).unwrap();
         let error = EpochDirectory::open(directory.path()).unwrap_err();
@@ -260,7 +269,7 @@ mod tests {
     fn what_was_not_finished_is_removed_only_when_it_is_known_what_is_current() {
         let directory = tempfile::tempdir().unwrap();
         let first = first(directory.path());
-        let unfinished = first.next().unwrap();
+        let unfinished = EpochDirectory { number: 2, ..first.clone() };
         make(&unfinished);
         EpochDirectory::remove_unused(directory.path()).unwrap();
         assert!(first.path().exists() && !unfinished.path().exists());

@@ -1,6 +1,5 @@
 //! The records on the disk: the tables of one epoch, checked on every read.
 
-pub(crate) mod backfill;
 pub(crate) mod chain;
 pub(crate) mod checked;
 pub(crate) mod deleted_spans;

@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use heed::{RoTxn, RwTxn, WithoutTls};
-use parking_lot::RwLock;
 
-use super::backfill::Backfill;
 use super::chain::{Step, step};
 use super::checked::{self, CheckedTable};
 use super::deleted_spans::DeletedSpans;
@@ -35,8 +33,7 @@ pub(crate) const READERS_MAX: u32 = 1_024;
 pub(crate) struct Tables {
     environment: Environment,
     tables: [CheckedTable; Place::ALL.len()],
-    /// History that is not in them yet.
-    backfill: RwLock<Option<Arc<Backfill>>>,
+
     /// Ranges of `keys` that scans may skip.
     pub(crate) deleted: DeletedSpans,
 }
@@ -57,12 +54,7 @@ impl Tables {
         };
         let environment = Environment::open(directory, &options)?;
         let tables = checked::open_all(&environment)?;
-        Ok(Self {
-            environment,
-            tables,
-            backfill: RwLock::default(),
-            deleted: DeletedSpans::default(),
-        })
+        Ok(Self { environment, tables, deleted: DeletedSpans::default() })
     }
 
     /// The environment, for its figures and errors.
@@ -131,26 +123,11 @@ impl Tables {
         self.environment.commit(txn)
     }
 
-    /// History that is not in the tables yet.
-    pub(crate) fn backfill(&self) -> Option<Arc<Backfill>> {
-        self.backfill.read().clone()
-    }
-
-    /// Says where history is that is not in the tables; none once all of it is committed to them.
-    pub(crate) fn set_backfill(&self, backfill: Option<Arc<Backfill>>) {
-        if let Some(backfill) = &backfill {
-            backfill.file().report_damage_to(self.damage());
-        }
-        *self.backfill.write() = backfill;
-    }
-
     /// A moment in time, to read at.
     pub(crate) fn read(self: &Arc<Self>) -> Result<TableReader, StorageError> {
-        // Before the transaction: whoever sees none here sees all of the history in the tables.
-        let backfill = self.backfill();
         let txn = self.environment.heed().clone().static_read_txn();
         let txn = txn.map_err(|source| self.environment.error("read", source))?;
-        Ok(TableReader { txn, tables: Arc::clone(self), backfill })
+        Ok(TableReader { txn, tables: Arc::clone(self) })
     }
 
     /// The error for a record of `table` that does not decode.
@@ -228,7 +205,6 @@ impl Tables {
 pub(crate) struct TableReader {
     txn: RoTxn<'static, WithoutTls>,
     tables: Arc<Tables>,
-    backfill: Option<Arc<Backfill>>,
 }
 
 impl TableReader {
@@ -240,11 +216,6 @@ impl TableReader {
     /// The tables read.
     pub(crate) fn tables(&self) -> &Tables {
         &self.tables
-    }
-
-    /// History that may not be in the tables at this moment.
-    pub(crate) fn backfill(&self) -> Option<&Backfill> {
-        self.backfill.as_deref()
     }
 
     /// The newest version of `key` at or below main revision `at`; none when there is none left.
@@ -310,7 +281,7 @@ impl TableReader {
     }
 
     /// Has `read` read one version of a key; none when compaction removed it.
-    fn history<T>(
+    pub(crate) fn history<T>(
         &self,
         revision: Revision,
         read: impl FnOnce(HistoryRecord<'_>) -> T,
@@ -320,13 +291,7 @@ impl TableReader {
         if bytes.is_none() {
             bytes = tables.get(&self.txn, Table::Tombstones, &key)?;
         }
-        if let (None, Some(backfill)) = (bytes, &self.backfill) {
-            bytes = tables.recent().get(&self.txn, &key)?;
-            if bytes.is_none() {
-                let found = backfill.find(revision, |bytes| tables.decode_history(bytes).map(read));
-                return found?.transpose();
-            }
-        }
+
         bytes.map(|bytes| tables.decode_history(bytes).map(read)).transpose()
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use heed::RwTxn;
 
 use super::chain::{Link, link};
-use super::checked::CheckedTable;
+
 use super::put::{Slot, WriteBuffers};
 use super::tables::Tables;
 use crate::storage::StorageError;
@@ -28,9 +28,6 @@ use crate::storage::state::memory::memtable::{Contents, MemoryRecord};
 use crate::storage::state::memory::session_delta::SessionDelta;
 use crate::types::ClientId;
 
-/// Bytes of diverted versions held in memory while they are taken back, about.
-const TAKEN_BACK_BYTES: usize = 256 << 10;
-
 /// A response that is now in the `answers` table.
 pub(crate) type Overflowed = (ClientId, u64);
 
@@ -38,8 +35,7 @@ pub(crate) type Overflowed = (ClientId, u64);
 pub(crate) struct TableWriter<'a> {
     tables: &'a Arc<Tables>,
     txn: RwTxn<'a>,
-    /// Where versions go.
-    history: &'a CheckedTable,
+
     buffer: Vec<u8>,
     buffers: WriteBuffers,
 }
@@ -49,14 +45,9 @@ impl<'a> TableWriter<'a> {
     /// thread.
     pub(crate) fn begin(tables: &'a Arc<Tables>) -> Result<Self, StorageError> {
         let txn = tables.write()?;
-        let history = tables.table(Table::History);
-        let (buffer, buffers) = Default::default();
-        Ok(Self { tables, txn, history, buffer, buffers })
-    }
 
-    /// Has versions go to the table for those that come after a backlog.
-    pub(crate) fn divert_history(&mut self) {
-        self.history = self.tables.recent();
+        let (buffer, buffers) = Default::default();
+        Ok(Self { tables, txn, buffer, buffers })
     }
 
     /// The transaction, for reading what it holds.
@@ -179,32 +170,9 @@ impl<'a> TableWriter<'a> {
         table.put(&mut self.txn, Slot::End, (key, value), &mut self.buffers)
     }
 
-    /// Appends to `history` the first of the versions that were diverted, about `bytes_max` of them.
-    /// Returns whether there are no more.
-    pub(crate) fn take_back_history(&mut self, bytes_max: usize) -> Result<bool, StorageError> {
-        let recent = self.tables.recent();
-        let mut bytes = 0;
-        while bytes < bytes_max {
-            let mut taken = Vec::new();
-            let mut taken_bytes = 0;
-            for record in recent.iter(&self.txn)? {
-                let (key, value) = record?;
-                taken_bytes += key.len() + value.len();
-                taken.push((key.to_vec(), value.to_vec()));
-                if taken_bytes >= TAKEN_BACK_BYTES {
-                    break;
-                }
-            }
-            if taken.is_empty() {
-                return Ok(true);
-            }
-            for (key, value) in taken {
-                self.append(Table::History, &key, &value)?;
-                recent.delete(&mut self.txn, &key, &mut self.buffers)?;
-            }
-            bytes += taken_bytes;
-        }
-        Ok(recent.len(&self.txn)? == 0)
+    /// Removes a record of `recent`.
+    pub(crate) fn delete_recent(&mut self, key: &[u8]) -> Result<bool, StorageError> {
+        self.tables.recent().delete(&mut self.txn, key, &mut self.buffers)
     }
 
     /// Removes a record; returns whether it was there.
@@ -230,7 +198,7 @@ impl<'a> TableWriter<'a> {
             if record.is_staged {
                 self.put(Table::Tombstones, &key, &bytes)?;
             } else {
-                self.history.put(&mut self.txn, Slot::End, (&key, &bytes), &mut self.buffers)?;
+                self.append(Table::History, &key, &bytes)?;
             }
         }
         self.buffer = bytes;

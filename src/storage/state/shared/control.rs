@@ -12,8 +12,7 @@ use crate::clock;
 pub(crate) enum Work {
     /// Write the changes there are.
     Flush,
-    /// Go on moving history into the tables.
-    Backfill,
+
     /// Nothing is to be written: go on removing what was compacted.
     Compact,
     /// Write what is left, and end.
@@ -38,8 +37,7 @@ struct ControlState {
     forced: bool,
     /// Whether a compaction is among the changes.
     hurried: bool,
-    /// When the next part of the history may be moved; none when all of it was.
-    backfill_at: Option<Instant>,
+
     compacting: bool,
     stopping: bool,
     /// How many wait for the right to flush.
@@ -89,12 +87,6 @@ impl FlushControl {
         self.wake.notify_one();
     }
 
-    /// Whether there is history left to move: in how long from now the flusher goes on with it.
-    pub(crate) fn set_backfilling(&self, rest: Option<Duration>) {
-        self.lock().backfill_at = rest.and_then(|rest| clock::monotonic().checked_add(rest));
-        self.wake.notify_one();
-    }
-
     /// Whether there is something left to remove.
     pub(crate) fn set_compacting(&self, compacting: bool) {
         self.lock().compacting = compacting;
@@ -117,8 +109,7 @@ impl FlushControl {
         self.lock().stopping
     }
 
-    /// Waits until there is work; for changes, until `interval` after the first of them. History
-    /// comes first when its time has come, for it rests between two steps and a flush need not.
+    /// Waits until there is work; for changes, until `interval` after the first of them.
     pub(crate) fn wait(&self, interval: Duration) -> Work {
         let mut state = self.lock();
         loop {
@@ -130,10 +121,7 @@ impl FlushControl {
                 continue;
             }
             let now = clock::monotonic();
-            let rest = state.backfill_at.map(|at| at.saturating_duration_since(now));
-            if rest.is_some_and(|rest| rest.is_zero()) {
-                return Work::Backfill;
-            }
+
             // Beside other changes, compaction takes one step with each flush.
             let interval =
                 if state.hurried || state.compacting { interval / HURRY } else { interval };
@@ -145,7 +133,7 @@ impl FlushControl {
             };
             match wait {
                 Some(wait) if !state.forced && !state.full => {
-                    let wait = wait.min(rest.unwrap_or(LONGEST_WAIT)).min(LONGEST_WAIT);
+                    let wait = wait.min(LONGEST_WAIT);
                     self.wake.wait_for(&mut state, wait);
                 }
                 _ => {
@@ -196,8 +184,13 @@ mod tests {
         control.changed(false);
         control.hurry();
         control.lock().dirty_since = clock::monotonic().checked_sub(Duration::from_secs(1));
-        control.set_backfilling(Some(Duration::from_secs(2)));
-        assert_eq!(control.wait(Duration::from_secs(9)), Work::Flush);
+        std::thread::scope(|scope| {
+            let (done, is_done) = std::sync::mpsc::channel::<()>();
+            let control = &control;
+            scope.spawn(move || (is_done.recv_timeout(Duration::from_secs(6)), control.stop()));
+            assert_eq!(control.wait(Duration::from_secs(9)), Work::Flush);
+            drop(done);
+        });
     }
 
     #[test]
@@ -225,24 +218,6 @@ mod tests {
             drop(turn);
             assert_eq!(flusher.join().unwrap(), Work::Flush);
         });
-    }
-
-    #[test]
-    fn history_is_moved_when_its_time_has_come() {
-        let control = FlushControl::default();
-        control.set_compacting(true);
-        control.changed(true);
-        control.set_backfilling(Some(Duration::ZERO));
-        assert_eq!(control.wait(LONG), Work::Backfill);
-        control.set_backfilling(Some(LONG));
-        assert_eq!(control.wait(LONG), Work::Flush);
-        assert_eq!(control.wait(LONG), Work::Compact);
-        control.set_compacting(false);
-        control.set_backfilling(Some(Duration::from_millis(1)));
-        assert_eq!(control.wait(LONG), Work::Backfill);
-        control.set_backfilling(None);
-        control.stop();
-        assert_eq!(control.wait(LONG), Work::Stop);
     }
 
     #[test]

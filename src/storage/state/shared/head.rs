@@ -10,9 +10,7 @@ use crate::consensus::{
 use crate::machine::Forgotten;
 use crate::storage::StorageError;
 use crate::storage::layout::members::MemberRecord;
-use crate::storage::layout::meta::{
-    BackfillMark, CompactionProgress, StateMeta, removable_revision,
-};
+use crate::storage::layout::meta::{CompactionProgress, StateMeta, removable_revision};
 use crate::storage::state::memory::change_hash::RecentHashes;
 use crate::storage::state::memory::key_counts::KeyCounts;
 use crate::storage::state::memory::memtable::Generation;
@@ -69,11 +67,7 @@ impl Position {
     }
 
     /// For the `meta` table.
-    pub(crate) fn to_meta(
-        &self,
-        compaction: CompactionProgress,
-        backfill: Option<BackfillMark>,
-    ) -> StateMeta {
+    pub(crate) fn to_meta(&self, compaction: CompactionProgress) -> StateMeta {
         StateMeta {
             applied: self.applied,
             membership_log_id: self.membership.log_id().as_ref().map(log_id_from_openraft),
@@ -85,7 +79,7 @@ impl Position {
             forgotten: self.forgotten,
             compaction,
             deletes: Arc::clone(&self.deletes),
-            backfill,
+            backfill: None,
         }
     }
 

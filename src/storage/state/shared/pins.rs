@@ -21,8 +21,8 @@ pub struct HistoryPins(Arc<Mutex<Pins>>);
 #[derive(Debug, Default)]
 struct Pins {
     next: u64,
-    /// The revision of each, and when it was last renewed.
-    held: HashMap<u64, (u64, Instant)>,
+    /// The revision of each (none for a pause), and when it was last renewed.
+    held: HashMap<u64, (Option<u64>, Instant)>,
 }
 
 /// Keeps a revision stored until it is dropped.
@@ -35,6 +35,15 @@ pub struct HistoryPin {
 impl HistoryPins {
     /// Pins `revision` and all later ones.
     pub fn pin(&self, revision: u64) -> HistoryPin {
+        self.hold(Some(revision))
+    }
+
+    /// Stops all removal, including that of a compaction that has begun.
+    pub(crate) fn pause(&self) -> HistoryPin {
+        self.hold(None)
+    }
+
+    fn hold(&self, revision: Option<u64>) -> HistoryPin {
         let mut pins = self.0.lock();
         let id = pins.next;
         pins.next += 1;
@@ -47,11 +56,12 @@ impl HistoryPins {
         self.0.lock().held.clear();
     }
 
-    /// Returns up to which revision a history that is compacted at `compacted` may be removed.
-    pub(crate) fn limit(&self, compacted: u64) -> u64 {
+    /// Returns up to which revision a history that is compacted at `compacted` may be removed;
+    /// none during a pause.
+    pub(crate) fn limit(&self, compacted: u64) -> Option<u64> {
         let pins = self.0.lock();
-        let held = pins.held.values().filter(|(_, renewed)| renewed.elapsed() < HOLD_MAX);
-        held.fold(compacted, |limit, (revision, _)| limit.min(*revision))
+        let mut held = pins.held.values().filter(|(_, renewed)| renewed.elapsed() < HOLD_MAX);
+        held.try_fold(compacted, |limit, (revision, _)| Some(limit.min((*revision)?)))
     }
 }
 

@@ -63,7 +63,7 @@ pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
     let mut history = core.measured.history.lock();
     let (stats, room) = (stats(core)?, disk_room(directory)?);
     let reader = core.head().tables.read()?;
-    // What is reserved for history that is to follow is not free any more, and counts as used.
+
     let allocated_bytes = reader.tables().environment().allocated_bytes()?;
     let progress = reader.tables().meta(reader.txn())?.compaction;
     drop(reader);
@@ -74,7 +74,7 @@ pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
     let usage = Usage {
         total: room.total_bytes,
         free: room.free_bytes,
-        state_used: stats.used_bytes + stats.backfill_bytes,
+        state_used: stats.used_bytes,
         state_file: stats.file_bytes.max(allocated_bytes),
         state_files: on_disk(&[STATE, SNAPSHOTS, INCOMING]),
         snapshot_files: snapshot_bytes(core),

@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
@@ -19,8 +18,8 @@ use super::scrub_control::ScrubControl;
 use super::space::{Measured, Space};
 use super::whole_entries::WholeEntries;
 use crate::storage::budget::NEGLIGIBLE_PARTS;
-use crate::storage::layout::meta::{BackfillMark, CompactionProgress};
-use crate::storage::snapshot::{Draft, SnapshotFile, SnapshotStore};
+use crate::storage::layout::meta::CompactionProgress;
+use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
 use crate::storage::state::memory::deletes::StagedDeletes;
 use crate::storage::state::memory::memtable::Generation;
 use crate::storage::state::memory::recent_keys::RecentKeys;
@@ -28,7 +27,7 @@ use crate::storage::state::memory::sessions::SharedSessions;
 use crate::storage::state::options::StateOptions;
 use crate::storage::state::read::view::{OpenView, View};
 use crate::storage::state::records::epoch::EpochDirectory;
-use crate::storage::state::records::tables::Tables;
+
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
 use crate::types::{AccessTables, LogId, NodeRegistry};
 
@@ -80,10 +79,7 @@ pub(crate) struct StateCore {
     pub(crate) snapshots: SnapshotStore,
     /// Held by whoever writes a snapshot file: one at a time, and those who wait share it.
     pub(crate) exporting: tokio::sync::Mutex<()>,
-    /// The snapshot file that is being written.
-    pub(crate) draft: watch::Sender<Option<Arc<Draft>>>,
-    /// A received state that was built and waits to be made the current one.
-    pub(crate) prepared: Mutex<Option<PreparedEpoch>>,
+
     pub(crate) applying: tokio::sync::Mutex<RecentKeys>,
     /// Takes changes out of the way between two entries; none when there are none.
     pub(crate) whole_entries: WholeEntries<Option<Frozen>>,
@@ -97,24 +93,11 @@ pub(crate) struct StateCore {
 pub(crate) struct FlushState {
     /// As of the last commit.
     pub(crate) compaction: CompactionProgress,
-    /// As of the last commit: what of the history is not in the tables yet.
-    pub(crate) backfill: Option<BackfillMark>,
-    /// Memory that was flushed since the last step of a backfill, in bytes.
-    pub(crate) diverted_bytes: usize,
+
     /// Where it is written.
     pub(crate) epoch: EpochDirectory,
     /// What was flushed since a copy of the tables was begun; none when nobody makes one.
     pub(crate) missed: Option<Missed>,
-}
-
-impl FlushState {
-    /// What compaction has to do now. It waits for the history to be whole.
-    pub(crate) fn compaction_pending(&self, compact_revision: u64) -> Option<CompactionProgress> {
-        match self.backfill {
-            Some(_) => None,
-            None => self.compaction.pending(compact_revision),
-        }
-    }
 }
 
 impl StateCore {
@@ -138,10 +121,6 @@ impl StateCore {
     /// The same, unless somebody has it.
     pub(crate) fn try_building(&self) -> Option<MutexGuard<'_, ()>> {
         self.building.try_lock()
-    }
-
-    pub(crate) fn prepared(&self) -> MutexGuard<'_, Option<PreparedEpoch>> {
-        self.prepared.lock()
     }
 
     /// The state as it is now, and the arrangement it was made of.
@@ -234,10 +213,15 @@ impl StateCore {
     /// Tells the flusher what is unfinished in the tables.
     pub(crate) fn resume(&self) {
         let flushing = self.flushing();
-        let compact_revision = self.pins.limit(self.head().position.removable_revision());
-        self.control.set_backfilling(flushing.backfill.map(|_| Duration::ZERO));
-        self.control.set_compacting(flushing.compaction_pending(compact_revision).is_some());
-        self.removed_revision.store(compact_revision, Ordering::Relaxed);
+        let removable = self.pins.limit(self.head().position.removable_revision());
+        self.note_compaction(flushing.compaction, removable);
+    }
+
+    /// Publishes whether history up to `removable` is still to be removed; none during a pause.
+    pub(crate) fn note_compaction(&self, progress: CompactionProgress, removable: Option<u64>) {
+        self.control.set_compacting(removable.and_then(|it| progress.pending(it)).is_some());
+        let removed = if progress.complete { progress.target } else { 0 };
+        self.removed_revision.store(removable.unwrap_or(removed), Ordering::Relaxed);
     }
 
     /// Waits until `done` holds, which is looked at after every flush; refuses as
@@ -258,15 +242,6 @@ impl StateCore {
             }
         }
     }
-}
-
-/// An epoch built from a file, to be made the state later.
-#[derive(Debug)]
-pub(crate) struct PreparedEpoch {
-    /// The digest of the file.
-    pub(crate) digest: [u8; 32],
-    pub(crate) epoch: EpochDirectory,
-    pub(crate) tables: Arc<Tables>,
 }
 
 /// The memory that it may take. Beyond it nothing is kept, and the copy is given up.

@@ -14,16 +14,14 @@ pub struct StateStats {
     pub file_bytes: u64,
     /// Bytes of it that hold data; the rest is reused before the file grows.
     pub used_bytes: u64,
-    /// Bytes that what is not in it yet will take, about.
-    pub backfill_bytes: u64,
+
     /// Bytes the file can grow to.
     pub map_bytes: u64,
     /// User keys on the disk, deleted ones that compaction has not reached included.
     pub keys: u64,
     /// Versions of keys on the disk.
     pub versions: u64,
-    /// How many of those are still in the snapshot file the state was built from.
-    pub backfill_versions: u64,
+
     /// Clients whose answers are kept.
     pub sessions: usize,
     /// Bytes of those answers.
@@ -57,26 +55,20 @@ pub(crate) fn stats(core: &StateCore) -> Result<StateStats, StorageError> {
         used_bytes += pages_bytes(&stat);
         records[table as usize] = stat.entries as u64;
     }
-    let recent = tables.recent().stat(reader.txn())?;
+
     let current = core.snapshots.current();
-    let backfill_versions = tables.meta(reader.txn())?.backfill.map_or(0, |left| left.records);
-    let left = reader.backfill();
+
     let (sessions, session_response_bytes, signatures) = {
         let table = core.sessions.read();
         (table.len(), table.response_bytes(), table.signatures.len())
     };
-    let backfill_bytes = left.map_or(0, |left| left.table_bytes(backfill_versions));
+
     Ok(StateStats {
         file_bytes: environment.file_bytes()?,
-        used_bytes: used_bytes + pages_bytes(&recent),
-        backfill_bytes,
+        used_bytes,
         map_bytes: environment.map_bytes(),
         keys: records[Table::Keys as usize],
-        versions: records[Table::History as usize]
-            + records[Table::Tombstones as usize]
-            + recent.entries as u64
-            + backfill_versions,
-        backfill_versions,
+        versions: records[Table::History as usize] + records[Table::Tombstones as usize],
         sessions,
         session_response_bytes,
         signatures,
@@ -90,7 +82,7 @@ pub(crate) fn stats(core: &StateCore) -> Result<StateStats, StorageError> {
     })
 }
 
-fn pages_bytes(stat: &heed::DatabaseStat) -> u64 {
+pub(crate) fn pages_bytes(stat: &heed::DatabaseStat) -> u64 {
     let pages = stat.branch_pages + stat.leaf_pages + stat.overflow_pages;
     (pages * stat.page_size as usize) as u64
 }

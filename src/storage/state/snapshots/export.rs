@@ -1,297 +1,322 @@
-//! Building a snapshot file from the state while reads and writes continue.
+//! Reads the state at one log entry, piece by piece, while writes continue.
 //!
-//! The file is made from a single LMDB read transaction, which begins after a flush of everything
-//! that was applied when the snapshot was requested. It holds exactly the state at the entry that
-//! its header names. It takes constant memory, and nobody waits for it.
+//! No transaction stays open between two pieces, so a slow receiver does not make the database grow.
+//! Instead the removal of compacted history is paused:
+//! - `history` and `tombstones` then only gain records, and the new ones are skipped;
+//! - the earlier record of a key that has changed is rebuilt from its chain of versions;
+//! - the other tables, whose contents the node keeps in memory anyway, are copied at the start.
 //!
-//! # Reusing an earlier file
-//! Most of a state is history, and history changes only by compaction. So when nothing was
-//! compacted since an earlier snapshot, its chunks are copied, each of them checked. The versions
-//! in that file and those written after it must then be as many as the tables have. During a
-//! backfill this is the only way, and it is always possible, because nothing is compacted
-//! meanwhile.
+//! The same cursor therefore always gives the same records, and a transfer can resume anywhere.
+//!
+//! # On failure
+//! The pause ends when the node needs the space, or when the export is not read for a while. Once
+//! history has been removed, reads fail with [`StorageError::ExportOutdated`].
 
-use std::fs::File;
-use std::io::{self, BufWriter, Write};
-use std::ops::Bound;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
-use crate::clock;
+use parking_lot::Mutex;
+
+use crate::entropy;
 use crate::failpoint::crash_point;
 use crate::storage::StorageError;
 use crate::storage::layout::Table;
-use crate::storage::layout::meta::{
-    CompactionProgress, LAYOUT_VERSION, META_KEY, StateMeta, decode_meta, is_local,
-};
-use crate::storage::layout::version::encode_revision;
+use crate::storage::layout::keys::{KeyRecord, encode_key_record};
+use crate::storage::layout::meta::{StateMeta, is_local};
+use crate::storage::layout::version::decode_revision;
 use crate::storage::snapshot::{
-    Draft, RecordCounts, SnapshotFile, SnapshotHeader, SnapshotWriter, data_format,
+    ChunkWriter, RecordCounts, SnapshotHeader, data_format, encode_head,
 };
-use crate::storage::state::records::checked::Records;
-use crate::storage::state::records::tables::TableReader;
-use crate::storage::state::shared::space::check_fits;
+use crate::storage::state::records::chain::{Step, step};
+use crate::storage::state::records::tables::{TableReader, Tables};
+use crate::storage::state::shared::pins::HistoryPin;
 use crate::storage::state::shared::state_core::StateCore;
-use crate::storage::writeback;
+use crate::storage::state::shared::stats::pages_bytes;
 use crate::types::Revision;
+use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 
-/// Bytes written at a time.
-const WRITE_BUFFER_BYTES: usize = 1 << 20;
+/// The most bytes of keys and values in a piece, unless it has a single record.
+const PIECE_BYTES: usize = 960 << 10;
 
-/// A file whose history is taken over.
-struct Base {
-    file: SnapshotFile,
-    /// Versions written after it.
-    added: u64,
+type Visitor<'a, T> = dyn FnMut(Table, &[u8], &[u8]) -> Result<T, StorageError> + 'a;
+
+/// How an export keeps its records readable.
+#[derive(Clone, Copy)]
+pub(crate) enum Isolation {
+    /// By pausing the removal of history.
+    Pause,
+    /// By one read transaction. It is never outdated, but no page is reused meanwhile.
+    Transaction,
 }
 
-/// Writes what is on the disk as a snapshot file, and makes it the current one. Returns the
-/// current one when it already is that state, or when a newer one was installed meanwhile. Blocks.
-pub(crate) fn export(core: &StateCore) -> Result<SnapshotFile, StorageError> {
-    let started = clock::monotonic();
-    let reader = core.head().tables.read()?;
-    let meta = reader.tables().meta(reader.txn())?;
-    if let Some(current) = core.snapshots.current()
-        && current.header().last_log_id >= meta.applied
-    {
-        return Ok(current);
-    }
-    let mut base = base(core, &reader, &meta)?;
-    let header = header(core, &reader, &meta, base.as_ref())?;
-    let path = core.snapshots.unfinished_path(header.last_log_id);
-    let mut written = write(core, &reader, base.as_ref(), &header, &path);
-    if let (Err(error @ StorageError::Snapshot { .. }), None) = (&written, &meta.backfill) {
-        // What it should hold, the tables hold as well.
-        tracing::warn!(%error, "an earlier snapshot is damaged; one is built without it");
-        base = None;
-        written = write(core, &reader, None, &header, &path);
-    }
-    drop(reader);
-    core.draft.send_replace(None);
-    let size_bytes = written.inspect_err(|_| {
-        // A full disk is given its room back; what cannot be removed goes at the next start.
-        let _removed = std::fs::remove_file(&path);
-    })?;
-    crash_point("snapshot.before_rename");
-    let file = core.snapshots.put(&path)?;
-    crash_point("snapshot.after_rename");
-    let elapsed = started.elapsed();
-    tracing::info!(bytes = size_bytes, ?elapsed, built_upon = base.is_some(), "wrote a snapshot");
-    core.hooks.snapshot_built(size_bytes, elapsed.as_secs_f64());
-    Ok(file)
+enum Hold {
+    Pause(HistoryPin),
+    Transaction(Mutex<TableReader>),
 }
 
-/// The file whose history is that of the tables, but for what was written after it; none when there
-/// is no such file, or not enough in it to be worth it.
-fn base(
-    core: &StateCore,
-    reader: &TableReader,
-    meta: &StateMeta,
-) -> Result<Option<Base>, StorageError> {
-    let versions = reader.tables().table(Table::History).len(reader.txn())?;
-    if let Some(mark) = &meta.backfill {
-        let missing = || reader.tables().broken(Table::Meta, "its backlog is not open".into());
-        let file = reader.backfill().ok_or_else(missing)?.file().clone();
-        let backfilled = file.header().version_count().saturating_sub(mark.records);
-        let added =
-            versions.saturating_sub(backfilled) + reader.tables().recent().len(reader.txn())?;
-        return Ok(Some(Base { file, added }));
-    }
-    let Some(file) = core.snapshots.current() else { return Ok(None) };
-    let header = file.header();
-    let Some(added) = versions.checked_sub(header.version_count()) else { return Ok(None) };
-    if header.layout_version < LAYOUT_VERSION || added > header.version_count() {
-        return Ok(None);
-    }
-    let nothing_was_taken = match compaction_in(&file) {
-        Ok(compaction) => compaction == Some(meta.compaction),
-        Err(error) => {
-            tracing::warn!(%error, "an earlier snapshot is damaged; one is built without it");
-            false
+/// The state at one log entry.
+pub struct Export {
+    head: StreamHead,
+    header: SnapshotHeader,
+    meta: StateMeta,
+    hold: Hold,
+    /// They stay readable when another epoch replaces them.
+    tables: Arc<Tables>,
+    /// In the order of [`Table::ALL`].
+    parts: Vec<Part>,
+}
+
+/// One table of an export.
+#[derive(Default)]
+struct Part {
+    /// The number of records in the tables before it.
+    first: u64,
+    records: u64,
+    pages_bytes: u64,
+    /// The keys and values of a table that is copied.
+    copied: Vec<u8>,
+    /// For each of its records, where the key and the value begin and where the value ends.
+    offsets: Vec<[usize; 3]>,
+}
+
+fn is_versioned(table: Table) -> bool {
+    matches!(table, Table::Keys | Table::History | Table::Tombstones)
+}
+
+impl Part {
+    fn open(reader: &TableReader, table: Table, first: u64) -> Result<Self, StorageError> {
+        let stored = reader.tables().table(table);
+        let stat = stored.stat(reader.txn())?;
+        let mut part = Self { first, pages_bytes: pages_bytes(&stat), ..Self::default() };
+        if is_versioned(table) {
+            return Ok(Self { records: stat.entries as u64, ..part });
         }
-    };
-    Ok(nothing_was_taken.then_some(Base { file, added }))
-}
-
-/// Where compaction stood when `file` was written.
-fn compaction_in(file: &SnapshotFile) -> Result<Option<CompactionProgress>, StorageError> {
-    let mut chunks = file.stored_chunks(Table::Meta);
-    let mut raw = Vec::new();
-    while let Some(chunk) = chunks.next()? {
-        let mut records = chunk.records_in(&mut raw).map_err(|source| file.error(source))?;
-        while let Some((key, value)) = file.next_record(&mut records)? {
-            if key == META_KEY {
-                let meta = decode_meta(value);
-                let broken = |_| file.contradiction("it does not say where it stands");
-                return Ok(Some(meta.map_err(broken)?.compaction));
+        for record in stored.iter(reader.txn())? {
+            let ((key, value), start) = (record?, part.copied.len());
+            if !(table == Table::Meta && is_local(key)) {
+                part.copied.extend_from_slice(key);
+                part.copied.extend_from_slice(value);
+                part.offsets.push([start, start + key.len(), part.copied.len()]);
+                part.records += 1;
             }
         }
+        Ok(part)
     }
-    Ok(None)
 }
 
-/// The `history` records above main revision `revision`, and those that are to come after them.
-fn history_after(
-    reader: &TableReader,
-    revision: u64,
-) -> Result<std::iter::Chain<Records<'_>, Records<'_>>, StorageError> {
-    let tables = reader.tables();
-    let last = encode_revision(Revision::new(revision, u32::MAX));
-    let bounds = (Bound::Excluded(&last[..]), Bound::Unbounded);
-    let backfilled = tables.table(Table::History).range(reader.txn(), bounds)?;
-    let recent = tables.recent().iter(reader.txn())?;
-    Ok(backfilled.reading_ahead().chain(recent.reading_ahead()))
-}
+impl Export {
+    /// Opens the state that is on the disk. Blocks.
+    pub(crate) fn open(core: &StateCore, isolation: Isolation) -> Result<Self, StorageError> {
+        let pause = core.pins.pause();
+        // Waits for a step of compaction that began before the pause.
+        drop(core.flushing());
+        let tables = Arc::clone(&core.head().tables);
+        let reader = tables.read()?;
+        tables.check_counts(reader.txn())?;
+        let meta = tables.meta(reader.txn())?;
+        let mut parts: Vec<Part> = Vec::new();
+        for table in Table::ALL {
+            let first = parts.last().map_or(0, |last| last.first + last.records);
+            parts.push(Part::open(&reader, table, first)?);
+        }
+        let header = SnapshotHeader {
+            cluster_id: core.directory.identity().cluster_id,
+            last_log_id: meta.applied,
+            membership_log_id: meta.membership_log_id,
+            membership: meta.membership.clone(),
+            revision: meta.revision,
+            compact_revision: meta.compact_revision,
+            layout_version: data_format(tables.node_registry(reader.txn())?.written_format()),
+            records: RecordCounts(std::array::from_fn(|table| parts[table].records)),
+            hash: meta.hash,
+        };
+        let head = StreamHead {
+            id: entropy::draw(),
+            header: encode_head(&header).map_err(|source| unencodable(&tables, source))?.into(),
+            size_bytes: parts.iter().map(|part| part.pages_bytes).sum(),
+        };
+        let hold = match isolation {
+            Isolation::Pause => Hold::Pause(pause),
+            Isolation::Transaction => Hold::Transaction(Mutex::new(reader)),
+        };
+        Ok(Self { head, header, meta, hold, tables, parts })
+    }
 
-fn header(
-    core: &StateCore,
-    reader: &TableReader,
-    meta: &StateMeta,
-    base: Option<&Base>,
-) -> Result<SnapshotHeader, StorageError> {
-    let mut records = [0; Table::ALL.len()];
-    for table in Table::ALL {
-        records[table as usize] = reader.tables().table(table).len(reader.txn())?;
+    /// What a receiver needs before the first piece.
+    pub fn head(&self) -> &StreamHead {
+        &self.head
     }
-    for record in reader.tables().table(Table::Meta).iter(reader.txn())? {
-        records[Table::Meta as usize] -= u64::from(is_local(record?.0));
-    }
-    if let Some(base) = base {
-        records[Table::History as usize] = base.file.header().version_count() + base.added;
-    }
-    Ok(SnapshotHeader {
-        cluster_id: core.directory.identity().cluster_id,
-        last_log_id: meta.applied,
-        membership_log_id: meta.membership_log_id,
-        membership: meta.membership.clone(),
-        revision: meta.revision,
-        compact_revision: meta.compact_revision,
-        layout_version: data_format(reader.tables().node_registry(reader.txn())?.written_format()),
-        records: RecordCounts(records),
-        hash: meta.hash,
-    })
-}
 
-fn write(
-    core: &StateCore,
-    reader: &TableReader,
-    base: Option<&Base>,
-    header: &SnapshotHeader,
-    path: &Path,
-) -> Result<u64, StorageError> {
-    let failed = |source: io::Error| StorageError::io("write", path, source);
-    let tables = reader.tables();
-    let output = Output::create(path).map_err(failed)?;
-    let draft = Arc::new(Draft::new(File::open(path).map_err(failed)?, header.clone()));
-    core.draft.send_replace(Some(Arc::clone(&draft)));
-    let output = BufWriter::with_capacity(WRITE_BUFFER_BYTES, output);
-    let mut writer = SnapshotWriter::new(output, header).map_err(failed)?;
-    for table in Table::ALL {
-        if let Some(base) = base.filter(|_| table == Table::History) {
-            write_history_upon(&mut writer, reader, base, path)?;
-        } else {
-            for record in tables.table(table).iter(reader.txn())?.reading_ahead() {
-                let (key, value) = record?;
-                // The file's history is whole, whether or not the tables' is.
-                if !(table == Table::Meta && is_local(key)) {
-                    writer.record(table, key, value).map_err(failed)?;
+    /// Which state it is.
+    pub fn header(&self) -> &SnapshotHeader {
+        &self.header
+    }
+
+    /// Returns whether no record follows `cursor`.
+    pub fn ends_at(&self, cursor: &StreamCursor) -> bool {
+        cursor.records >= self.header.record_count()
+    }
+
+    /// Estimates how much of the head's size lies before `cursor`.
+    pub fn bytes_before(&self, cursor: &StreamCursor) -> u64 {
+        let share = |part: &Part| match cursor.records.saturating_sub(part.first) {
+            records if records >= part.records => part.pages_bytes,
+            records => part.pages_bytes / part.records * records,
+        };
+        self.parts.iter().map(share).sum()
+    }
+
+    /// Returns the piece that begins at `from`. Blocks.
+    ///
+    /// # Errors
+    /// The export is outdated, or the state is damaged.
+    pub fn piece(&self, from: &StreamCursor) -> Result<StreamPiece, StorageError> {
+        let failed = |source| unencodable(&self.tables, source);
+        let mut writer = ChunkWriter::new(Vec::with_capacity(PIECE_BYTES.next_power_of_two()));
+        let next = self.read(from, &mut |table, key, value| {
+            writer.record(table, key, value).map_err(failed)
+        })?;
+        let chunks = writer.finish().map_err(failed)?.into();
+        Ok(StreamPiece { id: self.head.id, first: from.records, next, chunks })
+    }
+
+    /// Visits the records of the piece that begins at `from`, and returns where it ends. Blocks.
+    pub(super) fn read(
+        &self,
+        from: &StreamCursor,
+        visit: &mut Visitor<'_, ()>,
+    ) -> Result<StreamCursor, StorageError> {
+        let pause = match &self.hold {
+            Hold::Transaction(reader) => return self.read_in(&reader.lock(), from, visit),
+            Hold::Pause(pause) => pause,
+        };
+        pause.renew();
+        let reader = self.tables.read()?;
+        if self.tables.meta(reader.txn())?.compaction != self.meta.compaction {
+            return Err(StorageError::ExportOutdated);
+        }
+        self.read_in(&reader, from, visit)
+    }
+
+    fn read_in(
+        &self,
+        reader: &TableReader,
+        from: &StreamCursor,
+        visit: &mut Visitor<'_, ()>,
+    ) -> Result<StreamCursor, StorageError> {
+        let (mut next, mut bytes) = (from.clone(), 0);
+        for (table, part) in Table::ALL.into_iter().zip(&self.parts) {
+            let end = part.first + part.records;
+            if from.records > 0 && end <= from.records {
+                continue;
+            }
+            let flow = self.scan(reader, table, from, &mut |table, key, value| {
+                if next.records == end {
+                    return Err(self.mismatch(table));
+                }
+                bytes += key.len() + value.len();
+                if bytes > PIECE_BYTES && next.records > from.records {
+                    return Ok(ControlFlow::Break(()));
+                }
+                next.records += 1;
+                key.clone_into(&mut next.key);
+                visit(table, key, value).map(ControlFlow::Continue)
+            })?;
+            if flow.is_break() {
+                break;
+            } else if next.records != end {
+                return Err(self.mismatch(table));
+            }
+            crash_point("snapshot.in_export");
+        }
+        Ok(next)
+    }
+
+    /// Visits the records of a table that follow `from`.
+    fn scan(
+        &self,
+        reader: &TableReader,
+        table: Table,
+        from: &StreamCursor,
+        visit: &mut Visitor<'_, ControlFlow<()>>,
+    ) -> Result<ControlFlow<()>, StorageError> {
+        let part = &self.parts[table as usize];
+        let skipped = from.records.saturating_sub(part.first) as usize;
+        if !is_versioned(table) {
+            for &[key, value, end] in &part.offsets[skipped..] {
+                if visit(table, &part.copied[key..value], &part.copied[value..end])?.is_break() {
+                    return Ok(ControlFlow::Break(()));
                 }
             }
+            return Ok(ControlFlow::Continue(()));
         }
-        crash_point("snapshot.in_export");
-    }
-    let (output, size_bytes, digest) = writer.finish().map_err(failed)?;
-    let output = output.into_inner().map_err(|error| failed(error.into_error()))?;
-    crash_point("snapshot.before_sync");
-    output.file.sync_all().map_err(failed)?;
-    draft.digest.get_or_init(|| digest);
-    Ok(size_bytes)
-}
-
-/// The file. It is full before the disk is: a flush that finds no room stops the node.
-struct Output<'a> {
-    path: &'a Path,
-    file: File,
-    written_bytes: u64,
-}
-
-impl<'a> Output<'a> {
-    /// Only the node's user may read what everybody has stored.
-    fn create(path: &'a Path) -> io::Result<Self> {
-        let file =
-            File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        Ok(Self { path, file, written_bytes: 0 })
-    }
-}
-
-impl Write for Output<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let length = bytes.len() as u64;
-        check_fits(self.path, length, self.written_bytes + length).map_err(
-            |error| match error {
-                StorageError::DiskFull { source, .. } => source,
-                error => io::Error::other(error),
-            },
-        )?;
-        let written = self.file.write(bytes)?;
-        writeback::after_append(&self.file, self.written_bytes, written);
-        self.written_bytes += written as u64;
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
-    }
-}
-
-/// Writes the history of `base` and what was written after it.
-fn write_history_upon(
-    writer: &mut SnapshotWriter<BufWriter<Output<'_>>>,
-    reader: &TableReader,
-    base: &Base,
-    path: &Path,
-) -> Result<(), StorageError> {
-    let failed = |source: io::Error| StorageError::io("write", path, source);
-    take_over(writer, &base.file, path)?;
-    let mut added = 0;
-    for record in history_after(reader, base.file.header().revision)? {
-        let (key, value) = record?;
-        writer.record(Table::History, key, value).map_err(failed)?;
-        added += 1;
-    }
-    if added == base.added {
-        Ok(())
-    } else {
-        Err(base.file.contradiction("its history is not that of the state"))
-    }
-}
-
-/// Takes over the history of `file`. Chunks that are nearly empty, as the last one of each file may
-/// be, are not left to gather from one file to the next.
-fn take_over(
-    writer: &mut SnapshotWriter<BufWriter<Output<'_>>>,
-    file: &SnapshotFile,
-    path: &Path,
-) -> Result<(), StorageError> {
-    let failed = |source: io::Error| StorageError::io("write", path, source);
-    let mut chunks = file.stored_chunks(Table::History);
-    let (mut raw, mut versions) = (Vec::new(), 0);
-    while let Some(chunk) = chunks.next()? {
-        versions += u64::from(chunk.records());
-        if chunk.is_full_enough() {
-            writer.chunk(chunk).map_err(failed)?;
-            continue;
+        let start = if skipped > 0 { Bound::Excluded(&from.key[..]) } else { Bound::Unbounded };
+        let records = self.tables.table(table).range(reader.txn(), (start, Bound::Unbounded))?;
+        let mut buffer = Vec::new();
+        for record in records.reading_ahead() {
+            let (key, value) = record?;
+            let value = if table == Table::Keys {
+                self.key_record(reader, value, &mut buffer)?
+            } else {
+                let revision = decode_revision(key.try_into().map_err(|_| self.mismatch(table))?);
+                if revision.main > self.meta.revision {
+                    break;
+                }
+                self.contains(revision).then_some(value)
+            };
+            if let Some(value) = value
+                && visit(table, key, value)?.is_break()
+            {
+                return Ok(ControlFlow::Break(()));
+            }
         }
-        let mut records = chunk.records_in(&mut raw).map_err(|source| file.error(source))?;
-        while let Some((key, value)) = file.next_record(&mut records)? {
-            writer.record(Table::History, key, value).map_err(failed)?;
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Returns whether a version was stored when the export began. A staged delete keeps adding
+    /// tombstones to its own revision.
+    fn contains(&self, Revision { main, sub }: Revision) -> bool {
+        let staged = self.meta.deletes.iter().find(|delete| delete.revision == main);
+        main <= self.meta.revision && staged.is_none_or(|delete| sub < delete.next_sub)
+    }
+
+    /// Returns the record that a key had when the export began; none if it had none.
+    fn key_record<'a>(
+        &self,
+        reader: &TableReader,
+        current: &'a [u8],
+        buffer: &'a mut Vec<u8>,
+    ) -> Result<Option<&'a [u8]>, StorageError> {
+        let newest = self.tables.decode_key(current)?;
+        if self.contains(newest.revision) {
+            return Ok(Some(current));
+        }
+        let mut next = step(newest.version.pointers, self.meta.revision);
+        while let Step::Follow(revision) | Step::Found(revision) = next {
+            let earlier = reader.history(revision, |record| {
+                encode_key_record(buffer, &KeyRecord { revision, version: record.version });
+                step(record.version.pointers, self.meta.revision)
+            })?;
+            next = earlier.ok_or_else(|| self.mismatch(Table::History))?;
+            if self.contains(revision) {
+                return Ok(Some(buffer));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A table has other records than it had at the start. An import can add versions to an earlier
+    /// revision, so only a single transaction proves that this is damage.
+    fn mismatch(&self, table: Table) -> StorageError {
+        match self.hold {
+            Hold::Pause(_) => StorageError::ExportOutdated,
+            Hold::Transaction(_) => {
+                self.tables.broken(table, "its records do not match their count".to_owned())
+            }
         }
     }
-    // A damaged head of a chunk may have hidden it and those after it.
-    if versions == file.header().version_count() {
-        Ok(())
-    } else {
-        Err(file.contradiction("it has fewer versions than its header says"))
-    }
+}
+
+fn unencodable(tables: &Tables, source: std::io::Error) -> StorageError {
+    StorageError::io("export", tables.environment().path(), source)
 }

@@ -1,94 +1,70 @@
-//! Filling a new environment with the records of a snapshot file.
-//!
-//! Records are appended in bounded transactions, and the file is verified while it is read. Commits
-//! do not wait for the disk: a separate thread syncs them while the next ones are made. So the
-//! caller's final sync has little left to do, and the disk does not receive gigabytes in one burst.
+//! Appends the records of a snapshot to a new environment, in bounded transactions.
 //!
 //! # On failure
-//! The environment is useless, and the caller removes it. A failed sync is reported as an error
-//! here, because the system reports it only once.
+//! The environment is useless, and the caller removes it.
 
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::sync_channel;
 
 use crate::runtime::side_by_side;
 use crate::storage::StorageError;
 use crate::storage::layout::Table;
 use crate::storage::migrate::records;
-use crate::storage::snapshot::SnapshotFile;
-use crate::storage::state::records::backfill::BackfillIndex;
+use crate::storage::snapshot::{Chunks, SnapshotFile, SnapshotHeader};
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::write::TableWriter;
 use crate::storage::state::shared::space::check_fits;
 
-/// Bytes of records in one transaction, at most (and one chunk).
-const TRANSACTION_BYTES_MAX: usize = 4 << 20;
+/// A transaction ends with the chunk that takes it beyond this many bytes of records.
+const TRANSACTION_BYTES: usize = 8 << 20;
 const THREAD_NAME: &str = "state-fill-sync";
 
-/// Appends every record of `file` for which `takes` returns true, but no more than about
-/// `history_bytes` of its history. Returns where the rest of the history is. The caller syncs what it
-/// adds. Blocks.
+/// Appends the records of `file` for which `takes` returns true, and verifies the file. A second thread
+/// syncs each commit while the next is made; the caller syncs at the end. Blocks.
 pub(crate) fn fill(
     tables: &Arc<Tables>,
     file: &SnapshotFile,
-    history_bytes: usize,
-    takes: impl FnMut(Table, &[u8], &[u8]) -> Result<bool, StorageError>,
-) -> Result<BackfillIndex, StorageError> {
-    // One that waits is enough: a sync takes along whatever was committed before it began.
+    takes: fn(Table, &[u8]) -> bool,
+) -> Result<(), StorageError> {
+    // One that waits is enough: a sync covers whatever was committed before it began.
     let (committed, commits) = sync_channel(1);
-    let append = move || append_all(tables, file, history_bytes, takes, &committed);
-    let (filled, synced) = side_by_side(THREAD_NAME, append, move || sync_along(tables, &commits))
-        .map_err(|source| StorageError::Thread { name: THREAD_NAME, source })?;
-    let left = filled?;
-    synced.map(|()| left)
-}
-
-/// Syncs after each commit that it hears of, until there are no more.
-fn sync_along(tables: &Tables, commits: &Receiver<()>) -> Result<(), StorageError> {
-    while commits.recv().is_ok() {
-        tables.environment().sync()?;
-    }
-    Ok(())
-}
-
-fn append_all(
-    tables: &Arc<Tables>,
-    file: &SnapshotFile,
-    history_bytes: usize,
-    mut takes: impl FnMut(Table, &[u8], &[u8]) -> Result<bool, StorageError>,
-    committed: &SyncSender<()>,
-) -> Result<BackfillIndex, StorageError> {
-    let mut reader = file.reader()?;
-    let mut writer = TableWriter::begin(tables)?;
-    let mut left = BackfillIndex::default();
-    let (mut bytes, mut history_bytes_taken) = (0, 0);
-    while let Some(mut chunk) = reader.next_chunk().map_err(|source| file.error(source))? {
-        let table = chunk.table;
-        if table == Table::History {
-            if history_bytes_taken >= history_bytes {
-                left.push(file, chunk)?;
-                continue;
-            }
-            history_bytes_taken += chunk.raw_bytes();
+    let append_all = move || {
+        let mut reader = file.reader()?;
+        while append(tables, file.header(), file.path(), &mut reader, takes)? {
+            let _ = committed.try_send(());
         }
-        while let Some((key, value)) = file.next_record(&mut chunk)? {
-            let Some(value) = records::of_snapshot(file, table, key, value)? else { continue };
-            if takes(table, key, &value)? {
-                writer.append(table, key, &value)?;
+        Ok(())
+    };
+    let sync = move || commits.iter().try_for_each(|()| tables.environment().sync());
+    let (filled, synced) = side_by_side(THREAD_NAME, append_all, sync)
+        .map_err(|source| StorageError::Thread { name: THREAD_NAME, source })?;
+    filled.and(synced)
+}
+
+/// Commits the next chunks of the snapshot at `path`. Returns whether more may follow. Blocks.
+pub(super) fn append(
+    tables: &Arc<Tables>,
+    header: &SnapshotHeader,
+    path: &Path,
+    chunks: &mut dyn Chunks,
+    takes: fn(Table, &[u8]) -> bool,
+) -> Result<bool, StorageError> {
+    let invalid = |source| StorageError::Snapshot { path: path.to_owned(), source };
+    let (mut writer, mut bytes) = (TableWriter::begin(tables)?, 0);
+    while bytes < TRANSACTION_BYTES
+        && let Some(mut chunk) = chunks.next_chunk().map_err(invalid)?
+    {
+        while let Some((key, value)) = chunk.next_record().map_err(invalid)? {
+            let value = records::of_snapshot(header, chunk.table, key, value).map_err(invalid)?;
+            if let Some(value) = value.filter(|_| takes(chunk.table, key)) {
+                writer.append(chunk.table, key, &value)?;
                 bytes += key.len() + value.len();
             }
         }
-        if bytes >= TRANSACTION_BYTES_MAX {
-            // Pages take up to twice the bytes of their records.
-            let (environment, pages_bytes) = (tables.environment(), 2 * bytes as u64);
-            check_fits(environment.path(), pages_bytes, environment.file_bytes()?)?;
-            writer.commit()?;
-            // Full or gone: it will sync this one as well, or has failed, which is seen at the end.
-            let _ = committed.try_send(());
-            writer = TableWriter::begin(tables)?;
-            bytes = 0;
-        }
     }
-    writer.commit()?;
-    Ok(left)
+    // Pages take up to twice the bytes of their records.
+    let environment = tables.environment();
+    check_fits(environment.path(), 2 * bytes as u64, environment.file_bytes()?)?;
+    writer.commit().map(|()| bytes >= TRANSACTION_BYTES)
 }

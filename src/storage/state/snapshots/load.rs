@@ -8,16 +8,16 @@ use heed::RoTxn;
 use crate::storage::environment::Durability;
 use crate::storage::layout::leases::{StoredLeases, decode_leased_key};
 use crate::storage::layout::members::{decode_member, decode_node};
-use crate::storage::layout::meta::StateMeta;
+
 use crate::storage::layout::sessions::{decode_client, decode_session};
 use crate::storage::layout::signatures::{decode_signature, decode_signature_key};
 use crate::storage::layout::{self, Table};
+use crate::storage::migrate::backlog;
 use crate::storage::state::memory::change_hash::RecentHashes;
 use crate::storage::state::memory::key_counts::KeyCounts;
 use crate::storage::state::memory::leases::LeaseTable;
 use crate::storage::state::memory::sessions::SessionTable;
 use crate::storage::state::options::StateOptions;
-use crate::storage::state::records::backfill::Backfill;
 use crate::storage::state::records::epoch::EpochDirectory;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::verify::verify;
@@ -53,6 +53,7 @@ pub(crate) fn load_current(
         epoch.make_current()?;
     }
     tables.damage().tell(Arc::clone(hooks));
+    backlog::merge(&tables, &epoch)?;
     let loaded = load(tables, epoch)?;
     let next = loaded.head.position.applied.map_or(0, |applied| applied.index + 1);
     if let Some(purged) = purged.filter(|purged| *purged >= next) {
@@ -68,7 +69,7 @@ pub(crate) fn load(tables: Arc<Tables>, epoch: EpochDirectory) -> Result<Loaded,
     let reader = tables.read()?;
     tables.check_counts(reader.txn())?;
     let meta = tables.meta(reader.txn())?;
-    open_backfill(&tables, &epoch, &meta)?;
+
     let corrupt = |table| {
         let tables = Arc::clone(&tables);
         move |error| tables.corrupt(table, &error)
@@ -120,8 +121,7 @@ pub(crate) fn load(tables: Arc<Tables>, epoch: EpochDirectory) -> Result<Loaded,
         hashes,
         counts: Arc::new(KeyCounts::new(meta.revision)),
     };
-    let (compaction, backfill) = (meta.compaction, meta.backfill);
-    let flush = FlushState { compaction, backfill, diverted_bytes: 0, epoch, missed: None };
+    let flush = FlushState { compaction: meta.compaction, epoch, missed: None };
     Ok(Loaded { head, sessions, flush })
 }
 
@@ -139,22 +139,4 @@ fn load_leases(tables: &Tables, txn: &RoTxn<'_>) -> Result<LeaseTable, StorageEr
         leases.attach(id, key);
     }
     Ok(leases)
-}
-
-/// Opens the file that holds what the tables lack, unless that was done by the install. Reads all of
-/// it.
-fn open_backfill(
-    tables: &Tables,
-    epoch: &EpochDirectory,
-    meta: &StateMeta,
-) -> Result<(), StorageError> {
-    match &meta.backfill {
-        None => epoch.remove_backfill(),
-        Some(mark) if tables.backfill().is_none() => {
-            let backfill = Backfill::open(&epoch.backfill_path(), mark)?;
-            tables.set_backfill(Some(Arc::new(backfill)));
-        }
-        Some(_) => {}
-    }
-    Ok(())
 }

@@ -7,7 +7,7 @@ use crate::storage::StorageError;
 use crate::storage::environment::Durability;
 use crate::storage::layout::Table;
 use crate::storage::layout::members::decode_member;
-use crate::storage::layout::meta::{META_KEY, StateMeta, decode_meta};
+
 use crate::storage::layout::node_registry::{ROSTER_KEY, encode_node_registry};
 use crate::storage::names::DATABASE;
 use crate::storage::snapshot::SnapshotFile;
@@ -37,40 +37,16 @@ pub(crate) fn restore(
     founding: Option<Founding>,
 ) -> Result<Option<LogId>, StorageError> {
     let epoch = EpochDirectory::open(state)?;
-    fill_epoch(&epoch, map_bytes, file, founding)
-}
 
-/// Fills a new epoch beside the current one in `state` from `file`, verifying it meanwhile. Returns it,
-/// to be made current, and the last entry in it. Blocks.
-///
-/// # Errors
-/// The file is damaged or newer, or the disk is full: nothing of it stays.
-pub(crate) fn rebuild(
-    state: &Path,
-    map_bytes: u64,
-    file: &SnapshotFile,
-) -> Result<(EpochDirectory, Option<LogId>), StorageError> {
-    // Whoever was killed while it did this has left a part of a state behind.
-    EpochDirectory::remove_unused(state)?;
-    let epoch = EpochDirectory::beyond(state)?;
-    match fill_epoch(&epoch, map_bytes, file, None) {
-        Ok(applied) => Ok((epoch, applied)),
-        Err(error) => {
-            epoch.remove()?;
-            Err(error)
-        }
-    }
-}
-
-fn fill_epoch(
-    epoch: &EpochDirectory,
-    map_bytes: u64,
-    file: &SnapshotFile,
-    founding: Option<Founding>,
-) -> Result<Option<LogId>, StorageError> {
     let tables = std::sync::Arc::new(Tables::open(&epoch.path(), map_bytes, Durability::OnDemand)?);
-    let meta = fill_for(&tables, file, founding.is_some())?;
-    let mut meta = meta.ok_or_else(|| file.contradiction("it does not say where it stands"))?;
+    match founding {
+        Some(_) => fill(&tables, file, |table, key| !is_of_the_old_cluster(table, key))?,
+        None => fill(&tables, file, |_, _| true)?,
+    }
+    let mut meta = tables.meta(tables.read()?.txn())?;
+    if meta.applied.is_none() {
+        return Err(file.contradiction("it does not say where it stands"));
+    }
     if !file.header().describes(&meta) {
         return Err(file.contradiction("its position in the log"));
     }
@@ -93,24 +69,6 @@ fn fill_epoch(
     TableWriter::repeat_commit(&tables)?;
     tables.environment().sync()?;
     Ok(meta.applied)
-}
-
-/// Appends every record that is kept. Returns the `meta` record, which is not written.
-fn fill_for(
-    tables: &std::sync::Arc<Tables>,
-    file: &SnapshotFile,
-    new_cluster: bool,
-) -> Result<Option<StateMeta>, StorageError> {
-    let mut meta = None;
-    fill(tables, file, usize::MAX, |table, key, value| {
-        if table == Table::Meta && key == META_KEY {
-            let decoded = decode_meta(value);
-            meta = Some(decoded.map_err(|error| tables.corrupt(Table::Meta, &error))?);
-            return Ok(false);
-        }
-        Ok(!(new_cluster && is_of_the_old_cluster(table, key)))
-    })?;
-    Ok(meta)
 }
 
 /// What a cluster knows of its own members.

@@ -20,7 +20,7 @@ use chainfire::types::KeyRange;
 
 use crate::arguments::Arguments;
 use crate::cluster::{Cluster, Machines};
-use crate::nemesis::{FileKind, files, flip_bit};
+use crate::nemesis::{FileKind, files, flip_bit, save_snapshot};
 use crate::random::{Rng, Stream};
 use crate::run;
 use crate::system::shell;
@@ -107,6 +107,11 @@ async fn prepare(c: &mut Cluster, seed: u64) -> Result<Prepared, String> {
     await_writes(&client).await?;
     model.write(&client, &mut rng, REVISIONS).await?;
     settled(c).await?;
+    for slot in 0..NODES {
+        if !save_snapshot(c, slot).await {
+            return Err(format!("slot {slot} wrote no snapshot"));
+        }
+    }
     // An orderly restart: the tables hold everything, the journal nothing that counts.
     stop_all(c).await;
     start_all(c);

@@ -56,6 +56,11 @@ pub fn files(dir: &Path, kind: FileKind) -> Vec<PathBuf> {
     found.into_iter().filter(|path| path.is_file()).collect()
 }
 
+/// Has a node write a snapshot file, which it does only on request. Returns whether it did.
+pub async fn save_snapshot(c: &Cluster, slot: usize) -> bool {
+    c.client(&[slot], 10_000, 5_000, false).snapshot().open().await.is_ok()
+}
+
 /// Flips one bit of a byte.
 pub fn flip_bit(path: &Path, offset: u64, bit: u8) -> io::Result<()> {
     let file = fs::File::options().read(true).write(true).open(path)?;
@@ -95,6 +100,9 @@ pub async fn flip(c: &mut Cluster, rng: &mut Rng, running: bool) {
     c.rest_between(rng, 500, 2_000).await;
     let slot = rng.index(c.initial_members);
     let kind = *rng.one_of(&FileKind::ALL);
+    if kind == FileKind::Snapshot {
+        save_snapshot(c, slot).await;
+    }
     let stopped = rng.chance(50);
     let count = *rng.one_of(&[1, 1, 1, 4, 32]);
     if !running {
@@ -175,6 +183,9 @@ pub async fn short_file(c: &mut Cluster, rng: &mut Rng) {
     c.rest_between(rng, 800, 2_500).await;
     let slot = rng.index(c.initial_members);
     let kind = *rng.one_of(&[FileKind::State, FileKind::Log, FileKind::Snapshot]);
+    if kind == FileKind::Snapshot {
+        save_snapshot(c, slot).await;
+    }
     let end = c.stop(slot).await;
     if end != End::Code(0) {
         c.surprise(format!("slot {slot} ended with {end:?}"));

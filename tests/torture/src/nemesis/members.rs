@@ -27,8 +27,8 @@ pub enum Upset {
     Cut,
     /// The power goes, during and after it.
     Power,
-    /// The newcomer dies after it, before all of its history has followed.
-    History,
+    /// The newcomer dies soon after it.
+    Afterwards,
 }
 
 /// One member more, one less; or one in another's place.
@@ -44,7 +44,7 @@ pub async fn join_and_leave(c: &mut Cluster, rng: &mut Rng, upset: Upset) {
     await_join(c, rng, empty, replace, upset).await;
     match upset {
         Upset::Power => power_after_join(c, rng, empty).await,
-        Upset::History => kill_before_history(c, rng, empty).await,
+        Upset::Afterwards => kill_after_join(c, rng, empty).await,
         _ => {}
     }
     let others: Vec<usize> =
@@ -61,7 +61,7 @@ pub async fn join_and_leave(c: &mut Cluster, rng: &mut Rng, upset: Upset) {
 
 /// The same with a compaction after the join.
 pub async fn join_and_compact(c: &mut Cluster, rng: &mut Rng) {
-    join_and_leave(c, rng, Upset::History).await;
+    join_and_leave(c, rng, Upset::Afterwards).await;
     compact_to(c, 100).await;
 }
 
@@ -69,7 +69,7 @@ pub async fn await_join(c: &mut Cluster, rng: &mut Rng, slot: usize, learner: bo
     let begun = Instant::now();
     let name = c.slots[slot].name.clone();
     let wanted = if learner { MemberRole::Learner } else { MemberRole::Voter };
-    let amid = !matches!(upset, Upset::Nothing | Upset::History);
+    let amid = !matches!(upset, Upset::Nothing | Upset::Afterwards);
     let mut due = amid.then(|| Duration::from_millis(rng.between(0, 1_200)));
     while !has_role(c, &name, wanted).await {
         if begun.elapsed() > JOIN_MAX {
@@ -131,16 +131,13 @@ async fn power_after_join(c: &mut Cluster, rng: &mut Rng, newcomer: usize) {
     c.rest(1_500).await;
 }
 
-/// The newcomer has most of the history in a file; it dies while that follows.
-async fn kill_before_history(c: &mut Cluster, rng: &mut Rng, newcomer: usize) {
+/// Kills members, mostly the newcomer, right after a join.
+async fn kill_after_join(c: &mut Cluster, rng: &mut Rng, newcomer: usize) {
     for _ in 0..rng.between(1, 3) {
         c.rest_between(rng, 20, 900).await;
         let any = c.any(rng);
         let victim = if rng.chance(75) { newcomer } else { any };
-        let left = c.metric(victim, "chainfire_unsettled_versions").await;
-        let some = if left.is_some_and(|n| n > 0.0) { "some" } else { "none" };
-        c.ended(format!("unsettled-at-kill:{some}"));
-        c.fault(format!("kill -9 {victim} with {left:?} versions that have not followed"));
+        c.fault(format!("kill -9 {victim} after the join"));
         c.kill(victim);
         c.rest_between(rng, 10, 400).await;
         c.start(victim);

@@ -29,7 +29,7 @@ use std::time::Instant;
 use crate::cluster::{Cluster, Disk, Machines};
 use crate::random::{Rng, Stream};
 
-pub use damage::{BLOCK_BYTES, FileKind, files, flip_bit};
+pub use damage::{BLOCK_BYTES, FileKind, files, flip_bit, save_snapshot};
 pub use members::{Upset, await_join, leave};
 pub use operator::join_anew;
 
@@ -154,8 +154,8 @@ pub const ALL: &[Nemesis] = &[
     Nemesis {
         preloads: true,
         mixed: false,
-        ..nemesis("big", "a newcomer dies before all history followed", SPARE, |c, r| {
-            Box::pin(members::join_and_leave(c, r, Upset::History))
+        ..nemesis("big", "a newcomer dies right after a large join", SPARE, |c, r| {
+            Box::pin(members::join_and_leave(c, r, Upset::Afterwards))
         })
     },
     Nemesis {

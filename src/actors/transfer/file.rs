@@ -1,0 +1,59 @@
+//! Sends a snapshot file. The receiver says where to begin, and after each piece where to continue.
+
+use std::io;
+
+use bytes::Bytes;
+
+use super::outbox::{PIECE_MAX, SendError};
+use super::rate_limiter::RateLimiter;
+use crate::rpc::peer::{PeerConnection, SnapshotChunk, SnapshotOffer};
+use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
+use crate::runtime::blocking;
+use crate::storage::{SnapshotFile, StorageError};
+use crate::types::Vote;
+
+/// Sends what the receiver lacks of `file`, and calls `sent` with the bytes that it has.
+pub(super) async fn send(
+    target: &PeerConnection,
+    file: &SnapshotFile,
+    vote: Vote,
+    rate_limiter: &RateLimiter,
+    sent: &(dyn Fn(u64) + Sync),
+) -> Result<(), SendError> {
+    let (header, size_bytes, digest) = (file.header(), file.size_bytes(), file.digest());
+    let offer = SnapshotOffer {
+        vote,
+        last_log_id: header.last_log_id,
+        membership_log_id: header.membership_log_id,
+        membership: header.membership.clone(),
+        size_bytes,
+        digest,
+    };
+    let mut offset_bytes = target.snapshot_offer(offer, PIECE_MAX).await?.offset_bytes;
+    sent(offset_bytes);
+    while offset_bytes < size_bytes {
+        let bytes = read_piece(file, offset_bytes).await?;
+        rate_limiter.admit(bytes.len()).await;
+        let chunk =
+            SnapshotChunk { digest, offset_bytes, checksum: crc32fast::hash(&bytes), bytes };
+        offset_bytes = target.snapshot_chunk(chunk, PIECE_MAX).await?.offset_bytes;
+        sent(offset_bytes);
+    }
+    Ok(())
+}
+
+/// Reads one piece of a file.
+pub(in crate::actors) async fn read_piece(
+    file: &SnapshotFile,
+    offset_bytes: u64,
+) -> Result<Bytes, StorageError> {
+    let reader = file.clone();
+    let read = blocking(move || {
+        let mut piece = vec![0; SNAPSHOT_CHUNK_BYTES_MAX];
+        match reader.read_at(&mut piece, offset_bytes)? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            length => Ok(Bytes::from(piece).slice(..length)),
+        }
+    });
+    read.await.map_err(|source| StorageError::io("read the snapshot", file.path(), source))
+}

@@ -1,0 +1,309 @@
+//! Loads a stream or a snapshot file into the staging directory, beside the current state.
+//!
+//! # What must stay true
+//! - One load uses the directory at a time, from its start until it is installed or dropped.
+//! - Every commit of a stream is synced, so after a crash the directory holds a prefix of the export
+//!   that `EXPORT` names. That prefix is verified before the stream resumes.
+//! - A [`Prepared`] state is complete, synced, and the one that its header describes.
+//!
+//! # On failure
+//! The directory is removed. The current state is never touched.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+use super::fill::{append, fill};
+use crate::clock;
+use crate::failpoint::crash_point;
+use crate::runtime::{blocking, start_blocking};
+use crate::storage::environment::Durability;
+use crate::storage::layout::Table;
+use crate::storage::snapshot::{PieceReader, SnapshotFile, SnapshotHeader, SnapshotReader};
+use crate::storage::state::records::epoch::EpochDirectory;
+use crate::storage::state::records::tables::Tables;
+use crate::storage::state::records::verify::verify;
+use crate::storage::state::records::write::TableWriter;
+use crate::storage::{DataDir, SnapshotError, StorageError, durable_file};
+use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
+
+/// The pieces of one commit. As many are received while they are written.
+const BATCH_PIECES: usize = 8;
+
+/// The staging directory of a node. Clones share it.
+#[derive(Clone)]
+pub struct Loader {
+    directory: DataDir,
+    map_bytes: u64,
+    lock: Arc<Mutex<()>>,
+}
+
+/// A stream that is being loaded. If it is dropped, it can be resumed from its last commit.
+pub struct StreamLoad {
+    staged: Arc<Staged>,
+    cursor: StreamCursor,
+    batch: Vec<Bytes>,
+    committing: Option<BoxFuture<'static, Result<(), StorageError>>>,
+}
+
+/// A state that is ready to replace the current one.
+pub struct Prepared(Box<Staged>);
+
+struct Staged {
+    /// Closed before the lock is released.
+    tables: Arc<Tables>,
+    header: SnapshotHeader,
+    started: Instant,
+    loader: Loader,
+    _lock: OwnedMutexGuard<()>,
+}
+
+impl Loader {
+    /// Creates the only loader of a data directory.
+    pub fn new(directory: DataDir, map_bytes: u64) -> Self {
+        Self { directory, map_bytes, lock: Arc::default() }
+    }
+
+    /// Returns the ID of the export that is partly loaded. Blocks.
+    pub fn resumable(&self) -> Option<[u8; 32]> {
+        durable_file::read(&self.staging().export_path()).ok()??.try_into().ok()
+    }
+
+    /// Returns the header of a stream.
+    ///
+    /// # Errors
+    /// It is damaged, newer, or of another cluster.
+    pub fn header(&self, head: &StreamHead) -> Result<SnapshotHeader, StorageError> {
+        let reader = SnapshotReader::open(&head.header[..]).map_err(|it| self.invalid(it))?;
+        let cluster_id = self.directory.identity().cluster_id;
+        reader.header().check_cluster(cluster_id).map_err(|it| self.invalid(it))?;
+        Ok(reader.header().clone())
+    }
+
+    /// Begins or resumes a stream. Waits until the previous load is dropped.
+    ///
+    /// # Errors
+    /// Those of [`header`](Self::header) and of the disk.
+    pub async fn stream(&self, head: &StreamHead) -> Result<StreamLoad, StorageError> {
+        let (header, id, loader) = (self.header(head)?, head.id, self.clone());
+        let lock = Arc::clone(&self.lock).lock_owned().await;
+        blocking(move || {
+            let staging = loader.staging();
+            if loader.resumable() != Some(id) || verify(&staging.path()).is_err() {
+                staging.remove()?;
+            }
+            let staged = Arc::new(loader.open(header, Durability::EveryCommit, lock)?);
+            let cursor = durable_file::replace(&staging.export_path(), &id).and(staged.cursor());
+            let cursor = staged.loader.removing_on_error(cursor)?;
+            Ok(StreamLoad { staged, cursor, batch: Vec::new(), committing: None })
+        })
+        .await
+    }
+
+    /// Verifies and loads a file. Waits until the previous load is dropped.
+    ///
+    /// # Errors
+    /// It is damaged, newer or of another cluster, or the disk is full.
+    pub async fn file(&self, file: SnapshotFile) -> Result<Prepared, StorageError> {
+        file.check_cluster(self.directory.identity().cluster_id)?;
+        let (loader, lock) = (self.clone(), Arc::clone(&self.lock).lock_owned().await);
+        blocking(move || {
+            loader.staging().remove()?;
+            let staged = loader.open(file.header().clone(), Durability::OnDemand, lock)?;
+            let filled = fill(&staged.tables, &file, |_, _| true);
+            staged.prepare(filled)
+        })
+        .await
+    }
+
+    /// Removes what was loaded. Waits until its load is dropped.
+    pub async fn discard(&self) {
+        let (loader, lock) = (self.clone(), Arc::clone(&self.lock).lock_owned().await);
+        blocking(move || {
+            loader.remove();
+            drop(lock);
+        })
+        .await;
+    }
+
+    fn open(
+        self,
+        header: SnapshotHeader,
+        durability: Durability,
+        _lock: OwnedMutexGuard<()>,
+    ) -> Result<Staged, StorageError> {
+        let tables = Tables::open(&self.staging().path(), self.map_bytes, durability);
+        let tables = Arc::new(self.removing_on_error(tables)?);
+        Ok(Staged { tables, header, started: clock::monotonic(), loader: self, _lock })
+    }
+
+    fn staging(&self) -> EpochDirectory {
+        EpochDirectory::staging(&self.directory.state_path())
+    }
+
+    fn invalid(&self, source: SnapshotError) -> StorageError {
+        StorageError::Snapshot { path: self.directory.incoming_path(), source }
+    }
+
+    fn removing_on_error<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
+        result.inspect_err(|_| self.remove())
+    }
+
+    fn remove(&self) {
+        if let Err(error) = self.staging().remove() {
+            tracing::warn!(%error, "cannot remove a partly loaded snapshot");
+        }
+    }
+}
+
+impl StreamLoad {
+    /// Where the next piece must begin.
+    pub fn cursor(&self) -> &StreamCursor {
+        &self.cursor
+    }
+
+    /// Returns whether every record has arrived.
+    pub fn is_complete(&self) -> bool {
+        self.cursor.records >= self.staged.header.record_count()
+    }
+
+    /// The size of what is committed.
+    pub fn loaded_bytes(&self) -> u64 {
+        self.staged.tables.environment().file_bytes().unwrap_or(0)
+    }
+
+    /// Takes the next piece. It is committed in the background.
+    ///
+    /// # Errors
+    /// It is not the next one, an earlier one is damaged, or the disk is full.
+    pub async fn push(mut self, piece: StreamPiece) -> Result<Self, StorageError> {
+        if piece.first != self.cursor.records || piece.next.records <= piece.first {
+            let reason = "a piece is out of order";
+            return Err(self.staged.loader.invalid(SnapshotError::Contradiction { reason }));
+        }
+        self.cursor = piece.next;
+        self.batch.push(piece.chunks);
+        if self.batch.len() == BATCH_PIECES {
+            self.commit().await?;
+        }
+        Ok(self)
+    }
+
+    /// Commits the pieces that have arrived.
+    ///
+    /// # Errors
+    /// One is damaged, or the disk is full.
+    pub async fn flush(mut self) -> Result<Self, StorageError> {
+        self.commit().await?;
+        self.committed().await.map(|()| self)
+    }
+
+    /// Ends the stream.
+    ///
+    /// # Errors
+    /// Those of [`flush`](Self::flush), or the records are not those that the header describes.
+    pub async fn finish(self) -> Result<Prepared, StorageError> {
+        let staged = Arc::into_inner(self.flush().await?.staged).expect("no commit is running");
+        blocking(move || {
+            let counted = staged.check_counts();
+            staged.prepare(counted)
+        })
+        .await
+    }
+
+    async fn commit(&mut self) -> Result<(), StorageError> {
+        self.committed().await?;
+        let (staged, batch) = (Arc::clone(&self.staged), std::mem::take(&mut self.batch));
+        let commit = move || staged.loader.removing_on_error(staged.append(batch));
+        self.committing = Some(Box::pin(start_blocking(commit)));
+        Ok(())
+    }
+
+    async fn committed(&mut self) -> Result<(), StorageError> {
+        match self.committing.take() {
+            Some(commit) => commit.await,
+            None => Ok(()),
+        }
+    }
+}
+
+impl Staged {
+    fn append(&self, pieces: Vec<Bytes>) -> Result<(), StorageError> {
+        crash_point("snapshot.piece");
+        let (path, mut chunks) = (self.loader.directory.incoming_path(), PieceReader::new(pieces));
+        while append(&self.tables, &self.header, &path, &mut chunks, |_, _| true)? {}
+        Ok(())
+    }
+
+    /// Returns how many records of a table are loaded. `meta` also has the record of the tables.
+    fn count(&self, table: Table) -> Result<u64, StorageError> {
+        let stored = self.tables.table(table).len(self.tables.read()?.txn())?;
+        Ok(stored.saturating_sub((table == Table::Meta).into()))
+    }
+
+    fn cursor(&self) -> Result<StreamCursor, StorageError> {
+        let (reader, mut cursor) = (self.tables.read()?, StreamCursor::default());
+        for table in Table::ALL {
+            if let records @ 1.. = self.count(table)? {
+                cursor.records += records;
+                cursor.key = self.tables.table(table).last_key(reader.txn())?.unwrap_or(&[]).into();
+            }
+        }
+        Ok(cursor)
+    }
+
+    fn check_counts(&self) -> Result<(), StorageError> {
+        for (table, expected) in Table::ALL.into_iter().zip(self.header.records.0) {
+            let (found, table) = (self.count(table)?, table.name());
+            if found != expected {
+                return Err(self.loader.invalid(SnapshotError::WrongCount {
+                    table,
+                    found,
+                    expected,
+                }));
+            }
+        }
+        Ok(())
+    }
+
+    fn prepare(self, loaded: Result<(), StorageError>) -> Result<Prepared, StorageError> {
+        self.loader.removing_on_error(loaded.and_then(|()| {
+            if !self.header.describes(&self.tables.meta(self.tables.read()?.txn())?) {
+                let reason = "its position in the log";
+                return Err(self.loader.invalid(SnapshotError::Contradiction { reason }));
+            }
+            TableWriter::repeat_commit(&self.tables)?;
+            self.tables.environment().sync()
+        }))?;
+        crash_point("install.built");
+        Ok(Prepared(Box::new(self)))
+    }
+}
+
+impl Prepared {
+    /// Which state it is.
+    pub fn header(&self) -> &SnapshotHeader {
+        &self.0.header
+    }
+
+    /// When its load began.
+    pub(super) fn started(&self) -> Instant {
+        self.0.started
+    }
+
+    /// Moves it to a new epoch, which is not current yet. Nobody else may create one meanwhile. Blocks.
+    pub(crate) fn into_epoch(self) -> Result<EpochDirectory, StorageError> {
+        let Staged { tables, loader, _lock, .. } = *self.0;
+        drop(tables);
+        let epoch = EpochDirectory::beyond(&loader.directory.state_path())?;
+        fs::rename(loader.staging().path(), epoch.path())
+            .map_err(|source| StorageError::io("rename a state to", &epoch.path(), source))?;
+        // It has no meaning outside the staging directory.
+        let _removed = fs::remove_file(epoch.export_path());
+        Ok(epoch)
+    }
+}

@@ -1,0 +1,37 @@
+//! The parts of a snapshot that is streamed from one database into another. Append only.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// Describes an export.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamHead {
+    /// Random. A transfer resumes only with the same export.
+    pub id: [u8; 32],
+    /// What a snapshot file has before its first chunk.
+    pub header: Bytes,
+    /// The size of the pages that the source's database uses.
+    pub size_bytes: u64,
+}
+
+/// A position between two records of an export. The default is its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamCursor {
+    /// The number of records before it, in all tables.
+    pub records: u64,
+    /// The key of the last of them.
+    pub key: Vec<u8>,
+}
+
+/// Consecutive records of an export.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamPiece {
+    /// The ID of the export.
+    pub id: [u8; 32],
+    /// The number of records before them.
+    pub first: u64,
+    /// The position after them.
+    pub next: StreamCursor,
+    /// Whole chunks, as in a snapshot file.
+    pub chunks: Bytes,
+}

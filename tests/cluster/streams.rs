@@ -1,0 +1,78 @@
+//! Snapshot streams that are interrupted.
+
+use std::fs;
+
+use crate::harness::{Cluster, Holds, eventually};
+use crate::join::{check_equal, metric, put_all};
+
+const MIB: usize = 1 << 20;
+const STATE_MIB: u64 = 24;
+const RECEIVED: &str = "chainfire_snapshot_received_bytes_total";
+const COMMIT: &str = "snapshot.piece";
+
+/// Starts a join, and returns when the new node is held before its first commit.
+async fn joining(config: &str) -> (Cluster, Holds) {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].set_config(config);
+    cluster.start_all();
+    put_all(&cluster.client(), STATE_MIB, MIB).await;
+    let (holds, place) = (Holds::new(cluster.directory()), cluster.add_joining("n2"));
+    holds.govern(&mut cluster.nodes[place]);
+    holds.hold(COMMIT);
+    cluster.nodes[place].start();
+    holds.wait_reached(COMMIT).await;
+    (cluster, holds)
+}
+
+async fn check_joined(cluster: &Cluster, files_written: usize) {
+    cluster.nodes[1].wait_ready();
+    check_equal(cluster).await;
+    let count = |place: usize, name| {
+        fs::read_dir(cluster.nodes[place].data_dir.join(name)).expect("listed").count()
+    };
+    assert_eq!(count(0, "snapshots"), files_written);
+    assert_eq!([count(1, "snapshots"), count(1, "incoming"), count(1, "state")], [0, 0, 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receiver_that_restarts_keeps_what_it_has_committed() {
+    let (mut cluster, holds) = joining("").await;
+    holds.hold("install.built");
+    holds.release(COMMIT);
+    holds.wait_reached("install.built").await;
+    cluster.nodes[1].kill();
+    holds.release("install.built");
+    cluster.nodes[1].start();
+    check_joined(&cluster, 0).await;
+    assert_eq!(metric(&cluster.nodes[1], RECEIVED), 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_that_restarts_sends_a_new_stream() {
+    let (mut cluster, holds) = joining("").await;
+    cluster.nodes[0].kill();
+    holds.release(COMMIT);
+    cluster.nodes[0].start();
+    check_joined(&cluster, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_whose_history_gives_way_to_the_quota_is_replaced_by_a_file() {
+    let (cluster, holds) = joining(&format!("[storage]\nquota_bytes = {}\n", 36 * MIB)).await;
+    put_all(&cluster.client_of(0), 16, MIB).await;
+    holds.release(COMMIT);
+    check_joined(&cluster, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abandoned_stream_is_deleted() {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].set_config("[snapshot]\ntransfer_stall_ms = 1000\n");
+    cluster.start_all();
+    cluster.nodes[0].kill();
+    let staging = cluster.nodes[0].data_dir.join("state/0");
+    fs::create_dir(&staging).expect("created");
+    fs::write(staging.join("EXPORT"), [7; 32]).expect("written");
+    cluster.start_all();
+    eventually("it is deleted", async || (!staging.exists()).then_some(())).await;
+}
