@@ -69,3 +69,13 @@ async fn a_removed_node_whose_known_members_have_left_is_named() {
     wait_found(&format!("{removed},{current}"), &[&found, "ok: 1 of 1 voters"]).await;
     cluster.nodes[0].wait_logged("or this node was removed").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_backups_are_reported_while_a_member_is_down() {
+    let mut cluster = Cluster::start(3);
+    cluster.client().put("key", "value").await.expect("acknowledged");
+    cluster.wait_converged().await;
+    cluster.nodes[0].kill();
+    let found = "warning: none are scheduled on the members that answer";
+    wait_found(&cluster.endpoints(), &[found]).await;
+}

@@ -16,9 +16,13 @@ pub(super) fn examine(members: &[MemberHealth], now: Duration) -> Vec<Finding> {
     let all = || members.iter().filter_map(|it| Some((&it.member.name, it.health.as_ref()?)));
     let backups = all().filter_map(|(name, health)| Some(backup(name, health.backup.as_ref()?)));
     let mut findings: Vec<_> = backups.collect();
-    if findings.is_empty() && !members.is_empty() && all().count() == members.len() {
+    if findings.is_empty() && all().next().is_some() {
+        let found = match all().count() == members.len() {
+            true => "none are scheduled",
+            false => "none are scheduled on the members that answer",
+        };
         let advice = "set backup.directory on a member; see docs/operations/backup.md";
-        findings.push(Finding::warning("backup", "none are scheduled", advice));
+        findings.push(Finding::warning("backup", found, advice));
     }
     let keys = all().filter_map(|(name, it)| Some((&name[..], it.cluster_key.as_ref()?)));
     findings.extend(rotation(&Vec::from_iter(keys)));
