@@ -17,6 +17,7 @@ use super::bytes::from_argument;
 use super::escape::escaped;
 use super::failure::CommandError;
 use super::global::Global;
+use super::keys::one_prefix;
 use super::scan::Scan;
 use super::terminal::Terminal;
 use crate::json::Base64;
@@ -27,8 +28,8 @@ pub(super) struct DuArguments {
     /// Only keys with this prefix [default: all keys]
     prefix: Option<OsString>,
     /// The same as PREFIX
-    #[arg(long = "prefix", value_name = "PREFIX", conflicts_with = "prefix")]
-    prefix_flag: Option<OsString>,
+    #[arg(long = "prefix", value_name = "PREFIX")]
+    prefix_flag: Option<Option<OsString>>,
     /// Levels of prefixes to list; 0 = only the total
     #[arg(long, short, default_value_t = 1, value_name = "LEVELS")]
     depth: u8,
@@ -81,7 +82,10 @@ pub(super) async fn run(
     if separator.is_empty() {
         return Err(CommandError::Usage("--separator must not be empty".to_owned()));
     }
-    let prefix = arguments.prefix.or(arguments.prefix_flag).map(from_argument).unwrap_or_default();
+    let prefix = from_argument(match arguments.prefix_flag {
+        Some(value) => one_prefix(arguments.prefix, value)?,
+        None => arguments.prefix.unwrap_or_default(),
+    });
     let client = global.client_for_one()?.connect().await?;
     let mut scan = Scan::open(client, prefix.clone(), arguments.rev, false).await?;
     if !global.json() {

@@ -5,22 +5,23 @@ use std::ffi::OsString;
 use clap::Args;
 
 use super::bytes::from_argument;
+use super::failure::CommandError;
 use crate::types::KeyRange;
 
 /// Which keys, for `get` and `del`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct KeyArguments {
     /// The key
-    key: OsString,
+    pub(super) key: OsString,
     /// The end of a range that starts at KEY, exclusive
     #[arg(conflicts_with_all = ["prefix", "from_key"])]
-    range_end: Option<OsString>,
+    pub(super) range_end: Option<OsString>,
     /// Select all keys that start with KEY
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t, default_missing_value = "true")]
-    prefix: bool,
+    pub(super) prefix: bool,
     /// Select all keys greater than or equal to KEY
     #[arg(long, conflicts_with = "prefix")]
-    from_key: bool,
+    pub(super) from_key: bool,
 }
 
 impl KeyArguments {
@@ -35,4 +36,13 @@ impl KeyArguments {
             None => KeyRange::single(key),
         }
     }
+}
+
+/// Returns the prefix of `--prefix P` or of `P --prefix`.
+pub(super) fn one_prefix(
+    argument: Option<OsString>,
+    flag_value: Option<OsString>,
+) -> Result<OsString, CommandError> {
+    let usage = "give exactly one prefix, before or after --prefix; '' selects every key";
+    argument.xor(flag_value).ok_or_else(|| CommandError::Usage(usage.to_owned()))
 }

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use clap::Args;
 use serde::Serialize;
 
-use super::bytes::from_argument;
 use super::failure::CommandError;
 use super::global::Global;
 use super::grants;
+use super::keys::{KeyArguments, one_prefix};
 use super::terminal::{Progress, Terminal, confirm};
 use crate::access::{self, Grants};
 use crate::client::{Client, Condition, Error, Pages, Step, Txn};
@@ -31,13 +31,17 @@ const BATCH_BYTES_MAX: usize = 512 * 1_024;
 #[derive(Clone, Debug, Args)]
 pub(super) struct RollbackArguments {
     /// The key
-    #[arg(required_unless_present = "prefix", conflicts_with = "prefix")]
+    #[arg(required_unless_present = "prefix")]
     key: Option<OsString>,
     /// The end of a range that starts at KEY, exclusive
+    #[arg(conflicts_with_all = ["prefix", "from_key"])]
     range_end: Option<OsString>,
-    /// Roll back all keys with this prefix; '' for every key
+    /// Select all keys that start with KEY, or with PREFIX; '' for every key
     #[arg(long)]
-    prefix: Option<OsString>,
+    prefix: Option<Option<OsString>>,
+    /// Select all keys greater than or equal to KEY
+    #[arg(long, conflicts_with = "prefix")]
+    from_key: bool,
     /// The revision to go back to
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     rev: u64,
@@ -53,13 +57,13 @@ pub(super) struct RollbackArguments {
 }
 
 impl RollbackArguments {
-    fn range(&self) -> KeyRange {
-        let bytes = |argument: &Option<OsString>| argument.clone().map(from_argument);
-        match (bytes(&self.key), bytes(&self.range_end)) {
-            (Some(key), Some(end)) => KeyRange::between(key, end),
-            (Some(key), None) => KeyRange::single(key),
-            (None, _) => KeyRange::prefix(bytes(&self.prefix).unwrap_or_default()),
-        }
+    fn range(&self) -> Result<KeyRange, CommandError> {
+        let key = match &self.prefix {
+            Some(value) => one_prefix(self.key.clone(), value.clone())?,
+            None => self.key.clone().unwrap_or_default(),
+        };
+        let (range_end, prefix) = (self.range_end.clone(), self.prefix.is_some());
+        Ok(KeyArguments { key, range_end, prefix, from_key: self.from_key }.range())
     }
 }
 
@@ -214,7 +218,8 @@ pub(super) async fn run(
     arguments: RollbackArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let (client, range) = (global.client()?.connect().await?, arguments.range());
+    let range = arguments.range()?;
+    let client = global.client()?.connect().await?;
     let current = client.range(range.clone()).limit(1).keys_only().await?.revision;
     let grants = grants::of_caller(&client).await?;
     let changes = || Changes::new(&client, grants.as_ref(), &range, arguments.rev, current);
@@ -229,7 +234,11 @@ pub(super) async fn run(
         terminal.warn(&format!("{reason}; read them with 'chainfire get --rev {}'", arguments.rev));
     }
     if total == 0 || arguments.dry_run {
-        return Ok(writeln!(io::stderr(), "{total} keys to change; nothing was changed")?);
+        let hint = match total == 0 && range.is_single() {
+            true => ". To select all keys that start with this one, add --prefix",
+            false => "",
+        };
+        return Ok(writeln!(io::stderr(), "{total} keys to change; nothing was changed{hint}")?);
     }
     if !arguments.yes {
         let question = format!("Change {total} keys back to revision {}?", arguments.rev);

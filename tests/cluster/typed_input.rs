@@ -126,3 +126,24 @@ async fn a_watch_runs_its_command_also_for_a_value_that_no_variable_can_hold() {
     let lines = || fs::read_to_string(&seen).ok().filter(|it| it.matches('\n').count() == 4);
     assert_eq!(wait_for("four runs", lines), format!("0:VALUE\n{longest}:\n0:VALUE\n1:\n"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prefix_stands_before_or_after_its_flag() {
+    let cluster = Cluster::of_one();
+    let revision = cluster.client().put("b", "1").await.expect("put").revision.to_string();
+    for key in ["a/1", "c"] {
+        cluster.client().put(key, "1").await.expect("put");
+    }
+    let rollback = ["rollback", "--dry-run", "--rev", &revision];
+    for start in [&rollback[..], &["du"]] {
+        let with = |keys: &[&str]| run(&cluster, &[start, keys].concat(), "");
+        let before = with(&["a/", "--prefix"]);
+        assert!(before.status.success(), "{before:?}");
+        assert_eq!(before.stdout, with(&["--prefix", "a/"]).stdout);
+        assert_ne!(before.stdout, with(&["--prefix", ""]).stdout);
+        assert_eq!(with(&["--prefix"]).status.code(), Some(2));
+        assert_eq!(with(&["a/", "--prefix", "b"]).status.code(), Some(2));
+    }
+    let single = run(&cluster, &["rollback", "a/", "--rev", &revision], "");
+    assert!(said(&single).contains("add --prefix"), "{single:?}");
+}
