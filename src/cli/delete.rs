@@ -9,6 +9,7 @@ use super::failure::CommandError;
 use super::global::Global;
 use super::json::{DeleteJson, print_pair};
 use super::keys::KeyArguments;
+use super::rollback::undo_advice;
 use super::terminal::{Progress, Terminal, confirm};
 use crate::types::KeyRange;
 
@@ -35,7 +36,7 @@ pub(super) async fn run(
     if range == KeyRange::all() && !arguments.yes && confirm("Delete every key?")? == Some(false) {
         return Err(CommandError::Declined);
     }
-    let mut delete = client.delete_range(range);
+    let mut delete = client.delete_range(range.clone());
     if arguments.prev_kv {
         delete = delete.prev_kv();
     }
@@ -66,10 +67,7 @@ pub(super) async fn run(
     if response.deleted > 0 {
         let before = response.revision - 1;
         // The delete succeeded, whether or not this is read.
-        let _ = writeln!(
-            io::stderr(),
-            "to undo this, run 'chainfire rollback' on the same keys with --rev {before}"
-        );
+        let _ = writeln!(io::stderr(), "{}", undo_advice(global, &range, before));
     }
     Ok(())
 }

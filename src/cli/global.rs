@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use super::failure::CommandError;
+use super::shell::{quoted, quoted_bytes};
 use super::tls::TlsArguments;
 use crate::auth::{Credentials, CredentialsError};
 use crate::client::{Client, ClientBuilder, DEFAULT_ENDPOINT};
@@ -114,6 +115,23 @@ impl Global {
     /// A client for one request: whoever answers first will do.
     pub(super) fn client_for_one(&self) -> Result<ClientBuilder, CommandError> {
         Ok(self.client()?.follow_leader(false))
+    }
+
+    /// Returns the start of a command line that reaches the same cluster as the same user.
+    pub(super) fn command_line(&self) -> String {
+        let mut line = format!("chainfire --endpoints={}", quoted(&self.endpoints.join(",")));
+        for (flag, file) in [
+            ("credentials", &self.credentials),
+            ("tls-ca", &self.tls.tls_ca),
+            ("tls-cert", &self.tls.tls_cert),
+            ("tls-key", &self.tls.tls_key),
+        ] {
+            if let Some(file) = file {
+                let file = quoted_bytes(file.as_os_str().as_encoded_bytes());
+                line.push_str(&format!(" --{flag}={file}"));
+            }
+        }
+        line
     }
 
     /// The same for other nodes.

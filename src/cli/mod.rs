@@ -55,7 +55,6 @@ mod search;
 mod seekable;
 #[cfg(feature = "server")]
 mod serve;
-#[cfg(feature = "server")]
 mod shell;
 mod signals;
 #[cfg(feature = "server")]

@@ -17,6 +17,7 @@ use super::failure::CommandError;
 use super::global::Global;
 use super::grants;
 use super::keys::{KeyArguments, one_prefix};
+use super::shell::quoted_bytes;
 use super::terminal::{Progress, Terminal, confirm};
 use crate::access::{self, Grants};
 use crate::client::{Client, Condition, Error, Pages, Step, Txn};
@@ -250,7 +251,29 @@ pub(super) async fn run(
     let mut done = 0;
     let applied = apply(changes(), total, &mut done).await;
     applied.map_err(|source| CommandError::Rollback { done, total, source: Box::new(source) })?;
-    Ok(writeln!(io::stderr(), "to undo this, roll back to revision {current}")?)
+    Ok(writeln!(io::stderr(), "{}", undo_advice(global, &range, current))?)
+}
+
+/// Returns a line that ends in the command which takes `range` back to `revision`.
+pub(super) fn undo_advice(global: &Global, range: &KeyRange, revision: u64) -> String {
+    let key = quoted_bytes(&range.key);
+    let (keys, flag) = if *range == KeyRange::all() {
+        ("''".to_owned(), " --prefix")
+    } else if range.is_single() {
+        (key, "")
+    } else if range.as_prefix().is_some() {
+        (key, " --prefix")
+    } else if *range == KeyRange::from(range.key.clone()) {
+        (key, " --from-key")
+    } else {
+        (format!("{key} {}", quoted_bytes(&range.range_end)), "")
+    };
+    let arguments = match range.key.starts_with(b"-") || range.range_end.starts_with(b"-") {
+        true => format!("{flag} --rev {revision} -- {keys}"),
+        false => format!(" {keys}{flag} --rev {revision}"),
+    };
+    let start = global.command_line();
+    format!("to undo this, until revision {revision} is compacted: {start} rollback{arguments}")
 }
 
 /// Prints the changes.

@@ -9,6 +9,20 @@ pub(super) fn quoted(argument: &str) -> String {
     format!("'{}'", argument.replace('\'', "'\\''"))
 }
 
+/// Quotes any bytes. What a terminal cannot show is written as `$'\ooo'` (POSIX.1-2024).
+pub(super) fn quoted_bytes(argument: &[u8]) -> String {
+    if let Ok(text) = str::from_utf8(argument)
+        && !text.contains(char::is_control)
+    {
+        return quoted(text);
+    }
+    let spelled = |byte: &u8| match byte.is_ascii_alphanumeric() || b"-_./".contains(byte) {
+        true => char::from(*byte).to_string(),
+        false => format!("\\{byte:03o}"),
+    };
+    format!("$'{}'", String::from_iter(argument.iter().map(spelled)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,13 +11,13 @@ use crate::client::{IdentityFiles, TlsClient, TlsClientFiles, TlsFileError};
 pub(super) struct TlsArguments {
     /// Connect with TLS, and verify server certificates against this CA bundle
     #[arg(long, global = true, alias = "cacert", env = "CHAINFIRE_TLS_CA", value_name = "FILE")]
-    tls_ca: Option<PathBuf>,
+    pub(super) tls_ca: Option<PathBuf>,
     /// Client certificate, for nodes that require one
     #[arg(long, global = true, alias = "cert", env = "CHAINFIRE_TLS_CERT", value_name = "FILE")]
-    tls_cert: Option<PathBuf>,
+    pub(super) tls_cert: Option<PathBuf>,
     /// Private key of the client certificate
     #[arg(long, global = true, alias = "key", env = "CHAINFIRE_TLS_KEY", value_name = "FILE")]
-    tls_key: Option<PathBuf>,
+    pub(super) tls_key: Option<PathBuf>,
 }
 
 /// Why the options cannot be used.

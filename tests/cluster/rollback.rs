@@ -178,3 +178,41 @@ async fn a_key_that_the_user_may_not_write_stops_a_rollback_before_the_first_wri
     assert!(done(&[&rollback[..], &["--partial"]].concat()).contains("permission denied"));
     assert_eq!(contents(&client).await.len(), 1);
 }
+
+/// Runs the command that `advice` ends in, and returns its advice.
+fn undo(advice: &[u8]) -> Vec<u8> {
+    let advice = String::from_utf8_lossy(advice);
+    let (_, arguments) = advice.split_once("is compacted: chainfire ").expect("a command");
+    assert!(arguments.starts_with("--endpoints="), "{advice}");
+    let line = format!("{PROGRAM} {}", arguments.replacen(" rollback ", " rollback -y ", 1));
+    let output = Command::new("bash").args(["-c", &line]).output().expect("bash");
+    assert!(output.status.success(), "{line}: {output:?}");
+    output.stderr
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn del_and_rollback_print_the_command_that_undoes_them() {
+    let cluster = Cluster::of_one();
+    let (client, endpoints) = (cluster.client(), cluster.endpoints());
+    for key in ["-k", "a/1", "it's $a *", "z'\t1\n"] {
+        client.put(key, "1").await.expect("put");
+    }
+    let before = contents(&client).await;
+    for keys in [
+        &["it's $a *"][..],
+        &["z'\t1\n"],
+        &["a/", "--prefix"],
+        &["--prefix", "--", "-k"],
+        &["a", "j"],
+        &["b", "--from-key"],
+        &["", "--from-key"],
+    ] {
+        let deleted = chainfire(&[&["--endpoints", &endpoints, "del", "-y"], keys].concat());
+        let after = contents(&client).await;
+        let advice = undo(&deleted.stderr);
+        assert_eq!(contents(&client).await, before, "{keys:?}");
+        let advice = undo(&advice);
+        assert_eq!(contents(&client).await, after, "{keys:?}");
+        undo(&advice);
+    }
+}
