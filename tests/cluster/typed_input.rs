@@ -147,3 +147,22 @@ async fn a_prefix_stands_before_or_after_its_flag() {
     let single = run(&cluster, &["rollback", "a/", "--rev", &revision], "");
     assert!(said(&single).contains("add --prefix"), "{single:?}");
 }
+
+#[test]
+fn an_import_takes_the_default_namespace_and_names_why_it_refuses_a_file() {
+    let cluster = Cluster::of_one();
+    let consul = r#"[{"key":"a","value":"MQ==","namespace":"default","partition":"default"}]"#;
+    assert_eq!(run(&cluster, &["import"], consul).stdout, b"imported 1 keys\n");
+    let etcdctl = r#"{"kvs":[{"key":"YQ==","value":"MQ=="}]}"#;
+    let marked = format!("\u{feff}{consul}");
+    for (input, cause) in [
+        (consul.replace("default", "team").into_bytes(), "namespace or partition \"team\""),
+        (Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes)), "is UTF-16"),
+        (Vec::from_iter(etcdctl.encode_utf16().flat_map(u16::to_be_bytes)), "is UTF-16"),
+        (etcdctl.repeat(2).into_bytes(), "after the first JSON document"),
+        (consul.repeat(2).into_bytes(), "after the first JSON document"),
+    ] {
+        let output = chainfire_with_input(&["--endpoints", &cluster.endpoints(), "import"], &input);
+        assert!(!output.status.success() && said(&output).contains(cause), "{output:?}");
+    }
+}

@@ -35,10 +35,25 @@ struct ConsulEntry {
     #[serde(default)]
     flags: u64,
     value: Option<Base64>,
+    #[serde(default, rename = "namespace", deserialize_with = "default_scope")]
+    _namespace: (),
+    #[serde(default, rename = "partition", deserialize_with = "default_scope")]
+    _partition: (),
+}
+
+/// Accepts only Consul's default namespace or partition: keys of several would overwrite each other.
+fn default_scope<'de, D: Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
+    match Option::<String>::deserialize(deserializer)?.as_deref() {
+        None | Some("" | "default") => Ok(()),
+        Some(name) => Err(de::Error::custom(format!(
+            "the key is in Consul's namespace or partition {name:?}, and Chainfire has one key \
+             space; to import it there, pipe the file through: jq 'map(del(.namespace, .partition))'"
+        ))),
+    }
 }
 
 impl From<ConsulEntry> for ImportedPair {
-    fn from(ConsulEntry { key, flags, value }: ConsulEntry) -> Self {
+    fn from(ConsulEntry { key, flags, value, .. }: ConsulEntry) -> Self {
         let (key, value) = (Base64(key.into()), value.unwrap_or_default());
         Self { key, value, has_flags: flags != 0, ..Self::default() }
     }
@@ -76,6 +91,7 @@ impl Document {
                 .deserialize(&mut json),
             Self::Etcdctl => json.deserialize_map(Response { sink, position: &position }),
         };
+        let is_complete = read.is_ok();
         read.and_then(|()| json.end()).map_err(|error| {
             // It may quote the input.
             let text = error.to_string().replace(char::is_control, " ");
@@ -83,6 +99,8 @@ impl Document {
             let is_other_format = self == Self::Consul && what.starts_with("unknown field");
             let hint = if is_other_format {
                 "; an array is read as 'consul kv export' writes it"
+            } else if is_complete && error.is_syntax() {
+                " after the first JSON document; import each output from a file of its own"
             } else {
                 ""
             };

@@ -171,6 +171,15 @@ fn read(mut input: impl Read, to: &mpsc::Sender<Result<Numbered, CommandError>>)
             break;
         }
     }
+    if matches!(
+        start[..],
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'[' | b'{', 0, ..] | [0, b'[' | b'{', ..]
+    ) {
+        let reason = "the input is UTF-16; convert it with: iconv -f UTF-16 -t UTF-8".to_owned();
+        // When nobody listens any more, an earlier error was reported.
+        let _ = to.blocking_send(Err(CommandError::Line { line: 1, reason }));
+        return Ok(());
+    }
     let start = start.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&start);
     let input = BufReader::new(start.chain(input));
     let Some(document) = Document::of(start) else { return read_lines(input, to) };
