@@ -4,6 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
 
+use crate::input;
+
 /// The HTTP address of a node with the default settings.
 const DEFAULT: &str = "127.0.0.1:4603";
 
@@ -27,7 +29,13 @@ impl HttpPlace {
 
     /// Returns `HOST:PORT`.
     pub(super) fn authority(&self) -> &str {
-        self.http_endpoint.as_deref().unwrap_or(DEFAULT)
+        let given = self.http_endpoint.as_deref().unwrap_or(DEFAULT);
+        self.https_authority().unwrap_or(input::address(given)).trim_end_matches('/')
+    }
+
+    /// Returns `HOST:PORT` if the address was given as an `https` URL.
+    fn https_authority(&self) -> Option<&str> {
+        input::without_scheme(self.http_endpoint.as_deref()?, "https://")
     }
 
     /// Returns the link to a target, which begins with a slash.
@@ -38,7 +46,9 @@ impl HttpPlace {
     /// Returns a link with `https` if the user has asked for that.
     pub(super) fn secured(&self, link: String) -> String {
         match link.strip_prefix("http://") {
-            Some(rest) if self.https => format!("https://{rest}"),
+            Some(rest) if self.https || self.https_authority().is_some() => {
+                format!("https://{rest}")
+            }
             _ => link,
         }
     }
@@ -63,6 +73,21 @@ pub(super) fn reached_through(origin: &str, endpoint: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_endpoint_may_be_a_url() {
+        for (given, https, link) in [
+            ("h:1", false, "http://h:1/ui/"),
+            ("h:1/", false, "http://h:1/ui/"),
+            ("http://h:1", false, "http://h:1/ui/"),
+            ("http://h:1/", true, "https://h:1/ui/"),
+            ("https://h:1/", false, "https://h:1/ui/"),
+        ] {
+            let place = HttpPlace { http_endpoint: Some(given.to_owned()), https };
+            assert_eq!(place.authority(), "h:1");
+            assert_eq!(place.link("/ui/"), link);
+        }
+    }
 
     #[test]
     fn a_reported_address_is_seen_from_the_client() {
