@@ -110,6 +110,12 @@ pub(super) enum CommandError {
         /// Why it did not answer.
         first: Box<Self>,
     },
+    /// The endpoints are nodes of several clusters. Lists each with its cluster.
+    #[error(
+        "the endpoints belong to different clusters: {0}; keep those of one cluster in \
+         --endpoints. After a restore, stop the nodes of the old cluster"
+    )]
+    MixedClusters(String),
     /// Another client held the lock for the whole of `--wait`.
     #[error(
         "the lock was not acquired within {wait:?}: another client holds it; try again, or increase --wait"

@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::join_all;
 use indicatif::BinaryBytes;
 
 use super::cluster::table;
@@ -71,25 +72,50 @@ async fn show(global: &Global, terminal: &mut Terminal) -> Result<(), CommandErr
     all_answered(each)
 }
 
-/// Reports a lost quorum as such. The client knows only what its last attempt met, which is
-/// often one of the stopped nodes.
+/// Reports a lost quorum, or endpoints of several clusters, as such. The client knows only what its
+/// last attempt met, which is often one of the stopped nodes.
 pub(super) async fn diagnose(
     global: &Global,
     outcome: Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let outcome = outcome.map_err(|error| error.explained(&global.rejections));
+    let global = Global { timeout: global.timeout.min(DIAGNOSIS_TIMEOUT), ..global.clone() };
+    if matches!(outcome, Err(CommandError::Unreachable { .. } | CommandError::NoQuorum { .. })) {
+        return Box::pin(check_one_cluster(&global)).await.and(outcome);
+    }
     if !matches!(outcome, Err(CommandError::Client(Error::Failed(Failure::Unavailable { .. })))) {
         return outcome;
     }
-    let global = Global { timeout: global.timeout.min(DIAGNOSIS_TIMEOUT), ..global.clone() };
     let quorum = async {
         let each = global.client_for_one()?.build()?.cluster().status_of_each().await;
         check_quorum(&global, &each).await
     };
-    match Box::pin(quorum).await {
+    let (one_cluster, quorum) =
+        tokio::join!(Box::pin(check_one_cluster(&global)), Box::pin(quorum));
+    one_cluster?;
+    match quorum {
         Err(lost @ CommandError::NoQuorum { answering, all }) if answering <= all / 2 => Err(lost),
         _ => outcome,
     }
+}
+
+/// An error when the endpoints belong to several clusters. Each gets its own client, because a
+/// client keeps to the cluster that answers first, and blames the nodes of any other.
+async fn check_one_cluster(global: &Global) -> Result<(), CommandError> {
+    if global.endpoints.len() < 2 {
+        return Ok(());
+    }
+    let asked = global.endpoints.iter().map(|endpoint| async move {
+        let client = global.at(vec![endpoint.clone()]).client_for_one().ok()?.build().ok()?;
+        let (address, status) = client.cluster().status_of_each().await.pop()?;
+        Some((address, status.ok()?.cluster_id))
+    });
+    let found: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+    if found.windows(2).all(|pair| pair[0].1 == pair[1].1) {
+        return Ok(());
+    }
+    let each = Vec::from_iter(found.iter().map(|(address, id)| format!("{address} to {id}")));
+    Err(CommandError::MixedClusters(each.join(", ")))
 }
 
 /// An error when no node that answers knows a leader.

@@ -2,6 +2,7 @@
 
 use chainfire::types::JoinTarget;
 
+use crate::backup::refused;
 use crate::distances::behind_proxies;
 use crate::harness::{Cluster, Link, chainfire, eventually, free_address};
 
@@ -78,4 +79,16 @@ async fn missing_backups_are_reported_while_a_member_is_down() {
     cluster.nodes[0].kill();
     let found = "warning: none are scheduled on the members that answer";
     wait_found(&cluster.endpoints(), &[found]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_names_the_cluster_of_each_endpoint_when_they_differ() {
+    let (one, other) = (Cluster::of_one(), Cluster::of_one());
+    let endpoints = [one.endpoints(), other.endpoints()];
+    eventually("both clusters are named", async || {
+        let line = refused(&["--endpoints", &endpoints.join(","), "status"]);
+        let names_each = endpoints.iter().all(|it| line.contains(&format!("{it} to ")));
+        (names_each && line.contains("different clusters")).then_some(())
+    })
+    .await;
 }
