@@ -8,6 +8,8 @@ use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::terminal::Terminal;
 use crate::client::{Access, Error, Failure};
+use crate::rpc::transport::Refusal;
+use crate::rpc::transport::rejection::Rejection;
 use crate::types::access::ROOT;
 
 /// Has the cluster issue the key, and writes it to `out`.
@@ -22,7 +24,8 @@ pub(super) async fn run(
     let unwritable = |source| CommandError::File { path: out.to_owned(), source };
     tempfile::tempfile_in(directory).map_err(unwritable)?;
 
-    let access = connect_as_node(global, ClusterKey::load(cluster_key)?).await?;
+    let access = connect_as_node(global, ClusterKey::load(cluster_key)?).await;
+    let access = access.map_err(|error| blame_key_file(error, cluster_key))?;
     let key = access.create_key(ROOT).await.map_err(|error| match error {
         Error::Failed(Failure::PermissionDenied { .. }) => {
             let reason = "the node runs an older release; name an upgraded one in --endpoints";
@@ -44,6 +47,20 @@ pub(super) async fn run(
         );
     }
     Ok(())
+}
+
+/// Replaces the advice to check the credentials, which this command does not use.
+fn blame_key_file(error: CommandError, file: &Path) -> CommandError {
+    // `Rejection` does not distinguish a wrong secret from a wrong certificate.
+    if !error.line().contains(&Refusal::SignatureDoesNotMatch.to_string()) {
+        return error;
+    }
+    let reason = format!(
+        "the node does not accept this key: {} predates a key rotation, or belongs to another \
+         cluster; use the cluster key file that the nodes run with",
+        file.display()
+    );
+    CommandError::Rejected { rejection: Rejection::Authentication, reason }
 }
 
 /// Connects with the cluster key. During a rotation the node may use the file's second secret.

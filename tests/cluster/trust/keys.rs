@@ -173,7 +173,7 @@ async fn the_cluster_key_gets_nothing_but_root_and_another_key_nothing() {
     let (other, endpoints) = (cluster.directory().join("other"), cluster.endpoints());
     done(&["keygen", "--out", text(&other), "--cluster-name", &key.cluster_name]);
     for (key, out, reason) in [
-        (&*other.join("cluster-key.toml"), other.join("new.toml"), "does not accept this key"),
+        (&*other.join("cluster-key.toml"), other.join("new.toml"), "predates a key rotation"),
         (cluster_key_file(), other.join("missing/new.toml"), "No such file"),
     ] {
         let command = ["key", "recover-root", "--cluster-key", text(key), "--out", text(&out)];
