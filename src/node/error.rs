@@ -41,7 +41,8 @@ pub enum StartError {
     },
     /// The data directory belongs to another node.
     #[error(
-        "{path} belongs to node {found}, not {given}; pass --name {found}, or another --data-dir"
+        "{path} belongs to node {found}, not {given}; if this machine is {found}, pass --name {found}; \
+         otherwise pass another --data-dir, or restore again with --name {given}"
     )]
     OtherName {
         /// The directory.
