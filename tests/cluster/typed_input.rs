@@ -166,14 +166,3 @@ fn an_import_takes_the_default_namespace_and_names_why_it_refuses_a_file() {
         assert!(!output.status.success() && said(&output).contains(cause), "{output:?}");
     }
 }
-
-#[test]
-fn a_restore_says_what_to_do_if_the_name_is_that_of_another_machine() {
-    let cluster = Cluster::of_one();
-    let snapshot = run(&cluster, &["snapshot", "save", "-"], "").stdout;
-    let directory = format!("--data-dir={}", cluster.directory().join("restored").display());
-    let members = "--initial-cluster=a=127.0.0.1:1,b=127.0.0.1:2";
-    let restore = ["snapshot", "restore", "-", "--new-cluster", "--name=a", members, &directory];
-    let output = chainfire_with_input(&restore, &snapshot);
-    assert!(said(&output).contains("do not start a second a"), "{output:?}");
-}

@@ -82,10 +82,6 @@ pub(super) fn restore(
         let flags = "add the --config or the flags that set its addresses and TLS. Under 'chainfire etcd', \
             start it with its usual flags instead";
         terminal.warn(&format!("the other members must reach this node at {peer}; {flags}"));
-        terminal.warn(&format!(
-            "if {name} runs on another machine, do not start a second {name} here: delete the \
-             restored directory, and restore with this machine's --name"
-        ));
     }
     tell(global, &made, data_dir, &next, terminal)
 }
