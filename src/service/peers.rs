@@ -31,6 +31,13 @@ use crate::types::command_format::COMMAND_FORMAT_VERSION;
 use crate::types::limits::SHARING_MAX;
 use crate::types::{ClusterRequest, NodeId, Principal, RequestError, RequestName};
 
+/// Awaits a boxed call, and wraps its result in a response.
+macro_rules! boxed {
+    ($response:ident, $call:expr) => {
+        PeerResponse::$response(Box::pin($call).await)
+    };
+}
+
 /// The node at the other end of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct CallingPeer {
@@ -141,63 +148,51 @@ impl PeerCalls {
         use {PeerRequest as Request, PeerResponse as Response};
         let (raft, snapshots) = (&self.peers, &self.snapshots);
         match request {
-            Request::Append { request } => Response::Append(Box::pin(raft.append(request)).await),
-            Request::Vote { request } => Response::Vote(Box::pin(raft.vote(request)).await),
-            Request::PreVote { request } => {
-                Response::PreVote(Box::pin(raft.pre_vote(request)).await)
-            }
+            Request::Append { request } => boxed!(Append, raft.append(request)),
+            Request::Vote { request } => boxed!(Vote, raft.vote(request)),
+            Request::PreVote { request } => boxed!(PreVote, raft.pre_vote(request)),
             Request::TransferLeader { request } => {
-                Response::TransferLeader(Box::pin(raft.transfer_leader(request)).await)
+                boxed!(TransferLeader, raft.transfer_leader(request))
             }
             Request::Propose { request } => {
-                Response::Propose(Box::pin(self.propose(caller, request, deadline)).await)
+                boxed!(Propose, self.propose(caller, request, deadline))
             }
             Request::ProposeBatch { writes } => {
-                Response::ProposeBatch(Box::pin(self.propose_batch(caller, writes, deadline)).await)
+                boxed!(ProposeBatch, self.propose_batch(caller, writes, deadline))
             }
-            Request::ReadIndex {} => {
-                Response::ReadIndex(Box::pin(raft.read_index(caller.node_id, deadline)).await)
-            }
-            Request::SnapshotOffer { request } => {
-                Response::SnapshotOffer(snapshots.offer(request).await)
-            }
-            Request::SnapshotChunk { request } => {
-                Response::SnapshotChunk(snapshots.chunk(request).await)
-            }
+            Request::ReadIndex {} => boxed!(ReadIndex, raft.read_index(caller.node_id, deadline)),
+            Request::SnapshotOffer { request } => boxed!(SnapshotOffer, snapshots.offer(request)),
+            Request::SnapshotChunk { request } => boxed!(SnapshotChunk, snapshots.chunk(request)),
             Request::SnapshotInstall { digest } => {
-                Response::SnapshotInstall(snapshots.install(digest).await)
+                boxed!(SnapshotInstall, snapshots.install(digest))
             }
             Request::SnapshotRename { .. } => {
                 Response::SnapshotRename(Err(PeerRefusal::NoSuchTransfer))
             }
             Request::StreamOffer { request } => {
-                Response::StreamOffer(snapshots.offer_stream(request).await)
+                boxed!(StreamOffer, snapshots.offer_stream(request))
             }
-            Request::StreamPiece { piece } => Response::StreamPiece(snapshots.piece(piece).await),
-            Request::StreamOpen { least_index } => Response::StreamOpen(
-                Box::pin(snapshots.open_stream(caller.node_id, least_index)).await,
-            ),
+            Request::StreamPiece { piece } => boxed!(StreamPiece, snapshots.piece(piece)),
+            Request::StreamOpen { least_index } => {
+                boxed!(StreamOpen, snapshots.open_stream(caller.node_id, least_index))
+            }
             Request::StreamRead { request } => {
-                Response::StreamRead(Box::pin(snapshots.read_stream(caller.node_id, request)).await)
+                boxed!(StreamRead, snapshots.read_stream(caller.node_id, request))
             }
             Request::Status {} => Response::Status(Ok(raft.status())),
-            Request::SnapshotStatus {} => {
-                Response::SnapshotStatus(Box::pin(snapshots.status()).await)
-            }
-            Request::Seed { request } => Response::Seed(Box::pin(snapshots.seed(request)).await),
-            Request::SnapshotAbandon {} => {
-                Response::SnapshotAbandon(Box::pin(snapshots.abandon_received()).await)
-            }
+            Request::SnapshotStatus {} => boxed!(SnapshotStatus, snapshots.status()),
+            Request::Seed { request } => boxed!(Seed, snapshots.seed(request)),
+            Request::SnapshotAbandon {} => boxed!(SnapshotAbandon, snapshots.abandon_received()),
             Request::Cluster { request } => {
-                Response::Cluster(Box::pin(self.members.execute_here(request, deadline)).await)
+                boxed!(Cluster, self.members.execute_here(request, deadline))
             }
             Request::CheckStanding {} => {
                 self.members.check_standing();
                 Response::CheckStanding(Ok(()))
             }
-            Request::IsFounded {} => Response::IsFounded(Box::pin(self.is_founded()).await),
+            Request::IsFounded {} => boxed!(IsFounded, self.is_founded()),
             Request::SnapshotOpen { request } => {
-                Response::SnapshotOpen(Box::pin(snapshots.open_download(request)).await)
+                boxed!(SnapshotOpen, snapshots.open_download(request))
             }
             Request::SnapshotRead { request } => Response::SnapshotRead(self.read(request).await),
             Request::StateHash { index } => Response::StateHash(Ok(raft.state_hash(index))),

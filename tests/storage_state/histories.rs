@@ -139,6 +139,8 @@ impl History {
             self.store.flush().await.unwrap();
             assert!(crate::streams::pieces(&export) == before, "{place}");
         }
+        drop(export);
+        self.store.remove_unpinned();
     }
 
     /// What is readable at many revisions, and every session.

@@ -13,6 +13,8 @@ use crate::lmdb::lose_newest_meta_page;
 use crate::shared_support::requests::{compact, delete, put, put_request};
 use crate::support::{execute, noise, open, pairs, unhurried, until, value};
 
+const KEYS: u64 = 1_200;
+
 pub(crate) fn pieces(export: &Export) -> Vec<StreamPiece> {
     let first = export.piece(&StreamCursor::default()).unwrap();
     let next = |last: &StreamPiece| {
@@ -48,8 +50,8 @@ fn store(directory: &TempDir) -> StateStore {
 /// Writes long keys, so that their table takes more than one piece.
 async fn write(store: &StateStore, round: u32) {
     let value = noise(round)[..1_000].to_vec();
-    for number in 0..700 {
-        execute(store, Operation::Put(put_request(format!("{number:01900}"), value.clone()))).await;
+    for number in 0..KEYS {
+        execute(store, Operation::Put(put_request(format!("{number:01000}"), value.clone()))).await;
     }
 }
 
@@ -58,6 +60,7 @@ async fn source() -> (TempDir, StateStore, Export) {
     let store = store(&directory);
     write(&store, 0).await;
     let export = store.open_export().await.unwrap();
+    assert_eq!(export.header().key_count(), KEYS);
     (directory, store, export)
 }
 
@@ -66,13 +69,13 @@ fn assert_same(one: &StateStore, other: &StateStore) {
         let view = store.view().unwrap();
         pairs(&view, &KeyRange::all(), view.revision())
     });
-    assert!(one.len() == 700 && one == other);
+    assert!(one.len() as u64 == KEYS && one == other);
 }
 
 #[tokio::test]
 async fn a_stream_resumes_after_a_restart_at_every_piece() {
     let ((_from, source, export), to) = (source().await, TempDir::new().unwrap());
-    assert!(pieces(&export)[0].next.records < 700);
+    assert!(pieces(&export)[0].next.records < KEYS);
     for piece in pieces(&export) {
         let target = store(&to);
         let load = target.loader().stream(export.head()).await.unwrap();

@@ -213,7 +213,7 @@ impl SnapshotHandle {
         &self,
         message: impl FnOnce(Reply<T>) -> ApplyMessage,
     ) -> Result<T, PeerRefusal> {
-        Box::pin(self.ask(|reply, slot| SnapshotMessage::Apply(message(reply), slot))).await
+        self.ask(|reply, slot| SnapshotMessage::Apply(message(reply), slot)).await
     }
 
     async fn ask<T>(

@@ -22,7 +22,7 @@ use super::sources::is_newer_than;
 use crate::actors::raft::RaftSnapshots;
 use crate::actors::transfer::{INSTALL_MAX, PIECE_MAX, SendError, Source};
 use crate::actors::trust::Duty;
-use crate::failpoint::crash_point;
+
 use crate::rpc::peer::{
     Lane, PeerCallError, PeerConnection, PeerRefusal, SeedFailure, SeedPhase, SeedReport,
     SeedRequest, SnapshotName, SnapshotStatus,
@@ -247,7 +247,7 @@ impl Work {
         if let Some(purged) = purged.filter(|purged| applied < *purged) {
             return Err(TryError::Final(SeedFailure::SourceBehind { applied, purged }));
         }
-        crash_point("seeding.before_export");
+
         let source = Box::pin(self.raft.outbox().open(target, purged.unwrap_or(0)))
             .await
             .map_err(send_error)?;

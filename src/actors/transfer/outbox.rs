@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::file;
 use super::rate_limiter::RateLimiter;
+use crate::failpoint::crash_point;
 use crate::rpc::peer::{PeerCallError, PeerConnection, PeerRefusal, SnapshotName, StreamOffer};
 use crate::runtime::blocking;
 use crate::storage::state::Export;
@@ -101,10 +102,9 @@ impl Outbox {
 
     /// Returns the open snapshot of `target` if it contains the entry `least`, or else a new one.
     pub async fn open(&self, target: &PeerConnection, least: u64) -> Result<Source, SendError> {
-        let node = target.node_id();
-        if target.has_streams(PIECE_MAX).await?
-            && let Some(export) = self.open_stream(node, least).await?
-        {
+        let (node, has_streams) = (target.node_id(), target.has_streams(PIECE_MAX).await?);
+        crash_point("seeding.before_export");
+        if has_streams && let Some(export) = self.open_stream(node, least).await? {
             return Ok(Source::Stream(export));
         }
         let file = match self.source_of(node) {
