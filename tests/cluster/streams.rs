@@ -76,3 +76,16 @@ async fn an_abandoned_stream_is_deleted() {
     cluster.start_all();
     eventually("it is deleted", async || (!staging.exists()).then_some(())).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_for_the_rate_limit_is_no_stall() {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].set_config("[snapshot]\ntransfer_bytes_per_second = 400000\n");
+    cluster.start_all();
+    put_all(&cluster.client(), 2, MIB).await;
+    let place = cluster.add_joining("n2");
+    cluster.nodes[place].set_config("[snapshot]\ntransfer_stall_ms = 1000\n");
+    cluster.nodes[place].start();
+    check_joined(&cluster, 0).await;
+    assert_eq!(metric(&cluster.nodes[place], RECEIVED) as usize / MIB, 2);
+}

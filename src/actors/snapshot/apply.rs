@@ -31,6 +31,9 @@ use crate::telemetry::NodeMetrics;
 use crate::types::snapshot_stream::{StreamCursor, StreamPiece};
 use crate::types::{LogId, Vote};
 
+/// How long a sender may wait between two pieces when all its transfers share the lowest rate limit.
+const PACING_MAX: Duration = Duration::from_secs(300);
+
 type Outcome<T> = Result<T, PeerRefusal>;
 pub(super) type Reply<T> = oneshot::Sender<Outcome<T>>;
 
@@ -116,7 +119,9 @@ impl Receiver {
     /// Deletes what a stalled transfer has left.
     pub(super) fn sweep(&self) {
         let Ok(mut inbox) = Arc::clone(&self.inbox).try_lock_owned() else { return };
-        if inbox.used.take_if(|used| used.elapsed() > self.stall_max).is_some() {
+        let idle_max =
+            self.stall_max + inbox.transfer.as_ref().map_or(Duration::ZERO, |_| PACING_MAX);
+        if inbox.used.take_if(|used| used.elapsed() > idle_max).is_some() {
             self.tasks.run_job("discard", async move { inbox.clear().await });
         }
     }

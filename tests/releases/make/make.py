@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -126,6 +127,8 @@ def backlog(site: Site) -> None:
     site.wait_until_written("run/b/state.after_settle_commit.reached")
     write_history(site, 4)
     site.hold("b", "state.after_commit")
+    # A flush must be due before the next step, and 0.3 gathers changes for 5 seconds.
+    time.sleep(6)
     settling.unlink()
     site.wait_until_written("run/b/state.after_commit.reached")
     record(site)
