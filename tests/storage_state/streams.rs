@@ -153,12 +153,17 @@ async fn an_export_outlasts_deletes_compaction_and_defragmentation() {
     let (_from, source, export) = source().await;
     let before = pieces(&export);
     write(&source, 1).await;
-    execute(&source, delete(KeyRange::all())).await;
+    // Two deletes, because one of all keys would be staged.
+    let middle = format!("{:01000}", KEYS / 2);
+    execute(&source, delete(KeyRange::between("0", middle.clone()))).await;
+    execute(&source, delete(KeyRange::from(middle))).await;
+    assert!(pieces(&export) == before);
     execute(&source, put("later", "1")).await;
     execute(&source, compact(source.view().unwrap().revision())).await;
     source.flush().await.unwrap();
     source.defragment().await.unwrap();
-    assert!(pieces(&export) == before && source.is_compacting());
+    assert!(pieces(&export) == before);
+    assert!(source.is_compacting());
     drop(export);
     source.remove_unpinned();
     until(|| source.stats().unwrap().versions == 1);
