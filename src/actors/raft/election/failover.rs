@@ -114,7 +114,12 @@ impl Election {
                 continue;
             }
             // The other side of that election needs as long for its vote, and may have to finish a write.
-            let earliest = voted.1 + self.engine.log().write_time() * 2 * heeds_disk.into();
+            // A candidate that has not won waits longer than its voters. Otherwise it would always stand
+            // first, even if its log is too short for the healthy ones.
+            let has_stood =
+                voted.0.voted_for == self.engine.node().node_id && !seen.vote.is_committed();
+            let writes = if has_stood { 4 } else { 2 };
+            let earliest = voted.1 + self.engine.log().write_time() * writes * heeds_disk.into();
             let due = self.due(&seen, drawn, voted.1).map(|due| due.max(earliest));
             if due.is_some_and(|due| due <= monotonic()) {
                 self.stand(&seen).await;
