@@ -333,3 +333,15 @@ async fn http(node: &Node, path: &str) -> String {
     })
     .await
 }
+
+#[test]
+fn a_node_without_peers_keeps_a_state_that_the_pointer_does_not_name() {
+    let mut cluster = Cluster::start(1);
+    let node = &mut cluster.nodes[0];
+    assert!(node.terminate().success());
+    let state = node.data_dir.join("state");
+    fs::rename(state.join("1"), state.join("2")).expect("renamed");
+    node.start();
+    assert!(!node.wait_exit().success());
+    assert!(state.join("2/data.mdb").exists(), "the only copy was deleted");
+}

@@ -68,7 +68,7 @@ struct Inbox {
     transfer: Option<Transfer>,
     /// The time of the last call or of the start; none after a sweep.
     used: Option<Instant>,
-    /// Whether the lack of space was logged. The sender tries again twice a second.
+    /// Whether the lack of space was logged. The sender keeps retrying.
     is_full: bool,
 }
 

@@ -13,6 +13,7 @@ use crate::actors::snapshot::parts;
 use crate::rpc::api::{SnapshotInfo, SnapshotOpenRequest, SnapshotOpened, SnapshotReadRequest};
 use crate::rpc::peer::{PeerCallError, PeerConnection, StreamRead};
 use crate::runtime::blocking;
+use crate::storage::repair::remove_unused_states;
 use crate::storage::snapshot::{SnapshotFile, SnapshotHeader};
 use crate::storage::state::{Loader, Prepared};
 use crate::storage::{DataDir, StorageError};
@@ -69,6 +70,7 @@ pub(super) async fn fetch<F: Future<Output = bool>>(
         if !is_held(&loader.header(&head)?).await {
             return Err(FetchError::Contradicted);
         }
+        remove_unused_states(directory)?;
         return stream(peer, loader, &head).await;
     }
     loader.discard().await;
@@ -78,6 +80,7 @@ pub(super) async fn fetch<F: Future<Output = bool>>(
     if !is_held(file.header()).await {
         return Err(FetchError::Contradicted);
     }
+    remove_unused_states(directory)?;
     Ok(loader.file(file).await?)
 }
 

@@ -39,9 +39,7 @@ use crate::net::Listener;
 use crate::rpc::peer::{Lane, PeerConnections, PeerDialer};
 use crate::rpc::transport;
 use crate::runtime::blocking;
-use crate::storage::repair::{
-    DistrustMark, PeerBook, least_index, remove_unused_states, replace_state,
-};
+use crate::storage::repair::{DistrustMark, PeerBook, least_index, replace_state};
 use crate::storage::state::{Loader, Prepared};
 use crate::storage::{DataDir, SnapshotHeader, StorageError};
 use crate::telemetry::NodeMetrics;
@@ -128,7 +126,7 @@ async fn repair(
         ..PeerDialer::new(ours)
     });
     let least = least_index(&directory, &log_options(config)).await?;
-    remove_unused_states(&directory)?;
+
     let loader = Loader::new(directory.clone(), config.storage.state_map_bytes);
     let (said, failure, fetched) = (BTreeMap::new(), None, None);
     let repair = Repair {

@@ -1,7 +1,7 @@
 //! Building a new state from a snapshot, beside the log that is there.
 //!
 //! The order on the disk: the new state is complete and synced; the log loses the entries that
-//! contradict it; the snapshot files are deleted;   `CURRENT` points to the new state; the
+//! contradict it; the snapshot files are deleted; `CURRENT` points to the new state; the
 //! mark is removed. After a crash before the last step, everything is done again.
 
 use std::path::Path;
@@ -68,7 +68,8 @@ pub async fn discard_if_unused(
     Ok(is_unused)
 }
 
-/// Removes the states that an interrupted repair left beside the current one. Blocks.
+/// Removes the states that an interrupted repair left beside the current one. One of them may be the
+/// only copy until a peer has offered a healthy snapshot. Blocks.
 ///
 /// # Errors
 /// The disk's.
