@@ -230,7 +230,9 @@ async fn an_empty_learner_is_added_to_a_leader_whose_log_is_purged_at_any_index(
             let revision = raft.status().revision;
             until("the learner has all", || learner.handles().raft.status().revision == revision)
                 .await;
-            assert_eq!(counted(&learner, INSTALLED), 1, "it needed a snapshot");
+            // A state is visible before its installation is counted.
+            until("it needed a snapshot", || counted(&learner, INSTALLED) > 0).await;
+            assert_eq!(counted(&learner, INSTALLED), 1);
             learners.push(learner);
             if purged > carry + 1 {
                 break;
