@@ -129,7 +129,14 @@ fn open_stores(
     let log = LogStore::open(&directory, log_options, fatal.clone(), observer.clone());
     let purged = log.as_ref().ok().and_then(LogStore::purged).map(|purged| purged.index);
     let (options, hooks) = (state_options(config), observer.clone());
-    let state = StateStore::open_with_log(&directory, options, fatal.clone(), hooks, purged)?;
+    let state = StateStore::open_with_log(
+        &directory,
+        options,
+        fatal.clone(),
+        hooks,
+        purged,
+        Default::default(),
+    )?;
     let log = match log {
         Err(damage) if claims::can_rebuild_log(&damage, &state, directory.identity().node_id) => {
             claims::rebuild_log(&directory, log_options.map_bytes, &state, &damage)?;

@@ -24,7 +24,7 @@ use super::migrate::prepare_directory;
 use super::names::{FORMAT, IDENTITY, INCOMING, LOG, SNAPSHOTS, STATE};
 use super::repair::DistrustMark;
 use super::snapshot::SnapshotFile;
-use super::state::{StateOptions, StateStore};
+use super::state::{HistoryPins, StateOptions, StateStore};
 use super::{DataDir, FatalSink, NoHooks, StorageError, durable_file};
 use crate::types::Distrust;
 
@@ -119,7 +119,10 @@ async fn save_copy(
     let (fatal, _failure) = FatalSink::channel();
     let log = LogStore::open(&directory, log, fatal.clone(), Arc::new(NoHooks))?;
     let purged = log.purged().map(|purged| purged.index);
-    let state = StateStore::open_with_log(&directory, state, fatal, Arc::new(NoHooks), purged)?;
+    // An unfinished compaction must not continue: the same directory always gives the same file.
+    let pins = HistoryPins::permanent();
+    let state =
+        StateStore::open_with_log(&directory, state, fatal, Arc::new(NoHooks), purged, pins)?;
     let saved = save_stores(copy, path, &log, &state).await;
     // The stores end their threads, and close their files, before the copy is removed.
     state.shutdown();

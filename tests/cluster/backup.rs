@@ -10,6 +10,7 @@ use std::path::Path;
 use chainfire::types::KeyValue;
 
 use crate::harness::{Cluster, Load, Node, chainfire, cluster_key_file, dump, eventually};
+use crate::join::put_all;
 
 /// How far the revision of a restored cluster is moved up.
 const BUMPED: u64 = 1_000_000_000;
@@ -413,4 +414,40 @@ async fn a_rehearsal_chooses_by_the_date_in_the_name_and_prints_it() {
     assert!(done(&rehearse).lines().next().is_some_and(|line| line.ends_with(newest)));
     write(postdated, &good[..good.len() / 2]);
     assert!(refused(&rehearse).contains(postdated));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_with_an_unfinished_compaction_passes_its_rehearsal() {
+    let cluster = Cluster::of_one();
+    // Values that do not compress, and that only the history keeps.
+    put_all(&cluster.client(), 20, 10_000).await;
+    put_all(&cluster.client(), 20, 1).await;
+    let [saved, restored, again] =
+        ["saved", "restored", "again"].map(|it| cluster.directory().join(it));
+    done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&saved)]);
+    // This compacts all history, and removes none of it.
+    done(&["snapshot", "restore", text(&saved), "--new-cluster", "--data-dir", text(&restored)]);
+    for _ in 0..5 {
+        done(&["snapshot", "save", text(&again), "--from-data-dir", text(&restored)]);
+        assert!(fs::metadata(&again).expect("saved").len() > 200_000, "history was removed");
+        done(&["snapshot", "rehearse", text(&again)]);
+        fs::remove_file(&again).expect("removed");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rehearsal_names_an_older_backup_with_a_higher_revision() {
+    let (lost, empty) = (Cluster::of_one(), Cluster::of_one());
+    put_all(&lost.client(), 3, 10).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let warnings_after = |cluster: &Cluster, name: &str| {
+        let file = directory.path().join(name);
+        done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
+        let output = chainfire(&["snapshot", "rehearse", text(directory.path())]);
+        assert!(output.status.success());
+        String::from_utf8(output.stderr).expect("text")
+    };
+    assert!(!warnings_after(&lost, "a-20200101T000000Z.snap").contains("higher revision"));
+    let warnings = warnings_after(&empty, "a-20200102T000000Z.snap");
+    assert!(warnings.contains("a-20200101T000000Z.snap has a higher revision"), "{warnings}");
 }

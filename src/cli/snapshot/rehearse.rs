@@ -1,18 +1,21 @@
 //! `snapshot rehearse`: restores a backup beside it, and compares what came of it.
 
 use std::fs;
+use std::io::BufReader;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use super::file::tell;
 use super::input::{self, KeyArgument};
-use crate::auth::AmzDate;
+use crate::auth::sealed_file::is_sealed;
+use crate::auth::{AmzDate, ClusterKey};
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::terminal::Terminal;
 use crate::clock::wall;
 use crate::node::{new_member_from, save_from_data_dir};
 use crate::storage::SnapshotFile;
+use crate::storage::contents::read_revision;
 use crate::storage::migrate::converted_digest;
 
 const NAME: &str = "rehearsal";
@@ -29,7 +32,14 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let mut path = path.to_owned();
     if path.is_dir() {
-        let Newest { file, postdated } = newest(&path)?;
+        let Newest { file, postdated, all } = newest(&path)?;
+        if let Some(higher) = with_higher_revision(&file, &all, key.load()?.as_ref()) {
+            terminal.warn(&format!(
+                "{} has a higher revision than the newest backup; if the cluster has lost data \
+                 since, restore that file",
+                higher.display()
+            ));
+        }
         if let Some(postdated) = postdated {
             let name = postdated.display();
             terminal
@@ -88,6 +98,8 @@ struct Newest {
     file: PathBuf,
     /// The last of those that are dated in the future, whose age is unknown.
     postdated: Option<PathBuf>,
+    /// Every backup in the directory.
+    all: Vec<PathBuf>,
 }
 
 /// Chooses by the date in the name, because a copy changes the modification time. That time decides
@@ -95,7 +107,7 @@ struct Newest {
 fn newest(directory: &Path) -> Result<Newest, CommandError> {
     let failed = |source| CommandError::File { path: directory.to_owned(), source };
     let now = Some(AmzDate::from_unix(wall()));
-    let (mut past, mut future) = (None, None);
+    let (mut past, mut future, mut all) = (None, None, Vec::new());
     for entry in fs::read_dir(directory).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         let path = entry.path();
@@ -103,19 +115,40 @@ fn newest(directory: &Path) -> Result<Newest, CommandError> {
         {
             continue;
         }
+        all.push(path.clone());
         let date = date_in_name(&path);
         let modified = entry.metadata().and_then(|data| data.modified()).ok();
         let latest = if date > now { &mut future } else { &mut past };
         *latest = latest.take().max(Some((date, modified, path)));
     }
     match [past, future].map(|latest| latest.map(|(.., path)| path)) {
-        [Some(file), postdated] => Ok(Newest { file, postdated }),
-        [None, Some(file)] => Ok(Newest { file, postdated: None }),
+        [Some(file), postdated] => Ok(Newest { file, postdated, all }),
+        [None, Some(file)] => Ok(Newest { file, postdated: None, all }),
         [None, None] => Err(CommandError::Snapshot(format!(
             "no file in {} ends with .snap, .sealed or .db",
             directory.display()
         ))),
     }
+}
+
+/// Returns the backup of the same node with the highest revision, if that is above the revision of
+/// `newest`. This happens when a cluster loses its data and backs up the empty store.
+fn with_higher_revision<'a>(
+    newest: &Path,
+    all: &'a [PathBuf],
+    key: Option<&ClusterKey>,
+) -> Option<&'a PathBuf> {
+    let revision = |path: &Path| {
+        let file = fs::File::open(path).ok()?;
+        match key.filter(|_| is_sealed(&file)) {
+            Some(key) => read_revision(key.read_sealed(BufReader::new(file)).ok()?).ok(),
+            None => read_revision(file).ok(),
+        }
+    };
+    let node = |path: &Path| Some(path.file_stem()?.to_str()?.rsplit_once('-')?.0.to_owned());
+    let own = all.iter().filter(|path| node(path) == node(newest));
+    let (highest, path) = own.filter_map(|path| Some((revision(path)?, path))).max()?;
+    (highest > revision(newest)?).then_some(path)
 }
 
 /// Returns the date of a scheduled backup, `NODE-DATE.snap`.

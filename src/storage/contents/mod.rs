@@ -8,7 +8,7 @@ mod registry;
 mod revisions;
 
 pub use pairs::{CurrentPairs, Pair};
-pub use registry::read_node_registry;
+pub use registry::{read_node_registry, read_revision};
 
 use super::layout::leases::StoredLeases;
 use super::layout::{Table, access};

@@ -34,3 +34,11 @@ pub fn read_node_registry(
     }
     Ok(Some((index, NodeRegistry::default())))
 }
+
+/// Returns the revision of a snapshot. Reads only its header.
+///
+/// # Errors
+/// The header is damaged, or of a newer format.
+pub fn read_revision(input: impl Read) -> Result<u64, SnapshotError> {
+    Ok(SnapshotReader::open(input)?.header().revision)
+}

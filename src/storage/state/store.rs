@@ -19,6 +19,7 @@ use super::memory::sessions::SharedSessions;
 use super::options::StateOptions;
 use super::read::view::View;
 use super::shared::head::Applied;
+use super::shared::pins::HistoryPins;
 use super::shared::space::{Space, make_space, measure};
 use super::shared::state_core::StateCore;
 use super::shared::stats::{StateStats, stats};
@@ -68,7 +69,7 @@ impl StateStore {
         fatal: FatalSink,
         hooks: Arc<dyn StorageHooks>,
     ) -> Result<Self, StorageError> {
-        Self::open_with_log(directory, options, fatal, hooks, None)
+        Self::open_with_log(directory, options, fatal, hooks, None, HistoryPins::default())
     }
 
     /// Opens the state beside a log whose last purged entry has the index `purged`. A state that
@@ -79,6 +80,7 @@ impl StateStore {
         fatal: FatalSink,
         hooks: Arc<dyn StorageHooks>,
         purged: Option<u64>,
+        pins: HistoryPins,
     ) -> Result<Self, StorageError> {
         // Before snapshots that are ahead of the state are deleted: they may be the only copy.
         let Loaded { head, sessions, flush } = load_current(directory, &options, &hooks, purged)?;
@@ -106,7 +108,7 @@ impl StateStore {
             slow_batches: Default::default(),
             delete_step_us: Default::default(),
             removed_revision: Default::default(),
-            pins: Default::default(),
+            pins,
             snapshot_refused: Default::default(),
             open_views: Default::default(),
             keys_put: Default::default(),
@@ -344,7 +346,7 @@ impl StateStore {
     }
 
     /// Returns what delays the removal of compacted history.
-    pub fn pins(&self) -> &super::HistoryPins {
+    pub fn pins(&self) -> &HistoryPins {
         &self.core.pins
     }
 

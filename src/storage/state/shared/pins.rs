@@ -21,6 +21,8 @@ pub struct HistoryPins(Arc<Mutex<Pins>>);
 #[derive(Debug, Default)]
 struct Pins {
     next: u64,
+    /// Whether nothing is ever removed.
+    is_permanent: bool,
     /// The revision of each (none for a pause), and when it was last renewed.
     held: HashMap<u64, (Option<u64>, Instant)>,
 }
@@ -33,6 +35,11 @@ pub struct HistoryPin {
 }
 
 impl HistoryPins {
+    /// Pins that keep all history for as long as the state is open.
+    pub(crate) fn permanent() -> Self {
+        Self(Arc::new(Mutex::new(Pins { is_permanent: true, ..Pins::default() })))
+    }
+
     /// Pins `revision` and all later ones.
     pub fn pin(&self, revision: u64) -> HistoryPin {
         self.hold(Some(revision))
@@ -60,6 +67,9 @@ impl HistoryPins {
     /// none during a pause.
     pub(crate) fn limit(&self, compacted: u64) -> Option<u64> {
         let pins = self.0.lock();
+        if pins.is_permanent {
+            return None;
+        }
         let mut held = pins.held.values().filter(|(_, renewed)| renewed.elapsed() < HOLD_MAX);
         held.try_fold(compacted, |limit, (revision, _)| Some(limit.min((*revision)?)))
     }
