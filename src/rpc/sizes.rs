@@ -245,6 +245,12 @@ impl WireSize for Vec<ActorHealth> {
     }
 }
 
+impl WireSize for Vec<crate::types::NodeId> {
+    fn wire_bytes(&self) -> usize {
+        self.len() * MESSAGE_BYTES
+    }
+}
+
 impl WireSize for Option<ForeignBackups> {
     fn wire_bytes(&self) -> usize {
         self.as_ref().map_or(0, |files| files.directory.len() + files.names.len() * MESSAGE_BYTES)

@@ -41,6 +41,12 @@ impl Session {
         Ok(self.backend.trusts_network)
     }
 
+    /// Returns the members that do not respond at their updated peer addresses.
+    pub async fn pending_moves(&self) -> Result<Vec<NodeId>, RequestError> {
+        self.permit(None, Action::Status)?;
+        Ok(self.backend.raft.pending_moves().await)
+    }
+
     /// Returns this node's backups that its store does not descend from.
     pub fn foreign_backups(&self) -> Result<Option<ForeignBackups>, RequestError> {
         self.permit(None, Action::Status)?;

@@ -92,3 +92,28 @@ async fn status_names_the_cluster_of_each_endpoint_when_they_differ() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_are_not_at_their_updated_addresses_are_named() {
+    let cluster = Cluster::start(3);
+    wait_found(&cluster.endpoints(), &["ok: 3 of 3 voters"]).await;
+    for node in &cluster.nodes {
+        let update = async |to: String| {
+            let members = cluster.client().cluster();
+            eventually("the update", async || {
+                members.update(&node.name, Some(to.clone()), None).await.ok()
+            })
+            .await;
+        };
+        update(free_address().to_string()).await;
+        let finding = format!("warning: {} does not respond at its listed peer", node.name);
+        wait_found(&cluster.endpoints(), &[&finding]).await;
+        update(node.peer.to_string()).await;
+    }
+    eventually("no warning", async || {
+        let output = chainfire(&["--endpoints", &cluster.endpoints(), "doctor"]);
+        let is_named = String::from_utf8_lossy(&output.stdout).contains("listed peer");
+        (output.status.success() && !is_named).then_some(())
+    })
+    .await;
+}

@@ -14,6 +14,7 @@ use super::write::Proposals;
 use crate::actors::trust::Trust;
 use crate::machine::StateView as _;
 use crate::rpc::peer::ForwardedWrite;
+use crate::rpc::peer::Occupant;
 use crate::storage::StorageError;
 use crate::storage::state::{Applied, HistoryPins, StagedDeletes, View};
 use crate::telemetry::SlowLog;
@@ -196,6 +197,21 @@ impl RaftHandle {
     /// Returns the node registry as it is now.
     pub fn registry(&self) -> Arc<NodeRegistry> {
         self.parts.engine.node_registry()
+    }
+
+    /// Returns the members whose peer address was updated, and that do not respond at the new one.
+    pub async fn pending_moves(&self) -> Vec<NodeId> {
+        let peers = self.parts.engine.peers();
+        let listed = Arc::clone(&self.parts.engine.state().peer_addrs().borrow());
+        let mut asked = Vec::new();
+        for (&node, address) in listed.iter() {
+            if peers.addresses_of(node).len() > 1 {
+                asked.push(async move {
+                    (peers.occupant(node, address).await == Occupant::Nobody).then_some(node)
+                });
+            }
+        }
+        futures_util::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
     /// How much room this node has.

@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use super::Cluster;
 use crate::client::connection::Store;
 use crate::client::error::{Error, Failure};
+use crate::types::NodeId;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::member_health::MemberHealth;
 
@@ -14,6 +15,15 @@ impl Cluster {
     pub async fn trusts_network(&self) -> Result<bool, Error> {
         let inner = &self.client.inner;
         let ask = |store: Store, context| async move { store.trusts_network(context).await };
+        inner.ask(0, inner.timeout, ask).await
+    }
+
+    /// Returns the members that the first endpoint does not find at their updated peer addresses. It
+    /// must read command format 4.
+    #[doc(hidden)]
+    pub async fn pending_moves(&self) -> Result<Vec<NodeId>, Error> {
+        let inner = &self.client.inner;
+        let ask = |store: Store, context| async move { store.pending_moves(context).await };
         inner.ask(0, inner.timeout, ask).await
     }
 

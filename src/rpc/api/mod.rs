@@ -20,8 +20,8 @@ use crate::types::import::{ImportRequest, ImportResponse};
 use crate::types::member_health::{ForeignBackups, MemberHealth};
 use crate::types::{
     AccessRequest, AccessResponse, ActorHealth, ClusterRequest, ClusterResponse, Defragmented,
-    Member, NodeStatus, Operation, OperationResponse, RangeRequest, RangeResponse, RateSample,
-    RequestError, RequestId, TxnRequest, TxnResponse,
+    Member, NodeId, NodeStatus, Operation, OperationResponse, RangeRequest, RangeResponse,
+    RateSample, RequestError, RequestId, TxnRequest, TxnResponse,
 };
 
 /// A write, and the id under which it may be sent again.
@@ -55,6 +55,7 @@ service_table!(StoreRequest => StoreResponse {
     Import(request_id, request)     "import"        Changes,
     ForeignBackups()                "foreign_backups" Reads,
     TrustsNetwork()                 "trusts_network" Reads,
+    PendingMoves()                  "pending_moves" Reads,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -114,4 +115,7 @@ pub trait Store {
 
     /// Returns whether the node runs with `ETCD_TRUST_NETWORK`.
     async fn trusts_network() -> Result<bool, RequestError>;
+
+    /// Returns the members that do not respond at their updated peer addresses.
+    async fn pending_moves() -> Result<Vec<NodeId>, RequestError>;
 }

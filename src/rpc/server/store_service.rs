@@ -87,6 +87,9 @@ impl Service for StoreService {
             Request::Rates {} => Response::Rates(session.rates()),
             Request::Console {} => Response::Console(session.console()),
             Request::TrustsNetwork {} => Response::TrustsNetwork(session.trusts_network()),
+            Request::PendingMoves {} => {
+                Response::PendingMoves(Box::pin(session.pending_moves()).await)
+            }
             Request::ForeignBackups {} => Response::ForeignBackups(session.foreign_backups()),
             Request::Import { request_id, request } => {
                 Response::Import(Box::pin(session.import(request_id, request, deadline)).await)
