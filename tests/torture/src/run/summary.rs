@@ -1,6 +1,7 @@
 //! What a run prints.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use super::{Times, Verdict};
 use crate::arguments::Arguments;
@@ -17,6 +18,8 @@ struct Outages {
     /// From each fault to the first write called after it and acknowledged, in milliseconds.
     recoveries: Vec<u64>,
     longest_gap_ms: u64,
+    /// When it began, in the time of `--trace`.
+    longest_gap_from: Duration,
     after_heal_ms: Option<u64>,
 }
 
@@ -39,9 +42,10 @@ impl Outages {
         recoveries.sort_unstable();
         let mut returns: Vec<u64> = calls.iter().map(|call| call.1).collect();
         returns.sort_unstable();
-        let gaps = returns.windows(2).map(|pair| pair[1] - pair[0]);
-        let longest_gap_ms = gaps.max().unwrap_or(0) / 1_000_000;
-        Self { recoveries, longest_gap_ms, after_heal_ms: after(healed_at) }
+        let gaps = returns.windows(2).map(|pair| (pair[1] - pair[0], pair[0]));
+        let (gap, from) = gaps.max().unwrap_or_default();
+        let (longest_gap_ms, longest_gap_from) = (gap / 1_000_000, Duration::from_nanos(from));
+        Self { recoveries, longest_gap_ms, longest_gap_from, after_heal_ms: after(healed_at) }
     }
 
     fn percentile(&self, percent: usize) -> u64 {
@@ -67,7 +71,7 @@ pub fn print(
     let outages = Outages::new(history, &c.faults, times.healed_at);
     println!(
         "  revisions {} ({}) unknown but applied {} faults {} recovery ms p50 {} p90 {} max {} \
-         longest gap {} after heal {:?}",
+         longest gap {} from {:.1?} after heal {:?}",
         replay.last,
         if replay.complete { "read back" } else { "as seen" },
         unknown_applied(history, replay),
@@ -76,6 +80,7 @@ pub fn print(
         outages.percentile(90),
         outages.percentile(100),
         outages.longest_gap_ms,
+        outages.longest_gap_from,
         outages.after_heal_ms,
     );
     println!(
