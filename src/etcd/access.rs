@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Api;
+use super::Trusted;
 use super::context::Context;
 use super::convert::key_range;
 use super::failure::Failure;
@@ -149,7 +150,9 @@ pub(super) async fn status(
     context: &Context,
     _request: AuthStatusRequest,
 ) -> Result<AuthStatusResponse, Failure> {
-    context.caller()?;
+    if api.trusted != Some(Trusted::Network) {
+        context.caller()?;
+    }
     api.try_to_catch_up(context).await;
     let auth_revision = api.service.auth_revision().max(1);
     let enabled = api.keyring.is_some() && !api.is_open();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::StreamExt;
 
+use super::Trusted;
 use super::context::Context;
 use super::failure::Failure;
 use super::interruption::interruptible;
@@ -40,8 +41,11 @@ impl Method {
 
     /// Returns why a request is refused before it is read, if it is: nobody reads what a stranger sends,
     /// unless the method is for everybody.
-    pub(super) fn refusal(&self, context: &Context) -> Option<Failure> {
-        context.caller.as_ref().err().filter(|_| !self.hears_strangers()).cloned()
+    pub(super) fn refusal(&self, api: &Api, context: &Context) -> Option<Failure> {
+        // etcd 3.7 tells everybody whether authentication is enabled.
+        let is_public =
+            || self.name == "etcdserverpb.Auth/AuthStatus" && api.trusted == Some(Trusted::Network);
+        context.caller.as_ref().err().filter(|_| !self.hears_strangers() && !is_public()).cloned()
     }
 
     /// Returns whether the method has to look at the request of a client that is not known: because it

@@ -91,7 +91,7 @@ impl Routes {
             method.name.starts_with("etcdserverpb.KV/")
                 && self.api.service.node_registry().etcd.has_alarm(Alarm::Corrupt)
         };
-        method.refusal(context).or_else(|| is_corrupt().then_some(Failure::CORRUPT))
+        method.refusal(&self.api, context).or_else(|| is_corrupt().then_some(Failure::CORRUPT))
     }
 
     async fn serve_http(&self, peer: &Peer, request: Request<Incoming>) -> Response<Body> {

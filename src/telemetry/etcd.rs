@@ -31,6 +31,7 @@ const NAMES: &[(&str, &Metric, &str)] = &[
     ("etcd_network_peer_round_trip_time_seconds", &peers::PEER_PING_SECONDS, ""),
     ("etcd_network_client_grpc_sent_bytes_total", &requests::ETCD_SENT_BYTES, ""),
     ("etcd_network_client_grpc_received_bytes_total", &requests::ETCD_RECEIVED_BYTES, ""),
+    ("etcd_server_request_duration_seconds", &requests::ETCD_REQUEST_SECONDS, ""),
     ("grpc_server_started_total", &requests::GRPC_STARTED, ""),
     ("grpc_server_handled_total", &requests::GRPC_HANDLED, ""),
     ("grpc_server_handling_seconds", &requests::GRPC_SECONDS, ""),
@@ -78,8 +79,20 @@ fn failed_writes(scrape: &str) -> u64 {
 /// The counters of gRPC calls: by method those that began, and by method and code those that ended.
 pub(super) type GrpcCounters = Family<(&'static str, Option<&'static str>), Counter>;
 
-/// The durations of unary gRPC calls, by method.
-pub(super) type GrpcDurations = Family<&'static str, Histogram>;
+/// The durations of unary gRPC calls, by method and success: as a gRPC call, and as etcd's request type.
+pub(super) type GrpcDurations = Family<(&'static str, bool), [Histogram; 2]>;
+
+/// Returns etcd's name for the requests of `PACKAGE.SERVICE/METHOD`; none if it does not time them.
+fn request_type(method: &str) -> Option<String> {
+    match method.strip_prefix("etcdserverpb.")?.split_once('/')? {
+        ("KV", "Compact") => Some("Compaction".to_owned()),
+        ("Auth", name) if !name.starts_with("Auth") => Some(format!("Auth{name}")),
+        ("KV" | "Auth", name) | (_, name @ ("LeaseGrant" | "LeaseRevoke" | "Alarm")) => {
+            Some(name.to_owned())
+        }
+        _ => None,
+    }
+}
 
 /// A gRPC call that is under way. Dropping it counts it as handled.
 pub struct GrpcCall {
@@ -162,10 +175,23 @@ impl Drop for GrpcCall {
     fn drop(&mut self) {
         self.count(&requests::GRPC_HANDLED, Some(self.code));
         if self.is_unary {
-            let registry = self.metrics.registry();
-            let register = || registry.histogram(&requests::GRPC_SECONDS, self.labels(None));
-            let durations = self.metrics.inner.grpc_durations.get(&self.method, register);
-            durations.record(self.began.elapsed());
+            let (registry, is_ok) = (self.metrics.registry(), self.code == "OK");
+            let by_type = |name| {
+                let labels =
+                    vec![Label::new("success", is_ok.to_string()), Label::new("type", name)];
+                registry.histogram(&requests::ETCD_REQUEST_SECONDS, labels)
+            };
+            let register = || {
+                [
+                    registry.histogram(&requests::GRPC_SECONDS, self.labels(None)),
+                    request_type(self.method).map_or_else(Histogram::noop, by_type),
+                ]
+            };
+            let elapsed = self.began.elapsed();
+            for durations in self.metrics.inner.grpc_durations.get(&(self.method, is_ok), register)
+            {
+                durations.record(elapsed);
+            }
         }
     }
 }

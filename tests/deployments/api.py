@@ -72,6 +72,8 @@ def root_role(cluster):
         a.ctl(*command.split())
     cluster.kill()
     cluster.start()
+    if cluster.is_chainfire:
+        wait_for("the status without a user", lambda: "Authentication Status: true" in a.ctl("auth", "status"))
     for member in cluster.members:
         member.client_flags = ["--user=root:r"]
     expect_equal(b.ctl("role", "list").split(), [], "the roles before root is added")
@@ -100,6 +102,9 @@ def monitoring(cluster):
     a.ctl("del", "gone")
     for series in ("mvcc_put_total 4", "mvcc_delete_total 1", "debugging_mvcc_keys_total 3"):
         expect(f"\netcd_{series}\n" in http_get(a.address, 2381, "/metrics")[1], series)
+    if cluster.is_chainfire:
+        series = '\netcd_server_request_duration_seconds_count{success="true",type="DeleteRange"} 1\n'
+        wait_for(series, lambda: series in http_get(a.address, 2381, "/metrics")[1])
     for line in a.server.log.read_text().splitlines():
         expect(line.startswith("ready ") or {"level", "ts", "caller", "msg"} <= json.loads(line).keys(), line)
     for alarm, error in (("NOSPACE", "database space exceeded"), ("CORRUPT", "corrupt cluster")):

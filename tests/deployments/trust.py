@@ -46,6 +46,7 @@ def peer_ca(cluster):
             expect_equal(http_get(a.address, port, "/version", context)[0], 0, "a stranger")
     for command in ("user add root:secret", "auth enable"):
         a.ctl(*command.split())
+    refused(a.ctl, "auth", "status", saying="permission denied")
     for member in cluster.members:
         member.client_flags.append("--user=root:secret")
     # Each restore leaves root with an access key that no longer works, and root may have only two.
