@@ -13,7 +13,7 @@ use super::wire::etcdserverpb::{
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::etcd_records::{EtcdChange, address_of, fits};
 use crate::types::{
-    ClusterRequest, JoinPhase, JoinTarget, LogOperation, Member, MemberRole, NodeId, NodeRegistry,
+    ClusterRequest, JoinPhase, JoinTarget, LogOperation, Member, MemberRole, NodeId, StoreRegistry,
 };
 
 /// How long a response waits until this node sees the change that it made.
@@ -27,7 +27,7 @@ impl Api {
         Ok(members.into_iter().map(|it| self.describe(it, &registry)).collect())
     }
 
-    pub(super) fn describe(&self, member: Member, registry: &NodeRegistry) -> MemberMessage {
+    pub(super) fn describe(&self, member: Member, registry: &StoreRegistry) -> MemberMessage {
         let Member { id, name, peer_addr, role, etcd_url, .. } = member;
         let mut urls = registry.etcd.urls.get(&id).cloned().unwrap_or_default();
         // `chainfire member update` and `chainfire serve` change only the address and the first URL.

@@ -14,8 +14,8 @@ use bytes::Bytes;
 
 use crate::types::staged_delete::covering;
 use crate::types::{
-    AccessTables, ClientId, KeyRange, Lease, LeaseId, NodeRegistry, Principal, Revision,
-    SignatureKey, StagedDelete, VersionMeta,
+    AccessTables, ClientId, KeyRange, Lease, LeaseId, Principal, Revision, SignatureKey,
+    StagedDelete, StoreRegistry, VersionMeta,
 };
 
 use super::failure::{Failure, Outcome};
@@ -240,7 +240,7 @@ impl<V: StateView> StateView for Draft<'_, V> {
         self.base.session(client)
     }
 
-    fn node_registry(&self) -> Arc<NodeRegistry> {
+    fn node_registry(&self) -> Arc<StoreRegistry> {
         self.base.node_registry()
     }
 

@@ -6,7 +6,7 @@ use super::Change;
 use super::member::validate_address;
 use crate::types::etcd_records::{ALARMS_MAX, EtcdChange, URLS_BYTES_MAX, address_of, fits};
 use crate::types::{
-    ClusterOperationResponse, JoinPhase, NodeId, NodeRegistry, OperationError, OperationResponse,
+    ClusterOperationResponse, JoinPhase, NodeId, OperationError, OperationResponse, StoreRegistry,
 };
 
 pub(super) fn validate(change: &EtcdChange) -> Result<(), OperationError> {
@@ -20,7 +20,7 @@ pub(super) fn validate(change: &EtcdChange) -> Result<(), OperationError> {
 }
 
 pub(super) fn apply(
-    registry: &NodeRegistry,
+    registry: &StoreRegistry,
     change: &EtcdChange,
 ) -> Result<(OperationResponse, Vec<Change>), OperationError> {
     let mut etcd = registry.etcd.after(change);
@@ -32,7 +32,7 @@ pub(super) fn apply(
     etcd.urls.retain(|node, _| {
         registry.incarnations.contains_key(node) || registry.open_join_of(*node).is_some()
     });
-    let mut next = NodeRegistry { etcd, ..registry.clone() };
+    let mut next = StoreRegistry { etcd, ..registry.clone() };
     if let EtcdChange::SetPeerUrls(node, urls) = change
         && let Some(address) = urls.first().and_then(|url| address_of(url))
     {
@@ -45,7 +45,7 @@ pub(super) fn apply(
 
 /// Changes the address from which a node may join, if it has not started.
 fn move_expected(
-    registry: &mut NodeRegistry,
+    registry: &mut StoreRegistry,
     node: NodeId,
     address: String,
 ) -> Result<(), OperationError> {

@@ -12,14 +12,14 @@
 use crate::types::limits::{JOINS_ENDED_KEPT_MAX, JOINS_OPEN_MAX};
 use crate::types::{
     Claim, ClaimOrder, ClusterOperation, ClusterOperationResponse, JoinId, JoinPhase, JoinProgress,
-    JoinRecord, JoinRequest, JoinTarget, JoinTicket, MembershipConfig, NodeId, NodeRegistry,
-    OperationError, PeerAddress, StartClaim,
+    JoinRecord, JoinRequest, JoinTarget, JoinTicket, MembershipConfig, NodeId, OperationError,
+    PeerAddress, StartClaim, StoreRegistry,
 };
 
 use super::member::{validate_address, validate_member, validate_url};
 
 /// The response, and the new registry unless it stays the same.
-type Changed = Result<(ClusterOperationResponse, Option<NodeRegistry>), OperationError>;
+type Changed = Result<(ClusterOperationResponse, Option<StoreRegistry>), OperationError>;
 
 /// Checks everything that can be checked without the state.
 pub(super) fn validate_cluster(operation: &ClusterOperation) -> Result<(), OperationError> {
@@ -37,7 +37,7 @@ pub(super) fn validate_cluster(operation: &ClusterOperation) -> Result<(), Opera
 
 /// Applies a change to the registry.
 pub(super) fn change(
-    node_registry: &NodeRegistry,
+    node_registry: &StoreRegistry,
     operation: &ClusterOperation,
     now_ms: u64,
 ) -> Changed {
@@ -76,7 +76,11 @@ pub(super) fn change(
         ClusterOperation::UseFormat { command_format } => {
             let is_read = node_registry.formats.values().all(|reads| reads >= command_format);
             let is_newer = *command_format > node_registry.written_format();
-            let next = || NodeRegistry { format_in_use: *command_format, ..node_registry.clone() };
+            let next = || {
+                let mut next = node_registry.clone();
+                next.format_in_use = *command_format;
+                next
+            };
             Ok((ClusterOperationResponse::Done, (is_read && is_newer).then(next)))
         }
         ClusterOperation::SetEtcdUrl { node_id, url } => {
@@ -94,9 +98,9 @@ pub(super) fn change(
 /// Returns the registry after a membership was applied, unless it stays the same. The ids in the
 /// membership count as assigned, and nodes that have left are forgotten.
 pub fn node_registry_after_membership(
-    node_registry: &NodeRegistry,
+    node_registry: &StoreRegistry,
     membership: &MembershipConfig,
-) -> Option<NodeRegistry> {
+) -> Option<StoreRegistry> {
     let mut next = node_registry.clone();
     let highest = membership.nodes.keys().next_back().copied().unwrap_or(0);
     next.last_node_id = next.last_node_id.max(highest);
@@ -113,7 +117,7 @@ pub fn node_registry_after_membership(
 }
 
 fn start_join(
-    node_registry: &NodeRegistry,
+    node_registry: &StoreRegistry,
     request: &JoinRequest,
     member_id_max: NodeId,
     now_ms: u64,
@@ -158,7 +162,7 @@ fn start_join(
 
 /// Gives an id to a node that has not asked yet.
 fn expect_join(
-    node_registry: &NodeRegistry,
+    node_registry: &StoreRegistry,
     peer_addr: &str,
     target: JoinTarget,
     member_id_max: NodeId,
@@ -188,9 +192,9 @@ fn expect_join(
 
 /// Returns the registry with one more node id and join id assigned.
 fn with_new_ids(
-    node_registry: &NodeRegistry,
+    node_registry: &StoreRegistry,
     member_id_max: NodeId,
-) -> Result<(NodeRegistry, JoinTicket), OperationError> {
+) -> Result<(StoreRegistry, JoinTicket), OperationError> {
     if node_registry.open_joins().count() >= JOINS_OPEN_MAX {
         return Err(refused(format!("{JOINS_OPEN_MAX} nodes are joining; wait or cancel one")));
     }
@@ -212,7 +216,7 @@ fn begun(
 }
 
 fn advance_join(
-    node_registry: &NodeRegistry,
+    node_registry: &StoreRegistry,
     join_id: JoinId,
     from: JoinPhase,
     progress: &JoinProgress,
@@ -235,7 +239,7 @@ fn advance_join(
     ))
 }
 
-fn cancel_join(node_registry: &NodeRegistry, join_id: JoinId, now_ms: u64) -> Changed {
+fn cancel_join(node_registry: &StoreRegistry, join_id: JoinId, now_ms: u64) -> Changed {
     let join = known_join(node_registry, join_id)?;
     match join.progress.phase {
         JoinPhase::Joined => Err(refused(format!(
@@ -265,7 +269,7 @@ fn cancel_join(node_registry: &NodeRegistry, join_id: JoinId, now_ms: u64) -> Ch
     }
 }
 
-fn add_waiting(node_registry: &NodeRegistry, join_id: JoinId, target: JoinTarget) -> Changed {
+fn add_waiting(node_registry: &StoreRegistry, join_id: JoinId, target: JoinTarget) -> Changed {
     let join = known_join(node_registry, join_id)?;
     if !join.is_open() {
         return Err(refused(format!("join {join_id} is over; start the node again to join anew")));
@@ -284,7 +288,7 @@ fn add_waiting(node_registry: &NodeRegistry, join_id: JoinId, target: JoinTarget
 /// comes from a directory that was copied or restored. A claim that is ahead cannot be valid here:
 /// it would refer to a later state than this one.
 fn take_claim(
-    node_registry: &NodeRegistry,
+    node_registry: &StoreRegistry,
     node_id: NodeId,
     incarnation: u128,
     claim: &StartClaim,
@@ -308,7 +312,7 @@ fn take_claim(
 }
 
 fn known_join(
-    node_registry: &NodeRegistry,
+    node_registry: &StoreRegistry,
     join_id: JoinId,
 ) -> Result<&JoinRecord, OperationError> {
     let unknown = || refused(format!("there is no join {join_id}; see 'chainfire join status'"));
@@ -318,11 +322,11 @@ fn known_join(
 /// Returns the registry with the new progress of a join. When a join ends, the oldest finished
 /// joins are forgotten.
 fn with_progress(
-    node_registry: &NodeRegistry,
+    node_registry: &StoreRegistry,
     join_id: JoinId,
     progress: JoinProgress,
     now_ms: u64,
-) -> NodeRegistry {
+) -> StoreRegistry {
     let mut next = node_registry.clone();
     let Some(join) = next.joins.get_mut(&join_id) else { return next };
     let node_id = join.node_id;

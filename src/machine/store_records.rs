@@ -10,8 +10,8 @@ use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::import::Mark;
 use crate::types::legacy::{operations, roles};
 use crate::types::{
-    AccessEdit, AccessOperationResponse, AccessTables, ClusterOperationResponse, NodeRegistry,
-    OperationError, OperationResponse, StoreId,
+    AccessEdit, AccessOperationResponse, AccessTables, ClusterOperationResponse, OperationError,
+    OperationResponse, StoreId, StoreRegistry,
 };
 
 /// Gives the store an ID unless it has one, and replaces the reserved roles.
@@ -19,7 +19,7 @@ pub(super) fn initialize(view: &impl StateView, id: StoreId) -> (OperationRespon
     let (registry, tables) = (view.node_registry(), view.access());
     let mut changes = Vec::new();
     if registry.store_id.is_none() {
-        let next = NodeRegistry { store_id: Some(id), ..NodeRegistry::clone(&registry) };
+        let next = StoreRegistry { store_id: Some(id), ..StoreRegistry::clone(&registry) };
         changes.push(Change::SetNodeRegistry(Arc::new(next)));
     }
     let edits = roles::migrate(&tables);

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::types::limits::KEPT_ANSWER_OVERHEAD_BYTES;
 use crate::types::staged_delete::covering;
 use crate::types::{
-    AccessEdit, AccessTables, ClientId, KeyRange, Lease, LeaseId, NodeId, NodeRegistry,
-    OperationError, OperationResponse, PeerAddress, Principal, Revision, SignatureKey,
-    StagedDelete, VersionMeta,
+    AccessEdit, AccessTables, ClientId, KeyRange, Lease, LeaseId, NodeId, OperationError,
+    OperationResponse, PeerAddress, Principal, Revision, SignatureKey, StagedDelete, StoreRegistry,
+    VersionMeta,
 };
 
 use super::ResponseBytes;
@@ -171,7 +171,7 @@ pub trait StateView {
     fn leader_time_ms(&self) -> u64;
 
     /// Returns what the cluster remembers about its nodes.
-    fn node_registry(&self) -> Arc<NodeRegistry>;
+    fn node_registry(&self) -> Arc<StoreRegistry>;
 
     /// Returns the users, roles and keys.
     fn access(&self) -> Arc<AccessTables>;
@@ -399,7 +399,7 @@ pub enum Change {
         edits: Vec<AccessEdit>,
     },
     /// Replace what the cluster remembers about its nodes.
-    SetNodeRegistry(Arc<NodeRegistry>),
+    SetNodeRegistry(Arc<StoreRegistry>),
     /// Leases live on, each until [`Lease::renewed_until`]. All of them exist.
     RenewLeases {
         /// The leases.

@@ -25,7 +25,7 @@ use crate::runtime::{Tasks, blocking};
 use crate::storage::log::{LogStore, is_log_damage, rebuild};
 use crate::storage::state::StateStore;
 use crate::storage::{DataDir, FatalSink, StartedClaim, StorageError};
-use crate::types::{Distrust, NodeId, NodeRegistry};
+use crate::types::{Distrust, NodeId, StoreRegistry};
 
 /// Writes the claim of this start to the disk, on a thread for blocking tasks.
 pub(super) async fn draw(
@@ -65,7 +65,7 @@ impl Claiming {
         tasks.run_job("claim", self.settle(node_id, state.node_registry()));
     }
 
-    async fn settle(self, node_id: NodeId, mut node_registry: watch::Receiver<Arc<NodeRegistry>>) {
+    async fn settle(self, node_id: NodeId, mut node_registry: watch::Receiver<Arc<StoreRegistry>>) {
         let claim = loop {
             let taken = node_registry.borrow_and_update().claims.get(&node_id).copied();
             match taken.filter(|taken| taken.nonce == self.started.claim.nonce) {

@@ -19,7 +19,7 @@ use crate::storage::repair::{PeerBook, discard_if_unused};
 use crate::storage::{Identity, Joining, StorageError, sole_member};
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::etcd_records::{EtcdChange, MemberUrls};
-use crate::types::{LogOperation, NodeRegistry, PeerAddress};
+use crate::types::{LogOperation, PeerAddress, StoreRegistry};
 
 /// How long one proposal may take.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
@@ -80,7 +80,7 @@ pub(super) async fn force_new_cluster(
 /// has them.
 pub(super) async fn advertise(raft: RaftHandle, nonce: u64, urls: MemberUrls) {
     let (node_id, mut registry) = (raft.node().node_id, raft.node_registry());
-    let is_due = |it: &Arc<NodeRegistry>| {
+    let is_due = |it: &Arc<StoreRegistry>| {
         it.written_format() >= COMMAND_FORMAT_4
             && it.claims.get(&node_id).is_some_and(|claim| claim.nonce == nonce)
     };

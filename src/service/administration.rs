@@ -20,7 +20,7 @@ use crate::machine::StateView as _;
 use crate::rpc::sizes::WireSize as _;
 use crate::types::{
     AccessRequest, AccessResponse, ClusterRequest, ClusterResponse, LogOperation, Member,
-    NodeRegistry, Operation, OperationError, RequestError, RequestId, SignedRequest, TxnRequest,
+    Operation, OperationError, RequestError, RequestId, SignedRequest, StoreRegistry, TxnRequest,
 };
 
 impl FrontEnd {
@@ -76,12 +76,12 @@ impl FrontEnd {
     }
 
     /// Returns the members and the node registry, as this node has applied them.
-    pub fn membership(&self) -> (Vec<Member>, Arc<NodeRegistry>) {
+    pub fn membership(&self) -> (Vec<Member>, Arc<StoreRegistry>) {
         (self.backend.members.members(), self.node_registry())
     }
 
     /// Returns the node registry, as this node has applied it.
-    pub fn node_registry(&self) -> Arc<NodeRegistry> {
+    pub fn node_registry(&self) -> Arc<StoreRegistry> {
         self.backend.raft.registry()
     }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::command_format::COMMAND_FORMAT_FIRST;
-use super::etcd_records::EtcdRecords;
-use super::{Claim, LogId, NodeId, StartClaim, StoreId};
+
+use super::{Claim, LogId, NodeId, StartClaim};
 
 #[doc(hidden)]
 #[allow(deprecated)]
@@ -173,8 +173,7 @@ pub struct JoinTicket {
     pub node_id: NodeId,
 }
 
-/// What the cluster remembers about its nodes besides the membership. Fields are only ever
-/// appended.
+/// What the cluster remembers about its nodes besides the membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRegistry {
     /// The highest node id that was ever assigned.
@@ -196,13 +195,6 @@ pub struct NodeRegistry {
     pub etcd_urls: BTreeMap<NodeId, String>,
     /// The newest command format that may be written; see [`written_format`](Self::written_format).
     pub format_in_use: u8,
-    /// The store's ID; none until the cluster writes command format 4 and its leader has drawn one.
-    /// Older versions of the record lack it, so the storage layout encodes it separately.
-    #[serde(skip)]
-    pub store_id: Option<StoreId>,
-    /// Encoded separately, like `store_id`.
-    #[serde(skip)]
-    pub etcd: EtcdRecords,
 }
 
 impl NodeRegistry {

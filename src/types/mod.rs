@@ -74,6 +74,7 @@ pub mod staged_delete;
 pub mod state_hash;
 mod store_id;
 mod store_records;
+mod store_registry;
 #[doc(hidden)]
 pub mod tls_policy;
 #[doc(hidden)]
@@ -144,6 +145,8 @@ pub use staged_delete::StagedDelete;
 pub use state_hash::StateHash;
 #[doc(hidden)]
 pub use store_id::StoreId;
+#[doc(hidden)]
+pub use store_registry::StoreRegistry;
 #[doc(hidden)]
 pub use watch::{CreateWatch, WatchId, WatchUpdate};
 

@@ -11,8 +11,8 @@ use chainfire::machine::{
 };
 use chainfire::types::{
     AccessTables, ClientId, CompareOperator, CompareTarget, DeleteRangeRequest, KeyRange, Lease,
-    LeaseId, NodeRegistry, Operation, Principal, PutRequest, RangeRequest, Revision, SignatureKey,
-    SortOrder, SortTarget, StagedDelete, TxnOperation, TxnRequest, VersionMeta,
+    LeaseId, Operation, Principal, PutRequest, RangeRequest, Revision, SignatureKey, SortOrder,
+    SortTarget, StagedDelete, StoreRegistry, TxnOperation, TxnRequest, VersionMeta,
 };
 
 use crate::store_of;
@@ -137,7 +137,7 @@ impl StateView for BreakingView<'_> {
         self.inner.leader_time_ms()
     }
 
-    fn node_registry(&self) -> Arc<NodeRegistry> {
+    fn node_registry(&self) -> Arc<StoreRegistry> {
         self.inner.node_registry()
     }
 

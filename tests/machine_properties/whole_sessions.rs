@@ -9,8 +9,8 @@ use chainfire::machine::{
     VersionVisitor, Visits,
 };
 use chainfire::types::{
-    AccessTables, ClientId, KeyRange, Lease, LeaseId, NodeRegistry, Principal, Revision,
-    SignatureKey, StagedDelete, VersionMeta,
+    AccessTables, ClientId, KeyRange, Lease, LeaseId, Principal, Revision, SignatureKey,
+    StagedDelete, StoreRegistry, VersionMeta,
 };
 
 use crate::support::memory_view::MemoryView;
@@ -102,7 +102,7 @@ impl StateView for WholeSessions<'_> {
         self.0.leader_time_ms()
     }
 
-    fn node_registry(&self) -> Arc<NodeRegistry> {
+    fn node_registry(&self) -> Arc<StoreRegistry> {
         self.0.node_registry()
     }
 

@@ -15,8 +15,8 @@ use chainfire::machine::{
 };
 use chainfire::types::staged_delete::covering;
 use chainfire::types::{
-    AccessTables, ClientId, Command, KeyRange, Lease, LeaseId, NodeId, NodeRegistry,
-    OperationResponse, PeerAddress, Principal, Revision, SignatureKey, StagedDelete, VersionMeta,
+    AccessTables, ClientId, Command, KeyRange, Lease, LeaseId, NodeId, OperationResponse,
+    PeerAddress, Principal, Revision, SignatureKey, StagedDelete, StoreRegistry, VersionMeta,
 };
 
 /// One version of a key: what was put, or none for a tombstone.
@@ -42,7 +42,7 @@ pub(crate) struct MemoryView {
     kept_bytes: BTreeMap<Principal, u64>,
     pub(crate) members: BTreeMap<NodeId, (PeerAddress, String)>,
     pub(crate) access: Arc<AccessTables>,
-    pub(crate) node_registry: Arc<NodeRegistry>,
+    pub(crate) node_registry: Arc<StoreRegistry>,
     pub(crate) deletes: Vec<StagedDelete>,
     pub(crate) leases: BTreeMap<LeaseId, Lease>,
     /// The keys attached to each.
@@ -349,7 +349,7 @@ impl StateView for MemoryView {
         }))
     }
 
-    fn node_registry(&self) -> Arc<NodeRegistry> {
+    fn node_registry(&self) -> Arc<StoreRegistry> {
         Arc::clone(&self.node_registry)
     }
 

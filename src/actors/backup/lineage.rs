@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{ClusterId, NodeRegistry};
+use crate::types::{ClusterId, StoreRegistry};
 
 /// A date further ahead than this is wrong. A name that is taken moves a date by a second.
 const FUTURE_SLACK: Duration = Duration::from_secs(5);
@@ -18,7 +18,7 @@ const FUTURE_SLACK: Duration = Duration::from_secs(5);
 pub(super) struct Store {
     pub(super) cluster_id: ClusterId,
     pub(super) applied_index: u64,
-    pub(super) registry: NodeRegistry,
+    pub(super) registry: StoreRegistry,
 }
 
 /// What a file is to the store. On disk: variants are only appended.
@@ -36,7 +36,7 @@ pub(super) enum Lineage {
 
 impl Store {
     /// Returns the lineage of a backup of the same cluster ID.
-    pub(super) fn lineage_of(&self, index: u64, theirs: &NodeRegistry) -> Lineage {
+    pub(super) fn lineage_of(&self, index: u64, theirs: &StoreRegistry) -> Lineage {
         let ours = &self.registry;
         let is_same_store = match ours.store_id.zip(theirs.store_id) {
             Some((ours, theirs)) => ours == theirs,
@@ -98,11 +98,12 @@ pub(super) fn expired(backups: &[Backup], keep: usize, now: Duration) -> Vec<&Ba
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::StoreId;
+    use crate::types::{NodeRegistry, StoreId};
 
-    fn registry(store_id: Option<u128>, incarnations: &[(u64, u128)]) -> NodeRegistry {
+    fn registry(store_id: Option<u128>, incarnations: &[(u64, u128)]) -> StoreRegistry {
         let incarnations = incarnations.iter().copied().collect();
-        NodeRegistry { store_id: store_id.map(StoreId), incarnations, ..NodeRegistry::default() }
+        let nodes = NodeRegistry { incarnations, ..NodeRegistry::default() };
+        StoreRegistry { store_id: store_id.map(StoreId), ..nodes.into() }
     }
 
     #[test]

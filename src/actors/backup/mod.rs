@@ -42,7 +42,7 @@ use crate::clock::wall;
 use crate::config::BackupConfig;
 use crate::runtime::{Tasks, blocking};
 use crate::telemetry::NodeMetrics;
-use crate::types::NodeRegistry;
+use crate::types::StoreRegistry;
 use crate::types::member_health::ForeignBackups;
 
 /// The pause after a failure, and the longest time between two looks at the clock, which may jump.
@@ -200,7 +200,7 @@ impl Backups {
     async fn store(&self) -> Option<Store> {
         let NodeHandles { raft, members, .. } = &self.handles;
         self.handles.check_ready(Instant::now() + READY_TRY_MAX).await.ok()?;
-        let (node, registry) = (raft.node(), NodeRegistry::clone(&members.node_registry()));
+        let (node, registry) = (raft.node(), StoreRegistry::clone(&members.node_registry()));
         let (cluster_id, applied_index) = (node.cluster_id, raft.progress().applied_index);
         let is_registered = registry.incarnations.contains_key(&node.node_id);
         is_registered.then_some(Store { cluster_id, applied_index, registry })

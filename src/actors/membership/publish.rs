@@ -19,8 +19,8 @@ use super::changes::update_addresses;
 use super::context::{StepContext, propose_any};
 use crate::rpc::peer::{Lane, Occupant};
 use crate::types::{
-    ClusterOperation, ClusterRequest, NodeRegistry, Operation, OperationError, PeerAddress,
-    RequestError, StartClaim,
+    ClusterOperation, ClusterRequest, Operation, OperationError, PeerAddress, RequestError,
+    StartClaim, StoreRegistry,
 };
 
 /// How long the leader may take to change an address. It connects to the old one and the new one.
@@ -163,7 +163,7 @@ async fn own_addresses(context: &StepContext, own: &Registration, known: &[Strin
 
 /// Returns whether the cluster can switch to `format` without an administrator: every node that it
 /// ever had reads that format and is on its first start, so there is no older release to go back to.
-fn is_new_cluster(registry: &NodeRegistry, format: u8) -> bool {
+fn is_new_cluster(registry: &StoreRegistry, format: u8) -> bool {
     let is_new = |node| {
         registry.format_of(node) >= format
             && registry.claims.get(&node).is_none_or(|claim| claim.counter == 1)

@@ -19,7 +19,7 @@ use crate::rpc::peer::{PeerConnections, PeerRefusal};
 use crate::storage::StorageError;
 use crate::storage::log::LogStore;
 use crate::storage::state::StateStore;
-use crate::types::{ClusterId, LogId, NodeId, NodeRegistry, RequestError, Vote};
+use crate::types::{ClusterId, LogId, NodeId, RequestError, StoreRegistry, Vote};
 
 /// How long a request waits for a leader before it is told that there is none.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -196,7 +196,7 @@ impl Engine {
     }
 
     /// What the cluster remembers of its nodes, as this node has applied it.
-    pub(super) fn node_registry(&self) -> Arc<NodeRegistry> {
+    pub(super) fn node_registry(&self) -> Arc<StoreRegistry> {
         Arc::clone(&self.state.node_registry().borrow())
     }
 

@@ -19,7 +19,7 @@ use crate::storage::StorageError;
 use crate::storage::state::{Applied, HistoryPins, StagedDeletes, View};
 use crate::telemetry::SlowLog;
 use crate::types::{
-    AccessTables, LeaseId, NodeId, NodeRegistry, OperationResponse, RequestError, SpaceUse,
+    AccessTables, LeaseId, NodeId, OperationResponse, RequestError, SpaceUse, StoreRegistry,
 };
 
 /// Consensus, for whoever has a request.
@@ -185,7 +185,7 @@ impl RaftHandle {
     }
 
     /// Follows what the cluster remembers about its nodes.
-    pub fn node_registry(&self) -> watch::Receiver<Arc<NodeRegistry>> {
+    pub fn node_registry(&self) -> watch::Receiver<Arc<StoreRegistry>> {
         self.parts.engine.state().node_registry()
     }
 
@@ -195,7 +195,7 @@ impl RaftHandle {
     }
 
     /// Returns the node registry as it is now.
-    pub fn registry(&self) -> Arc<NodeRegistry> {
+    pub fn registry(&self) -> Arc<StoreRegistry> {
         self.parts.engine.node_registry()
     }
 

@@ -9,7 +9,7 @@ use super::handle::RaftHandle;
 use crate::entropy;
 use crate::rpc::peer::ForwardedWrite;
 use crate::types::command_format::COMMAND_FORMAT_4;
-use crate::types::{LogOperation, NodeRegistry, StoreId};
+use crate::types::{LogOperation, StoreId, StoreRegistry};
 
 /// How long one proposal may take.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
@@ -21,7 +21,7 @@ impl RaftHandle {
     /// stays. Ends with the state.
     pub(super) async fn initialize_store(self) {
         let mut registry = self.node_registry();
-        let lacks_id = |registry: &Arc<NodeRegistry>| {
+        let lacks_id = |registry: &Arc<StoreRegistry>| {
             registry.store_id.is_none() && registry.written_format() >= COMMAND_FORMAT_4
         };
         while registry.wait_for(lacks_id).await.is_ok() {

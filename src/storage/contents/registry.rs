@@ -6,7 +6,7 @@ use crate::storage::SnapshotError;
 use crate::storage::layout::Table;
 use crate::storage::layout::node_registry::{ROSTER_KEY, decode_node_registry};
 use crate::storage::snapshot::SnapshotReader;
-use crate::types::{ClusterId, NodeRegistry};
+use crate::types::{ClusterId, StoreRegistry};
 
 /// Returns the index of a snapshot's last log entry and its node registry; none if it is of another
 /// cluster. Reads nearly all of `input`, because the registry follows the history.
@@ -16,7 +16,7 @@ use crate::types::{ClusterId, NodeRegistry};
 pub fn read_node_registry(
     input: impl Read,
     cluster_id: ClusterId,
-) -> Result<Option<(u64, NodeRegistry)>, SnapshotError> {
+) -> Result<Option<(u64, StoreRegistry)>, SnapshotError> {
     let mut reader = SnapshotReader::open(input)?;
     if reader.header().cluster_id != cluster_id {
         return Ok(None);
@@ -32,7 +32,7 @@ pub fn read_node_registry(
             }
         }
     }
-    Ok(Some((index, NodeRegistry::default())))
+    Ok(Some((index, StoreRegistry::default())))
 }
 
 /// Returns the revision of a snapshot. Reads only its header.

@@ -11,8 +11,8 @@
 
 use super::LayoutError;
 use crate::storage::envelope;
-use crate::types::NodeRegistry;
 use crate::types::etcd_records::EtcdRecords;
+use crate::types::{NodeRegistry, StoreRegistry};
 
 /// The version without a store ID, which releases before 0.4 read.
 const VERSION_WITHOUT_ID: u8 = 1;
@@ -26,27 +26,27 @@ const VERSION: u8 = 3;
 pub(crate) const ROSTER_KEY: &[u8] = b"roster";
 
 /// The record's value.
-pub(crate) fn encode_node_registry(node_registry: &NodeRegistry) -> Vec<u8> {
+pub(crate) fn encode_node_registry(node_registry: &StoreRegistry) -> Vec<u8> {
     match node_registry.store_id {
         id if node_registry.etcd != EtcdRecords::default() => {
-            envelope::seal(VERSION, &(node_registry, id, &node_registry.etcd))
+            envelope::seal(VERSION, &(&node_registry.nodes, id, &node_registry.etcd))
         }
-        None => envelope::seal(VERSION_WITHOUT_ID, node_registry),
-        Some(store_id) => envelope::seal(VERSION_WITH_ID, &(node_registry, store_id)),
+        None => envelope::seal(VERSION_WITHOUT_ID, &node_registry.nodes),
+        Some(store_id) => envelope::seal(VERSION_WITH_ID, &(&node_registry.nodes, store_id)),
     }
 }
 
 /// [`encode_node_registry`] back.
-pub(crate) fn decode_node_registry(bytes: &[u8]) -> Result<NodeRegistry, LayoutError> {
+pub(crate) fn decode_node_registry(bytes: &[u8]) -> Result<StoreRegistry, LayoutError> {
     Ok(match envelope::unwrap_body(VERSION, bytes)?.0 {
-        VERSION_WITHOUT_ID => envelope::unseal(VERSION_WITHOUT_ID, bytes)?,
+        VERSION_WITHOUT_ID => envelope::unseal::<NodeRegistry>(VERSION_WITHOUT_ID, bytes)?.into(),
         VERSION_WITH_ID => {
-            let (node_registry, store_id) = envelope::unseal(VERSION_WITH_ID, bytes)?;
-            NodeRegistry { store_id: Some(store_id), ..node_registry }
+            let (nodes, store_id) = envelope::unseal(VERSION_WITH_ID, bytes)?;
+            StoreRegistry { store_id: Some(store_id), nodes, etcd: EtcdRecords::default() }
         }
         _ => {
-            let (node_registry, store_id, etcd) = envelope::unseal(VERSION, bytes)?;
-            NodeRegistry { store_id, etcd, ..node_registry }
+            let (nodes, store_id, etcd) = envelope::unseal(VERSION, bytes)?;
+            StoreRegistry { nodes, store_id, etcd }
         }
     })
 }
@@ -89,7 +89,7 @@ mod tests {
             progress,
             ended_ms: Some(8),
         };
-        let node_registry = NodeRegistry {
+        let node_registry = StoreRegistry::from(NodeRegistry {
             last_node_id: 4,
             last_join_id: 5,
             incarnations: BTreeMap::from([(4, 300)]),
@@ -99,9 +99,7 @@ mod tests {
             claims: BTreeMap::from([(2, Claim { counter: 3, nonce: 300 })]),
             etcd_urls: BTreeMap::from([(2, "u".into())]),
             format_in_use: 6,
-            store_id: None,
-            etcd: EtcdRecords::default(),
-        };
+        });
         let bytes = encode_node_registry(&node_registry);
         let expected = [
             &[4, 5, 1, 4, 0xac, 2, 1, 2, 1, 1, 5][..],
@@ -115,7 +113,7 @@ mod tests {
         assert_eq!(bytes[envelope::ENVELOPE_BYTES..], expected.concat());
         assert_eq!((bytes[0], decode_node_registry(&bytes)), (1, Ok(node_registry.clone())));
 
-        let with_id = NodeRegistry { store_id: Some(StoreId(300)), ..node_registry };
+        let with_id = StoreRegistry { store_id: Some(StoreId(300)), ..node_registry };
         let bytes = encode_node_registry(&with_id);
         assert_eq!(bytes[envelope::ENVELOPE_BYTES..], [expected.concat(), vec![0xac, 2]].concat());
         assert_eq!((bytes[0], decode_node_registry(&bytes)), (2, Ok(with_id.clone())));
@@ -126,7 +124,7 @@ mod tests {
             alarms: [(Alarm::Corrupt, 7)].into(),
             has_root_role: Some(false),
         };
-        let with_etcd = NodeRegistry { etcd, ..with_id };
+        let with_etcd = StoreRegistry { etcd, ..with_id };
         let bytes = encode_node_registry(&with_etcd);
         let appended = vec![1, 0xac, 2, 1, 2, 1, 1, b'p', 0, 1, 1, 1, 7, 1, 0];
         assert_eq!(bytes[envelope::ENVELOPE_BYTES..], [expected.concat(), appended].concat());

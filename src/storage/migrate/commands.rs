@@ -14,8 +14,8 @@ use crate::machine::{self, Applied, ApplyLimits, Change, StateView};
 use crate::types::access::Permission;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::{
-    AccessEdit, AccessError, AccessOperation, ClusterOperation, Command, NodeRegistry, Operation,
-    OperationError, Principal, Role, StartClaim,
+    AccessEdit, AccessError, AccessOperation, ClusterOperation, Command, Operation, OperationError,
+    Principal, Role, StartClaim, StoreRegistry,
 };
 
 /// The first byte of a migrated command. No command format may have this number.
@@ -143,7 +143,7 @@ fn grant_empty_range<V: StateView>(
 }
 
 /// Format 1 recorded neither claims nor formats, and dated a join by its command alone.
-fn restrict_registry(next: &mut NodeRegistry, before: &NodeRegistry, now_ms: u64) {
+fn restrict_registry(next: &mut StoreRegistry, before: &StoreRegistry, now_ms: u64) {
     next.claims.clear();
     next.formats.clear();
     for (join_id, join) in &mut next.joins {

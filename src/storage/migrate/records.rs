@@ -86,7 +86,7 @@ pub(super) fn convert<'a>(
         (Table::Meta, META_KEY) => Some(encode_meta(&decode_meta(value)?)),
         (Table::Meta, ROSTER_KEY) => {
             let old: OldRegistry = envelope::unseal(OLD_LAYOUT, value)?;
-            Some(encode_node_registry(&old.into()))
+            Some(encode_node_registry(&NodeRegistry::from(old).into()))
         }
         (Table::Access, [ACCESS_KEY, ..]) => {
             let old: OldAccessKey = envelope::unseal(OLD_LAYOUT, value)?;

@@ -34,8 +34,8 @@ use crate::storage::log::LogReader;
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks, budget, reserve};
 use crate::types::{
-    AccessTables, Defragmented, KeyRange, LeaseId, LogId, NodeId, NodeRegistry, PeerAddress,
-    StateHash,
+    AccessTables, Defragmented, KeyRange, LeaseId, LogId, NodeId, PeerAddress, StateHash,
+    StoreRegistry,
 };
 
 /// For how long after its last refusal a follower counts as waiting for a snapshot that fits.
@@ -205,7 +205,7 @@ impl StateStore {
     }
 
     /// What the cluster remembers of its nodes, as this node has applied it.
-    pub fn node_registry(&self) -> watch::Receiver<Arc<NodeRegistry>> {
+    pub fn node_registry(&self) -> watch::Receiver<Arc<StoreRegistry>> {
         self.core.node_registry.subscribe()
     }
 

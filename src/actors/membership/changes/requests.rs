@@ -16,7 +16,7 @@ use crate::machine::StateView as _;
 use crate::types::{
     ClusterOperation, ClusterOperationResponse, ClusterRequest, ClusterResponse, JoinPhase,
     JoinRecord, JoinRequest, JoinStatus, JoinTarget, JoinTicket, LogId, MemberRole,
-    MembershipStatus, NodeId, NodeRegistry, Operation, RequestError,
+    MembershipStatus, NodeId, Operation, RequestError, StoreRegistry,
 };
 
 /// Does what is asked, on the leader.
@@ -262,7 +262,7 @@ fn membership_status(
     })
 }
 
-fn open_join(node_registry: &NodeRegistry, name: &str) -> Result<JoinRecord, RequestError> {
+fn open_join(node_registry: &StoreRegistry, name: &str) -> Result<JoinRecord, RequestError> {
     let by_id = name.parse::<NodeId>().ok();
     let joins = || node_registry.open_joins();
     let found = joins().find(|join| Some(join.node_id) == by_id).or_else(|| {

@@ -18,7 +18,7 @@ use super::election::Election;
 use super::engine::{Engine, Leadership, NodeDescription};
 use super::replication::{FollowerGauges, Replication};
 use crate::rpc::peer::{Lane, Occupant, PeerConnection};
-use crate::types::{NodeId, NodeRegistry, PeerAddress};
+use crate::types::{NodeId, PeerAddress, StoreRegistry};
 
 /// Consensus, for whoever looks at the members or changes them.
 ///
@@ -49,7 +49,7 @@ impl RaftMembers {
     }
 
     /// What the cluster remembers of its nodes, as this node has applied it.
-    pub fn node_registry(&self) -> Arc<NodeRegistry> {
+    pub fn node_registry(&self) -> Arc<StoreRegistry> {
         self.engine.node_registry()
     }
 
@@ -72,7 +72,7 @@ impl RaftMembers {
 /// What the membership actor needs.
 impl RaftMembers {
     /// Tells of each change of [`node_registry`](Self::node_registry).
-    pub(in crate::actors) fn watch_node_registry(&self) -> watch::Receiver<Arc<NodeRegistry>> {
+    pub(in crate::actors) fn watch_node_registry(&self) -> watch::Receiver<Arc<StoreRegistry>> {
         self.engine.state().node_registry()
     }
 

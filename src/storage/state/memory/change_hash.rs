@@ -31,7 +31,7 @@ use crate::types::etcd_records::EtcdRecords;
 use crate::types::state_hash::UNHASHED;
 use crate::types::{
     Claim, JoinRecord, Lease, LogId, MembershipConfig, NodeRegistry, Revision, StagedDelete,
-    StateHash,
+    StateHash, StoreRegistry,
 };
 
 /// How many of the last entries' hashes are kept, to be compared with those of other members.
@@ -190,7 +190,8 @@ fn put_staged_delete(buffer: &mut Vec<u8>, staged: &StagedDelete) {
     put_postcard(buffer, &(revision, range, lease, cursor, deleted, next_sub, request_id));
 }
 
-fn put_node_registry(buffer: &mut Vec<u8>, registry: &NodeRegistry) {
+fn put_node_registry(buffer: &mut Vec<u8>, registry: &StoreRegistry) {
+    let StoreRegistry { nodes, store_id, etcd } = registry;
     let NodeRegistry {
         last_node_id,
         last_join_id,
@@ -201,9 +202,7 @@ fn put_node_registry(buffer: &mut Vec<u8>, registry: &NodeRegistry) {
         claims,
         etcd_urls,
         format_in_use,
-        store_id,
-        etcd,
-    } = registry;
+    } = nodes;
     let joins = Vec::from_iter(joins.iter().map(|(id, join)| {
         let JoinRecord { join_id, node_id, request, started_ms, progress, ended_ms } = join;
         (id, join_id, node_id, request, started_ms, progress, ended_ms)
@@ -335,7 +334,7 @@ mod tests {
             Change::ExpireSession(ClientId(4)),
             Change::SetMember { node_id: 1, address, client_addr: "c".into() },
             Change::SetAccess { revision: 1, edits: Vec::new() },
-            Change::SetNodeRegistry(Arc::new(NodeRegistry::default())),
+            Change::SetNodeRegistry(Arc::new(StoreRegistry::default())),
         ]
     }
 

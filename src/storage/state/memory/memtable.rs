@@ -31,7 +31,7 @@ use crate::storage::layout::leases::{LeaseKey, LeaseRecord, encode_leased_key};
 use crate::storage::layout::members::MemberRecord;
 use crate::storage::layout::signatures::encode_signature;
 use crate::storage::layout::version::LiveVersion;
-use crate::types::{ClientId, LeaseId, NodeId, NodeRegistry, Revision, SignatureKey, VersionMeta};
+use crate::types::{ClientId, LeaseId, NodeId, Revision, SignatureKey, StoreRegistry, VersionMeta};
 
 /// What a record costs beside its key and value, in bytes; an estimate that errs upwards.
 const RECORD_OVERHEAD_BYTES: usize = 256;
@@ -103,7 +103,7 @@ pub(crate) struct Contents {
     leases: BTreeMap<LeaseKey, Option<Vec<u8>>>,
     /// Records of the `leased_keys` table by key; whether each is there.
     leased_keys: BTreeMap<Vec<u8>, bool>,
-    node_registry: Option<Arc<NodeRegistry>>,
+    node_registry: Option<Arc<StoreRegistry>>,
     changes: usize,
     /// The main revision of the last compaction among the changes; 0 = there is none.
     compacted: u64,
@@ -308,7 +308,7 @@ impl Contents {
     }
 
     /// What the cluster remembers of its nodes, if that was set.
-    pub(crate) fn node_registry(&self) -> Option<&NodeRegistry> {
+    pub(crate) fn node_registry(&self) -> Option<&StoreRegistry> {
         self.node_registry.as_deref()
     }
 

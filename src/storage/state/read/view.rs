@@ -34,8 +34,8 @@ use crate::storage::state::memory::sessions::SharedSessions;
 use crate::storage::state::records::tables::TableReader;
 use crate::types::staged_delete::covering;
 use crate::types::{
-    AccessTables, ClientId, KeyRange, Lease, LeaseId, NodeRegistry, Principal, Revision,
-    SignatureKey, StagedDelete, VersionMeta,
+    AccessTables, ClientId, KeyRange, Lease, LeaseId, Principal, Revision, SignatureKey,
+    StagedDelete, StoreRegistry, VersionMeta,
 };
 
 /// The state at a fixed revision.
@@ -47,7 +47,7 @@ pub struct View {
     pub(crate) compact_revision: u64,
     pub(crate) leader_time_ms: u64,
     pub(crate) forgotten: Forgotten,
-    pub(crate) node_registry: Arc<NodeRegistry>,
+    pub(crate) node_registry: Arc<StoreRegistry>,
     /// The newest first: the one that was active when the view was made, and the one that was
     /// being flushed.
     pub(crate) generations: [Option<Arc<Generation>>; 2],
@@ -276,7 +276,7 @@ impl StateView for View {
         Ok(Some(lookup))
     }
 
-    fn node_registry(&self) -> Arc<NodeRegistry> {
+    fn node_registry(&self) -> Arc<StoreRegistry> {
         Arc::clone(&self.node_registry)
     }
 

@@ -22,8 +22,8 @@ use crate::storage::layout::node_registry::{ROSTER_KEY, decode_node_registry};
 use crate::storage::layout::version::encode_revision;
 use crate::storage::layout::{LayoutError, Place, Table};
 use crate::storage::state::memory::memtable::VisibleVersion;
-use crate::types::NodeRegistry;
 use crate::types::Revision;
+use crate::types::StoreRegistry;
 
 /// Most read transactions open at the same time.
 pub(crate) const READERS_MAX: u32 = 1_024;
@@ -152,7 +152,7 @@ impl Tables {
     }
 
     /// The stored node registry.
-    pub(crate) fn node_registry(&self, txn: &RoTxn<'_>) -> Result<NodeRegistry, StorageError> {
+    pub(crate) fn node_registry(&self, txn: &RoTxn<'_>) -> Result<StoreRegistry, StorageError> {
         let stored = self.get(txn, Table::Meta, ROSTER_KEY)?.map(decode_node_registry).transpose();
         Ok(stored.map_err(|error| self.corrupt(Table::Meta, &error))?.unwrap_or_default())
     }

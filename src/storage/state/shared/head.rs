@@ -15,7 +15,7 @@ use crate::storage::state::memory::change_hash::RecentHashes;
 use crate::storage::state::memory::key_counts::KeyCounts;
 use crate::storage::state::memory::memtable::Generation;
 use crate::storage::state::records::tables::Tables;
-use crate::types::{AccessTables, LogId, NodeId, NodeRegistry, StagedDelete, StateHash};
+use crate::types::{AccessTables, LogId, NodeId, StagedDelete, StateHash, StoreRegistry};
 
 /// Where members say that peers reach them.
 pub(crate) type PeerAddrs = Arc<BTreeMap<NodeId, String>>;
@@ -108,7 +108,7 @@ pub(crate) struct Head {
     /// Users, roles and keys, as of `position`.
     pub(crate) access: Arc<AccessTables>,
     /// What the cluster remembers of its nodes, as of `position`.
-    pub(crate) node_registry: Arc<NodeRegistry>,
+    pub(crate) node_registry: Arc<StoreRegistry>,
     /// The tables on the disk.
     pub(crate) tables: Arc<Tables>,
     /// Takes changes.

@@ -29,7 +29,7 @@ use crate::storage::state::read::view::{OpenView, View};
 use crate::storage::state::records::epoch::EpochDirectory;
 
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
-use crate::types::{AccessTables, LogId, NodeRegistry};
+use crate::types::{AccessTables, LogId, StoreRegistry};
 
 /// An exact import gathers this many times as much for each flush. Its keys come in no order, so
 /// every flush rewrites most pages of the key table, and the node serves nobody else meanwhile.
@@ -50,7 +50,7 @@ pub(crate) struct StateCore {
     /// Users, roles and keys; sent under the lock of `head`.
     pub(crate) access: watch::Sender<Arc<AccessTables>>,
     pub(crate) durable: watch::Sender<Option<LogId>>,
-    pub(crate) node_registry: watch::Sender<Arc<NodeRegistry>>,
+    pub(crate) node_registry: watch::Sender<Arc<StoreRegistry>>,
     /// Where each member says that peers reach it; sent under the lock of `head`.
     pub(crate) peer_addrs: watch::Sender<PeerAddrs>,
     /// Sent under the lock of `head`.

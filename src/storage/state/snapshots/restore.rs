@@ -55,7 +55,7 @@ pub(crate) fn restore(
         let last_node_id = initial_members.nodes.keys().next_back().copied().unwrap_or(0);
         let format_in_use = file.header().format_in_use();
         let node_registry = NodeRegistry { last_node_id, format_in_use, ..NodeRegistry::default() };
-        writer.put(Table::Meta, ROSTER_KEY, &encode_node_registry(&node_registry))?;
+        writer.put(Table::Meta, ROSTER_KEY, &encode_node_registry(&node_registry.into()))?;
         meta.membership = initial_members;
         meta.membership_log_id = meta.applied;
         if revision_step > 0 {

@@ -1,0 +1,39 @@
+//! The node registry with the records that command format 4 adds to it.
+
+use std::ops::{Deref, DerefMut};
+
+use super::etcd_records::EtcdRecords;
+use super::{NodeRegistry, StoreId};
+
+/// What the state records about the cluster. New fields go here: [`NodeRegistry`] is a released
+/// type that programs may construct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoreRegistry {
+    /// The nodes and their joins.
+    pub nodes: NodeRegistry,
+    /// None until the cluster writes command format 4 and its leader has generated one.
+    pub store_id: Option<StoreId>,
+    /// What only etcd's API uses.
+    pub etcd: EtcdRecords,
+}
+
+impl From<NodeRegistry> for StoreRegistry {
+    fn from(nodes: NodeRegistry) -> Self {
+        Self { nodes, ..Self::default() }
+    }
+}
+
+impl Deref for StoreRegistry {
+    type Target = NodeRegistry;
+
+    fn deref(&self) -> &NodeRegistry {
+        &self.nodes
+    }
+}
+
+impl DerefMut for StoreRegistry {
+    fn deref_mut(&mut self) -> &mut NodeRegistry {
+        &mut self.nodes
+    }
+}
