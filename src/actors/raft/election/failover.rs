@@ -184,7 +184,9 @@ impl Election {
             }
             let (vote, last_log_id) =
                 (vote_from_openraft(&vote), last.as_ref().map(log_id_from_openraft));
-            let request = VoteRequest { vote, last_log_id, leadership_transfer: false };
+            // Without this mark, the old leader and those who still hear it refuse.
+            let leadership_transfer = *self.transfer_term.lock() == Some(vote.term);
+            let request = VoteRequest { vote, last_log_id, leadership_transfer };
             let members = self.engine.server().borrow_watched().membership_config.clone();
             let voters = members.membership().voter_ids().filter(|voter| *voter != me);
             let asked = voters.filter_map(|voter| {

@@ -31,6 +31,8 @@ pub struct Election {
     disconnected: Mutex<Option<NodeId>>,
     /// Notified when that happens.
     connection_ended: Notify,
+    /// The term that the last leadership transfer asked this node to lead.
+    transfer_term: Mutex<Option<u64>>,
 }
 
 impl Election {
@@ -38,8 +40,8 @@ impl Election {
     pub fn new(engine: Arc<Engine>, config: &RaftConfig) -> Self {
         let timings = Timings::new(config);
         let silence = Mutex::new(Silence::new(timings, monotonic()));
-        let (disconnected, connection_ended) = Default::default();
-        Self { engine, timings, silence, disconnected, connection_ended }
+        let (disconnected, connection_ended, transfer_term) = Default::default();
+        Self { engine, timings, silence, disconnected, connection_ended, transfer_term }
     }
 
     /// An append with this vote has arrived. One of a deposed leader is no sign of the current one.

@@ -45,6 +45,7 @@ impl Election {
             // successor at once. It need not: a vote for a successor does not ask for the lease.
             return Ok(true);
         }
+        *self.transfer_term.lock() = request.from.term.checked_add(1);
         let request = RaftTransferLeaderRequest::new(
             vote_to_openraft(&request.from),
             request.to,
