@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::command_format::COMMAND_FORMAT_FIRST;
-
 use super::{Claim, LogId, NodeId, StartClaim};
 
 #[doc(hidden)]
