@@ -121,8 +121,7 @@ impl Cluster {
                         Some(new) => client.cluster().replace(&change.old, new),
                         None => client.cluster().remove(&change.old),
                     };
-                    change.done =
-                        Some(self.executor.spawn(0, insist(client, request, change.old.clone())));
+                    change.done = Some(self.executor.spawn(0, insist(request, change.old.clone())));
                 }
                 Some(Ok(())) => {
                     say(&change.old, "has left");
@@ -149,10 +148,11 @@ impl Cluster {
 }
 
 /// Repeats a request until `old` is no member.
-async fn insist(client: Client, request: ChangeMember, old: String) {
+async fn insist(request: ChangeMember, old: String) {
     while let Err(error) = request.clone().await {
         say(&old, format_args!("has not left: {error}"));
-        if client.cluster().members().await.is_ok_and(|all| all.iter().all(|it| it.name != old)) {
+        // Only the leader's refusal is proof: a node's member list may be older than the join.
+        if error.to_string().contains(&format!("there is no member {old};")) {
             return;
         }
         sleep(RETRY_AFTER).await;
