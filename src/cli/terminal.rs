@@ -129,6 +129,10 @@ impl Progress {
     }
 
     fn tell(&self) {
+        // The test harness does not capture this output.
+        if cfg!(test) {
+            return;
+        }
         let of = self.total.map(|total| format!(" of {total}")).unwrap_or_default();
         // Progress that cannot be told is no reason to stop.
         let _ = writeln!(io::stderr().lock(), "{}{of} {}", self.done, self.what);

@@ -75,7 +75,7 @@ fn flush(core: &StateCore) -> Result<(), StorageError> {
     release(core, &frozen, &overflowed);
     let changes = frozen.generation.read().changes();
     core.hooks.state_committed(changes, started.elapsed().as_secs_f64());
-    core.note_compaction(compaction, removable);
+    core.note_compaction(compaction, frozen.position.removable_revision());
     Ok(())
 }
 
@@ -122,8 +122,7 @@ fn compact_alone(core: &StateCore) -> Result<(), StorageError> {
     let tables = Arc::clone(&core.head().tables);
     let mut writer = TableWriter::begin(&tables)?;
     let mut meta = tables.meta(writer.txn())?;
-    let removable = core.pins.limit(meta.removable_revision());
-    core.note_compaction(flushing.compaction, removable);
+    let removable = core.note_compaction(flushing.compaction, meta.removable_revision());
     let Some(pending) = removable.and_then(|it| flushing.compaction.pending(it)) else {
         return Ok(());
     };

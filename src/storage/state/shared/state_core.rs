@@ -213,15 +213,27 @@ impl StateCore {
     /// Tells the flusher what is unfinished in the tables.
     pub(crate) fn resume(&self) {
         let flushing = self.flushing();
-        let removable = self.pins.limit(self.head().position.removable_revision());
-        self.note_compaction(flushing.compaction, removable);
+        let compacted = self.head().position.removable_revision();
+        self.note_compaction(flushing.compaction, compacted);
     }
 
-    /// Publishes whether history up to `removable` is still to be removed; none during a pause.
-    pub(crate) fn note_compaction(&self, progress: CompactionProgress, removable: Option<u64>) {
-        self.control.set_compacting(removable.and_then(|it| progress.pending(it)).is_some());
-        let removed = if progress.complete { progress.target } else { 0 };
-        self.removed_revision.store(removable.unwrap_or(removed), Ordering::Relaxed);
+    /// Publishes whether history up to `compacted` is still to be removed, as far as the pins allow.
+    /// Returns their limit.
+    pub(crate) fn note_compaction(
+        &self,
+        progress: CompactionProgress,
+        compacted: u64,
+    ) -> Option<u64> {
+        loop {
+            let removable = self.pins.limit(compacted);
+            self.control.set_compacting(removable.and_then(|it| progress.pending(it)).is_some());
+            let removed = if progress.complete { progress.target } else { 0 };
+            self.removed_revision.store(removable.unwrap_or(removed), Ordering::Relaxed);
+            // If a pin ended meanwhile, this may have overwritten the request to resume.
+            if self.pins.limit(compacted) == removable {
+                return removable;
+            }
+        }
     }
 
     /// Waits until `done` holds, which is looked at after every flush; refuses as
