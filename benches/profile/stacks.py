@@ -16,7 +16,7 @@ LIBRARIES = {
 # What the threads of a node are called there, and here.
 THREADS = {
     "tokio-rt-worker": "requests, consensus and apply", "chainfire-log": "log writer",
-    "state-flusher": "flusher", "audit": "audit log", "chainfire-log-t": "log checkpointer",
+    "state-flusher": "flusher", "audit": "audit log", "log-segments": "log segments",
 }
 
 

@@ -8,6 +8,7 @@ use super::error::Error;
 use super::handle::Client;
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
 use crate::types::member_health::ForeignBackups;
+use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
 
 /// Reads snapshots of the whole store. Returned by [`Client::snapshot`].
 ///
@@ -36,6 +37,23 @@ impl Snapshot {
     /// marks the end. The caller must verify each chunk's checksum.
     pub fn read(&self, digest: [u8; 32], offset_bytes: u64) -> ReadSnapshot {
         Call::new(&self.client, SnapshotReadRequest { digest, offset_bytes })
+    }
+
+    /// Like [`open`](Self::open), without a file on the node. Returns none if a file is needed.
+    /// Requires command format 4.
+    #[doc(hidden)]
+    pub async fn open_stream(&self) -> Result<Option<StreamHead>, Error> {
+        let open = |store: Store, context| async move { store.stream_open(context).await };
+        self.client.inner.read(self.client.inner.timeout, open).await
+    }
+
+    /// Reads a piece of an open stream.
+    #[doc(hidden)]
+    pub async fn read_stream(&self, request: &StreamRead) -> Result<StreamPiece, Error> {
+        let read = |store: Store, context| async move {
+            store.stream_read(context, request.clone()).await
+        };
+        self.client.inner.read(self.client.inner.timeout, read).await
     }
 
     /// Returns the first endpoint's scheduled backups that its store does not descend from. A node

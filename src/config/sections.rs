@@ -114,7 +114,7 @@ pub struct RaftConfig {
     /// or at 64 MiB. Entries that a member still needs are kept.
     pub snapshot_every_entries: u64,
     /// The number of additional entries kept when the log is purged, so that a follower catches up
-    /// from the log after a short outage.
+    /// from the log after a short outage. An entry above 8 KiB counts as several.
     pub log_kept_entries: u64,
     /// The log size above which entries are purged although a follower needs them; it then receives
     /// a snapshot. On a small disk the limit is lower.
@@ -180,7 +180,7 @@ impl RaftConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageConfig {
-    /// The maximum size of the log's memory map.
+    /// The maximum size of the log's memory map, which exists only until an upgrade is finished.
     pub log_map_bytes: u64,
     /// The maximum size of the state's memory map.
     pub state_map_bytes: u64,

@@ -16,6 +16,7 @@ use crate::storage::directory::{log_link, restored};
 use crate::storage::log::LogStore;
 use crate::storage::migrate::prepare_directory;
 use crate::storage::repair::DistrustMark;
+use crate::storage::repair::applied_on_disk;
 use crate::storage::state::StateStore;
 use crate::storage::stopped::mark_stopped;
 use crate::storage::{DataDir, FatalSink, Identity, StorageError};
@@ -126,7 +127,9 @@ fn open_stores(
     fatal: FatalSink,
 ) -> Result<OpenStorage, StorageError> {
     let log_options = log_options(config);
-    let log = LogStore::open(&directory, log_options, fatal.clone(), observer.clone());
+    let applied = || applied_on_disk(&directory, state_options(config).map_bytes);
+    let log =
+        LogStore::open_beside(&directory, log_options, fatal.clone(), observer.clone(), &applied);
     let purged = log.as_ref().ok().and_then(LogStore::purged).map(|purged| purged.index);
     let (options, hooks) = (state_options(config), observer.clone());
     let state = StateStore::open_with_log(

@@ -35,6 +35,7 @@ use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::transport::SessionUser;
 use crate::service::Decision;
 use crate::service::audit::id_of_one_request;
+use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
 use crate::types::{
     ClientId, ClusterRequest, ClusterResponse, Defragmented, LogOperation, Member, NodeStatus,
     Operation, OperationResponse, Principal, RequestError, RequestId, RequestName, SignedRequest,
@@ -402,6 +403,24 @@ impl Session {
         self.may_or_refuse(Action::Snapshot)?;
         let SnapshotReadRequest { digest, offset_bytes } = request;
         self.backend.snapshots.read_download(digest, offset_bytes).await
+    }
+
+    /// Like [`snapshot_open`](Self::snapshot_open), without a file.
+    pub async fn stream_open(&self, deadline: Instant) -> Result<Option<StreamHead>, RequestError> {
+        let permit = self.permit(None, Action::Snapshot)?;
+        let opened = async {
+            self.catch_up(false, deadline).await?;
+            self.backend.snapshots.open_client_stream(deadline).await
+        };
+        let opened = opened.await;
+        permit.settle(&opened, |_| 0);
+        opened
+    }
+
+    /// Reads a piece of an open stream.
+    pub async fn stream_read(&self, request: StreamRead) -> Result<StreamPiece, RequestError> {
+        self.may_or_refuse(Action::Snapshot)?;
+        self.backend.snapshots.read_client_stream(request).await
     }
 
     /// Answers a question about members, or changes the membership.

@@ -39,9 +39,11 @@ pub(crate) struct Usage {
     pub(crate) state_files: u64,
     /// The finished snapshot files, which are deleted when their space is needed.
     pub(crate) snapshot_files: u64,
-    /// The log's database file.
+    /// The log's files.
     pub(crate) log_file: u64,
-    /// The journal and the reserve, which do not grow.
+    /// What they take beside the entries.
+    pub(crate) log_overhead: u64,
+    /// The reserve, which does not grow.
     pub(crate) fixed_files: u64,
     /// The audit files.
     pub(crate) audit_files: u64,
@@ -76,11 +78,12 @@ pub(crate) fn divide(usage: &Usage) -> Budget {
     let Usage { total, free, state_used, state_files, log_file, fixed_files, .. } = *usage;
     let (margin, reserve) = (margin(total), reserve_file(total));
     let audit = |written: u64| usage.audit_max.saturating_sub(written).min(total / 8);
-    // Returns the log's limit and the state's share. The log's file also has free pages, and entries
-    // that wait to be purged.
+    // Returns the log's limit and the state's share. The log also has entries that wait
+    // to be purged.
     let split = |usable: u64, log_file: u64| {
-        let log_max = usage.log_max.min((usable / 8).max(margin / 4));
-        (log_max, usable.saturating_sub(log_file.max(log_max + log_max / 2)))
+        let log_max =
+            usage.log_max.min((usable.saturating_sub(usage.log_overhead) / 8).max(margin / 4));
+        (log_max, usable.saturating_sub(log_file.max(log_max + log_max / 2 + usage.log_overhead)))
     };
     let limit_of = |share: u64| (share - COPIED_PAGES_BYTES_MAX.min(share / 4)) / COPIES;
     let (_, whole_share) = split(total.saturating_sub(fixed_files + margin + audit(0)), 0);

@@ -29,7 +29,11 @@ pub(crate) fn replace(path: &Path, contents: &[u8]) -> Result<(), StorageError> 
         file.write_all(contents)?;
         file.sync_all()
     };
-    write().map_err(|source| StorageError::io("write", &unfinished, source))?;
+    write().map_err(|source| {
+        // It may have taken the last free space.
+        let _removed = fs::remove_file(&unfinished);
+        StorageError::io("write", &unfinished, source)
+    })?;
     fs::rename(&unfinished, path).map_err(|source| StorageError::io("replace", path, source))?;
     sync_parent(path)
 }

@@ -10,8 +10,7 @@ pub trait StorageHooks: Send + Sync + 'static {
     /// The log acknowledged one batch: how many entries of how many encoded bytes (both may be 0,
     /// for a vote or a purge), and the seconds from its begin to its sync.
     fn log_committed(&self, _entries: usize, _bytes: usize, _seconds: f64) {}
-    /// The log put entries (0, when it deleted purged ones alone) from its journal into its
-    /// tables, in how many seconds.
+    /// The log recycled segments, or in format 2 moved entries from its journal into its tables.
     fn log_checkpointed(&self, _entries: usize, _seconds: f64) {}
     /// The state committed one transaction: how many changes, in how many seconds.
     fn state_committed(&self, _changes: usize, _seconds: f64) {}

@@ -12,7 +12,7 @@
 //!   STOPPED       what the state was at the last orderly stop  stopped
 //!   DISTRUSTED    while the state must not be trusted          repair
 //!   PEERS         where the other members were last reached    repair
-//!   log/          journal and LMDB: log entries, vote          log
+//!   log/          segments: log entries; the vote              log
 //!   state/        LMDB, one environment an epoch; CURRENT      state
 //!   snapshots/    finished snapshot files                      snapshot
 //!   incoming/     snapshot files that are still arriving       snapshot

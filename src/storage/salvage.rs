@@ -22,7 +22,7 @@ use super::directory::create_directories;
 use super::log::{LogOptions, LogStore};
 use super::migrate::prepare_directory;
 use super::names::{FORMAT, IDENTITY, INCOMING, LOG, SNAPSHOTS, STATE};
-use super::repair::DistrustMark;
+use super::repair::{DistrustMark, applied_on_disk};
 use super::snapshot::SnapshotFile;
 use super::state::{HistoryPins, StateOptions, StateStore};
 use super::{DataDir, FatalSink, NoHooks, StorageError, durable_file};
@@ -117,7 +117,8 @@ async fn save_copy(
     prepare_directory(copy, log.map_bytes, state.map_bytes)?;
     let directory = DataDir::open_existing(copy)?;
     let (fatal, _failure) = FatalSink::channel();
-    let log = LogStore::open(&directory, log, fatal.clone(), Arc::new(NoHooks))?;
+    let applied = || applied_on_disk(&directory, state.map_bytes);
+    let log = LogStore::open_beside(&directory, log, fatal.clone(), Arc::new(NoHooks), &applied)?;
     let purged = log.purged().map(|purged| purged.index);
     // An unfinished compaction must not continue: the same directory always gives the same file.
     let pins = HistoryPins::permanent();

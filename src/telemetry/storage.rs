@@ -63,7 +63,7 @@ pub enum DamageKind {
 }
 
 impl NodeMetrics {
-    /// The log put entries from its journal into its tables.
+    /// The log made a checkpoint.
     pub fn log_checkpointed(&self, seconds: f64) {
         self.inner.storage.log_checkpoint_seconds.record(seconds);
     }

@@ -35,3 +35,12 @@ pub struct StreamPiece {
     /// Whole chunks, as in a snapshot file.
     pub chunks: Bytes,
 }
+
+/// Asks for a piece of an export.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamRead {
+    /// The ID of the export.
+    pub id: [u8; 32],
+    /// Where the piece begins.
+    pub from: StreamCursor,
+}

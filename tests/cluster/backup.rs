@@ -335,7 +335,26 @@ async fn a_snapshot_that_rots_on_the_disk_becomes_no_backup() {
     cluster.start_all();
     let taken = || fs::read_dir(&directory).expect("there").count();
     cluster.nodes[0].wait_logged("a backup was taken").await;
-    // Nothing is written meanwhile, so the next backup would be a copy of the same snapshot.
+    done(&[
+        "--endpoints",
+        &cluster.endpoints(),
+        "snapshot",
+        "save",
+        text(&cluster.directory().join("saved")),
+    ]);
+    let files =
+        || fs::read_dir(cluster.nodes[0].data_dir.join("snapshots")).expect("there").count();
+    assert_eq!(files(), 0, "neither a backup nor a save needs a file on the node");
+    let client = cluster.client();
+    let write_file = async || {
+        client
+            .snapshot()
+            .open()
+            .await
+            .ok()
+            .filter(|it| matches!(it, chainfire::client::SnapshotOpened::Ready(_)))
+    };
+    eventually("a snapshot file", write_file).await;
     let snapshots = fs::read_dir(cluster.nodes[0].data_dir.join("snapshots")).expect("there");
     for snapshot in snapshots {
         let path = snapshot.expect("there").path();
@@ -344,6 +363,7 @@ async fn a_snapshot_that_rots_on_the_disk_becomes_no_backup() {
         bytes[middle] ^= 1;
         fs::write(&path, bytes).expect("written");
     }
+    eventually("another snapshot file", write_file).await;
     cluster.nodes[0].wait_logged("a snapshot is damaged").await;
     let count = || cluster.nodes[0].log().matches("a backup was taken").count();
     eventually("a backup of a new snapshot", async || (count() == 2).then_some(())).await;
@@ -450,4 +470,38 @@ async fn a_rehearsal_names_an_older_backup_with_a_higher_revision() {
     assert!(!warnings_after(&lost, "a-20200101T000000Z.snap").contains("higher revision"));
     let warnings = warnings_after(&empty, "a-20200102T000000Z.snap");
     assert!(warnings.contains("a-20200101T000000Z.snap has a higher revision"), "{warnings}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_save_whose_stream_is_lost_starts_again_from_a_file() {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].set_config("[snapshot]\ntransfer_bytes_per_second = 1048576\n");
+    cluster.start_all();
+    crate::etcd_streams::fill(&cluster.client(), 16, 500_000).await;
+    let (endpoint, file) = (cluster.endpoints(), cluster.directory().join("backup.snap"));
+    let target = file.clone();
+    let saved = chainfire::runtime::start_blocking(move || {
+        crate::harness::chainfire(&[
+            "--endpoints",
+            &endpoint,
+            "--timeout",
+            "60s",
+            "snapshot",
+            "save",
+            text(&target),
+        ])
+    });
+    let parts = |cluster: &Cluster| {
+        let files = fs::read_dir(cluster.directory()).expect("listed").flatten();
+        files.filter(|it| it.path().extension().is_some_and(|it| it == "part")).count()
+    };
+    eventually("the stream has begun", async || (parts(&cluster) == 1).then_some(())).await;
+    cluster.nodes[0].kill();
+    cluster.nodes[0].set_config("");
+    cluster.nodes[0].restart();
+    let saved = saved.await;
+    let errors = String::from_utf8_lossy(&saved.stderr);
+    assert!(saved.status.success() && errors.contains("starting again from a file"), "{errors}");
+    assert_eq!(parts(&cluster), 0);
+    assert!(done(&["snapshot", "rehearse", text(&file)]).contains("keys        16"));
 }

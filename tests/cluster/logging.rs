@@ -35,7 +35,7 @@ async fn log_lines_are_dropped_and_counted_while_standard_error_fails() {
     done(&["--endpoints", &endpoint, "snapshot", "save", text(&file)]);
     eventually("logging resumes", async || {
         reader.read_to_end(&mut log).expect_err("drained and still open");
-        String::from_utf8_lossy(&log).contains("wrote a snapshot").then_some(())
+        String::from_utf8_lossy(&log).contains("exporting a snapshot").then_some(())
     })
     .await;
 

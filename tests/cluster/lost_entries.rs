@@ -2,17 +2,30 @@
 //! leader notices.
 
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use crate::backup::{done, text};
 use crate::harness::{Cluster, Holds, Node, eventually, last_for};
 use crate::join::metric;
-use crate::lmdb::lose_newest_meta_page;
 
-/// Flips a bit of `value` in the journal of a stopped node. Whether it was there.
-fn flip_in_journal(data_dir: &Path, value: &str) -> bool {
-    for segment in ["journal.0", "journal.1"] {
-        let path = data_dir.join("log").join(segment);
+/// The files of a node's log whose names start with `prefix`.
+pub(crate) fn log_files(data_dir: &Path, prefix: &str) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(data_dir.join("log")).expect("listed").flatten();
+    files
+        .filter(|it| it.file_name().to_string_lossy().starts_with(prefix))
+        .map(|it| it.path())
+        .collect()
+}
+
+/// Waits until every running node of a new cluster has its log in segments.
+pub(crate) async fn wait_for_segments(cluster: &Cluster) {
+    for node in cluster.nodes.iter().filter(|node| node.is_running()) {
+        node.wait_logged("converted the log to segments").await;
+    }
+}
+
+/// Flips a bit of `value` in the log of a stopped node. Whether it was there.
+fn flip_in_log(data_dir: &Path, value: &str) -> bool {
+    for path in log_files(data_dir, "segment") {
         let mut bytes = std::fs::read(&path).expect("a node has a journal");
         let place = bytes.windows(value.len()).position(|window| window == value.as_bytes());
         if let Some(place) = place {
@@ -51,11 +64,11 @@ async fn wait_acknowledged(cluster: &Cluster, place: usize, revision: u64) {
 }
 
 /// Writes, ends the node at `place` at once, damages what it acknowledged last, and starts it, until
-/// it finds that it lost something: it may have moved the write into its tables already. The nodes in
+/// it finds that it lost something: it may have moved the write into its state already. The nodes in
 /// `with` end with it.
 async fn lose_the_last_write(cluster: &mut Cluster, place: usize, with: &[usize]) -> String {
     for round in 0.. {
-        assert!(round < 20, "the write is always in the tables already");
+        assert!(round < 20, "the write is always in the state already");
         let (key, value) = (format!("key-{round}"), format!("written last in round {round}"));
         let put = cluster.client().put(key.clone(), value.clone()).await.expect("acknowledged");
         wait_acknowledged(cluster, place, put.revision).await;
@@ -64,7 +77,7 @@ async fn lose_the_last_write(cluster: &mut Cluster, place: usize, with: &[usize]
         for place in &ended {
             cluster.nodes[*place].kill();
         }
-        let damaged = flip_in_journal(&cluster.nodes[place].data_dir, &value);
+        let damaged = flip_in_log(&cluster.nodes[place].data_dir, &value);
         cluster.nodes[place].start();
         let lost = eventually("it opened its log", async || {
             let node = &cluster.nodes[place];
@@ -91,6 +104,7 @@ async fn lose_the_last_write(cluster: &mut Cluster, place: usize, with: &[usize]
 async fn a_follower_that_lost_an_acknowledged_write_elects_nobody_without_it() {
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;
+    wait_for_segments(&cluster).await;
     let (follower, away) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.nodes[away].kill();
     let key = lose_the_last_write(&mut cluster, follower, &[leader]).await;
@@ -134,15 +148,15 @@ async fn a_leader_notices_a_follower_that_lost_what_it_acknowledged_and_gives_it
     let leader = cluster.leader().await;
     let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.nodes[follower].wait_accepted().await;
-    // The journal must have the only copy: a write in the log's tables or in the state is not lost.
-    let copying = ["log.before_checkpoint", "state.before_commit"];
-    copying.iter().for_each(|place| holds[follower].hold(place));
+    wait_for_segments(&cluster).await;
+    // The log must have the only copy: a write in the state is not lost.
+    holds[follower].hold("state.before_commit");
     let (key, value) = ("key".to_owned(), "only in the journal");
     let put = cluster.client().put(key.clone(), value).await.expect("acknowledged");
     wait_acknowledged(&cluster, follower, put.revision).await;
     cluster.nodes[follower].kill();
-    copying.iter().for_each(|place| holds[follower].release(place));
-    assert!(flip_in_journal(&cluster.nodes[follower].data_dir, value));
+    holds[follower].release("state.before_commit");
+    assert!(flip_in_log(&cluster.nodes[follower].data_dir, value));
     cluster.nodes[follower].restart();
     assert!(says_that_it_lost_entries(&cluster.nodes[follower]));
     cluster.wait_converged().await;
@@ -161,6 +175,7 @@ async fn a_leader_notices_a_follower_that_lost_what_it_acknowledged_and_gives_it
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_that_lost_an_acknowledged_write_refuses_to_start() {
     let mut cluster = Cluster::start(1);
+    wait_for_segments(&cluster).await;
     lose_the_last_write(&mut cluster, 0, &[]).await;
     assert_eq!(cluster.nodes[0].wait_exit().code(), Some(1));
     let log = cluster.nodes[0].log();
@@ -178,6 +193,7 @@ async fn killed_after_its_first_put(bytes: usize) -> (Cluster, Vec<u8>) {
     holds.govern(&mut cluster.nodes[0]);
     holds.hold("state.before_commit");
     cluster.start_all();
+    wait_for_segments(&cluster).await;
     let value: Vec<u8> = rand::random_iter().take(bytes).collect();
     cluster.client().put("key", value.clone()).await.expect("acknowledged");
     cluster.nodes[0].kill();
@@ -186,63 +202,68 @@ async fn killed_after_its_first_put(bytes: usize) -> (Cluster, Vec<u8>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_node_serves_its_first_put_without_the_newest_meta_page_of_its_log() {
-    let (mut cluster, value) = killed_after_its_first_put(100).await;
-    lose_newest_meta_page(&cluster.nodes[0].data_dir.join("log/data.mdb"));
-    cluster.nodes[0].restart();
-    assert_eq!(cluster.client().get("key").await.expect("read").expect("it is there").value, value);
+async fn a_new_node_serves_its_first_put_without_either_control_file() {
+    for (bytes, name) in [(100, "log/control.0"), (600 << 10, "log/control.1")] {
+        let (mut cluster, value) = killed_after_its_first_put(bytes).await;
+        std::fs::remove_file(cluster.nodes[0].data_dir.join(name)).expect("removed");
+        cluster.nodes[0].restart();
+        assert!(
+            cluster.client().get("key").await.expect("read").expect("it is there").value == value
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_put_is_served_or_reported_without_the_newest_meta_page_of_the_log() {
-    let (mut cluster, value) = killed_after_its_first_put(600 << 10).await;
-    lose_newest_meta_page(&cluster.nodes[0].data_dir.join("log/data.mdb"));
-    cluster.nodes[0].start();
-    // A later commit, if the log made one, has put the value under both meta pages.
-    let is_reported = eventually("it opens its log", async || {
-        let is_reported = says_that_it_lost_entries(&cluster.nodes[0]);
-        (is_reported || cluster.status_of(0).await.is_some()).then_some(is_reported)
-    });
-    if is_reported.await {
-        assert_eq!(cluster.nodes[0].wait_exit().code(), Some(1));
-    } else {
-        let found = cluster.client().get("key").await.expect("read");
-        assert!(found.is_some_and(|found| found.value == value), "lost without a report");
+async fn a_single_node_survives_damage_to_log_entries_that_it_has_applied() {
+    let mut cluster = Cluster::start(1);
+    wait_for_segments(&cluster).await;
+    cluster.client().put("old", "applied long ago").await.expect("acknowledged");
+    assert!(cluster.nodes[0].terminate().success());
+    cluster.nodes[0].restart();
+    cluster.client().put("new", "just written").await.expect("acknowledged");
+    cluster.nodes[0].kill();
+    assert!(flip_in_log(&cluster.nodes[0].data_dir, "applied long ago"));
+    cluster.nodes[0].restart();
+    cluster.nodes[0].wait_logged("dropped damaged log entries that the state has applied").await;
+    for (key, value) in [("old", "applied long ago"), ("new", "just written")] {
+        assert_eq!(
+            cluster.client().get(key).await.expect("read").expect("it is there").value,
+            value
+        );
     }
 }
 
 /// The journal had the only record of the membership too.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_single_node_without_its_journal_refuses_to_start() {
-    for bytes in [0, 8 << 20] {
+    for bytes in [0, 4 << 20] {
         let (mut cluster, _) = killed_after_its_first_put(100).await;
         let node = &mut cluster.nodes[0];
-        std::fs::write(node.data_dir.join("log/journal.0"), vec![0; bytes]).expect("writable");
+        std::fs::write(node.data_dir.join("log/segment.0000000001"), vec![0; bytes])
+            .expect("writable");
         node.start();
         assert_eq!(node.wait_exit().code(), Some(1));
         assert!(node.log().contains("lost acknowledged entries"), "{}", node.log());
     }
 }
 
-/// The log's tables of a follower, zeroed: its vote and its state are what is left.
+/// Both control files of a follower, zeroed: its vote and its state are what is left.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_log_is_damaged_makes_it_anew_behind_its_state() {
     let mut cluster = Cluster::start(3);
+    wait_for_segments(&cluster).await;
     cluster.client().put("before", "value").await.expect("acknowledged");
     cluster.wait_converged().await;
     let leader = cluster.leader().await;
     let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
     // A snapshot that ends before the new log will begin, and which is of no use to anybody then.
-    let (endpoint, file) =
-        (cluster.nodes[follower].client.to_string(), cluster.directory().join("early.snap"));
-    done(&["--endpoints", &endpoint, "snapshot", "save", text(&file)]);
+    cluster.client_of(follower).snapshot().open().await.expect("written");
     cluster.client().put("later", "value").await.expect("acknowledged");
     cluster.wait_converged().await;
     assert!(cluster.nodes[follower].terminate().success());
-    let database = cluster.nodes[follower].data_dir.join("log").join("data.mdb");
-    let bytes = std::fs::metadata(&database).expect("it has a log").len();
-    let zeros = vec![0; usize::try_from(bytes.min(1 << 20)).expect("small")];
-    std::fs::write(&database, zeros).expect("writable");
+    for path in log_files(&cluster.nodes[follower].data_dir, "control") {
+        std::fs::write(path, [0; 4_096]).expect("writable");
+    }
     cluster.client().put("meanwhile", "value").await.expect("acknowledged");
     cluster.nodes[follower].restart();
     assert!(cluster.nodes[follower].log().contains("it is made anew behind the state"));

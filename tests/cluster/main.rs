@@ -9,8 +9,6 @@
 mod harness;
 #[path = "../support/launch.rs"]
 mod launch;
-#[path = "../support/lmdb.rs"]
-mod lmdb;
 
 mod access;
 mod addresses;

@@ -91,29 +91,17 @@ fn a_directory_in_use_is_refused_and_its_user_goes_on() {
     assert!(cluster.nodes[0].terminate().success());
 }
 
-#[test]
-fn a_corrupt_log_is_named_and_refused() {
+#[tokio::test]
+async fn a_corrupt_log_is_named_and_refused() {
     let mut cluster = Cluster::start(1);
-    let client = cluster.endpoints();
-    for number in 0..20 {
-        let key = format!("key-{number}");
-        let value = "the-value-that-is-looked-for";
-        let put = crate::harness::chainfire(&["--endpoints", &client, "put", &key, value]);
-        assert!(put.status.success());
-    }
+    crate::lost_entries::wait_for_segments(&cluster).await;
     let node = &mut cluster.nodes[0];
     assert!(node.terminate().success());
-    let log = node.data_dir.join("log").join("data.mdb");
-    let mut bytes = fs::read(&log).expect("the log's file");
-    let needle = b"the-value-that-is-looked-for";
-    let places: Vec<usize> = (0..bytes.len() - needle.len())
-        .filter(|at| &bytes[*at..*at + needle.len()] == needle)
-        .collect();
-    assert!(!places.is_empty(), "the log holds what was put");
-    for place in places {
-        bytes[place] ^= 1;
+    for path in crate::lost_entries::log_files(&node.data_dir, "control") {
+        let mut bytes = fs::read(&path).expect("readable");
+        bytes[60] ^= 1;
+        fs::write(&path, bytes).expect("writable");
     }
-    fs::write(&log, bytes).expect("writable");
 
     let line = refusal(node);
     assert!(line.contains("corrupt"), "{line}");

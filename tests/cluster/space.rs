@@ -129,7 +129,7 @@ async fn history_stays_while_current_values_nearly_fill_the_quota() {
 async fn a_member_refuses_a_snapshot_that_does_not_fit_and_catches_up_after_a_delete() {
     let mut cluster = Cluster::new(3);
     cluster.nodes.iter_mut().for_each(|node| node.set_config("[raft]\nlog_bytes_max = 2097152\n"));
-    set_disk(&mut cluster.nodes[2], 40 * MIB);
+    set_disk(&mut cluster.nodes[2], 25 * MIB);
     cluster.start_all();
     cluster.wait_converged().await;
     cluster.nodes[2].kill();

@@ -13,8 +13,8 @@ use futures_util::StreamExt;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 use crate::support::{
-    ALL_FROM_DISK, SMALL, append, entries, entry, indexes, log_id, open, open_with_hooks, read,
-    start_append,
+    DATABASE, EVERY_KIND, SMALL, append, entries, entry, indexes, log_id, open, open_with_hooks,
+    read, start_append,
 };
 
 /// Stops the writer thread after its commits, until told to go on; lets it run freely once nobody
@@ -78,7 +78,7 @@ async fn until(log: &LogStore, condition: impl Fn(chainfire::storage::LogStats) 
 #[tokio::test]
 async fn reads_answer_exactly_the_indexes_asked_for_across_byte_boundaries() {
     for boundary in [256u64, 65_536, 1 << 32] {
-        for options in [SMALL, ALL_FROM_DISK] {
+        for options in EVERY_KIND {
             let directory = tempfile::tempdir().unwrap();
             let (mut log, _watch) = open(directory.path(), options).unwrap();
             let (first, end) = (boundary - 4, boundary + 4);
@@ -125,7 +125,7 @@ async fn a_busy_log_fills_its_tables_before_a_segment_is_full() {
     let options = LogOptions {
         journal_segment_bytes: 32 << 20,
         checkpoint_when_idle_for: Duration::from_secs(3600),
-        ..SMALL
+        ..DATABASE
     };
     let steps = Arc::new(Steps::default());
     let (log, _watch) = open_with_hooks(directory.path(), options, steps.clone()).unwrap();
@@ -144,8 +144,8 @@ async fn a_busy_log_fills_its_tables_before_a_segment_is_full() {
 async fn writes_with_pauses_between_them_share_checkpoints() {
     let directory = tempfile::tempdir().unwrap();
     let steps = Arc::new(Steps::default());
-    let (began, idle) = (Instant::now(), SMALL.checkpoint_when_idle_for);
-    let (log, _watch) = open_with_hooks(directory.path(), SMALL, steps.clone()).unwrap();
+    let (began, idle) = (Instant::now(), DATABASE.checkpoint_when_idle_for);
+    let (log, _watch) = open_with_hooks(directory.path(), DATABASE, steps.clone()).unwrap();
     for index in 0..12 {
         append(&log, entries(1, [index])).await.unwrap();
         tokio::time::sleep(idle * 2).await;
@@ -159,7 +159,8 @@ async fn writes_with_pauses_between_them_share_checkpoints() {
 async fn a_large_append_is_written_once_and_is_on_the_disk_when_it_is_acknowledged() {
     let (directory, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let never = Duration::from_secs(3600);
-    let options = LogOptions { checkpoint_when_idle_for: never, ..LogOptions::default() };
+    let options =
+        LogOptions { checkpoint_when_idle_for: never, segment_bytes: 0, ..LogOptions::default() };
     let (log, _watch) = open(directory.path(), options).unwrap();
     let journal = || fs::read(directory.path().join("log/journal.0")).unwrap();
     let written = [entry(1, 0, 100), entry(1, 1, 600 << 10), entry(1, 2, 400 << 10)];
@@ -196,7 +197,7 @@ async fn purging_an_empty_log_answers_the_purged_id_for_both_ends() {
 
 #[tokio::test]
 async fn purging_beyond_the_end_leaves_no_trace_of_what_was_before() {
-    for options in [SMALL, ALL_FROM_DISK] {
+    for options in EVERY_KIND {
         let directory = tempfile::tempdir().unwrap();
         let (mut log, _watch) = open(directory.path(), options).unwrap();
         append(&log, entries(1, 0..50)).await.unwrap();
@@ -217,21 +218,21 @@ async fn purging_beyond_the_end_leaves_no_trace_of_what_was_before() {
 async fn purged_entries_leave_the_disk_in_bounded_steps() {
     let directory = tempfile::tempdir().unwrap();
     let steps = Arc::new(Steps::default());
-    let (mut log, _watch) = open_with_hooks(directory.path(), SMALL, steps.clone()).unwrap();
+    let (mut log, _watch) = open_with_hooks(directory.path(), DATABASE, steps.clone()).unwrap();
     append(&log, entries(1, 0..500)).await.unwrap();
     until(&log, |stats| stats.disk_entries == 500).await;
     let before = steps.checkpoints.load(Ordering::SeqCst);
     log.purge(log_id(1, 399)).await.unwrap();
     until(&log, |stats| stats.disk_entries == 100).await;
     let commits = steps.checkpoints.load(Ordering::SeqCst) - before;
-    assert!(commits >= 400 / SMALL.purge_entries_per_commit as usize - 1, "{commits} commits");
+    assert!(commits >= 400 / DATABASE.purge_entries_per_commit as usize - 1, "{commits} commits");
 }
 
 #[tokio::test]
 async fn purged_entries_left_by_a_shutdown_leave_the_disk_after_the_reopen() {
     let directory = tempfile::tempdir().unwrap();
     let (gate, arrivals, go_on) = Gate::new();
-    let (mut log, _watch) = open_with_hooks(directory.path(), SMALL, gate).unwrap();
+    let (mut log, _watch) = open_with_hooks(directory.path(), DATABASE, gate).unwrap();
     append(&log, entries(1, 0..100)).await.unwrap();
     arrivals.recv().unwrap();
     go_on.send(()).unwrap();
@@ -251,7 +252,7 @@ async fn purged_entries_left_by_a_shutdown_leave_the_disk_after_the_reopen() {
     assert_eq!(log.stats().unwrap().disk_entries, 84, "the shutdown does not wait for the rest");
     assert_eq!(indexes(&read(&log, 0..200).await.unwrap()), (80..100).collect::<Vec<_>>());
     drop(log);
-    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     until(&log, |stats| stats.disk_entries == 20).await;
     assert_eq!(indexes(&read(&log, 0..200).await.unwrap()), (80..100).collect::<Vec<_>>());
 }
@@ -272,7 +273,7 @@ async fn an_append_that_leaves_a_hole_is_refused_and_changes_nothing() {
 
 #[tokio::test]
 async fn a_limited_read_is_cut_by_bytes_and_starts_where_it_was_asked_to() {
-    for options in [SMALL, ALL_FROM_DISK] {
+    for options in EVERY_KIND {
         let directory = tempfile::tempdir().unwrap();
         let (mut log, _watch) = open(directory.path(), options).unwrap();
         let large = |index| entry(1, index, 5000);
@@ -307,7 +308,7 @@ async fn entries_to_apply_that_were_purged_are_an_error_and_not_a_gap() {
 
 #[tokio::test]
 async fn entries_to_apply_are_read_in_pages_of_a_bounded_size() {
-    for options in [SMALL, ALL_FROM_DISK] {
+    for options in EVERY_KIND {
         let directory = tempfile::tempdir().unwrap();
         let (log, _watch) = open(directory.path(), options).unwrap();
         let large = |index| entry(1, index, 5_000);
@@ -323,7 +324,8 @@ async fn entries_to_apply_are_read_in_pages_of_a_bounded_size() {
         let mut stream = reader.entries_stream(40..100).await;
         let first = stream.next().await.unwrap().unwrap();
         append(&log, (50..55).map(large).collect()).await.unwrap();
-        let rest: Vec<_> = stream.map(Result::unwrap).collect().await;
+        let rest: Vec<_> = stream.by_ref().map(Result::unwrap).collect().await;
+        assert!(stream.next().await.is_none());
         assert_eq!(first.log_id.index, 40);
         assert_eq!(indexes(&rest), (41..50).collect::<Vec<_>>());
     }

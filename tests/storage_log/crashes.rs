@@ -10,10 +10,12 @@ use std::process::{Child, Command, Stdio};
 
 use chainfire::consensus::{RaftEntry, RaftVote};
 use chainfire::failpoint;
-use chainfire::storage::LogStore;
+use chainfire::storage::{LogOptions, LogStore};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
-use crate::support::{SMALL, append, entries, entry, indexes, log_id, open, read, start_append};
+use crate::support::{
+    DATABASE, SMALL, append, entries, entry, indexes, log_id, open, read, start_append,
+};
 
 const SCENARIO: &str = "CHAINFIRE_TEST_SCENARIO";
 const DIRECTORY: &str = "CHAINFIRE_TEST_DIRECTORY";
@@ -34,7 +36,7 @@ fn say(line: &str) {
 #[ignore = "the other tests start it"]
 async fn as_a_child() {
     let directory = std::env::var(DIRECTORY).unwrap();
-    let (mut log, mut watch) = open(Path::new(&directory), SMALL).unwrap();
+    let (mut log, mut watch) = open(Path::new(&directory), DATABASE).unwrap();
     match std::env::var(SCENARIO).unwrap().as_str() {
         "append" => append_for_ever(&log, next_index(&log).await).await,
         "vote" => {
@@ -58,6 +60,16 @@ async fn as_a_child() {
             log.purge(log_id(1, 149)).await.unwrap();
             on_the_disk(&log, 50).await;
             append_for_ever(&log, 200).await;
+        }
+        "cycle" => {
+            for index in next_index(&log).await.. {
+                append(&log, vec![entry(1, index, 20_000)]).await.unwrap();
+                say(&format!("acknowledged {index}"));
+                if let Some(purged) = index.checked_sub(8) {
+                    log.purge(log_id(1, purged)).await.unwrap();
+                    log.convert().unwrap();
+                }
+            }
         }
         "fill" => {
             let mut index = next_index(&log).await;
@@ -180,7 +192,14 @@ fn crash(scenario: &str, crash_point: &str, directory: &Path) -> (LogStore, Opti
     let mut run = Run::start(scenario, directory, Some(crash_point), None);
     run.until("crash point ");
     let acknowledged = run.kill();
-    (open(directory, SMALL).unwrap().0, acknowledged)
+    (open(directory, DATABASE).unwrap().0, acknowledged)
+}
+
+/// A directory with an empty log, whose format the child keeps.
+fn new_log(options: LogOptions) -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    drop(open(directory.path(), options).unwrap());
+    directory
 }
 
 /// All entries, which must be what was written and consecutive.
@@ -209,32 +228,36 @@ async fn goes_on(log: &LogStore) {
 
 #[tokio::test]
 async fn killed_before_a_commit_nothing_of_the_batch_is_there() {
-    for nth in [1, 2, 5] {
-        let directory = tempfile::tempdir().unwrap();
-        let point = format!("log.before_commit:{nth}");
-        let (log, acknowledged) = crash("append", &point, directory.path());
-        let found = whole(&log).await.len() as u64;
-        let acknowledged = acknowledged.map_or(0, |last| last + 1);
-        assert!(found >= acknowledged, "{found} of {acknowledged} acknowledged are there");
-        assert_eq!(found % BATCH, 0, "no part of an append");
-        if nth == 1 {
-            assert_eq!(found, 0);
+    for options in [SMALL, DATABASE] {
+        for nth in [1, 2, 5] {
+            let directory = new_log(options);
+            let point = format!("log.before_commit:{nth}");
+            let (log, acknowledged) = crash("append", &point, directory.path());
+            let found = whole(&log).await.len() as u64;
+            let acknowledged = acknowledged.map_or(0, |last| last + 1);
+            assert!(found >= acknowledged, "{found} of {acknowledged} acknowledged are there");
+            assert_eq!(found % BATCH, 0, "no part of an append");
+            if nth == 1 {
+                assert_eq!(found, 0);
+            }
+            goes_on(&log).await;
         }
-        goes_on(&log).await;
     }
 }
 
 #[tokio::test]
 async fn killed_after_a_commit_all_of_the_batch_is_there() {
-    for nth in [1, 2, 5] {
-        let directory = tempfile::tempdir().unwrap();
-        let point = format!("log.after_commit:{nth}");
-        let (log, acknowledged) = crash("append", &point, directory.path());
-        let found = whole(&log).await.len() as u64;
-        let acknowledged = acknowledged.map_or(0, |last| last + 1);
-        assert!(found > acknowledged, "{found}: committed, and never acknowledged");
-        assert_eq!(found % BATCH, 0, "no part of an append");
-        goes_on(&log).await;
+    for options in [SMALL, DATABASE] {
+        for nth in [1, 2, 5] {
+            let directory = new_log(options);
+            let point = format!("log.after_commit:{nth}");
+            let (log, acknowledged) = crash("append", &point, directory.path());
+            let found = whole(&log).await.len() as u64;
+            let acknowledged = acknowledged.map_or(0, |last| last + 1);
+            assert!(found > acknowledged, "{found}: committed, and never acknowledged");
+            assert_eq!(found % BATCH, 0, "no part of an append");
+            goes_on(&log).await;
+        }
     }
 }
 
@@ -269,14 +292,16 @@ async fn killed_while_it_saves_a_vote_the_vote_before_is_there() {
 
 #[tokio::test]
 async fn killed_while_it_truncates_all_is_there_or_all_is_removed() {
-    for (point, expected) in
-        [("log.truncate", 50), ("log.before_commit:2", 50), ("log.after_commit:2", 21)]
-    {
-        let directory = tempfile::tempdir().unwrap();
-        let (log, acknowledged) = crash("truncate", point, directory.path());
-        assert_eq!(acknowledged, Some(49));
-        assert_eq!(whole(&log).await.len(), expected, "{point}");
-        goes_on(&log).await;
+    for options in [SMALL, DATABASE] {
+        for (point, expected) in
+            [("log.truncate", 50), ("log.before_commit:2", 50), ("log.after_commit:2", 21)]
+        {
+            let directory = new_log(options);
+            let (log, acknowledged) = crash("truncate", point, directory.path());
+            assert_eq!(acknowledged, Some(49));
+            assert_eq!(whole(&log).await.len(), expected, "{point}");
+            goes_on(&log).await;
+        }
     }
 }
 
@@ -301,20 +326,22 @@ async fn killed_while_it_purges_what_is_kept_is_whole_and_the_rest_goes_later() 
 /// One directory, killed again and again at no particular place.
 #[tokio::test]
 async fn killed_at_any_moment_nothing_acknowledged_is_lost() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut entries_before = 0;
-    for acknowledgements in [1, 7, 2, 31, 12, 3, 19, 5] {
-        let mut run = Run::start("append", directory.path(), None, None);
-        for _ in 0..acknowledgements {
-            run.until("acknowledged");
+    for options in [SMALL, DATABASE] {
+        let directory = new_log(options);
+        let mut entries_before = 0;
+        for acknowledgements in [1, 7, 2, 31, 12, 3, 19, 5] {
+            let mut run = Run::start("append", directory.path(), None, None);
+            for _ in 0..acknowledgements {
+                run.until("acknowledged");
+            }
+            let acknowledged = run.kill().unwrap() + 1;
+            let (log, watch) = open(directory.path(), DATABASE).unwrap();
+            let found = whole(&log).await.len() as u64;
+            assert!(found >= acknowledged, "{found} of {acknowledged} acknowledged are there");
+            assert!(acknowledged >= entries_before, "the child went on after what was there");
+            assert!(watch.current().is_none());
+            entries_before = found;
         }
-        let acknowledged = run.kill().unwrap() + 1;
-        let (log, watch) = open(directory.path(), SMALL).unwrap();
-        let found = whole(&log).await.len() as u64;
-        assert!(found >= acknowledged, "{found} of {acknowledged} acknowledged are there");
-        assert!(acknowledged >= entries_before, "the child went on after what was there");
-        assert!(watch.current().is_none());
-        entries_before = found;
     }
 }
 
@@ -335,10 +362,49 @@ async fn a_full_disk_is_fatal_and_clear_and_loses_nothing_acknowledged() {
         let acknowledged = run.kill().unwrap();
         assert!(acknowledged > 50, "{acknowledged}");
 
-        let (log, watch) = open(directory.path(), SMALL).unwrap();
+        let (log, watch) = open(directory.path(), DATABASE).unwrap();
         let found = whole(&log).await;
         assert!(found.last().unwrap().log_id.index >= acknowledged);
         goes_on(&log).await;
         assert!(watch.current().is_none());
     }
+}
+
+#[tokio::test]
+async fn killed_at_any_step_of_the_conversion_or_of_a_segment_s_life_nothing_is_lost() {
+    let of_segments = [
+        "between_segments",
+        "segment_created",
+        "recycle",
+        "recycle:3",
+        "control:2",
+        "control:3",
+        "control:4",
+    ];
+    let of_conversion =
+        ["copied", "segment_created", "between_segments", "before_conversion", "after_conversion"];
+    for (options, points) in [(SMALL, &of_segments[..]), (DATABASE, &of_conversion)] {
+        for point in points {
+            let directory = new_log(options);
+            let (log, acknowledged) = crash("cycle", &format!("log.{point}"), directory.path());
+            let found = whole(&log).await;
+            assert!(found.last().map(|it| it.log_id.index) >= acknowledged, "{point}");
+            assert!(found.len() as u64 >= acknowledged.unwrap_or(0).min(8), "{point}");
+            assert_eq!(log.lost(), None, "{point}");
+            assert_eq!(log.is_converted(), options == SMALL || *point == "after_conversion");
+            drop(log);
+            let (log, _watch) = open(directory.path(), SMALL).unwrap();
+            assert!(whole(&log).await == found, "{point}");
+            goes_on(&log).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_interrupted_repair_of_unused_blocks_is_no_loss() {
+    let directory = new_log(SMALL);
+    std::fs::write(directory.path().join("log/segment.0000000001"), []).unwrap();
+    let (log, _) = crash("append", "log.repair", directory.path());
+    assert_eq!(log.lost(), None);
+    goes_on(&log).await;
 }

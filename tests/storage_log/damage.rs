@@ -1,4 +1,4 @@
-//! Damaged files, full maps, newer releases: each a clear line, and nothing acknowledged lost.
+//! Log format 2. Damaged files, full maps, newer releases: each a clear line, and nothing acknowledged lost.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use chainfire::storage::{LogOptions, StorageError};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 use crate::lmdb::lose_newest_meta_page;
-use crate::support::{SMALL, append, entries, entry, indexes, log_id, open, read};
+use crate::support::{DATABASE, append, entries, entry, indexes, log_id, open, read};
 
 fn database(directory: &Path) -> PathBuf {
     directory.join("log").join("data.mdb")
@@ -33,17 +33,17 @@ fn flip(directory: &Path, pattern: &[u8], offset: usize) {
 #[tokio::test]
 async fn a_flipped_bit_in_an_entry_is_detected_and_named_by_its_index() {
     let directory = tempfile::tempdir().unwrap();
-    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     append(&log, entries(7, 0..50)).await.unwrap();
     drop(log);
-    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     assert!(!log.reader().read_through(&|_| false).unwrap(), "it ended when it was told to");
     assert!(log.reader().read_through(&|_| true).unwrap(), "it is whole");
     drop(log);
     let payload = [7u64.to_be_bytes(), 31u64.to_be_bytes()].concat();
     flip(directory.path(), &payload, 3);
 
-    let (log, watch) = open(directory.path(), SMALL).unwrap();
+    let (log, watch) = open(directory.path(), DATABASE).unwrap();
     assert_eq!(indexes(&read(&log, 0..31).await.unwrap()), (0..31).collect::<Vec<_>>());
     assert_eq!(indexes(&read(&log, 32..50).await.unwrap()), (32..50).collect::<Vec<_>>());
     assert!(watch.current().is_none());
@@ -58,7 +58,7 @@ async fn a_flipped_bit_in_an_entry_is_detected_and_named_by_its_index() {
 #[tokio::test]
 async fn the_scrub_finds_a_damaged_page_whose_entries_are_intact() {
     let directory = tempfile::tempdir().unwrap();
-    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     append(&log, entries(7, 0..500)).await.unwrap();
     drop(log);
     let payload = [7u64.to_be_bytes(), 250u64.to_be_bytes()].concat();
@@ -69,7 +69,7 @@ async fn the_scrub_finds_a_damaged_page_whose_entries_are_intact() {
     }
     std::fs::write(database(directory.path()), bytes).unwrap();
 
-    let (log, watch) = open(directory.path(), SMALL).unwrap();
+    let (log, watch) = open(directory.path(), DATABASE).unwrap();
     assert_eq!(read(&log, 0..500).await.unwrap().len(), 500);
     let message = log.reader().read_through(&|_| true).unwrap_err().to_string();
     assert!(message.contains("it has another page's number"), "{message}");
@@ -79,11 +79,11 @@ async fn the_scrub_finds_a_damaged_page_whose_entries_are_intact() {
 #[tokio::test]
 async fn a_flipped_bit_in_the_last_entry_is_named_when_the_log_is_opened() {
     let directory = tempfile::tempdir().unwrap();
-    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     append(&log, entries(7, 0..50)).await.unwrap();
     drop(log);
     flip(directory.path(), &[7u64.to_be_bytes(), 49u64.to_be_bytes()].concat(), 15);
-    let message = open(directory.path(), SMALL).unwrap_err().to_string();
+    let message = open(directory.path(), DATABASE).unwrap_err().to_string();
     assert!(message.starts_with("log entry 49 in "), "{message}");
 }
 
@@ -91,7 +91,7 @@ async fn a_flipped_bit_in_the_last_entry_is_named_when_the_log_is_opened() {
 #[tokio::test]
 async fn one_damaged_copy_of_the_vote_is_made_good_and_two_are_named() {
     let directory = tempfile::tempdir().unwrap();
-    let (mut log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (mut log, _watch) = open(directory.path(), DATABASE).unwrap();
     let vote = chainfire::consensus::RaftVote::new_committed(0x1234_5678_9ABC, 0x77);
     log.save_vote(&vote).await.unwrap();
     drop(log);
@@ -103,11 +103,11 @@ async fn one_damaged_copy_of_the_vote_is_made_good_and_two_are_named() {
     };
     for copy in &copies {
         damage(copy);
-        let (log, _watch) = open(directory.path(), SMALL).unwrap();
+        let (log, _watch) = open(directory.path(), DATABASE).unwrap();
         assert_eq!(log.reader().read_vote().await.unwrap(), Some(vote));
     }
     copies.iter().for_each(damage);
-    let message = open(directory.path(), SMALL).unwrap_err().to_string();
+    let message = open(directory.path(), DATABASE).unwrap_err().to_string();
     assert!(message.starts_with("the vote in "), "{message}");
     assert!(message.contains("neither vote.0 nor vote.1 is whole"), "{message}");
 }
@@ -123,14 +123,14 @@ fn flip_in_journal(directory: &Path, segment: usize, block: usize) {
 #[tokio::test]
 async fn damage_that_a_read_found_is_named_at_the_next_start_before_anything_is_read() {
     let directory = tempfile::tempdir().unwrap();
-    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     append(&log, entries(7, 0..50)).await.unwrap();
     drop(log);
     flip(directory.path(), &[7u64.to_be_bytes(), 31u64.to_be_bytes()].concat(), 3);
-    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     read(&log, 20..40).await.unwrap_err();
     drop(log);
-    let message = open(directory.path(), SMALL).unwrap_err().to_string();
+    let message = open(directory.path(), DATABASE).unwrap_err().to_string();
     assert!(message.starts_with("the log in "), "{message}");
     assert!(message.contains("log entry 31 in "), "{message}");
 }
@@ -139,7 +139,7 @@ async fn damage_that_a_read_found_is_named_at_the_next_start_before_anything_is_
 const RARE_CHECKPOINTS: LogOptions = LogOptions {
     checkpoint_bytes: usize::MAX,
     checkpoint_when_idle_for: Duration::from_secs(3600),
-    ..SMALL
+    ..DATABASE
 };
 
 /// A directory as a crash leaves it: the journal holds three appends that the tables do not.
@@ -160,7 +160,7 @@ async fn without_the_newest_meta_page(directory: &Path) -> (u64, Option<Option<u
     let crashed = tempfile::tempdir().unwrap();
     copy(directory, crashed.path());
     lose_newest_meta_page(&database(crashed.path()));
-    let (log, _watch) = open(crashed.path(), SMALL).unwrap();
+    let (log, _watch) = open(crashed.path(), DATABASE).unwrap();
     let entries = read(&log, 0..999).await.unwrap().len() as u64;
     (entries, log.lost().map(|lost| lost.last.map(|last| last.index)))
 }
@@ -204,14 +204,14 @@ async fn a_batch_that_skipped_the_journal_is_reported_when_the_tables_lose_it() 
 #[tokio::test]
 async fn tables_that_are_older_than_the_last_run_are_reported() {
     let directory = tempfile::tempdir().unwrap();
-    drop(open(directory.path(), SMALL).unwrap());
+    drop(open(directory.path(), DATABASE).unwrap());
     let old = std::fs::read(database(directory.path())).unwrap();
-    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     append(&log, entries(7, 0..5)).await.unwrap();
     drop(log);
     std::fs::write(database(directory.path()), old).unwrap();
     for run in ["first", "second"] {
-        let (log, _watch) = open(directory.path(), SMALL).unwrap();
+        let (log, _watch) = open(directory.path(), DATABASE).unwrap();
         assert!(log.lost().is_some(), "{run}");
     }
 }
@@ -237,7 +237,7 @@ async fn what_is_whole_before_damage_in_the_journal_is_kept_and_the_loss_is_reme
         let directory = crashed().await;
         flip_in_journal(directory.path(), 0, block);
         for run in ["first", "second"] {
-            let (mut log, _watch) = open(directory.path(), SMALL).unwrap();
+            let (mut log, _watch) = open(directory.path(), DATABASE).unwrap();
             let last = log.get_log_state().await.unwrap().last_log_id;
             assert_eq!(last.map_or(0, |last| last.index + 1), kept, "{block}, {run}");
             assert_eq!(indexes(&read(&log, 0..99).await.unwrap()), (0..kept).collect::<Vec<_>>());
@@ -245,13 +245,13 @@ async fn what_is_whole_before_damage_in_the_journal_is_kept_and_the_loss_is_reme
             let last = lost.last.as_ref().map(chainfire::consensus::log_id_to_openraft);
             assert_eq!(last, lost_up_to, "{block}, {run}");
         }
-        let (log, _watch) = open(directory.path(), SMALL).unwrap();
+        let (log, _watch) = open(directory.path(), DATABASE).unwrap();
         append(&log, entries(7, kept..20)).await.unwrap();
         assert!(log.lost().is_some(), "having more entries is not having these again");
         log.made_good().await.unwrap();
         assert_eq!(log.lost(), None);
         drop(log);
-        let (log, _watch) = open(directory.path(), SMALL).unwrap();
+        let (log, _watch) = open(directory.path(), DATABASE).unwrap();
         assert_eq!(log.lost(), None);
         assert_eq!(indexes(&read(&log, 0..99).await.unwrap()), (0..20).collect::<Vec<_>>());
     }
@@ -266,12 +266,12 @@ async fn no_loss_is_told_where_nothing_is_lost() {
     let filling = bytes[9 * 4096..10 * 4096].to_vec();
     bytes[3 * 4096..4 * 4096].copy_from_slice(&filling);
     std::fs::write(&path, bytes).unwrap();
-    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     assert_eq!((log.lost(), log.stats().unwrap().last_index), (None, Some(9)));
     drop(log);
     std::fs::write(&path, []).unwrap();
     std::fs::remove_file(directory.path().join("log").join("journal.1")).unwrap();
-    let (log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (log, _watch) = open(directory.path(), DATABASE).unwrap();
     assert_eq!((log.lost(), log.stats().unwrap().last_index), (None, Some(9)));
     assert!(path.metadata().unwrap().len() > 0, "the journal is made anew");
 }
@@ -280,7 +280,7 @@ async fn no_loss_is_told_where_nothing_is_lost() {
 async fn what_is_known_to_be_committed_or_applied_is_never_cut_off() {
     for applied in [false, true] {
         let directory = tempfile::tempdir().unwrap();
-        let (mut log, mut watch) = open(directory.path(), SMALL).unwrap();
+        let (mut log, mut watch) = open(directory.path(), DATABASE).unwrap();
         append(&log, entries(7, 0..50)).await.unwrap();
         match applied {
             true => log.is_applied(20),
@@ -292,7 +292,7 @@ async fn what_is_known_to_be_committed_or_applied_is_never_cut_off() {
         let fatal = watch.failed().await;
         assert!(matches!(*fatal, StorageError::CutBelowApplied { .. }), "{fatal}");
         drop(log);
-        let (log, _watch) = open(directory.path(), SMALL).unwrap();
+        let (log, _watch) = open(directory.path(), DATABASE).unwrap();
         assert_eq!(log.stats().unwrap().last_index, Some(20));
     }
 }
@@ -301,21 +301,21 @@ async fn what_is_known_to_be_committed_or_applied_is_never_cut_off() {
 #[tokio::test]
 async fn a_database_that_is_gone_beside_a_vote_is_named() {
     let directory = tempfile::tempdir().unwrap();
-    let (mut log, _watch) = open(directory.path(), SMALL).unwrap();
+    let (mut log, _watch) = open(directory.path(), DATABASE).unwrap();
     log.save_vote(&chainfire::consensus::RaftVote::new(3, 1)).await.unwrap();
     append(&log, entries(7, 0..50)).await.unwrap();
     drop(log);
     std::fs::remove_file(database(directory.path())).unwrap();
-    let message = open(directory.path(), SMALL).unwrap_err().to_string();
+    let message = open(directory.path(), DATABASE).unwrap_err().to_string();
     assert!(message.contains("data.mdb is missing"), "{message}");
 }
 
 #[tokio::test]
 async fn a_file_that_is_no_database_is_named() {
     let directory = tempfile::tempdir().unwrap();
-    drop(open(directory.path(), SMALL).unwrap());
+    drop(open(directory.path(), DATABASE).unwrap());
     std::fs::write(database(directory.path()), vec![7; 100_000]).unwrap();
-    let message = open(directory.path(), SMALL).unwrap_err().to_string();
+    let message = open(directory.path(), DATABASE).unwrap_err().to_string();
     assert!(message.starts_with("the database in "), "{message}");
     assert!(message.contains("is not one of LMDB's"), "{message}");
 }
@@ -323,7 +323,7 @@ async fn a_file_that_is_no_database_is_named() {
 #[tokio::test]
 async fn a_full_map_is_fatal_and_clear_and_loses_nothing_acknowledged() {
     let directory = tempfile::tempdir().unwrap();
-    let tiny = LogOptions { map_bytes: 256 << 10, ..SMALL };
+    let tiny = LogOptions { map_bytes: 256 << 10, ..DATABASE };
     let (mut log, mut watch) = open(directory.path(), tiny).unwrap();
     let mut acknowledged = Vec::new();
     let failure = loop {
@@ -347,7 +347,7 @@ async fn a_full_map_is_fatal_and_clear_and_loses_nothing_acknowledged() {
     assert!(refused.starts_with("the store stopped after a failure"), "{refused}");
     drop(log);
 
-    let (log, watch) = open(directory.path(), SMALL).unwrap();
+    let (log, watch) = open(directory.path(), DATABASE).unwrap();
     assert_eq!(read(&log, 0..9999).await.unwrap(), acknowledged);
     let next = acknowledged.len() as u64;
     append(&log, vec![entry(1, next, 3000)]).await.unwrap();
@@ -358,7 +358,7 @@ async fn a_full_map_is_fatal_and_clear_and_loses_nothing_acknowledged() {
 #[tokio::test]
 async fn a_log_of_a_newer_release_is_refused_with_both_versions() {
     let directory = tempfile::tempdir().unwrap();
-    drop(open(directory.path(), SMALL).unwrap());
+    drop(open(directory.path(), DATABASE).unwrap());
     // The record of format 2, and the one a release of format 3 would write.
     let record = |format: u8| {
         let mut hasher = crc32fast::Hasher::new();
@@ -377,7 +377,7 @@ async fn a_log_of_a_newer_release_is_refused_with_both_versions() {
     }
     assert!(replaced > 0, "the format record is in the file");
     std::fs::write(&path, bytes).unwrap();
-    let message = open(directory.path(), SMALL).unwrap_err().to_string();
+    let message = open(directory.path(), DATABASE).unwrap_err().to_string();
     assert!(message.starts_with("the log in "), "{message}");
     assert!(message.contains("has format 3, this release reads up to 2"), "{message}");
 }

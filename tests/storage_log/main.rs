@@ -10,5 +10,6 @@ mod damage;
 #[path = "../support/lmdb.rs"]
 mod lmdb;
 mod model;
+mod segments;
 mod suite;
 mod support;

@@ -35,6 +35,8 @@ enum Step {
         count: u64,
     },
     Reopen,
+    /// Start the conversion to segments, and go on meanwhile.
+    Convert,
 }
 
 fn any_step() -> impl Strategy<Value = Step> {
@@ -49,6 +51,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         1 => (0..9u64).prop_map(|term| Step::Vote { term }),
         5 => (0..300u64, 0..100u64).prop_map(|(from, count)| Step::Read { from, count }),
         1 => Just(Step::Reopen),
+        1 => Just(Step::Convert),
     ]
 }
 
@@ -129,6 +132,7 @@ async fn run(steps: Vec<Step>, options: LogOptions) -> Result<(), TestCaseError>
                 let from = model.first_index().saturating_sub(20) + from;
                 check_reads(&log, &model, from, from + count).await?;
             }
+            Step::Convert => log.convert().unwrap(),
             Step::Reopen => {
                 drop(log);
                 log = open(directory.path(), options).unwrap().0;
@@ -174,14 +178,15 @@ async fn check_reads(
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
     fn any_history_reads_as_the_model_says(
         steps in prop::collection::vec(any_step(), 1..40),
         tail_bytes_max in prop_oneof![Just(0usize), Just(4_000), Just(1 << 20)],
+        segment_bytes in prop_oneof![Just(0usize), Just(16 << 10)],
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        runtime.block_on(run(steps, LogOptions { tail_bytes_max, ..SMALL }))?;
+        runtime.block_on(run(steps, LogOptions { tail_bytes_max, segment_bytes, ..SMALL }))?;
     }
 }

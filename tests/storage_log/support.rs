@@ -23,6 +23,7 @@ pub(crate) type Flushed = OneshotReceiverOf<TypeConfig, io::Result<()>>;
 
 /// Limits small enough for tests.
 pub(crate) const SMALL: LogOptions = LogOptions {
+    segment_bytes: 64 << 10,
     map_bytes: 256 << 20,
     tail_bytes_max: 64 << 10,
     queue_bytes_max: 1 << 20,
@@ -32,6 +33,13 @@ pub(crate) const SMALL: LogOptions = LogOptions {
     checkpoint_when_idle_for: Duration::from_millis(5),
     purge_entries_per_commit: 16,
 };
+
+/// A log that stays in format 2.
+pub(crate) const DATABASE: LogOptions = LogOptions { segment_bytes: 0, ..SMALL };
+
+/// Both formats, with and without the tail in memory.
+pub(crate) const EVERY_KIND: [LogOptions; 4] =
+    [SMALL, ALL_FROM_DISK, DATABASE, LogOptions { segment_bytes: 0, ..ALL_FROM_DISK }];
 
 /// Nothing is kept in memory but what is not committed, and every commit is one of the tables:
 /// every read comes from the disk.
@@ -65,7 +73,27 @@ pub(crate) fn open_with_hooks(
 ) -> Result<(LogStore, FatalWatch), StorageError> {
     let directory = data_dir(path)?;
     let (sink, watch) = FatalSink::channel();
-    Ok((LogStore::open(&directory, options, sink, hooks)?, watch))
+    let log = LogStore::open(&directory, options, sink, hooks)?;
+    if options.segment_bytes > 0 {
+        convert(&log);
+    }
+    Ok((log, watch))
+}
+
+/// Converts the log to segments.
+pub(crate) fn convert(log: &LogStore) {
+    log.convert().unwrap();
+    eventually(|| log.is_converted());
+}
+
+/// Waits for another thread.
+#[track_caller]
+pub(crate) fn eventually(condition: impl Fn() -> bool) {
+    let started = chainfire::clock::monotonic();
+    while !condition() {
+        assert!(started.elapsed() < Duration::from_secs(60), "it does not become true");
+        std::thread::park_timeout(Duration::from_millis(1));
+    }
 }
 
 /// openraft's log id.

@@ -8,7 +8,7 @@
 
 use std::error::Error;
 use std::fs::{self, File, Metadata, OpenOptions};
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufReader, BufWriter, Read};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,13 +18,13 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use super::catalog::Catalog;
 use super::lineage::{self, Backup, Lineage, Store};
 use super::target::check_directory;
-use crate::auth::sealed_file::{OpenSealedError, is_sealed};
+use crate::auth::sealed_file::is_sealed;
 use crate::auth::{AmzDate, ClusterKey};
 use crate::clock::wall;
 use crate::config::BackupConfig;
 use crate::entropy;
-use crate::storage::SnapshotFile;
 use crate::storage::contents::read_node_registry;
+use crate::storage::snapshot::{SnapshotHeader, SnapshotReader};
 
 const SUFFIX: &str = ".snap";
 const SEALED_SUFFIX: &str = ".sealed";
@@ -163,7 +163,11 @@ impl Files {
     }
 
     /// Adds a backup, and removes those that have expired, and what a crash left unfinished.
-    pub(super) fn add(&self, snapshot: &SnapshotFile) -> Result<PathBuf, String> {
+    pub(super) fn add(
+        &self,
+        header: &SnapshotHeader,
+        snapshot: &mut dyn Read,
+    ) -> Result<PathBuf, String> {
         let old = |error: io::Error| format!("an old file cannot be removed: {error}");
         let remove = |name: &str| fs::remove_file(self.directory.join(name)).map_err(old);
         self.list(&[UNFINISHED]).map_err(old)?.iter().try_for_each(|(name, _)| remove(name))?;
@@ -172,7 +176,7 @@ impl Files {
         let path = self.directory.join(&name);
         self.copy(snapshot, &path)?;
         let file = fs::metadata(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-        let index = snapshot.header().last_log_id.map_or(0, |last| last.index);
+        let index = header.last_log_id.map_or(0, |last| last.index);
         self.catalog().insert(name, (&file).into(), Lineage::Ancestor { index });
         let expired = lineage::expired(&earlier, self.keep.saturating_sub(1), wall());
         expired.iter().try_for_each(|backup| remove(&backup.name))?;
@@ -207,47 +211,26 @@ impl Files {
         found.sort();
         Ok(found)
     }
-}
 
-/// Takes the same bytes as `0` gives, and fails at the first other one.
-struct Compare<R>(R);
-
-impl<R: Read> Write for Compare<R> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let mut expected = vec![0; bytes.len()];
-        self.0.read_exact(&mut expected)?;
-        if expected != bytes {
-            return Err(io::Error::other("the copy differs from the snapshot"));
-        }
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-impl Files {
     /// Copies a snapshot to `path`, and reads the copy to its end.
-    fn copy(&self, snapshot: &SnapshotFile, path: &Path) -> Result<(), String> {
+    fn copy(&self, snapshot: &mut dyn Read, path: &Path) -> Result<(), String> {
         let unfinished = path.with_extension(&UNFINISHED[1..]);
         let failed = |error: &dyn std::fmt::Display| {
             // The first error says more than this one would.
             let _ = fs::remove_file(&unfinished);
             format!("{}: {error}", path.display())
         };
-        // One that rots on the disk since it was written is no backup.
-        snapshot.verify(|_| {}).map_err(|error| failed(&error))?;
+
         self.write(snapshot, &unfinished).map_err(|error| failed(&error))?;
-        self.compare(snapshot, &unfinished).map_err(|error| failed(&error))?;
+        self.verify(&unfinished).map_err(|error| failed(&error))?;
         let placed = fs::rename(&unfinished, path);
         let directory = path.parent().unwrap_or(Path::new("."));
         placed.and_then(|()| File::open(directory)?.sync_all()).map_err(|error| failed(&error))
     }
 
-    fn write(&self, snapshot: &SnapshotFile, path: &Path) -> io::Result<()> {
+    fn write(&self, snapshot: &mut dyn Read, path: &Path) -> io::Result<()> {
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-        let mut from = BufReader::with_capacity(PART_BYTES, snapshot.bytes());
+        let mut from = BufReader::with_capacity(PART_BYTES, snapshot);
         let mut to = BufWriter::with_capacity(PART_BYTES, file);
         match self.seal() {
             Some(key) => key.seal_file(from, &mut to, entropy::draw())?,
@@ -256,16 +239,14 @@ impl Files {
         to.into_inner()?.sync_all()
     }
 
-    fn compare(&self, snapshot: &SnapshotFile, path: &Path) -> Result<(), OpenSealedError> {
-        let mut from = BufReader::with_capacity(PART_BYTES, File::open(path)?);
-        let mut compare = Compare(snapshot.bytes());
-        match self.seal() {
-            Some(key) => key.open_file(from, &mut compare)?,
-            None => drop(io::copy(&mut from, &mut compare)?),
-        }
-        match compare.0.read(&mut [0])? {
-            0 => Ok(()),
-            _ => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-        }
+    fn verify(&self, path: &Path) -> Result<(), Box<dyn Error>> {
+        let from = BufReader::with_capacity(PART_BYTES, File::open(path)?);
+        let from: Box<dyn Read> = match self.seal() {
+            Some(key) => Box::new(key.read_sealed(from)?),
+            None => Box::new(from),
+        };
+        let mut reader = SnapshotReader::open(from)?;
+        while reader.next_chunk()?.is_some() {}
+        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The actor that takes scheduled backups.
 //!
 //! ```text
-//!   wait until the newest is old enough -> write a snapshot -> copy and verify it -> remove the oldest
+//!   wait until the newest is old enough -> export the state -> verify the new file -> remove the oldest
 //!                    ^                                                                      |
 //!                    +------------- run the command, until it has taken the file <----------+
 //! ```
@@ -247,13 +247,18 @@ impl Backups {
     }
 
     async fn take(&self) -> Result<PathBuf, String> {
-        let snapshot = self.handles.snapshot.export().await.map_err(|error| error.to_string())?;
-        let has_command = self.config.command.is_some();
+        let (snapshots, has_command) = (&self.handles.snapshot, self.config.command.is_some());
+        let export = snapshots.open_export().await.map_err(|error| error.to_string())?;
+        self.on_disk(move |files| files.set_pending(has_command)).await?;
         let add = move |files: &Files| {
-            files.set_pending(has_command)?;
-            files.add(&snapshot)
+            (files.add(export.header(), &mut export.file_bytes()), export.has_failed())
         };
-        self.on_disk(add).await
+        if let (added, false) = self.on_disk(add).await {
+            return added;
+        }
+        // No compaction can outdate a file, and writing one reports a damaged state.
+        let file = snapshots.export().await.map_err(|error| error.to_string())?;
+        self.on_disk(move |files| files.add(file.header(), &mut file.bytes())).await
     }
 
     /// Does something with the files on a thread that may wait for the disk: a directory on the network

@@ -79,6 +79,7 @@ impl Actor for RaftActor {
         tasks.run_loop("leader-health", members.clone().lead_while_healthy());
         tasks.run_loop("early-votes", election.clone().request_votes_early());
         tasks.run_loop("log-purge", snapshots.clone().purge_log(config.clone()));
+        tasks.run_job("log-format", snapshots.clone().convert_log());
 
         tasks.run_loop("clock", clock.clone().keep_time());
         tasks.run_loop("state-comparison", integrity.clone().compare_states());

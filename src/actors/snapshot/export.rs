@@ -9,6 +9,7 @@
 //! opens the snapshot again, and reads on where it was if the file is still there.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -16,9 +17,13 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use crate::actors::raft::RaftSnapshots;
-use crate::actors::transfer::read_piece;
+use crate::actors::transfer::{Source, read_piece};
 use crate::rpc::api::{SnapshotInfo, SnapshotOpenRequest, SnapshotOpened, SnapshotPiece};
+use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
+use crate::runtime::blocking;
 use crate::storage::snapshot::SnapshotFile;
+use crate::storage::state::Export;
+use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
 use crate::types::{LogId, RequestError};
 
 /// Snapshots open for clients at one time.
@@ -38,7 +43,7 @@ pub(super) struct Downloads {
 }
 
 struct Download {
-    file: SnapshotFile,
+    source: Source,
     read: Instant,
 }
 
@@ -48,10 +53,14 @@ impl Downloads {
     }
 
     fn get(&self, digest: &[u8; 32]) -> Option<SnapshotFile> {
+        self.source(digest)?.file().cloned()
+    }
+
+    fn source(&self, digest: &[u8; 32]) -> Option<Source> {
         let mut open = self.open.lock();
         let download = open.get_mut(digest)?;
         download.read = Instant::now();
-        Some(download.file.clone())
+        Some(download.source.clone())
     }
 
     /// Returns a snapshot that a client opened.
@@ -60,13 +69,16 @@ impl Downloads {
         self.get(digest).ok_or_else(|| unavailable("the snapshot is no longer open; open it"))
     }
 
-    fn keep(&self, file: &SnapshotFile) -> Result<(), RequestError> {
-        let mut open = self.open.lock();
-        if open.len() >= OPEN_MAX && !open.contains_key(&file.digest()) {
+    /// Files and streams have separate limits, because a file is the fallback for a stream.
+    fn keep(&self, source: Source) -> Result<(), RequestError> {
+        let (mut open, digest) = (self.open.lock(), source.name().digest);
+        let alike =
+            open.values().filter(|it| it.source.file().is_some() == source.file().is_some());
+        if alike.count() >= OPEN_MAX && !open.contains_key(&digest) {
             let retry_after_ms = u64::try_from(UNREAD_MAX.as_millis()).unwrap_or(u64::MAX);
             return Err(RequestError::Overloaded { retry_after_ms });
         }
-        open.insert(file.digest(), Download { file: file.clone(), read: Instant::now() });
+        open.insert(digest, Download { source, read: Instant::now() });
         Ok(())
     }
 
@@ -114,11 +126,7 @@ impl Downloads {
         if offset_bytes >= file.size_bytes() {
             return Ok(SnapshotPiece { checksum: crc32fast::hash(&[]), bytes: Default::default() });
         }
-        self.raft
-            .outbox()
-            .rate_limiter()
-            .admit(crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX)
-            .await;
+        self.raft.outbox().rate_limiter().admit(SNAPSHOT_CHUNK_BYTES_MAX).await;
         let admitted = self.pieces.acquire().await;
         let _admitted = admitted.map_err(|_closed| unavailable("the node stops"))?;
         let bytes = read_piece(&file, offset_bytes).await;
@@ -126,8 +134,46 @@ impl Downloads {
         Ok(SnapshotPiece { checksum: crc32fast::hash(&bytes), bytes })
     }
 
+    /// Opens a stream for a client. Returns none if the client should use a file instead.
+    pub(super) async fn open_stream(
+        &self,
+        deadline: Instant,
+    ) -> Result<Option<StreamHead>, RequestError> {
+        let open = async {
+            let _admitted = self.pieces.acquire().await;
+            open_export(&self.raft).await
+        };
+        let Ok(export) =
+            timeout(deadline.saturating_duration_since(Instant::now()) / 2, open).await
+        else {
+            return Ok(None);
+        };
+        let export = Arc::new(export?);
+        Ok(self.keep(Source::Stream(Arc::clone(&export))).ok().map(|()| export.head().clone()))
+    }
+
+    /// Reads a piece of a client's stream. The last piece or a failure closes it.
+    pub(super) async fn read_stream(
+        &self,
+        StreamRead { id, from }: StreamRead,
+    ) -> Result<StreamPiece, RequestError> {
+        self.raft.trust().check_gives()?;
+        let Some(Source::Stream(export)) = self.source(&id) else {
+            return Err(RequestError::Refused {
+                reason: "the stream is no longer open".to_owned(),
+            });
+        };
+        self.raft.outbox().rate_limiter().admit(SNAPSHOT_CHUNK_BYTES_MAX).await;
+        let (_admitted, read) = (self.pieces.acquire().await, Arc::clone(&export));
+        let piece = blocking(move || read.piece(&from)).await;
+        if piece.as_ref().ok().is_none_or(|piece| export.ends_at(&piece.next)) {
+            self.open.lock().remove(&id);
+        }
+        piece.map_err(|error| RequestError::Refused { reason: error.to_string() })
+    }
+
     fn ready(&self, file: SnapshotFile) -> Result<SnapshotOpened, RequestError> {
-        self.keep(&file)?;
+        self.keep(Source::File(file.clone()))?;
         let header = file.header();
         Ok(SnapshotOpened::Ready(SnapshotInfo {
             digest: file.digest(),
@@ -149,6 +195,15 @@ pub(super) async fn export(raft: RaftSnapshots, least: u64) -> Result<SnapshotFi
     // After it was written: so the others confirm everything that is in it.
     raft.check_not_contradicted().await?;
     Ok(file)
+}
+
+/// Opens an export of everything that is applied, if no majority contradicts it.
+pub(super) async fn open_export(raft: &RaftSnapshots) -> Result<Export, RequestError> {
+    raft.trust().check_gives()?;
+    let export = raft.state().open_export().await.map_err(|error| raft.unreadable(&error))?;
+    raft.check_not_contradicted().await?;
+    tracing::info!(revision = export.header().revision, "exporting a snapshot");
+    Ok(export)
 }
 
 pub(super) fn unavailable(reason: &str) -> RequestError {

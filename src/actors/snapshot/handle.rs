@@ -19,6 +19,7 @@ use crate::rpc::peer::{
     SnapshotProgress, SnapshotStatus, StreamOffer, StreamRead,
 };
 use crate::runtime::blocking;
+use crate::storage::state::Export;
 use crate::storage::{DefragmentError, SnapshotFile};
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 use crate::types::{Defragmented, LogId, NodeId, RequestError, Vote};
@@ -146,6 +147,27 @@ impl SnapshotHandle {
         raft.trust().check_gives()?;
         let applied = raft.applied_log_id().map_or(0, |applied| applied.index);
         self.export_from(applied).await
+    }
+
+    /// Like [`export`](Self::export), without a file.
+    pub(crate) async fn open_export(&self) -> Result<Export, RequestError> {
+        super::export::open_export(&self.shared.raft).await
+    }
+
+    /// Like [`open_download`](Self::open_download), without a file. Returns none if the client needs one.
+    pub(crate) async fn open_client_stream(
+        &self,
+        deadline: tokio::time::Instant,
+    ) -> Result<Option<StreamHead>, RequestError> {
+        self.shared.downloads.open_stream(deadline).await
+    }
+
+    /// Reads a piece of a client's stream.
+    pub(crate) async fn read_client_stream(
+        &self,
+        request: StreamRead,
+    ) -> Result<StreamPiece, RequestError> {
+        self.shared.downloads.read_stream(request).await
     }
 
     /// Returns why this node's log does not continue a state that ends at `held`; none when it does.

@@ -9,6 +9,7 @@ mod input;
 mod rehearse;
 mod restore;
 mod save;
+mod stream;
 mod unseal;
 
 use std::env::temp_dir;
@@ -157,7 +158,7 @@ async fn save(
         Format::Chainfire => None,
     };
     let file = match &arguments.from_data_dir {
-        None => save::download(global, &output).await?,
+        None => save::download(global, &output, terminal).await?,
         Some(data_dir) => save::from_data_dir(data_dir, &output, terminal).await?,
     };
     #[cfg(feature = "etcd")]

@@ -1,8 +1,8 @@
 //! `snapshot save`: pulls a snapshot from a member, piece by piece, and verifies all of it.
 //!
-//! Pieces are collected beside the file, in `FILE.DIGEST.part`: a save that was cut goes on where
-//! it was when it is started again and the node still has that snapshot. The file appears when it
-//! is complete, verified and on the disk.
+//! The pieces are collected in `FILE.ID.part`, which is renamed when it is complete, verified and on the
+//! disk. The first attempt is a stream. After an interruption the node writes a file, whose download
+//! resumes even in a later run of the command.
 
 use std::fs;
 use std::io::Write as _;
@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::file::{hex, tell, verified};
+use super::stream;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::output::{Output, open_collected};
@@ -29,9 +30,23 @@ const DAMAGED_MAX: u32 = 3;
 pub(super) async fn download(
     global: &Global,
     output: &Output,
+    terminal: &Terminal,
 ) -> Result<SnapshotFile, CommandError> {
     let client = global.client_for_one()?.connect().await?;
     let begun = begun(output)?;
+    if begun.is_none()
+        && let Some(head) = stream::open(&client).await?
+    {
+        let part = part_of(output, &head.id);
+        let saved =
+            stream::save(&client, head, &part).await.inspect_err(|_| drop(fs::remove_file(&part)));
+        match saved {
+            Err(CommandError::Client(error)) => {
+                terminal.warn(&format!("{error}; starting again from a file on the node"))
+            }
+            saved => return saved,
+        }
+    }
     let info = open(&client, begun.as_ref().map(|(digest, _)| *digest)).await?;
     let part = part_of(output, &info.digest);
     if let Some((_, other)) = begun.filter(|(digest, _)| *digest != info.digest) {

@@ -60,7 +60,7 @@ impl PortableSnapshots {
         let (pieces, mut received) = mpsc::channel(1);
         let written = blocking(move || {
             let _turn = turn;
-            file.verify(|_| {})?;
+
             let mut database = Database::plan(&file, &options, &scratch)?;
             log(database.report());
             let output = Pieces { pieces, left_bytes: database.report().size_bytes };

@@ -18,6 +18,7 @@ pub use watch::{WatchRequest, WatchResponse};
 use crate::rpc::message::service_table;
 use crate::types::import::{ImportRequest, ImportResponse};
 use crate::types::member_health::{ForeignBackups, MemberHealth};
+use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
 use crate::types::{
     AccessRequest, AccessResponse, ActorHealth, ClusterRequest, ClusterResponse, Defragmented,
     Member, NodeId, NodeStatus, Operation, OperationResponse, RangeRequest, RangeResponse,
@@ -56,6 +57,8 @@ service_table!(StoreRequest => StoreResponse {
     ForeignBackups()                "foreign_backups" Reads,
     TrustsNetwork()                 "trusts_network" Reads,
     PendingMoves()                  "pending_moves" Reads,
+    StreamOpen()                    "snapshot_open" Reads,
+    StreamRead(request)             "snapshot_read" Reads,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -118,4 +121,8 @@ pub trait Store {
 
     /// Returns the members that do not respond at their updated peer addresses.
     async fn pending_moves() -> Result<Vec<NodeId>, RequestError>;
+    /// Like `snapshot_open`, without a file on the node. Returns none if that call must be used.
+    async fn stream_open() -> Result<Option<StreamHead>, RequestError>;
+    /// Reads a piece of a stream that was opened on the same node.
+    async fn stream_read(request: StreamRead) -> Result<StreamPiece, RequestError>;
 }

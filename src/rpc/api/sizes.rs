@@ -6,12 +6,15 @@ use super::{
 use crate::rpc::sizes::{PART_BYTES, WireSize, counts_nothing, together};
 use crate::types::RequestId;
 use crate::types::import::{ImportRequest, ImportResponse};
+use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
 
 counts_nothing!(
     SnapshotOpenRequest,
     SnapshotOpened,
     SnapshotReadRequest,
     RequestId,
+    StreamRead,
+    Option<StreamHead>,
     ImportResponse
 );
 
@@ -30,6 +33,12 @@ impl WireSize for ImportRequest {
 impl WireSize for SnapshotPiece {
     fn wire_bytes(&self) -> usize {
         self.bytes.len()
+    }
+}
+
+impl WireSize for StreamPiece {
+    fn wire_bytes(&self) -> usize {
+        self.chunks.len()
     }
 }
 

@@ -15,6 +15,7 @@ use crate::rpc::message::{CallError, service_table};
 use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, counts_nothing, together};
 use crate::types::etcd_records::URLS_BYTES_MAX;
 use crate::types::member_health::NodeHealth;
+pub use crate::types::snapshot_stream::StreamRead;
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 use crate::types::{
     ClusterRequest, ClusterResponse, LogEntry, LogEntryPayload, LogId, LogOperation,
@@ -170,15 +171,6 @@ pub struct StreamOffer {
     pub head: StreamHead,
 }
 
-/// Asks for a piece of an export.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StreamRead {
-    /// The ID of the export.
-    pub id: [u8; 32],
-    /// Where the piece begins.
-    pub from: StreamCursor,
-}
-
 /// Where to resume a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotProgress {
@@ -311,9 +303,7 @@ counts_nothing!(
     SeedReport,
     HashReport,
     StreamOffer,
-    StreamRead,
     StreamCursor,
-    Option<StreamHead>,
 );
 
 impl WireSize for AppendRequest {
@@ -366,12 +356,6 @@ impl WireSize for AppliedWrite {
 impl WireSize for SnapshotChunk {
     fn wire_bytes(&self) -> usize {
         self.bytes.len()
-    }
-}
-
-impl WireSize for StreamPiece {
-    fn wire_bytes(&self) -> usize {
-        self.chunks.len()
     }
 }
 

@@ -66,6 +66,12 @@ impl Service for StoreService {
             Request::SnapshotRead { request } => {
                 Response::SnapshotRead(session.snapshot_read(request).await)
             }
+            Request::StreamOpen {} => {
+                Response::StreamOpen(Box::pin(session.stream_open(deadline)).await)
+            }
+            Request::StreamRead { request } => {
+                Response::StreamRead(Box::pin(session.stream_read(request)).await)
+            }
             Request::Cluster { request } => {
                 Response::Cluster(Box::pin(session.cluster(request, deadline)).await)
             }

@@ -10,8 +10,11 @@ use std::path::Path;
 use crate::storage::names::FORMAT;
 use crate::storage::{StorageError, durable_file};
 
-/// The newest layout of a data directory this release reads, and the one it writes.
-pub const DATA_FORMAT_VERSION: u32 = 1;
+/// The newest layout of a data directory this release reads.
+pub const DATA_FORMAT_VERSION: u32 = 2;
+
+/// The layout of a new directory, which earlier releases can open.
+const FIRST_VERSION: u32 = 1;
 
 const PREFIX: &str = "chainfire data format ";
 
@@ -42,6 +45,11 @@ pub(in crate::storage) fn check(path: &Path) -> Result<bool, StorageError> {
 
 /// Makes `path` a data directory; on the disk when this returns.
 pub(super) fn write(path: &Path) -> Result<(), StorageError> {
+    durable_file::replace(&path.join(FORMAT), line(FIRST_VERSION).as_bytes())
+}
+
+/// Durably makes earlier releases refuse the directory. They would take a log of segments for damage.
+pub(in crate::storage) fn raise(path: &Path) -> Result<(), StorageError> {
     durable_file::replace(&path.join(FORMAT), line(DATA_FORMAT_VERSION).as_bytes())
 }
 
@@ -72,9 +80,9 @@ mod tests {
     #[test]
     fn a_newer_format_names_both_versions() {
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join(FORMAT), line(2)).unwrap();
+        fs::write(directory.path().join(FORMAT), line(3)).unwrap();
         let message = refusal(directory.path());
-        assert!(message.contains("FORMAT has format 2, this release reads up to 1"), "{message}");
+        assert!(message.contains("FORMAT has format 3, this release reads up to 2"), "{message}");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::path::Path;
 use crate::consensus::{RaftEntry, entry_from_openraft, entry_to_openraft};
 use crate::storage::StorageError;
 use crate::storage::envelope::{self, EnvelopeError};
-use crate::types::LogEntry;
+use crate::types::{LogEntry, LogId};
 
 /// The newest version of an entry this release reads, and the one it writes.
 const ENTRY_VERSION: u8 = 1;
@@ -38,7 +38,19 @@ pub(super) enum EntryError {
 /// Writes `entry`'s bytes into `buffer`, in place of what was there.
 pub(super) fn encode(entry: &RaftEntry, buffer: &mut Vec<u8>) {
     buffer.clear();
+    append(entry, buffer);
+}
+
+/// Writes `entry`'s bytes at the end of `buffer`.
+pub(super) fn append(entry: &RaftEntry, buffer: &mut Vec<u8>) {
     envelope::seal_into(buffer, ENTRY_VERSION, &entry_from_openraft(entry));
+}
+
+/// Returns the ID of an entry whose bytes are already covered by a verified checksum.
+pub(super) fn log_id(bytes: &[u8]) -> Option<LogId> {
+    let (&[version, ..], body) = bytes.split_first_chunk::<{ envelope::ENVELOPE_BYTES }>()?;
+    let (log_id, _payload) = postcard::take_from_bytes(body).ok()?;
+    (version == ENTRY_VERSION).then_some(log_id)
 }
 
 /// Reads the entry `index` back.

@@ -3,7 +3,8 @@
 
 use std::path::Path;
 
-use super::{LogBuilder, entry_layout, meta_layout};
+use super::database::{journal, meta_layout};
+use super::{LogBuilder, entry_layout};
 use crate::consensus::entry_to_openraft;
 use crate::storage::fuzzing::{body, tried_twice};
 use crate::storage::names::DATABASE;
@@ -27,7 +28,7 @@ pub fn entry(bytes: &[u8]) {
 
 /// Real entries, and a journal with one of each write.
 pub fn seeds() -> Vec<Vec<u8>> {
-    [entry_seeds(), super::journal::fuzzing::seeds()].concat()
+    [entry_seeds(), journal::fuzzing::seeds()].concat()
 }
 
 fn entry_seeds() -> Vec<Vec<u8>> {
@@ -53,8 +54,9 @@ fn entry_seeds() -> Vec<Vec<u8>> {
 /// The body of a journal record, and a segment of one.
 pub fn journal(bytes: &[u8]) {
     // Any outcome is right; a panic is not.
-    super::journal::fuzzing::body(bytes);
-    super::journal::fuzzing::segment(bytes);
+    journal::fuzzing::body(bytes);
+    journal::fuzzing::segment(bytes);
+    super::segments::fuzz_body(bytes);
 }
 
 /// The records beside the entries.

@@ -5,10 +5,11 @@
 //! counts, and never while waiting for the disk or across an `.await`.
 //!
 //! What holds under the lock: the readable entries are `first_index ..= last`. Those from the
-//! tail's first on are in memory, and **those before it are committed in LMDB**, because the tail
-//! gives up only entries that the tables hold. So a reader that opens its LMDB transaction under
-//! the lock finds every readable entry, whatever is truncated or purged afterwards.
+//! tail's first on are in memory, and **those before it are readable on the disk**, because the tail
+//! gives up no others. So a read that is planned under the lock finds every readable entry, whatever
+//! is truncated or purged afterwards.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,10 +17,11 @@ use openraft::storage::IOFlushed;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
-use super::meta_layout::LostRecord;
+use super::database::LogTables;
 use super::options::LogOptions;
 use super::rebuild;
-use super::tables::{LogTables, Recovered};
+use super::recovered::{LostRecord, Recovered};
+use super::segments::{SegmentWriter, Segments};
 use super::tail::{self, Tail};
 use super::write::{Outcome, Pending, Task, Waiting, Write};
 use crate::consensus::{RaftEntry, RaftLogId, RaftVote, TypeConfig};
@@ -31,7 +33,7 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(4);
 /// A vote, and the last entry of the log.
 pub type SavingVote = (RaftVote, Option<RaftLogId>);
 
-/// Everything that was queued at one moment: one record of the journal.
+/// Everything that was queued at one moment: one record.
 pub(super) struct Batch {
     /// The writes, in order; at the end what is known to be committed, when the disk does not
     /// know it yet.
@@ -62,15 +64,24 @@ pub(super) enum Taken {
     Batch(Batch),
     /// Nothing was to be written for as long as it would wait.
     Idle,
+    /// Finish the conversion to these segments.
+    Successor(SegmentWriter),
     /// The log is closed and all is written, or it failed.
     Closed,
 }
 
+/// Where the entries before the tail are read.
+#[derive(Clone)]
+pub(super) enum Disk {
+    Segments(Arc<Segments>),
+    Database(Arc<LogTables>),
+}
+
 /// One log's shared part.
 pub(super) struct LogCore {
-    pub(super) tables: LogTables,
+    pub(super) path: PathBuf,
     pub(super) options: LogOptions,
-    fatal: FatalSink,
+    pub(super) fatal: FatalSink,
     permits: Arc<Semaphore>,
     state: Mutex<LockedState>,
     work: Condvar,
@@ -98,6 +109,10 @@ pub(super) struct LockedState {
     pub(super) write_time: Duration,
     /// The entries in memory.
     pub(super) tail: Tail,
+    pub(super) disk: Disk,
+    /// Whether a conversion has begun and not failed.
+    pub(super) is_converting: bool,
+    successor: Option<SegmentWriter>,
     committed_unsaved: bool,
     queue: Vec<Task>,
     sequence: u64,
@@ -112,7 +127,8 @@ enum Phase {
 
 impl LogCore {
     pub(super) fn new(
-        tables: LogTables,
+        path: PathBuf,
+        disk: Disk,
         recovered: Recovered,
         vote: Option<RaftVote>,
         options: LogOptions,
@@ -134,6 +150,9 @@ impl LogCore {
             cut_first: committed.map_or(0, |committed| committed.index + 1),
             write_time: Duration::ZERO,
             tail: Tail::default(),
+            disk,
+            is_converting: false,
+            successor: None,
             committed_unsaved: false,
             queue: Vec::new(),
             sequence: 0,
@@ -141,7 +160,7 @@ impl LogCore {
         };
         let permits = options.queue_bytes_max.min(Semaphore::MAX_PERMITS);
         Self {
-            tables,
+            path,
             options,
             fatal,
             permits: Arc::new(Semaphore::new(permits)),
@@ -280,10 +299,25 @@ impl LogCore {
         self.work.notify_one();
     }
 
+    /// Hands the segments of a conversion to the writer thread.
+    pub(super) fn offer_successor(&self, successor: SegmentWriter) -> Result<(), StorageError> {
+        let mut state = self.lock();
+        state.check_open()?;
+        state.successor = Some(successor);
+        self.work.notify_one();
+        Ok(())
+    }
+
     /// Waits for something to write and takes all of it; with `wait_max`, for so long.
     pub(super) fn take_batch(&self, wait_max: Option<Duration>) -> Taken {
         let mut state = self.lock();
-        while state.queue.is_empty() {
+        loop {
+            if let Some(successor) = state.successor.take() {
+                return Taken::Successor(successor);
+            }
+            if !state.queue.is_empty() {
+                break;
+            }
             match state.phase {
                 Phase::Open => {
                     let timed_out = match wait_max {
@@ -310,8 +344,8 @@ impl LogCore {
         Taken::Batch(Batch { tasks, sequence: state.sequence, last: state.last })
     }
 
-    /// The batch is on the disk: tells everybody, and returns its writes.
-    pub(super) fn complete(&self, batch: Batch, took: Duration) -> Vec<Write> {
+    /// The batch is on the disk: tells everybody.
+    pub(super) fn complete(&self, batch: Batch, took: Duration) {
         let mut state = self.lock();
         // It rises at once and falls gradually.
         state.write_time = took.max((state.write_time + took) / 2).min(WRITE_TIME_MAX);
@@ -325,12 +359,11 @@ impl LogCore {
                 _ => {}
             }
         }
+        if let Disk::Segments(_) = state.disk {
+            state.tail.evict(self.options.tail_bytes_max, batch.sequence);
+        }
         drop(state);
-        let finish = |task: Task| {
-            task.waiting.finish(&Ok(()));
-            task.write
-        };
-        batch.tasks.into_iter().map(finish).collect()
+        batch.finish(&Ok(()));
     }
 
     /// The tables hold every write up to `sequence`: memory need not any more.
@@ -342,7 +375,7 @@ impl LogCore {
     /// the first, when there was one already.
     pub(super) fn fail(&self, error: Arc<StorageError>) -> Arc<StorageError> {
         if error.is_damage()
-            && let Err(failed) = rebuild::note_damage(self.tables.environment().path(), &error)
+            && let Err(failed) = rebuild::note_damage(&self.path, &error)
         {
             tracing::error!(error = %failed, "the next start may find the same damage again");
         }
@@ -353,7 +386,7 @@ impl LogCore {
         // Before anybody can find the log failed: the node names the first reason that it hears.
         self.fatal.report(error.clone());
         state.phase = Phase::Failed(error.clone());
-        let queued = std::mem::take(&mut state.queue);
+        let (queued, _successor) = (std::mem::take(&mut state.queue), state.successor.take());
         drop(state);
         self.permits.close();
         self.work.notify_one();
@@ -365,13 +398,18 @@ impl LogCore {
     /// What it found damaged the next start must not find again by the same read.
     pub(super) fn read_failed(&self, error: StorageError) -> std::io::Error {
         let error = match error.is_damage() {
-            true => rebuild::note_damage(self.tables.environment().path(), &error).err(),
+            true => rebuild::note_damage(&self.path, &error).err(),
             false => None,
         }
         .unwrap_or(error);
         let error = Arc::new(error);
         self.fatal.report(error.clone());
         std::io::Error::other(error)
+    }
+
+    /// Returns the error for an entry that must be there.
+    pub(super) fn missing(&self, index: u64) -> StorageError {
+        StorageError::MissingEntry { index, path: self.path.clone() }
     }
 
     /// Bytes appended and not committed.
@@ -404,7 +442,7 @@ impl LogCore {
 }
 
 impl LockedState {
-    fn check_open(&self) -> Result<(), StorageError> {
+    pub(super) fn check_open(&self) -> Result<(), StorageError> {
         match self.phase {
             Phase::Open => Ok(()),
             Phase::Closing | Phase::Failed(_) => Err(self.refusal()),
@@ -436,6 +474,6 @@ impl LockedState {
 
 impl std::fmt::Debug for LogCore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LogCore").field("tables", &self.tables).finish_non_exhaustive()
+        f.debug_struct("LogCore").field("path", &self.path).finish_non_exhaustive()
     }
 }

@@ -1,4 +1,4 @@
-//! Reading entries: recent ones from memory, the others from LMDB.
+//! Reading entries: recent ones from memory, the others from the disk.
 //!
 //! A read sees the log as it was when it took the lock. It returns exactly those of the requested
 //! entries that the log holds, without a gap: openraft's leader would otherwise replicate them at
@@ -7,20 +7,24 @@
 //! A read that fails because an entry is damaged or missing is reported to the node like a failed
 //! write, since other members may rely on that entry.
 //!
-//! LMDB is read in place, without changing threads: its pages are mapped, mostly in the page cache,
-//! and the transaction ends before the method returns.
+//! Segments are read on a thread for blocking tasks. The database of format 2 is mapped, and is read
+//! in place.
 
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt as _, stream};
 use openraft::storage::RaftLogReader;
+use parking_lot::MutexGuard;
 
-use super::log_core::{LockedState, LogCore};
+use super::database::LogTables;
+use super::log_core::{Disk, LockedState, LogCore};
 use super::running::RunningLog;
+use super::segments::PlannedRead;
 use crate::consensus::{RaftEntry, RaftVote, TypeConfig};
+use crate::runtime::blocking;
 use crate::storage::StorageError;
 use crate::storage::pages::PageCursor;
 
@@ -38,7 +42,7 @@ impl LogReader {
         Self { running }
     }
 
-    /// Checks the pages of the database, and then every entry in them. `rate_limiter` is told the
+    /// Checks every entry on the disk, and the pages of a database. `rate_limiter` is told the
     /// most bytes that were read since the last time, and returns false to have it end. Returns
     /// whether it came to the end.
     ///
@@ -46,34 +50,13 @@ impl LogReader {
     /// A page or entry is damaged or missing; the node is told, as of any read.
     pub fn read_through(&self, rate_limiter: &dyn Fn(usize) -> bool) -> io::Result<bool> {
         let core = &self.running.core;
-        let mut cursor = PageCursor::default();
-        loop {
-            match core.tables.environment().check_pages(&mut cursor, SLICE_BYTES) {
-                Ok(Some(bytes)) if rate_limiter(bytes) => {}
-                Ok(Some(_)) => return Ok(false),
-                Ok(None) => break,
-                Err(error) if error.is_damage() => return Err(core.read_failed(error)),
-                // A lack of file descriptors, for example, must not stop the node.
-                Err(error) => {
-                    tracing::error!(%error, "cannot check the pages of the log");
-                    break;
-                }
-            }
-        }
-        let mut next = 0;
-        loop {
-            let state = core.lock();
-            let range = intersection(&(next..), &readable(&state));
-            let in_memory = state.tail.first_index().unwrap_or(range.end);
-            if range.start >= in_memory.min(range.end) {
-                return Ok(true);
-            }
-            let range = range.start..in_memory.min(range.end);
-            let entries = read(core, state, range.clone(), SLICE_BYTES);
-            let entries = entries.map_err(|error| core.read_failed(error))?;
-            next = range.start + entries.len() as u64;
-            if !rate_limiter(SLICE_BYTES) {
-                return Ok(false);
+        match scrub(core, rate_limiter) {
+            Ok(is_complete) => Ok(is_complete),
+            Err(error) if error.is_damage() => Err(core.read_failed(error)),
+            // A lack of file descriptors, for example, must not stop the node.
+            Err(error) => {
+                tracing::error!(%error, "cannot check the log");
+                Ok(true)
             }
         }
     }
@@ -85,9 +68,9 @@ impl RaftLogReader<TypeConfig> for LogReader {
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
         let core = &self.running.core;
-        let state = core.lock();
-        let range = intersection(&range, &readable(&state));
-        read(core, state, range, usize::MAX).map_err(|error| core.read_failed(error))
+        read(core, usize::MAX, move |readable| intersection(&range, &readable))
+            .await
+            .map_err(|error| core.read_failed(error))
     }
 
     /// The committed entries to apply: the range must be there from its first entry on, or a
@@ -106,9 +89,12 @@ impl RaftLogReader<TypeConfig> for LogReader {
         let purged = state.purged.is_some() && start < readable.start.min(end_of(&range));
         let range = intersection(&range, &readable);
         drop(state);
-        let failed = purged.then(|| core.read_failed(core.tables.missing(start)));
+        let failed = purged.then(|| core.read_failed(core.missing(start)));
         let page = Vec::new().into_iter();
-        stream::iter(Pages { running: Arc::clone(&self.running), range, page, failed })
+        let pages = Pages { running: Arc::clone(&self.running), range, page, failed };
+        // Apply polls it again after its end.
+        Box::pin(stream::unfold(pages, |mut pages| async { Some((pages.next().await?, pages)) }))
+            .fuse()
     }
 
     async fn read_vote(&mut self) -> Result<Option<RaftVote>, io::Error> {
@@ -122,13 +108,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         end: u64,
     ) -> Result<Vec<RaftEntry>, io::Error> {
         let core = &self.running.core;
-        let state = core.lock();
-        let range = intersection(&(start..end), &readable(&state));
-        if range.start != start {
-            return Ok(Vec::new());
-        }
-        let bytes_max = core.options.read_bytes_max;
-        read(core, state, range, bytes_max).map_err(|error| core.read_failed(error))
+        read_page(core, start..end).await.map_err(|error| core.read_failed(error))
     }
 }
 
@@ -146,26 +126,17 @@ struct Pages {
 impl Pages {
     /// The next entries, and at least one: what is committed is neither truncated nor, before it is
     /// applied, purged.
-    fn read(&mut self) -> Result<Vec<RaftEntry>, StorageError> {
+    async fn read(&mut self) -> Result<Vec<RaftEntry>, StorageError> {
         let core = &self.running.core;
-        let state = core.lock();
-        if self.range.start < state.first_index {
-            return Err(core.tables.missing(self.range.start));
-        }
-        let bytes_max = core.options.read_bytes_max;
-        let page = read(core, state, self.range.clone(), bytes_max)?;
+        let page = read_page(core, self.range.clone()).await?;
         if page.is_empty() {
-            return Err(core.tables.missing(self.range.start));
+            return Err(core.missing(self.range.start));
         }
         self.range.start += page.len() as u64;
         Ok(page)
     }
-}
 
-impl Iterator for Pages {
-    type Item = Result<RaftEntry, io::Error>;
-
-    fn next(&mut self) -> Option<Self::Item> {
+    async fn next(&mut self) -> Option<io::Result<RaftEntry>> {
         if let Some(error) = self.failed.take() {
             self.range.start = self.range.end;
             return Some(Err(error));
@@ -176,7 +147,7 @@ impl Iterator for Pages {
         if self.range.is_empty() {
             return None;
         }
-        match self.read() {
+        match self.read().await {
             Ok(page) => {
                 self.page = page.into_iter();
                 self.page.next().map(Ok)
@@ -216,28 +187,103 @@ fn intersection(asked: &impl RangeBounds<u64>, readable: &Range<u64>) -> Range<u
     start..end_of(asked).min(readable.end).max(start)
 }
 
-/// Reads `range`, which can be read: all of it, or with a limit as many entries from its start as
-/// fit into `bytes_max` (but at least one).
-fn read(
+/// Reads a bounded number of entries from the start of `range`; none if the first is not there.
+async fn read_page(core: &LogCore, range: Range<u64>) -> Result<Vec<RaftEntry>, StorageError> {
+    let choose = |readable: Range<u64>| {
+        if readable.contains(&range.start) { intersection(&range, &readable) } else { 0..0 }
+    };
+    read(core, core.options.read_bytes_max, choose).await
+}
+
+/// Reads the range that `choose` selects of the readable entries: all of it, or with a limit as many
+/// entries from its start as fit into `bytes_max` (but at least one).
+async fn read(
     core: &LogCore,
-    state: parking_lot::MutexGuard<'_, LockedState>,
+    bytes_max: usize,
+    choose: impl FnOnce(Range<u64>) -> Range<u64>,
+) -> Result<Vec<RaftEntry>, StorageError> {
+    let (planned, later) = {
+        let state = core.lock();
+        let range = choose(readable(&state));
+        begin_read(state, range, bytes_max)?
+    };
+    let Some(planned) = planned else { return Ok(later) };
+    let mut entries = blocking(move || planned.run()).await?;
+    entries.extend(later);
+    Ok(entries)
+}
+
+/// Returns the part of a read that must wait for the disk, and the entries after it.
+fn begin_read(
+    state: MutexGuard<'_, LockedState>,
     range: Range<u64>,
     bytes_max: usize,
-) -> Result<Vec<RaftEntry>, StorageError> {
+) -> Result<(Option<Box<PlannedRead>>, Vec<RaftEntry>), StorageError> {
     let in_memory = state.tail.first_index().unwrap_or(range.end).clamp(range.start, range.end);
     if range.start == in_memory {
-        return Ok(state.tail.clone_range(range, bytes_max));
+        return Ok((None, state.tail.clone_range(range, bytes_max)));
     }
-    // Begun under the lock: see the head of `log_core`.
-    let txn = core.tables.read()?;
     let recent = match bytes_max {
         usize::MAX => state.tail.clone_range(in_memory..range.end, bytes_max),
         _limited => Vec::new(),
     };
-    drop(state);
-    let mut entries = core.tables.entries(&txn, range.start..in_memory, bytes_max)?;
-    entries.extend(recent);
-    Ok(entries)
+    // Both begin under the lock: see the head of `log_core`.
+    match state.disk.clone() {
+        Disk::Segments(segments) => {
+            Ok((Some(Box::new(segments.plan(range.start..in_memory, bytes_max))), recent))
+        }
+        Disk::Database(tables) => {
+            let txn = tables.read()?;
+            drop(state);
+            let mut entries = tables.entries(&txn, range.start..in_memory, bytes_max)?;
+            entries.extend(recent);
+            Ok((None, entries))
+        }
+    }
+}
+
+/// See [`LogReader::read_through`].
+fn scrub(core: &LogCore, rate_limiter: &dyn Fn(usize) -> bool) -> Result<bool, StorageError> {
+    let disk = core.lock().disk.clone();
+    if let Disk::Database(tables) = disk
+        && !scrub_pages(core, &tables, rate_limiter)?
+    {
+        return Ok(false);
+    }
+    let mut rest = readable(&core.lock());
+    loop {
+        let state = core.lock();
+        let entries = if let Disk::Segments(segments) = state.disk.clone() {
+            drop(state);
+            let planned = segments.plan_durable(rest.clone(), SLICE_BYTES);
+            planned.map_or(Ok(Vec::new()), PlannedRead::run)?
+        } else {
+            let end = state.tail.first_index().unwrap_or(u64::MAX).min(rest.end);
+            let range = intersection(&(rest.start..end), &readable(&state));
+            begin_read(state, range, SLICE_BYTES)?.1
+        };
+        let Some(last) = entries.last() else { return Ok(true) };
+        rest.start = last.log_id.index + 1;
+        if !rate_limiter(SLICE_BYTES) {
+            return Ok(false);
+        }
+    }
+}
+
+fn scrub_pages(
+    core: &LogCore,
+    tables: &LogTables,
+    rate_limiter: &dyn Fn(usize) -> bool,
+) -> Result<bool, StorageError> {
+    let mut cursor = PageCursor::default();
+    loop {
+        match tables.environment().check_pages(&mut cursor, SLICE_BYTES) {
+            // A conversion removes the file.
+            _ if core.lock().is_converting => return Ok(true),
+            Ok(Some(bytes)) if rate_limiter(bytes) => {}
+            checked => return Ok(checked?.is_none()),
+        }
+    }
 }
 
 #[cfg(test)]

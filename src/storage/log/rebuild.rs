@@ -1,8 +1,8 @@
-//! Replacing a log whose tables are damaged by an empty one that begins behind the state.
+//! Replacing a log that cannot be recovered by an empty one that begins behind the state.
 //!
 //! The state contains everything up to its last applied entry. Acknowledged entries after it are
 //! lost, and the log remembers that ([`LogStore::lost`](super::LogStore::lost)). The vote is stored
-//! beside the tables and stays. The caller makes sure that another member can provide the lost
+//! separately and stays. The caller makes sure that another member can provide the lost
 //! entries.
 //!
 //! Damage is mostly found while a node runs and can do nothing about it: a read fails, and the node
@@ -11,23 +11,22 @@
 
 use std::path::Path;
 
-use super::meta_layout::LostRecord;
+use super::database;
 use super::options::LogOptions;
-use super::tables::LogTables;
+use super::segments::{Segments, is_block_damage};
 use super::vote::VoteSlots;
-use super::write::Write;
-use crate::consensus::log_id_to_openraft;
-use crate::storage::names::{DATABASE, READERS};
+use crate::storage::names::DATABASE;
 use crate::storage::{StorageError, durable_file};
 use crate::types::LogId;
 
 /// Says that damage was found, and which.
 const DAMAGED: &str = "DAMAGED";
-/// What goes.
-const REPLACED: [&str; 4] = [DATABASE, READERS, "journal.0", "journal.1"];
 
-/// Notes that the log in `directory` is damaged. Blocks.
+/// Notes that the log in `directory` is damaged, unless recovery will find that itself. Blocks.
 pub(super) fn note_damage(directory: &Path, error: &StorageError) -> Result<(), StorageError> {
+    if is_block_damage(error) {
+        return Ok(());
+    }
     durable_file::replace(&directory.join(DAMAGED), error.to_string().as_bytes())
 }
 
@@ -64,14 +63,12 @@ pub(crate) fn rebuild(
     // The vote first: without it nothing may be made of the rest.
     drop(VoteSlots::open(directory, false)?);
     note_damage(directory, damage)?;
-    REPLACED.iter().try_for_each(|name| durable_file::remove(&directory.join(name)))?;
-    let tables = LogTables::open(directory, &LogOptions { map_bytes, ..LogOptions::default() })?;
-    tables.begin_log()?;
-    tables.replay(&[Write::Purge(log_id_to_openraft(&applied))], |record| {
-        record.lost = Some(LostRecord { last: None });
-    })?;
-    tables.repeat_commit()?;
-    drop(tables);
+    let options = LogOptions { map_bytes, ..LogOptions::default() };
+    if database::is_in_use(directory)? {
+        database::recreate(directory, &options, applied)?;
+    } else {
+        Segments::create(directory, options.segment_bytes, Some(applied))?;
+    }
     durable_file::remove(&directory.join(DAMAGED))?;
     durable_file::sync_directory(directory)
 }

@@ -1,6 +1,6 @@
 //! Figures about the log, for metrics and for deciding what to purge.
 
-use super::log_core::LogCore;
+use super::log_core::{Disk, LogCore};
 use crate::storage::StorageError;
 
 /// The log as of one moment.
@@ -17,9 +17,9 @@ pub struct LogStats {
     /// How many entries are on the disk: without those not committed yet, with purged ones not
     /// deleted yet.
     pub disk_entries: u64,
-    /// Bytes of the pages those lie in.
+    /// The space that those take.
     pub disk_bytes: u64,
-    /// Bytes of the database file. It never shrinks; freed pages are used again.
+    /// The size of the log's files, including space that waits for reuse.
     pub file_bytes: u64,
     /// Bytes the file can grow to.
     pub map_bytes: u64,
@@ -32,13 +32,19 @@ pub struct LogStats {
 }
 
 pub(super) fn collect(core: &LogCore) -> Result<LogStats, StorageError> {
-    let environment = core.tables.environment();
-    let (disk_entries, disk_bytes) = core.tables.size()?;
+    let disk = core.lock().disk.clone();
+    let (disk_entries, disk_bytes, file_bytes) = match disk {
+        Disk::Segments(segments) => segments.sizes(),
+        Disk::Database(tables) => {
+            let (entries, bytes) = tables.size()?;
+            (entries, bytes, tables.environment().file_bytes()?)
+        }
+    };
     let mut stats = LogStats {
         disk_entries,
         disk_bytes,
-        file_bytes: environment.file_bytes()?,
-        map_bytes: environment.map_bytes(),
+        file_bytes,
+        map_bytes: core.options.map_bytes,
         queued_bytes: core.queued_bytes(),
         ..LogStats::default()
     };

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::log_core::SavingVote;
-use super::meta_layout::LostRecord;
+use super::log_core::{Disk, SavingVote};
 use super::options::LogOptions;
 use super::reader::LogReader;
+use super::recovered::LostRecord;
 use super::running::RunningLog;
 use super::stats::{self, LogStats};
 use super::writer;
 use crate::consensus::{RaftLogId, vote_from_openraft};
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
-use crate::types::Vote;
+use crate::types::{LogId, Vote};
 
 /// The log of one node. Cheap to clone; all clones are one log.
 #[derive(Clone, Debug)]
@@ -27,16 +27,38 @@ impl LogStore {
     /// Blocks for as long as opening takes.
     ///
     /// # Errors
-    /// The environment cannot be opened or was written by a newer release; both copies of the vote,
-    /// the log record, the first or the last entry are damaged or gone.
+    /// A newer release wrote the log, or it is too damaged to tell what it held.
     pub fn open(
         directory: &DataDir,
         options: LogOptions,
         fatal: FatalSink,
         hooks: Arc<dyn StorageHooks>,
     ) -> Result<Self, StorageError> {
-        let running = RunningLog::open(directory, options, fatal, hooks)?;
+        Self::open_beside(directory, options, fatal, hooks, &|| None)
+    }
+
+    /// Like [`open`](Self::open), but damage is no loss if the state has the entries. `applied` is called
+    /// only after damage, and returns the last entry that is durable in the state.
+    pub fn open_beside(
+        directory: &DataDir,
+        options: LogOptions,
+        fatal: FatalSink,
+        hooks: Arc<dyn StorageHooks>,
+        applied: &dyn Fn() -> Option<LogId>,
+    ) -> Result<Self, StorageError> {
+        let running = RunningLog::open(directory, options, fatal, hooks, applied)?;
         Ok(Self { running: Arc::new(running) })
+    }
+
+    /// Returns whether the log has the newest format.
+    pub fn is_converted(&self) -> bool {
+        matches!(self.running.core.lock().disk, Disk::Segments(_))
+    }
+
+    /// Starts the conversion to the newest format, after which earlier releases refuse the data
+    /// directory. Does nothing during a conversion, or while entries are lost.
+    pub fn convert(&self) -> Result<(), StorageError> {
+        self.running.convert()
     }
 
     /// A reader of this log, independent of this value.

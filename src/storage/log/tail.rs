@@ -1,9 +1,9 @@
-//! The end of the log, in memory: every entry that the tables do not hold yet, and recent ones.
+//! The end of the log, in memory: every entry that cannot be read from the disk yet, and recent ones.
 //!
 //! Entries are kept in openraft's form, so that passing them on costs a reference count and no
 //! decoding. They are consecutive and end at the log's last entry.
 //!
-//! An entry may be dropped only after the write that added it was committed to the tables. The
+//! An entry may be dropped only after the write that added it was committed to the disk. The
 //! sequence number of the write decides, not the entry's index: an index can be truncated and
 //! written again before its first write is committed.
 

@@ -23,4 +23,6 @@ pub use mark::DistrustMark;
 pub(super) use mark::MARK_VERSION;
 pub(super) use peer_book::PEERS_VERSION;
 pub use peer_book::PeerBook;
-pub use replace::{discard_if_unused, least_index, remove_unused_states, replace_state};
+pub use replace::{
+    applied_on_disk, discard_if_unused, least_index, remove_unused_states, replace_state,
+};

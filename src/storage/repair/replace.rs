@@ -35,6 +35,11 @@ pub async fn least_index(
     Ok(state.last_purged_log_id.map(|log_id| log_id.index))
 }
 
+/// Returns the last entry in a state that is not open; none if it cannot be read. Blocks.
+pub fn applied_on_disk(directory: &DataDir, map_bytes: u64) -> Option<LogId> {
+    summary_of(&directory.state_path(), map_bytes).ok()?.applied
+}
+
 /// Empties the directory of an initial member that has neither received an entry nor voted. Returns
 /// whether there is no data directory at `path` afterwards.
 ///

@@ -43,6 +43,8 @@ struct OpenFile {
     head_bytes: u64,
     digest: [u8; DIGEST_BYTES],
     given_up: AtomicBool,
+    /// Whether this process has computed the digest. Later reads rely on the checksums of the chunks.
+    is_hashed: AtomicBool,
 }
 
 /// The bytes of a file.
@@ -91,8 +93,18 @@ impl SnapshotFile {
             .checked_sub(DIGEST_BYTES as u64)
             .ok_or_else(|| failed(SnapshotError::Truncated { place: "its digest".into() }))?;
         source.file.read_exact_at(&mut digest, end).map_err(io)?;
-        let (path, given_up) = (path.to_owned(), AtomicBool::new(false));
-        Ok(Self { open: Arc::new(OpenFile { path, source, header, head_bytes, digest, given_up }) })
+        let (path, given_up, is_hashed) = (path.to_owned(), false.into(), false.into());
+        Ok(Self {
+            open: Arc::new(OpenFile {
+                path,
+                source,
+                header,
+                head_bytes,
+                digest,
+                given_up,
+                is_hashed,
+            }),
+        })
     }
 
     /// Opens a file and reads all of it. Blocks for as long as that takes.
@@ -113,7 +125,7 @@ impl SnapshotFile {
     /// It is damaged, or of a newer format.
     pub fn verify(&self, mut read: impl FnMut(u64)) -> Result<(), StorageError> {
         let Source { file, start, file_bytes, .. } = &self.open.source;
-        let mut reader = self.reader()?;
+        let mut reader = self.hashing_reader()?;
         if *start > 0 {
             let database = |offset: u64| read(offset.min(*start));
             embedded::verify(file, *file_bytes, database).map_err(|source| self.error(source))?;
@@ -122,7 +134,21 @@ impl SnapshotFile {
             read(start + reader.position_bytes());
         }
         read(*file_bytes);
+        self.set_hashed();
         Ok(())
+    }
+
+    /// Like [`verify`](Self::verify) for a file whose digest this process computed while writing it.
+    pub(crate) fn verify_written(&self, digest: [u8; DIGEST_BYTES]) -> Result<(), StorageError> {
+        self.set_hashed();
+        let mut reader = self.reader()?.expecting(digest);
+        while reader.next_chunk().map_err(|source| self.error(source))?.is_some() {}
+        Ok(())
+    }
+
+    /// Records that this process has computed the digest.
+    pub(crate) fn set_hashed(&self) {
+        self.open.is_hashed.store(true, Ordering::Relaxed);
     }
 
     /// Its bytes, from the first, without a trailer.
@@ -168,6 +194,13 @@ impl SnapshotFile {
     /// Reads the contents from the start. Whoever reaches their end knows that they are those that the
     /// file's digest names.
     pub(crate) fn reader(&self) -> Result<SnapshotReader<impl io::Read>, StorageError> {
+        let (reader, is_hashed) =
+            (self.hashing_reader()?, self.open.is_hashed.load(Ordering::Relaxed));
+        Ok(if is_hashed { reader.without_digest() } else { reader })
+    }
+
+    /// A reader that always verifies the digest.
+    pub(crate) fn hashing_reader(&self) -> Result<SnapshotReader<impl io::Read>, StorageError> {
         let input = BufReader::with_capacity(READ_BUFFER_BYTES, self.open.source.from(0));
         let reader = SnapshotReader::open(input).map_err(|source| self.error(source))?;
         Ok(reader.expecting(self.digest()))

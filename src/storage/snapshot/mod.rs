@@ -34,11 +34,13 @@ mod header;
 mod reader;
 mod snapshot_store;
 mod stored;
+mod streamed;
 pub(crate) mod trailer;
 mod writer;
 
 pub(crate) use chunk::Chunks;
 pub(crate) use stored::PieceReader;
+pub(crate) use streamed::StreamedFile;
 
 #[cfg(feature = "etcd")]
 pub(crate) use embedded::BOLT_MAGIC;

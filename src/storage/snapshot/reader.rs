@@ -17,7 +17,8 @@ use crate::storage::layout::Table;
 /// [`next_chunk`]: Self::next_chunk
 pub(crate) struct SnapshotReader<R> {
     input: R,
-    digest: Sha256,
+    /// None if only the checksums of the chunks are verified.
+    digest: Option<Sha256>,
     /// What the file must end with, if that is known.
     expected: Option<[u8; DIGEST_BYTES]>,
     header: SnapshotHeader,
@@ -38,7 +39,7 @@ impl<R: Read> SnapshotReader<R> {
         let (header, head_bytes) = read_header(&mut input, &mut digest)?;
         Ok(Self {
             input,
-            digest,
+            digest: Some(digest),
             expected: None,
             header,
             head_bytes,
@@ -54,6 +55,11 @@ impl<R: Read> SnapshotReader<R> {
     /// Takes the file only if its digest is `expected`.
     pub(crate) fn expecting(self, expected: [u8; DIGEST_BYTES]) -> Self {
         Self { expected: Some(expected), ..self }
+    }
+
+    /// Does not compute the digest, which takes most of the time.
+    pub(super) fn without_digest(self) -> Self {
+        Self { digest: None, ..self }
     }
 
     /// What the file says of itself.
@@ -74,8 +80,8 @@ impl<R: Read> SnapshotReader<R> {
     /// The next chunk; none after the last one, when the whole file was found to be right.
     pub(crate) fn next_chunk(&mut self) -> Result<Option<Chunk<'_>>, SnapshotError> {
         self.stored.read(&mut self.input, self.chunk)?;
-        for part in self.stored.parts() {
-            self.digest.update(part);
+        if let Some(digest) = &mut self.digest {
+            self.stored.parts().iter().for_each(|part| digest.update(part));
         }
         let Some(table) = self.stored.table() else {
             self.finish()?;
@@ -95,7 +101,7 @@ impl<R: Read> SnapshotReader<R> {
     fn finish(&mut self) -> Result<(), SnapshotError> {
         let mut found = [0; DIGEST_BYTES];
         read_exact(&mut self.input, &mut found, || "its digest".into())?;
-        if self.digest.clone().finish() != found {
+        if self.digest.clone().is_some_and(|digest| digest.finish() != found) {
             return Err(SnapshotError::DigestMismatch);
         }
         let counts = Table::ALL.into_iter().zip(self.counts).zip(self.header.records.0);
@@ -104,9 +110,12 @@ impl<R: Read> SnapshotReader<R> {
                 return Err(SnapshotError::WrongCount { table: table.name(), found, expected });
             }
         }
-        self.digest.update(found);
+
         let end = self.head_bytes + self.read_bytes + self.stored.file_bytes() + found.len() as u64;
-        super::trailer::verify(&mut self.input, end, self.digest.clone())?;
+        if let Some(mut digest) = self.digest.take() {
+            digest.update(found);
+            super::trailer::verify(&mut self.input, end, digest)?;
+        }
         if self.expected.is_some_and(|expected| expected != found) {
             return Err(SnapshotError::DigestMismatch);
         }

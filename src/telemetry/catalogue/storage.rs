@@ -10,7 +10,7 @@ declare! {
     LOG_COMMIT_SECONDS[] = histogram("chainfire_log_commit_seconds", Unit::Seconds, DISK_SECONDS)
         "Latency of a log write, including its sync.";
     LOG_CHECKPOINT_SECONDS[] = histogram("chainfire_log_checkpoint_seconds", Unit::Seconds, DISK_SECONDS)
-        "Duration of a checkpoint from the log's journal into its tables.";
+        "Duration of a log checkpoint, which frees segments for reuse.";
     LOG_COMMIT_ENTRIES[] = histogram("chainfire_log_commit_entries", Unit::Count, BATCH_COUNTS)
         "Entries in one write of the log.";
     LOG_WRITTEN_BYTES[] = counter("chainfire_log_written_bytes_total")

@@ -13,6 +13,9 @@
 /// The most log that is kept although nobody is known to lack it.
 const TAIL_BYTES_MAX: u64 = 64 << 20;
 
+/// In the margin of kept entries, a larger entry counts as several.
+const KEPT_ENTRY_BYTES: u64 = 8 << 10;
+
 /// What the decision rests on. Indexes are of the last entry that ...
 #[derive(Clone, Debug, Default)]
 pub(super) struct RetentionInput {
@@ -44,12 +47,17 @@ pub(super) struct RetentionInput {
 pub(super) fn purge_up_to(input: &RetentionInput) -> Option<u64> {
     let mut up_to = unneeded(input)?;
     if input.log_bytes <= input.log_bytes_max {
-        up_to = up_to.min(older_half(input)?).checked_sub(input.kept_entries)?;
+        up_to = up_to.min(older_half(input)?).checked_sub(margin(input))?;
     }
     match input.purged {
         Some(purged) if up_to <= purged => None,
         _ => Some(up_to),
     }
+}
+
+/// Returns the number of entries that are kept beyond every need.
+fn margin(input: &RetentionInput) -> u64 {
+    input.kept_entries.min(input.kept_entries.saturating_mul(KEPT_ENTRY_BYTES) / entry_bytes(input))
 }
 
 /// Only the leader knows what the others lack, so every member keeps a tail. It grows to the size of the
@@ -73,7 +81,7 @@ fn unneeded(input: &RetentionInput) -> Option<u64> {
         up_to = up_to.min((*follower)?);
     }
     if let Some(held) = input.held {
-        up_to = up_to.min(held.saturating_add(input.kept_entries));
+        up_to = up_to.min(held.saturating_add(margin(input)));
     }
     Some(up_to)
 }
@@ -151,6 +159,19 @@ mod tests {
         assert_eq!(purge_up_to(&with(19_999, 10, 900_000)), None);
         let most = TAIL_BYTES_MAX / ENTRY_BYTES;
         assert_eq!(purge_up_to(&with(most, 900_000, 900_000)), Some(1_000_000 - most / 2 - 10_000));
+    }
+
+    #[test]
+    fn large_entries_do_not_multiply_the_margin() {
+        let large = RetentionInput {
+            purged: Some(99_000),
+            last: Some(100_000),
+            log_bytes: 1_000 << 20,
+            log_bytes_max: 2 << 30,
+            kept_entries: 2_048,
+            ..ample()
+        };
+        assert_eq!(purge_up_to(&large), Some(100_000 - 32 - 16));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Purges the log, as `retention` decides.
+//! Purges the log, as `retention` decides, and converts it when an upgrade is finished.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +11,32 @@ use crate::actors::raft::engine::{Engine, Metrics};
 use crate::config::RaftConfig;
 use crate::runtime::blocking;
 use crate::storage::log::LogStats;
+use crate::types::command_format::COMMAND_FORMAT_4;
 
 /// How often the log's length is looked at.
 const RETENTION_INTERVAL: Duration = Duration::from_millis(1_000);
 
+/// The pause between two attempts to convert the log.
+const CONVERSION_INTERVAL: Duration = Duration::from_secs(10);
+
 impl RaftSnapshots {
+    /// Converts the log once no member can be rolled back and the disk has space for a copy.
+    pub(in crate::actors::raft) async fn convert_log(self) {
+        let (log, state) = (self.engine.log(), self.engine.state());
+        let mut registry = state.node_registry();
+        while !log.is_converted()
+            && registry.wait_for(|it| it.written_format() >= COMMAND_FORMAT_4).await.is_ok()
+        {
+            let bytes = log.stats().map_or(0, |stats| stats.disk_bytes);
+            if bytes < state.space(0).budget.writable / 2
+                && let Err(error) = log.convert()
+            {
+                tracing::warn!(%error, "cannot start the conversion of the log; will retry");
+            }
+            sleep(CONVERSION_INTERVAL).await;
+        }
+    }
+
     /// Purges the log where that is due.
     pub(in crate::actors::raft) async fn purge_log(self, config: RaftConfig) {
         let mut bytes_before = 0;

@@ -163,7 +163,7 @@ fn files(core: &StateCore) -> Result<Pass, StorageError> {
 
 /// Reads a file through; returns false when the scrub is to end.
 fn read_through(core: &StateCore, file: &SnapshotFile) -> Result<bool, StorageError> {
-    let mut reader = file.reader()?;
+    let mut reader = file.hashing_reader()?;
     let mut before = 0;
     while reader.next_chunk().map_err(|source| file.error(source))?.is_some() {
         let bytes = reader.position_bytes().saturating_sub(before);

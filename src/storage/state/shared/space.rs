@@ -16,9 +16,10 @@ use super::stats::stats;
 use crate::storage::StorageError;
 use crate::storage::budget::{self, Budget, Usage, margin};
 use crate::storage::environment::disk_room;
+use crate::storage::log::overhead_bytes;
 use crate::storage::names::{
-    ADMIN, ADMIN_BEFORE, AUDIT, AUDIT_BEFORE, DATABASE, INCOMING, LOG, REFUSED, REFUSED_BEFORE,
-    RESERVE, SNAPSHOTS, STATE,
+    ADMIN, ADMIN_BEFORE, AUDIT, AUDIT_BEFORE, INCOMING, LOG, REFUSED, REFUSED_BEFORE, RESERVE,
+    SNAPSHOTS, STATE,
 };
 
 /// What was measured last.
@@ -49,7 +50,7 @@ impl Measured {
         let mut space = *self.last.lock();
         space.stored_bytes += added_bytes;
         space.used_bytes += added_bytes;
-        // They go to the log's tables and to the state.
+        // They go to the log and to the state.
         for left in [&mut space.budget.writable, &mut space.budget.growable] {
             *left = left.saturating_sub(2 * added_bytes);
         }
@@ -78,8 +79,9 @@ pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
         state_file: stats.file_bytes.max(allocated_bytes),
         state_files: on_disk(&[STATE, SNAPSHOTS, INCOMING]),
         snapshot_files: snapshot_bytes(core),
-        log_file: on_disk(&[&format!("{LOG}/{DATABASE}")]),
-        fixed_files: on_disk(&[LOG, RESERVE]),
+        log_file: on_disk(&[LOG]),
+        log_overhead: overhead_bytes(&directory.join(LOG), room.total_bytes),
+        fixed_files: on_disk(&[RESERVE]),
         audit_files: on_disk(&[AUDIT, AUDIT_BEFORE, ADMIN, ADMIN_BEFORE, REFUSED, REFUSED_BEFORE]),
         audit_max: options.audit_bytes_max,
         // With `--wal-dir` the log has another disk, of which it takes the same share.

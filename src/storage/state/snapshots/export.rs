@@ -14,6 +14,7 @@
 
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
@@ -25,7 +26,7 @@ use crate::storage::layout::keys::{KeyRecord, encode_key_record};
 use crate::storage::layout::meta::{StateMeta, is_local};
 use crate::storage::layout::version::decode_revision;
 use crate::storage::snapshot::{
-    ChunkWriter, RecordCounts, SnapshotHeader, data_format, encode_head,
+    ChunkWriter, RecordCounts, SnapshotHeader, StreamedFile, data_format, encode_head,
 };
 use crate::storage::state::records::chain::{Step, step};
 use crate::storage::state::records::tables::{TableReader, Tables};
@@ -64,6 +65,7 @@ pub struct Export {
     tables: Arc<Tables>,
     /// In the order of [`Table::ALL`].
     parts: Vec<Part>,
+    has_failed: AtomicBool,
 }
 
 /// One table of an export.
@@ -139,7 +141,7 @@ impl Export {
             Isolation::Pause => Hold::Pause(pause),
             Isolation::Transaction => Hold::Transaction(Mutex::new(reader)),
         };
-        Ok(Self { head, header, meta, hold, tables, parts })
+        Ok(Self { head, header, meta, hold, tables, parts, has_failed: false.into() })
     }
 
     /// What a receiver needs before the first piece.
@@ -173,11 +175,29 @@ impl Export {
     pub fn piece(&self, from: &StreamCursor) -> Result<StreamPiece, StorageError> {
         let failed = |source| unencodable(&self.tables, source);
         let mut writer = ChunkWriter::new(Vec::with_capacity(PIECE_BYTES.next_power_of_two()));
-        let next = self.read(from, &mut |table, key, value| {
-            writer.record(table, key, value).map_err(failed)
-        })?;
+        let next = self
+            .read(from, &mut |table, key, value| writer.record(table, key, value).map_err(failed));
+        let next = next.inspect_err(|_| self.has_failed.store(true, Ordering::Relaxed))?;
         let chunks = writer.finish().map_err(failed)?.into();
         Ok(StreamPiece { id: self.head.id, first: from.records, next, chunks })
+    }
+
+    /// Returns whether a piece could not be read.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Returns the bytes of a snapshot file. Reading them blocks.
+    pub(crate) fn file_bytes(&self) -> impl std::io::Read {
+        let mut cursor = StreamCursor::default();
+        let pieces = std::iter::from_fn(move || {
+            (!self.ends_at(&cursor)).then(|| {
+                let piece = self.piece(&cursor).map_err(std::io::Error::other)?;
+                cursor = piece.next;
+                Ok(piece.chunks)
+            })
+        });
+        StreamedFile::new(&self.head, pieces)
     }
 
     /// Visits the records of the piece that begins at `from`, and returns where it ends. Blocks.

@@ -104,7 +104,7 @@ pub struct StateSummary {
 
 /// What the state of a directory that nobody uses says of itself. Blocks.
 pub(crate) fn summary_of(state: &Path, map_bytes: u64) -> Result<StateSummary, StorageError> {
-    let epoch = EpochDirectory::open(state)?;
+    let epoch = EpochDirectory::find(state)?;
     let tables =
         std::sync::Arc::new(Tables::open(&epoch.path(), map_bytes, Durability::EveryCommit)?);
     let reader = tables.read()?;

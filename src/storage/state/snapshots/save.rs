@@ -38,6 +38,7 @@ fn save_export(core: &StateCore, isolation: Isolation) -> Result<SnapshotFile, S
     })?;
     crash_point("snapshot.before_rename");
     let file = core.snapshots.put(&path)?;
+    file.set_hashed();
     crash_point("snapshot.after_rename");
     let elapsed = started.elapsed();
     tracing::info!(bytes = size_bytes, ?elapsed, "wrote a snapshot");

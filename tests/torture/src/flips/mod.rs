@@ -20,7 +20,7 @@ use chainfire::types::KeyRange;
 
 use crate::arguments::Arguments;
 use crate::cluster::{Cluster, Machines};
-use crate::nemesis::{FileKind, files, flip_bit, save_snapshot};
+use crate::nemesis::{FileKind, flip_bit, save_snapshot};
 use crate::random::{Rng, Stream};
 use crate::run;
 use crate::system::shell;
@@ -60,8 +60,7 @@ struct Prepared {
     /// Of each node, after a kill and after an orderly stop.
     killed: Vec<PathBuf>,
     stopped: Vec<PathBuf>,
-    /// The journals of each node before the last records.
-    journals: Vec<Vec<Vec<u8>>>,
+
     model: Model,
 }
 
@@ -112,15 +111,12 @@ async fn prepare(c: &mut Cluster, seed: u64) -> Result<Prepared, String> {
             return Err(format!("slot {slot} wrote no snapshot"));
         }
     }
-    // An orderly restart: the tables hold everything, the journal nothing that counts.
+    // An orderly restart: the state holds everything so far.
     stop_all(c).await;
     start_all(c);
     await_writes(&client).await?;
     settled(c).await?;
-    let read = |path: PathBuf| fs::read(path).unwrap_or_default();
-    let journals: Vec<Vec<Vec<u8>>> = (0..NODES)
-        .map(|slot| files(&c.slots[slot].dir, FileKind::Journal).into_iter().map(read).collect())
-        .collect();
+
     model.write(&client, &mut rng, REVISIONS_IN_JOURNAL).await?;
     settled(c).await?;
     for slot in 0..NODES {
@@ -131,7 +127,7 @@ async fn prepare(c: &mut Cluster, seed: u64) -> Result<Prepared, String> {
     settled(c).await?;
     stop_all(c).await;
     let stopped = keep(c, "stopped")?;
-    Ok(Prepared { killed, stopped, journals, model })
+    Ok(Prepared { killed, stopped, model })
 }
 
 fn keep(c: &Cluster, name: &str) -> Result<Vec<PathBuf>, String> {
@@ -182,11 +178,10 @@ async fn flip(
     rng: &mut Rng,
 ) -> Result<Option<Trial>, String> {
     let slot = rng.index(NODES);
-    // What the journal holds alone is there after a kill only.
-    let killed = rng.chance(50) || kind == FileKind::Journal;
+    let killed = rng.chance(50);
     let directories = if killed { &prepared.killed } else { &prepared.stopped };
-    let journals = &prepared.journals[slot];
-    let Some(place) = places::choose(&directories[slot], kind, journals, rng)? else {
+
+    let Some(place) = places::choose(&directories[slot], kind, rng)? else {
         println!("flip {number}: slot {slot} has nothing of {kind:?} in use");
         return Ok(None);
     };
@@ -207,7 +202,7 @@ async fn flip(
     start_all(c);
     let (mut outcome, words) = watch(c, &prepared.model, slot).await;
     if outcome == Outcome::Unnoticed {
-        // Purged entries are never read again, but stay in the file until a checkpoint. A stop makes one.
+        // A flush may free the page. A stop makes one.
         c.stop(slot).await;
         if !places::is_in_use(&c.slots[slot].dir, &place, &flipped)? {
             outcome = Outcome::Dropped;

@@ -39,10 +39,10 @@ pub fn around(dir: &Path, place: &Place) -> Result<Vec<u8>, String> {
 }
 
 /// Whether a bit that was flipped, with `flipped` around it, still lies in a byte in use: a node may
-/// have dropped what it was in (an entry of the log that a snapshot has meanwhile) before anything
+/// have dropped what it was in  before anything
 /// could read it.
 pub fn is_in_use(dir: &Path, place: &Place, flipped: &[u8]) -> Result<bool, String> {
-    if !matches!(place.kind, FileKind::State | FileKind::Log) {
+    if place.kind != FileKind::State {
         return Ok(true);
     }
     let path = dir.join(&place.file);
@@ -58,25 +58,19 @@ pub fn is_in_use(dir: &Path, place: &Place, flipped: &[u8]) -> Result<bool, Stri
     }))
 }
 
-/// A bit of a byte in use of a kind, or none when there is no such byte. Of the journal only what
-/// was written since `journals` were read is in use: nothing else holds it yet.
-pub fn choose(
-    dir: &Path,
-    kind: FileKind,
-    journals: &[Vec<u8>],
-    rng: &mut Rng,
-) -> Result<Option<Place>, String> {
+/// A bit of a byte in use of a kind, or none when there is no such byte.
+pub fn choose(dir: &Path, kind: FileKind, rng: &mut Rng) -> Result<Option<Place>, String> {
     let (byte, bit) = (rng.next(), rng.below(8) as u8);
     let mut all = vec![];
-    for (i, path) in files(dir, kind).into_iter().enumerate() {
+    for path in files(dir, kind) {
         let bytes = fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         let mut database = None;
         let ranges = match kind {
-            FileKind::State | FileKind::Log => {
-                database.insert(database::used(&bytes)?).ranges.clone()
+            FileKind::State => database.insert(database::used(&bytes)?).ranges.clone(),
+            FileKind::Journal => records_from(&bytes, log_start(dir)?),
+            FileKind::Log | FileKind::Snapshot | FileKind::Marker => {
+                std::iter::once(0..bytes.len()).collect()
             }
-            FileKind::Journal => changed(&bytes, journals.get(i).map_or(&[], Vec::as_slice)),
-            FileKind::Snapshot | FileKind::Marker => std::iter::once(0..bytes.len()).collect(),
         };
         let file = path.strip_prefix(dir).expect("below it").to_owned();
         all.push(Used { file, ranges, database });
@@ -96,12 +90,19 @@ pub fn choose(
     Ok(None)
 }
 
-/// The blocks that changed, each up to its last byte that is not zero.
-fn changed(bytes: &[u8], before: &[u8]) -> Vec<Range<usize>> {
+/// The position of the first record in use: the third varint in a control file (docs/formats.md).
+fn log_start(dir: &Path) -> Result<u64, String> {
+    let control = fs::read(dir.join("log/control.0")).map_err(|error| error.to_string())?;
+    let varint = control[53..].split_inclusive(|byte| *byte < 0x80).nth(2).ok_or("no start")?;
+    Ok(varint.iter().rfold(0, |number, byte| number << 7 | u64::from(byte & 0x7f)))
+}
+
+/// The blocks of the records from `first` on, each up to its last byte that is not zero.
+fn records_from(bytes: &[u8], first: u64) -> Vec<Range<usize>> {
     let mut ranges = vec![];
     for (i, block) in bytes.chunks(BLOCK_BYTES).enumerate() {
         let start = i * BLOCK_BYTES;
-        if before.get(start..start + block.len()) == Some(block) {
+        if u64::from_le_bytes(block[16..24].try_into().expect("8 bytes")) < first {
             continue;
         }
         let used = block.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);

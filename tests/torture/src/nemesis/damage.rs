@@ -19,7 +19,9 @@ const JOURNAL_MAGIC: &[u8] = b"CFJ2";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
     State,
+    /// The log's control files.
     Log,
+    /// The log's segments.
     Journal,
     Snapshot,
     /// `FORMAT`, `IDENTITY`, `CURRENT`.
@@ -39,15 +41,19 @@ pub fn files(dir: &Path, kind: FileKind) -> Vec<PathBuf> {
         paths
     };
     let file_name = |path: &PathBuf| path.file_name().map(|n| n.to_string_lossy().into_owned());
+    let of_log = |prefix: &str| -> Vec<PathBuf> {
+        let is_wanted = |name: String| name.starts_with(prefix) && !name.ends_with(".unfinished");
+        list(&dir.join("log"))
+            .into_iter()
+            .filter(|path| file_name(path).is_some_and(is_wanted))
+            .collect()
+    };
     let found: Vec<PathBuf> = match kind {
         FileKind::State => {
             list(&dir.join("state")).iter().map(|epoch| epoch.join("data.mdb")).collect()
         }
-        FileKind::Log => vec![dir.join("log/data.mdb")],
-        FileKind::Journal => list(&dir.join("log"))
-            .into_iter()
-            .filter(|path| file_name(path).is_some_and(|name| name.starts_with("journal")))
-            .collect(),
+        FileKind::Log => of_log("control"),
+        FileKind::Journal => of_log("segment"),
         FileKind::Snapshot => list(&dir.join("snapshots")),
         FileKind::Marker => {
             vec![dir.join("FORMAT"), dir.join("IDENTITY"), dir.join("state/CURRENT")]
@@ -182,7 +188,8 @@ fn damage_journal(dir: &Path, how: &str, which: u64, place: u64) -> io::Result<(
 pub async fn short_file(c: &mut Cluster, rng: &mut Rng) {
     c.rest_between(rng, 800, 2_500).await;
     let slot = rng.index(c.initial_members);
-    let kind = *rng.one_of(&[FileKind::State, FileKind::Log, FileKind::Snapshot]);
+    let kind =
+        *rng.one_of(&[FileKind::State, FileKind::Log, FileKind::Journal, FileKind::Snapshot]);
     if kind == FileKind::Snapshot {
         save_snapshot(c, slot).await;
     }

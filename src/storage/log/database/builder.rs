@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use super::options::LogOptions;
 use super::tables::LogTables;
-use super::vote::VoteSlots;
-use super::write::Write;
 use crate::consensus::{RaftEntry, log_id_from_openraft, log_id_to_openraft};
 use crate::storage::StorageError;
+use crate::storage::log::options::LogOptions;
+use crate::storage::log::vote::VoteSlots;
+use crate::storage::log::write::Write;
 use crate::storage::pages::verify_pages;
 use crate::types::{LogId, Vote};
 

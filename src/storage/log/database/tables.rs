@@ -10,38 +10,26 @@ use heed::byteorder::BigEndian;
 use heed::types::{Bytes, Str, U64};
 use heed::{CommitOrAbort, Database, PutFlags, RoTxn, RwTxn};
 
-use super::entry_layout;
 use super::meta_layout::{
-    self, FormatRecord, JournalRecord, LOG_FORMAT_VERSION, LogRecord, LostRecord, MetaRecord,
+    self, FormatRecord, JournalRecord, LOG_FORMAT_VERSION, LogRecord, MetaRecord,
 };
-use super::options::LogOptions;
-use super::write::Write;
-use crate::consensus::{RaftEntry, RaftLogId, log_id_from_openraft, log_id_to_openraft};
+use crate::consensus::{RaftEntry, log_id_from_openraft, log_id_to_openraft};
 use crate::storage::StorageError;
 use crate::storage::environment::{Durability, Environment, EnvironmentOptions};
+use crate::storage::log::entry_layout;
+use crate::storage::log::options::LogOptions;
+use crate::storage::log::recovered::Recovered;
+use crate::storage::log::write::Write;
 
 /// Reads open at the same time: openraft's apply, one replication a peer, figures; with room.
 const READERS_MAX: u32 = 512;
 
 /// The tables of one log. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(super) struct LogTables {
+pub(in crate::storage::log) struct LogTables {
     environment: Environment,
     entries: Database<'static, U64<BigEndian>, Bytes>,
     meta: Database<'static, Str, Bytes>,
-}
-
-/// What the disk holds when a log is opened.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Recovered {
-    /// An entry known to be committed.
-    pub(super) committed: Option<RaftLogId>,
-    /// The last entry that is gone.
-    pub(super) purged: Option<RaftLogId>,
-    /// The first and the last entry that can be read; none when there is none.
-    pub(super) entries: Option<(u64, RaftLogId)>,
-    /// What was acknowledged and lost, and not made good yet.
-    pub(super) lost: Option<LostRecord>,
 }
 
 /// A transaction that changes the log.
@@ -119,8 +107,15 @@ impl LogTables {
     /// # Errors
     /// The first or the last entry that must be there is not, or is damaged.
     pub(super) fn recover(&self) -> Result<Recovered, StorageError> {
-        let txn = self.read()?;
-        let record = self.log_record(&txn)?;
+        self.recover_in(&self.read()?)
+    }
+
+    /// The same, as of a transaction.
+    pub(super) fn recover_in(
+        &self,
+        txn: &RoTxn<'_, heed::WithoutTls>,
+    ) -> Result<Recovered, StorageError> {
+        let record = self.log_record(txn)?;
         let purged = record.purged.as_ref().map(log_id_to_openraft);
         let mut recovered = Recovered {
             committed: record.committed.as_ref().map(log_id_to_openraft),
@@ -129,7 +124,7 @@ impl LogTables {
             lost: record.lost,
         };
         let failed = |source| self.environment.error("read", source);
-        let stored_last = self.entries.last(&txn).map_err(failed)?;
+        let stored_last = self.entries.last(txn).map_err(failed)?;
         let first_kept = purged.map_or(0, |log_id| log_id.index + 1);
         let Some(last) = record.last.filter(|last| last.index >= first_kept) else {
             return match stored_last {
@@ -137,7 +132,7 @@ impl LogTables {
                 _ => Ok(recovered),
             };
         };
-        let first = self.entries.get_greater_than_or_equal_to(&txn, &first_kept).map_err(failed)?;
+        let first = self.entries.get_greater_than_or_equal_to(txn, &first_kept).map_err(failed)?;
         let first = match first {
             Some((first, _)) if purged.is_none() || first == first_kept => first,
             _ => return Err(self.missing(first_kept)),
@@ -163,7 +158,9 @@ impl LogTables {
     }
 
     /// A moment in time, to read entries at.
-    pub(super) fn read(&self) -> Result<RoTxn<'_, heed::WithoutTls>, StorageError> {
+    pub(in crate::storage::log) fn read(
+        &self,
+    ) -> Result<RoTxn<'_, heed::WithoutTls>, StorageError> {
         self.environment.read()
     }
 
@@ -197,7 +194,7 @@ impl LogTables {
 
     /// The entries of `range`, all of them, or as many from its start as fit into `bytes_max`
     /// encoded bytes (but at least one).
-    pub(super) fn entries(
+    pub(in crate::storage::log) fn entries(
         &self,
         txn: &RoTxn<'_, heed::WithoutTls>,
         range: Range<u64>,
@@ -337,7 +334,7 @@ impl LogTables {
 
     /// How many entries are on the disk, purged ones not deleted yet included, and the bytes of
     /// the pages they lie in.
-    pub(super) fn size(&self) -> Result<(u64, u64), StorageError> {
+    pub(in crate::storage::log) fn size(&self) -> Result<(u64, u64), StorageError> {
         let txn = self.read()?;
         let stat = self.entries.stat(&txn);
         let stat = stat.map_err(|source| self.environment.error("measure", source))?;
@@ -345,7 +342,7 @@ impl LogTables {
     }
 
     /// The environment.
-    pub(super) fn environment(&self) -> &Environment {
+    pub(in crate::storage::log) fn environment(&self) -> &Environment {
         &self.environment
     }
 

@@ -8,10 +8,11 @@ use std::path::PathBuf;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::record::decode_body;
+use super::recovery::Loss;
 use super::*;
 use crate::consensus::{EncodedCommands, RaftEntry, RaftLogId};
-use crate::storage::log::meta_layout::JournalRecord;
+use crate::storage::log::database::meta_layout::JournalRecord;
+use crate::storage::log::record::decode_body;
 use crate::storage::log::write::Write;
 use crate::types::LogId;
 
@@ -73,13 +74,13 @@ impl Log {
             self.last = entries.last().and_then(|entry| last(entry.log_id.index));
         }
         let mut record = Record::begin(Vec::new(), self.last);
-        record.push(&write, &mut Vec::new());
+        record.push(&write);
         assert!(self.journal.takes(&record));
         if !self.journal.has_room(&record) {
             self.take_over();
             self.journal.switch();
         }
-        self.journal.write(record).unwrap();
+        self.journal.write(&record).unwrap();
         self.written.push(write);
     }
 
@@ -399,8 +400,8 @@ fn no_single_fault_in_a_random_journal_goes_untold() {
 #[test]
 fn a_value_made_like_a_block_is_not_one() {
     let mut forged = Record::begin(Vec::new(), None);
-    forged.push(&append(70, 10), &mut Vec::new());
-    let forged = AlignedBuffer::default().filled(&forged, SALT, 2).to_vec();
+    forged.push(&append(70, 10));
+    let forged = forged.encode(&mut AlignedBuffer::default(), SALT, 2).to_vec();
     let mut log = Log::new(8);
     log.write(Write::Append(vec![entry(0, &[forged.clone(), forged].concat())]));
     assert_eq!(log.check("whole"), None);
@@ -420,10 +421,9 @@ fn a_body_that_is_none_is_told_and_does_not_panic() {
 #[test]
 fn the_body_of_a_record_is_pinned() {
     let mut record = Record::begin(b"what was there".to_vec(), last(1));
-    let mut scratch = Vec::new();
-    record.push(&Write::Truncate(300), &mut scratch);
-    record.push(&Write::MadeGood, &mut scratch);
-    assert_eq!(record.push(&Write::Append(vec![entry(1, b"c")]), &mut scratch), 5 + 5 + 5);
+    record.push(&Write::Truncate(300));
+    record.push(&Write::MadeGood);
+    assert_eq!(record.push(&Write::Append(vec![entry(1, b"c")])), 5 + 5 + 5);
     let body = record.body();
     assert_eq!(body[..13], [3, 8, 0, 0, 0, 44, 1, 0, 0, 0, 0, 0, 0]);
     assert_eq!(body[13..18], [6, 0, 0, 0, 0]);

@@ -19,12 +19,12 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError};
 
 use super::journal::JournalPosition;
-use super::log_core::LogCore;
-use super::tables::TablesTxn;
-use super::write::Write;
+use super::tables::{LogTables, TablesTxn};
 use crate::clock;
 use crate::failpoint::crash_point;
 use crate::runtime::panic_point;
+use crate::storage::log::log_core::LogCore;
+use crate::storage::log::write::Write;
 use crate::storage::{StorageError, StorageHooks};
 
 /// The thread's name.
@@ -49,6 +49,7 @@ pub(super) struct Checkpoint {
 /// The thread's own state.
 pub(super) struct Checkpointer {
     core: Arc<LogCore>,
+    tables: LogTables,
     hooks: Arc<dyn StorageHooks>,
     checkpoints: Receiver<Checkpoint>,
     /// Purged entries up to this index may still be on the disk.
@@ -62,12 +63,21 @@ pub(super) struct Checkpointer {
 impl Checkpointer {
     pub(super) fn new(
         core: Arc<LogCore>,
+        tables: LogTables,
         hooks: Arc<dyn StorageHooks>,
         checkpoints: Receiver<Checkpoint>,
         purge_target: Option<u64>,
         journal_sequence: u64,
     ) -> Self {
-        Self { core, hooks, checkpoints, purge_target, journal_sequence, buffer: Vec::new() }
+        Self {
+            core,
+            tables,
+            hooks,
+            checkpoints,
+            purge_target,
+            journal_sequence,
+            buffer: Vec::new(),
+        }
     }
 
     /// Works until the writer thread is gone or a write fails.
@@ -114,8 +124,7 @@ impl Checkpointer {
             return Ok(());
         }
         let begin = clock::monotonic();
-        let core = self.core.clone();
-        let tables = &core.tables;
+        let tables = self.tables.clone();
         let mut txn = tables.begin()?;
         let mut appended = 0;
         if let Some(checkpoint) = checkpoint {
@@ -154,7 +163,7 @@ impl Checkpointer {
         let Some(target) = self.purge_target else { return Ok(()) };
         let keep_up = appended as u64 * 2;
         let count_max = self.core.options.purge_entries_per_commit.max(keep_up).max(1);
-        if self.core.tables.delete_purged(txn, target, count_max)? {
+        if self.tables.delete_purged(txn, target, count_max)? {
             crash_point("log.purge");
         } else {
             self.purge_target = None;

@@ -4,12 +4,12 @@
 use std::fs;
 use std::path::Path;
 
-use super::options::LogOptions;
 use super::tables::LogTables;
-use super::vote::VoteSlots;
-use super::write::Write;
 use crate::consensus::log_id_to_openraft;
 use crate::storage::StorageError;
+use crate::storage::log::options::LogOptions;
+use crate::storage::log::vote::VoteSlots;
+use crate::storage::log::write::Write;
 use crate::types::{LogId, NodeId, Vote};
 
 /// Replaces the log in `directory` by an empty one whose entries up to `applied` count as purged.

@@ -17,16 +17,19 @@ use serde::de::DeserializeOwned;
 use super::journal::JournalPosition;
 use crate::storage::StorageError;
 use crate::storage::envelope::{self, EnvelopeError};
+use crate::storage::log::recovered::LostRecord;
 use crate::types::LogId;
 
 /// The newest layout of the environment this release reads, and the one it writes.
-pub(super) const LOG_FORMAT_VERSION: u32 = 2;
+pub(in crate::storage::log) const LOG_FORMAT_VERSION: u32 = 2;
 
 /// The newest version of a record this release reads, and the one it writes.
 const RECORD_VERSION: u8 = 1;
 
 /// A record of the `meta` table: its key, and by its type what it holds.
-pub(super) trait MetaRecord: Serialize + DeserializeOwned {
+pub(in crate::storage::log) trait MetaRecord:
+    Serialize + DeserializeOwned
+{
     /// The key.
     const KEY: &'static str;
     /// What it is, in messages.
@@ -40,51 +43,36 @@ pub(super) trait MetaRecord: Serialize + DeserializeOwned {
 
 /// The layout of the environment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
-pub(super) struct FormatRecord(pub(super) u32);
+pub(in crate::storage::log) struct FormatRecord(pub(super) u32);
 
 /// What the tables say of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
-pub(super) struct LogRecord {
+pub(in crate::storage::log) struct LogRecord {
     /// The last entry in the tables; the purged one when there is none after it.
-    pub(super) last: Option<LogId>,
+    pub(in crate::storage::log) last: Option<LogId>,
     /// The last entry that is gone; those up to it are not read.
-    pub(super) purged: Option<LogId>,
+    pub(in crate::storage::log) purged: Option<LogId>,
     /// An entry known to be committed; may be older than the newest such.
-    pub(super) committed: Option<LogId>,
+    pub(in crate::storage::log) committed: Option<LogId>,
     /// Where the journal stands; none when there is none.
-    pub(super) journal: Option<JournalRecord>,
+    pub(in crate::storage::log) journal: Option<JournalRecord>,
     /// What was acknowledged and lost, until it was made good.
-    pub(super) lost: Option<LostRecord>,
+    pub(in crate::storage::log) lost: Option<LostRecord>,
 }
 
 /// Where the journal stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
-pub(super) struct JournalRecord {
+pub(in crate::storage::log) struct JournalRecord {
     /// What each of its blocks carries.
-    pub(super) salt: u64,
+    pub(in crate::storage::log) salt: u64,
     /// Bytes of each of its segments.
-    pub(super) segment_bytes: u64,
+    pub(in crate::storage::log) segment_bytes: u64,
     /// The last record whose writes are in the tables.
-    pub(super) sequence: u64,
+    pub(in crate::storage::log) sequence: u64,
     /// Where the record after it goes, or at the other segment's beginning if it does not fit.
-    pub(super) position: JournalPosition,
+    pub(in crate::storage::log) position: JournalPosition,
     /// Whether there is no record after it: the log was closed in order.
-    pub(super) closed: bool,
-}
-
-/// Entries that were acknowledged and are lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
-pub struct LostRecord {
-    /// No entry after this one was acknowledged; none when nothing tells.
-    pub last: Option<LogId>,
-}
-
-impl LostRecord {
-    /// Both losses in one.
-    pub(super) fn and(self, earlier: Option<Self>) -> Self {
-        let last = |earlier: Self| Some(self.last?.max(earlier.last?));
-        Self { last: earlier.map_or(self.last, last) }
-    }
+    pub(in crate::storage::log) closed: bool,
 }
 
 impl MetaRecord for FormatRecord {
@@ -97,29 +85,23 @@ impl MetaRecord for LogRecord {
     const NAME: &'static str = "the log record";
 }
 
-/// A log id as it lies in the journal.
-pub(super) fn encode_log_id(log_id: LogId) -> Vec<u8> {
-    envelope::seal(RECORD_VERSION, &log_id)
-}
-
-/// Reads a log id back.
-pub(super) fn decode_log_id(bytes: &[u8]) -> Result<LogId, EnvelopeError> {
-    envelope::unseal(RECORD_VERSION, bytes)
-}
-
 /// A record's bytes.
-pub(super) fn encode<R: MetaRecord>(record: &R) -> Vec<u8> {
+pub(in crate::storage::log) fn encode<R: MetaRecord>(record: &R) -> Vec<u8> {
     envelope::seal(RECORD_VERSION, record)
 }
 
 /// Reads a record back; `path` is the environment's, for the error.
-pub(super) fn decode<R: MetaRecord>(path: &Path, bytes: &[u8]) -> Result<R, StorageError> {
+pub(in crate::storage::log) fn decode<R: MetaRecord>(
+    path: &Path,
+    bytes: &[u8],
+) -> Result<R, StorageError> {
     R::unseal(bytes).map_err(|error| StorageError::envelope(R::NAME, path, &error))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::log::record::{decode_log_id, encode_log_id};
 
     const LOG_ID: LogId = LogId { term: 3, index: 300 };
 

@@ -14,8 +14,10 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use super::block::{self, BLOCK_BYTES, BODY_BYTES, HEADER_BYTES, Header};
-use super::record::Record;
+use crate::storage::log::block::{
+    self, AlignedBuffer, BLOCK_BYTES, DIRECT, HEADER_BYTES, Header, filling,
+};
+
 use crate::storage::{StorageError, durable_file};
 
 /// The first byte of a header's body, by which it is told from a filling block.
@@ -68,19 +70,8 @@ impl Segment {
     }
 }
 
-#[cfg(target_os = "linux")]
-const DIRECT: i32 = libc::O_DIRECT;
-#[cfg(not(target_os = "linux"))]
-const DIRECT: i32 = 0;
-
 fn open_synchronous(path: &Path, flags: i32) -> io::Result<File> {
     OpenOptions::new().write(true).custom_flags(libc::O_DSYNC | flags).open(path)
-}
-
-fn filling(bytes: usize, salt: u64) -> Vec<u8> {
-    let mut block = vec![0; BLOCK_BYTES];
-    block::seal(&mut block, &Header { salt, number: 0, place: 0, bytes: 0, last: None });
-    block.repeat(bytes / BLOCK_BYTES)
 }
 
 fn header_block(buffer: &mut AlignedBuffer, number: usize, salt: u64) -> &[u8] {
@@ -98,46 +89,12 @@ pub(super) fn is_header(block: block::Block<'_>, number: usize, salt: u64) -> bo
     (header.salt, header.number, header.place as usize) == (salt, 0, number) && body[0] == IS_HEADER
 }
 
-/// Whole blocks at an address that is a multiple of a block.
-#[derive(Debug, Default)]
-pub(super) struct AlignedBuffer {
-    bytes: Vec<u8>,
-}
-
-impl AlignedBuffer {
-    /// Room for so many blocks, with whatever it held before.
-    fn blocks(&mut self, blocks: usize) -> &mut [u8] {
-        let length = blocks * BLOCK_BYTES;
-        if self.bytes.len() < length + BLOCK_BYTES {
-            self.bytes = vec![0; length + BLOCK_BYTES];
-        }
-        let start = self.bytes.as_ptr().align_offset(BLOCK_BYTES);
-        &mut self.bytes[start..start + length]
-    }
-
-    /// The record's blocks.
-    pub(super) fn filled(&mut self, record: &Record, salt: u64, number: u64) -> &[u8] {
-        let body = record.body();
-        let bytes = u32::try_from(body.len()).expect("a record that fits a segment is short");
-        let blocks = self.blocks(record.blocks());
-        let mut header = Header { salt, number, place: 0, bytes, last: record.last() };
-        for (place, block) in blocks.chunks_exact_mut(BLOCK_BYTES).enumerate() {
-            let part = &body[place * BODY_BYTES..];
-            let part = &part[..part.len().min(BODY_BYTES)];
-            block[HEADER_BYTES..][..part.len()].copy_from_slice(part);
-            block[HEADER_BYTES + part.len()..].fill(0);
-            block::seal(block, &header);
-            header.place += 1;
-        }
-        blocks
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::block::Block;
     use super::*;
     use crate::consensus::{EncodedCommands, RaftEntry, RaftLogId};
+    use crate::storage::log::block::Block;
+    use crate::storage::log::record::Record;
     use crate::storage::log::write::Write;
 
     const SALT: u64 = 7;
@@ -149,7 +106,7 @@ mod tests {
             log_id: RaftLogId::new_term_index(1, 1),
             payload: openraft::EntryPayload::Normal(payload),
         };
-        record.push(&Write::Append(vec![entry]), &mut Vec::new());
+        record.push(&Write::Append(vec![entry]));
         record
     }
 
@@ -158,7 +115,7 @@ mod tests {
         let mut buffer = AlignedBuffer::default();
         for bytes in [1, BLOCK_BYTES, 3 * BLOCK_BYTES + 7, 5] {
             let record = record(bytes);
-            let blocks = buffer.filled(&record, 7, 9);
+            let blocks = record.encode(&mut buffer, 7, 9);
             assert_eq!(blocks.as_ptr().align_offset(BLOCK_BYTES), 0);
             let mut body = Vec::new();
             for (place, block) in blocks.chunks(BLOCK_BYTES).enumerate() {
@@ -176,7 +133,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("segment");
         let segment = Segment::open(path.clone(), 1, 4 * BLOCK_BYTES, SALT, false).unwrap();
-        segment.write(AlignedBuffer::default().filled(&record(1), 7, 9), 2).unwrap();
+        segment.write(record(1).encode(&mut AlignedBuffer::default(), 7, 9), 2).unwrap();
         let bytes = fs::read(&path).unwrap();
         let numbers = bytes.chunks(BLOCK_BYTES).map(|block| match block::read(block) {
             Block::Whole(header, _) => header.number,

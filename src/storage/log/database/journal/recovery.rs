@@ -17,14 +17,14 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use super::block::{self, BLOCK_BYTES, Block, Header};
 use super::position::{FIRST_BLOCK, JournalPosition, SEGMENTS, segment_path};
-use super::record;
 use super::segment::is_header;
 use crate::failpoint::{Fault, planted};
 use crate::storage::StorageError;
 use crate::storage::envelope::EnvelopeError;
-use crate::storage::log::meta_layout::JournalRecord;
+use crate::storage::log::block::{self, BLOCK_BYTES, Block, Header};
+use crate::storage::log::database::meta_layout::JournalRecord;
+use crate::storage::log::record;
 use crate::storage::log::write::Write;
 use crate::types::LogId;
 

@@ -7,8 +7,8 @@
 //!
 //! Numbers are little-endian. `number` is the record's, `place` the block's in it, `bytes` the
 //! length of the record's whole body, `last` the log's last entry once the record counts (0 = the
-//! log is empty). A block of the number 0 belongs to no record: the first of a segment is its
-//! header, the others fill a new segment.
+//! log is empty). A block of the number 0 belongs to no record: it fills a new segment, or is
+//! the header of a segment of log format 2.
 //!
 //! What must stay true:
 //!
@@ -22,7 +22,7 @@ use crate::storage::field::Field;
 use crate::types::LogId;
 
 /// Records begin at multiples of this: at least the block of any file system or disk in use.
-pub(in crate::storage::log) const BLOCK_BYTES: usize = 4096;
+pub(super) const BLOCK_BYTES: usize = 4096;
 
 const CHECKSUM: Field<4> = Field::at(0);
 const MAGIC: Field<4> = CHECKSUM.then();
@@ -39,7 +39,7 @@ pub(super) const HEADER_BYTES: usize = LAST_END.end();
 pub(super) const BODY_BYTES: usize = BLOCK_BYTES - HEADER_BYTES;
 
 /// What `MAGIC` holds in a block of this format.
-pub(in crate::storage::log) const CFJ2: [u8; 4] = *b"CFJ2";
+pub(super) const CFJ2: [u8; 4] = *b"CFJ2";
 
 /// What a block says of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,6 +112,37 @@ pub(super) fn seal(block: &mut [u8], header: &Header) {
     LAST_END.put(block, end.to_le_bytes());
     let checksum = crc32fast::hash(&block[CHECKSUM.end()..]);
     CHECKSUM.put(block, checksum.to_le_bytes());
+}
+
+/// Returns `bytes` of filler blocks.
+pub(super) fn filling(bytes: usize, salt: u64) -> Vec<u8> {
+    let mut block = vec![0; BLOCK_BYTES];
+    seal(&mut block, &Header { salt, number: 0, place: 0, bytes: 0, last: None });
+    block.repeat(bytes / BLOCK_BYTES)
+}
+
+/// The flag that opens a file for direct I/O, which needs an [`AlignedBuffer`].
+#[cfg(target_os = "linux")]
+pub(super) const DIRECT: i32 = libc::O_DIRECT;
+#[cfg(not(target_os = "linux"))]
+pub(super) const DIRECT: i32 = 0;
+
+/// Whole blocks at an address that is a multiple of a block.
+#[derive(Debug, Default)]
+pub(super) struct AlignedBuffer {
+    bytes: Vec<u8>,
+}
+
+impl AlignedBuffer {
+    /// Returns the first `blocks` blocks. They keep their contents unless the buffer must grow.
+    pub(super) fn blocks(&mut self, blocks: usize) -> &mut [u8] {
+        let length = blocks * BLOCK_BYTES;
+        if self.bytes.len() < length + BLOCK_BYTES {
+            self.bytes = vec![0; length + BLOCK_BYTES];
+        }
+        let start = self.bytes.as_ptr().align_offset(BLOCK_BYTES);
+        &mut self.bytes[start..start + length]
+    }
 }
 
 #[cfg(test)]

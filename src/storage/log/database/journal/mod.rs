@@ -34,22 +34,21 @@
 //! reported a write that it did not make, or the file was put back from an older copy), the record
 //! looks as if it had never been written. The leader that received the acknowledgement can tell.
 
-pub(super) mod block;
 #[cfg(fuzzing)]
-pub(super) mod fuzzing;
+pub(in crate::storage::log) mod fuzzing;
 mod position;
-mod record;
+
 mod recovery;
 mod segment;
 
 use std::path::Path;
 
-use self::block::BLOCK_BYTES;
 pub(super) use self::position::JournalPosition;
 use self::position::{FIRST_BLOCK, SEGMENTS, segment_path};
-pub(super) use self::record::Record;
-pub(super) use self::recovery::{Loss, Replay, later_run, replay};
-use self::segment::{AlignedBuffer, Segment};
+pub(super) use self::recovery::{Replay, later_run, replay};
+use self::segment::Segment;
+use crate::storage::log::block::{AlignedBuffer, BLOCK_BYTES};
+use crate::storage::log::record::Record;
 use crate::storage::{StorageError, durable_file};
 
 /// The segments of one log, open for writing.
@@ -125,15 +124,15 @@ impl Journal {
         self.position = self.position.other_segment();
     }
 
-    /// Writes the record, which has room, and returns when it is on the disk; gives its buffer
-    /// back. When this fails nobody knows what is there.
-    pub(super) fn write(&mut self, record: Record) -> Result<Vec<u8>, StorageError> {
-        let blocks = self.buffer.filled(&record, self.salt, self.sequence + 1);
+    /// Writes the record, which has room, and returns when it is on the disk.
+    /// When this fails nobody knows what is there.
+    pub(super) fn write(&mut self, record: &Record) -> Result<(), StorageError> {
+        let blocks = record.encode(&mut self.buffer, self.salt, self.sequence + 1);
         let segment = &self.segments[self.position.segment as usize];
         segment.write(blocks, self.position.block as usize)?;
         self.position = self.position.plus(record.blocks());
         self.sequence += 1;
-        Ok(record.into_buffer())
+        Ok(())
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! for each write [kind: u8][length: u32][bytes]
-//!   1 an entry            as it lies in the tables
+//!   1 an entry            see `entry_layout`
 //!   3 a truncation        the first index removed: u64
 //!   4 a purge             the purged log id, in an envelope
 //!   5 a committed entry   its log id, in an envelope
@@ -12,11 +12,11 @@
 //! Numbers are little-endian. The vote is not here: see `vote`. How a body lies in blocks says
 //! `block`.
 
-use super::block;
+use super::block::{self, AlignedBuffer, BLOCK_BYTES, BODY_BYTES, HEADER_BYTES, Header};
 use crate::consensus::{log_id_from_openraft, log_id_to_openraft};
-use crate::storage::envelope::EnvelopeError;
+use crate::storage::envelope::{self, EnvelopeError};
 use crate::storage::log::entry_layout;
-use crate::storage::log::meta_layout::{decode_log_id, encode_log_id};
+
 use crate::storage::log::write::Write;
 use crate::types::LogId;
 
@@ -25,10 +25,13 @@ const TRUNCATION: u8 = 3;
 const PURGE: u8 = 4;
 const COMMITTED: u8 = 5;
 const MADE_GOOD: u8 = 6;
+const LOG_ID_VERSION: u8 = 1;
+/// The kind and the length of a write.
+const PREFIX_BYTES: usize = 5;
 
 /// A record being made.
 #[derive(Debug)]
-pub(in crate::storage::log) struct Record {
+pub(super) struct Record {
     body: Vec<u8>,
     /// The log's last entry once the record counts.
     last: Option<LogId>,
@@ -37,19 +40,18 @@ pub(in crate::storage::log) struct Record {
 impl Record {
     /// An empty record in `buffer`, whose contents are thrown away. Once it is written the log
     /// ends at `last`.
-    pub(in crate::storage::log) fn begin(mut buffer: Vec<u8>, last: Option<LogId>) -> Self {
+    pub(super) fn begin(mut buffer: Vec<u8>, last: Option<LogId>) -> Self {
         buffer.clear();
         Self { body: buffer, last }
     }
 
-    /// Adds a write; `scratch` is for encoding. Returns the bytes of its entries.
-    pub(in crate::storage::log) fn push(&mut self, write: &Write, scratch: &mut Vec<u8>) -> usize {
+    /// Adds a write. Returns the bytes of its entries.
+    pub(super) fn push(&mut self, write: &Write) -> usize {
         let before = self.body.len();
         match write {
             Write::Append(entries) => {
                 for entry in entries {
-                    entry_layout::encode(entry, scratch);
-                    self.put(ENTRY, scratch);
+                    self.put_with(ENTRY, |body| entry_layout::append(entry, body));
                 }
                 return self.body.len() - before;
             }
@@ -65,14 +67,19 @@ impl Record {
     }
 
     fn put(&mut self, kind: u8, bytes: &[u8]) {
-        let length = u32::try_from(bytes.len()).expect("an entry is far below 4 GiB");
-        self.body.push(kind);
-        self.body.extend_from_slice(&length.to_le_bytes());
-        self.body.extend_from_slice(bytes);
+        self.put_with(kind, |body| body.extend_from_slice(bytes));
+    }
+
+    fn put_with(&mut self, kind: u8, append: impl FnOnce(&mut Vec<u8>)) {
+        self.body.extend_from_slice(&[kind, 0, 0, 0, 0]);
+        let start = self.body.len();
+        append(&mut self.body);
+        let length = u32::try_from(self.body.len() - start).expect("an entry is far below 4 GiB");
+        self.body[start - size_of::<u32>()..start].copy_from_slice(&length.to_le_bytes());
     }
 
     /// Whether nothing is in it.
-    pub(in crate::storage::log) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.body.is_empty()
     }
 
@@ -87,7 +94,7 @@ impl Record {
     }
 
     /// Its buffer, to be used again.
-    pub(in crate::storage::log) fn into_buffer(self) -> Vec<u8> {
+    pub(super) fn into_buffer(self) -> Vec<u8> {
         self.body
     }
 
@@ -95,22 +102,65 @@ impl Record {
     pub(super) fn blocks(&self) -> usize {
         block::blocks_of(self.body.len())
     }
+
+    /// Returns all of its blocks.
+    pub(super) fn encode<'a>(
+        &self,
+        buffer: &'a mut AlignedBuffer,
+        salt: u64,
+        number: u64,
+    ) -> &'a [u8] {
+        let blocks = buffer.blocks(self.blocks());
+        self.encode_from(0, blocks, salt, number);
+        blocks
+    }
+
+    /// Fills `blocks` with its blocks from the one at `place` on.
+    pub(super) fn encode_from(&self, place: u32, blocks: &mut [u8], salt: u64, number: u64) {
+        let bytes = u32::try_from(self.body.len()).expect("the queue of writes is bounded");
+        for (place, block) in (place..).zip(blocks.chunks_exact_mut(BLOCK_BYTES)) {
+            let part = &self.body[place as usize * BODY_BYTES..];
+            let part = &part[..part.len().min(BODY_BYTES)];
+            block[HEADER_BYTES..][..part.len()].copy_from_slice(part);
+            block[HEADER_BYTES + part.len()..].fill(0);
+            block::seal(block, &Header { salt, number, place, bytes, last: self.last });
+        }
+    }
+}
+
+/// One write in a body.
+pub(super) enum Item<'a> {
+    /// An entry that is not decoded yet.
+    Entry(&'a [u8]),
+    Other(Write),
+}
+
+/// Removes the first write from `body`. Returns none if it is malformed.
+pub(super) fn take_item<'a>(body: &mut &'a [u8]) -> Option<Item<'a>> {
+    let (&[kind, length @ ..], rest) = body.split_first_chunk::<PREFIX_BYTES>()?;
+    let (bytes, rest) = rest.split_at_checked(u32::from_le_bytes(length) as usize)?;
+    *body = rest;
+    if kind == ENTRY {
+        Some(Item::Entry(bytes))
+    } else {
+        decode_write(kind, bytes).map(Item::Other)
+    }
 }
 
 /// Reads a body back; none when it is not one. Entries that follow each other are one append.
 pub(super) fn decode_body(mut body: &[u8]) -> Option<Vec<Write>> {
     let mut writes = Vec::new();
-    while let Some((&[kind, a, b, c, d], rest)) = body.split_first_chunk::<5>() {
-        let length = u32::from_le_bytes([a, b, c, d]) as usize;
-        let (bytes, rest) = rest.split_at_checked(length)?;
-        body = rest;
-        let write = decode_write(kind, bytes)?;
+    while !body.is_empty() {
+        let write = match take_item(&mut body)? {
+            Item::Entry(bytes) => Write::Append(vec![entry_layout::decode_any(bytes).ok()?]),
+            Item::Other(write) => write,
+        };
         match (writes.last_mut(), write) {
             (Some(Write::Append(entries)), Write::Append(more)) => entries.extend(more),
             (_, write) => writes.push(write),
         }
     }
-    body.is_empty().then_some(writes)
+    Some(writes)
 }
 
 /// The error of the first write in a body whose envelope has a newer version.
@@ -132,11 +182,20 @@ pub(super) fn newer_write(mut body: &[u8]) -> Option<EnvelopeError> {
 
 fn decode_write(kind: u8, bytes: &[u8]) -> Option<Write> {
     Some(match kind {
-        ENTRY => Write::Append(vec![entry_layout::decode_any(bytes).ok()?]),
         TRUNCATION => Write::Truncate(u64::from_le_bytes(bytes.try_into().ok()?)),
         PURGE => Write::Purge(log_id_to_openraft(&decode_log_id(bytes).ok()?)),
         COMMITTED => Write::SaveCommitted(log_id_to_openraft(&decode_log_id(bytes).ok()?)),
         MADE_GOOD if bytes.is_empty() => Write::MadeGood,
         _ => return None,
     })
+}
+
+/// A log id in a record.
+pub(super) fn encode_log_id(log_id: LogId) -> Vec<u8> {
+    envelope::seal(LOG_ID_VERSION, &log_id)
+}
+
+/// Reads a log id back.
+pub(super) fn decode_log_id(bytes: &[u8]) -> Result<LogId, EnvelopeError> {
+    envelope::unseal(LOG_ID_VERSION, bytes)
 }

@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
-use super::record::{Record, decode_body};
 use super::recovery::read;
-use super::segment::AlignedBuffer;
 use super::{BLOCK_BYTES, JournalPosition, SEGMENTS};
 use crate::consensus::RaftLogId;
-use crate::storage::log::meta_layout::JournalRecord;
+use crate::storage::log::block::AlignedBuffer;
+use crate::storage::log::database::meta_layout::JournalRecord;
+use crate::storage::log::record::{Record, decode_body};
 use crate::storage::log::write::Write;
 
 const SALT: u64 = 7;
@@ -42,14 +42,14 @@ pub(in crate::storage::log) fn seeds() -> Vec<Vec<u8>> {
         Write::MadeGood,
     ];
     let record = record(&writes);
-    let blocks = AlignedBuffer::default().filled(&record, SALT, 1).to_vec();
+    let blocks = record.encode(&mut AlignedBuffer::default(), SALT, 1).to_vec();
     vec![record.body().to_vec(), blocks]
 }
 
 fn record(writes: &[Write]) -> Record {
     let mut record = Record::begin(Vec::new(), None);
     for write in writes {
-        record.push(write, &mut Vec::new());
+        record.push(write);
     }
     record
 }

@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use super::journal::block::{BLOCK_BYTES, CFJ2};
 use super::meta_layout::{self, FormatRecord, LOG_FORMAT_VERSION, LogRecord, MetaRecord};
-use super::vote::{CFV1, FILES};
 use crate::storage::StorageError;
+use crate::storage::log::block::{BLOCK_BYTES, CFJ2};
+use crate::storage::log::vote::{CFV1, FILES};
 use crate::storage::pages::read_record;
 
 /// Fails if the vote, the journal or the tables have a newer format, or the tables are unreadable.

@@ -1,0 +1,78 @@
+//! Saves a snapshot that a member streams from its database.
+
+use std::io::{self, Read, Write as _};
+use std::path::Path;
+
+use tokio::sync::mpsc;
+
+use crate::cli::failure::CommandError;
+use crate::cli::output::open_collected;
+use crate::cli::terminal::Progress;
+use crate::client::Client;
+use crate::runtime::start_blocking;
+use crate::storage::snapshot::{SnapshotReader, StreamedFile};
+use crate::storage::{SnapshotFile, writeback};
+use crate::types::command_format::COMMAND_FORMAT_4;
+use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamRead};
+
+/// Pieces that wait to be written.
+const QUEUED_PIECES: usize = 4;
+const WRITE_BYTES: usize = 1 << 20;
+
+/// Returns none if the cluster offers no stream.
+pub(super) async fn open(client: &Client) -> Result<Option<StreamHead>, CommandError> {
+    match client.cluster().status().await {
+        Ok(status) if status.written_format >= COMMAND_FORMAT_4 => {
+            Ok(client.snapshot().open_stream().await?)
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Writes the stream to a new file, and verifies it.
+pub(super) async fn save(
+    client: &Client,
+    head: StreamHead,
+    path: &Path,
+) -> Result<SnapshotFile, CommandError> {
+    let reader = SnapshotReader::open(&head.header[..]);
+    let records =
+        reader.map_err(|error| CommandError::Snapshot(error.to_string()))?.header().record_count();
+    let ((pieces, mut queued), target) = (mpsc::channel(QUEUED_PIECES), path.to_owned());
+    let mut bytes =
+        StreamedFile::new(&head, std::iter::from_fn(move || queued.blocking_recv().map(Ok)));
+    let written = start_blocking(move || write(&mut bytes, &target).map(|()| bytes.digest()));
+    let received = async move {
+        let mut progress = Progress::start("records received", Some(records));
+        let mut request = StreamRead { id: head.id, from: StreamCursor::default() };
+        while request.from.records < records {
+            let piece = client.snapshot().read_stream(&request).await?;
+            // The writer or the verification reports the error.
+            if piece.next.records <= request.from.records
+                || pieces.send(piece.chunks).await.is_err()
+            {
+                break;
+            }
+            request.from = piece.next;
+            progress.set(request.from.records);
+        }
+        progress.finish();
+        Ok::<_, CommandError>(())
+    };
+    let (received, written) = (received.await, written.await);
+    received?;
+    let digest = written.map_err(|source| CommandError::File { path: path.to_owned(), source })?;
+    let file = SnapshotFile::open(path)?;
+    file.verify_written(digest)?;
+    Ok(file)
+}
+
+fn write(bytes: &mut impl Read, path: &Path) -> io::Result<()> {
+    let (mut file, mut buffer, mut offset) = (open_collected(path)?, vec![0; WRITE_BYTES], 0);
+    while let length @ 1.. = bytes.read(&mut buffer)? {
+        file.write_all(&buffer[..length])?;
+        writeback::after_append(&file, offset, length);
+        offset += length as u64;
+    }
+    file.sync_all()
+}

@@ -1,0 +1,175 @@
+//! Writes batches to the journal, and hands them on to the tables.
+//!
+//! The writer offers the journal's writes to the checkpointer when enough have gathered, and when there
+//! was nothing to write for a while. It waits until they are taken only when a segment is full, and at
+//! the end. A large batch goes to the checkpointer at once, together with everything before it.
+//!
+//! Every batch with log writes ends with a journal record, a large one too. LMDB falls back to the
+//! previous transaction without an error when its newest meta page is damaged; only the journal can
+//! show that this lost something.
+
+use std::sync::Arc;
+use std::sync::mpsc::{self, SyncSender, TrySendError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use super::checkpointer::{self, Checkpoint, Checkpointer};
+use super::journal::Journal;
+use super::{Database, LogTables};
+use crate::clock;
+use crate::storage::log::log_core::{Batch, LogCore};
+use crate::storage::log::record::Record;
+use crate::storage::log::write::Write;
+use crate::storage::{StorageError, StorageHooks};
+
+/// The entries of a larger batch skip the journal: writing them twice takes longer than the syncs that
+/// the tables need .
+const JOURNALED_BYTES_MAX: usize = 512 * 1_024;
+
+/// An idle checkpoint follows the last one by at least this many times `checkpoint_when_idle_for`. It
+/// rewrites several pages of the tables, which is many times what a lone write takes in the journal.
+const IDLE_CHECKPOINT_SPACING: u32 = 10;
+
+/// The only writer of a log in format 2.
+pub(in crate::storage::log) struct DatabaseWriter {
+    core: Arc<LogCore>,
+    pub(super) tables: LogTables,
+    journal: Journal,
+    checkpointer: JoinHandle<()>,
+    checkpoints: SyncSender<Checkpoint>,
+    /// Writes in the journal that the checkpointer was not given yet.
+    pending: Vec<Write>,
+    /// The number of the last of them, as the memory counts.
+    pending_sequence: u64,
+    /// Bytes of entries written since the checkpointer was last offered any.
+    unoffered_bytes: usize,
+    /// When that was.
+    offered: Instant,
+}
+
+impl DatabaseWriter {
+    pub(in crate::storage::log) fn start(
+        Database { tables, journal, recovered }: Database,
+        core: Arc<LogCore>,
+        hooks: Arc<dyn StorageHooks>,
+    ) -> Result<Self, StorageError> {
+        // Without a queue: see the head of `checkpointer`.
+        let (checkpoints, taken) = mpsc::sync_channel(0);
+        let purged = recovered.purged.map(|log_id| log_id.index);
+        let work = Checkpointer::new(
+            core.clone(),
+            tables.clone(),
+            hooks,
+            taken,
+            purged,
+            journal.sequence(),
+        );
+        let checkpointer = core.fatal.run_thread(checkpointer::THREAD_NAME, move || work.run())?;
+        Ok(Self {
+            core,
+            tables,
+            journal,
+            checkpointer,
+            checkpoints,
+            pending: Vec::new(),
+            pending_sequence: 0,
+            unoffered_bytes: 0,
+            offered: clock::monotonic(),
+        })
+    }
+
+    /// Returns how long to wait for a write before what is pending is offered.
+    pub(in crate::storage::log) fn idle_wait(&self) -> Option<Duration> {
+        let idle = self.core.options.checkpoint_when_idle_for;
+        let since = clock::monotonic().saturating_duration_since(self.offered);
+        let spacing = idle.saturating_mul(IDLE_CHECKPOINT_SPACING).saturating_sub(since);
+        (!self.pending.is_empty()).then(|| idle.max(spacing))
+    }
+
+    /// Returns when the batch, which `record` encodes, is durable.
+    pub(in crate::storage::log) fn write(
+        &mut self,
+        batch: &Batch,
+        record: &Record,
+    ) -> Result<(), StorageError> {
+        let is_journaled = record.body().len() <= JOURNALED_BYTES_MAX && self.journal.takes(record);
+        if is_journaled {
+            self.write_record(record)?;
+        }
+        self.pending.extend(batch.writes().cloned());
+        self.pending_sequence = batch.sequence;
+        if is_journaled {
+            self.unoffered_bytes += record.body().len();
+            if self.unoffered_bytes >= self.core.options.checkpoint_bytes {
+                self.offer_pending();
+            }
+            return Ok(());
+        }
+        // The batch uses up a record number. Tables that lose it lack the record before this
+        // empty one, which recovery reports like any other gap.
+        self.journal.skip_record();
+        self.checkpoint()?;
+        let empty = Record::begin(Vec::new(), record.last());
+        if self.journal.takes(&empty) { self.write_record(&empty) } else { Ok(()) }
+    }
+
+    /// Writes a record that fits a segment, to the other segment if this one is full.
+    fn write_record(&mut self, record: &Record) -> Result<(), StorageError> {
+        if !self.journal.has_room(record) {
+            self.hand_over(None)?;
+            self.journal.switch();
+        }
+        self.journal.write(record)
+    }
+
+    /// Returns when the tables hold every write.
+    pub(super) fn checkpoint(&mut self) -> Result<(), StorageError> {
+        let (done, outcome) = mpsc::channel();
+        self.hand_over(Some(done))?;
+        outcome.recv().map_err(|_| self.checkpointer_failed())
+    }
+
+    /// Gives the checkpointer what is pending, when it has nothing to do.
+    pub(in crate::storage::log) fn offer_pending(&mut self) {
+        let checkpoint = self.pending_checkpoint(None);
+        if let Err(TrySendError::Full(kept) | TrySendError::Disconnected(kept)) =
+            self.checkpoints.try_send(checkpoint)
+        {
+            self.pending = kept.writes;
+        }
+    }
+
+    /// Gives the checkpointer what is pending. Returns when all that it was given before is in
+    /// the tables.
+    fn hand_over(&mut self, done: Option<mpsc::Sender<()>>) -> Result<(), StorageError> {
+        let checkpoint = self.pending_checkpoint(done);
+        self.checkpoints.send(checkpoint).map_err(|_| self.checkpointer_failed())
+    }
+
+    /// Ends the checkpointer, which reports its own failures. `closes` records an orderly shutdown.
+    pub(in crate::storage::log) fn stop(mut self, closes: bool) {
+        if closes {
+            let checkpoint = Checkpoint { closes, ..self.pending_checkpoint(None) };
+            let _failed = self.checkpoints.send(checkpoint);
+        }
+        drop(self.checkpoints);
+        let _ended = self.checkpointer.join();
+    }
+
+    fn pending_checkpoint(&mut self, done: Option<mpsc::Sender<()>>) -> Checkpoint {
+        (self.unoffered_bytes, self.offered) = (0, clock::monotonic());
+        Checkpoint {
+            writes: std::mem::take(&mut self.pending),
+            journal_sequence: self.journal.sequence(),
+            journal_position: self.journal.position(),
+            closes: false,
+            sequence: self.pending_sequence,
+            done,
+        }
+    }
+
+    /// It told the log why before it went away.
+    fn checkpointer_failed(&self) -> StorageError {
+        self.core.lock().refusal()
+    }
+}

@@ -1,0 +1,58 @@
+//! What opening a log finds.
+
+use std::path::Path;
+
+use serde::Serialize;
+
+use crate::consensus::RaftLogId;
+use crate::types::LogId;
+
+/// What the disk holds when a log is opened.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Recovered {
+    /// An entry known to be committed.
+    pub(super) committed: Option<RaftLogId>,
+    /// The last entry that is gone.
+    pub(super) purged: Option<RaftLogId>,
+    /// The first and the last entry that can be read; none when there is none.
+    pub(super) entries: Option<(u64, RaftLogId)>,
+    /// What was acknowledged and lost, and not made good yet.
+    pub(super) lost: Option<LostRecord>,
+}
+
+/// Entries that were acknowledged and are lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
+pub struct LostRecord {
+    /// No entry after this one was acknowledged; none when nothing tells.
+    pub last: Option<LogId>,
+}
+
+impl LostRecord {
+    /// Both losses in one.
+    pub(super) fn and(self, earlier: Option<Self>) -> Self {
+        let last = |earlier: Self| Some(self.last?.max(earlier.last?));
+        Self { last: earlier.map_or(self.last, last) }
+    }
+
+    /// Logs damage after which the log ends at `kept`. Returns this loss, unless no entry is missing.
+    pub(super) fn report(
+        self,
+        kept: Option<LogId>,
+        reason: &str,
+        directory: &Path,
+    ) -> Option<Self> {
+        let path = directory.display();
+        if self.last.is_some() && kept >= self.last {
+            tracing::warn!(%path, reason, "the log's journal is damaged; no entry is lost");
+            return None;
+        }
+        let (last_entry, lost_up_to) =
+            (kept.map_or(0, |it| it.index), self.last.map(|it| it.index));
+        tracing::error!(
+            %path, reason, last_entry, lost_up_to,
+            "the log's journal is damaged and acknowledged entries are lost; the node does not vote \
+             until a leader has given them to it again"
+        );
+        Some(self)
+    }
+}

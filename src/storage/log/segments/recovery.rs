@@ -1,0 +1,238 @@
+//! Reads the log when it is opened, and tells its end from damage. Changes no file.
+//!
+//! | where the next record would be | meaning |
+//! |---|---|
+//! | anything, while the control file or a later record proves that it was durable | a loss |
+//! | a stale block among its blocks | the end: it was never acknowledged |
+//! | a damaged block, after an orderly shutdown at that position | the end |
+//! | any other damaged block | a loss: it may have been acknowledged |
+//!
+//! A loss within the entries that the state has applied only shortens the log at its start. After any
+//! other loss the log ends before the damage, and remembers that entries are missing.
+
+use std::collections::BTreeSet;
+
+use super::control::Control;
+use super::file::{BlockIo, Found, Layout};
+use super::index::Index;
+use crate::failpoint::{Fault, planted};
+use crate::storage::StorageError;
+use crate::storage::envelope::EnvelopeError;
+use crate::storage::log::block::Header;
+use crate::storage::log::record::newer_write;
+use crate::storage::log::recovered::LostRecord;
+use crate::types::LogId;
+
+/// The outcome of recovery.
+pub(super) struct Recovery {
+    /// Its salt is above that of every block.
+    pub(super) index: Index,
+    /// Whether the blocks after the end must be replaced.
+    pub(super) is_damaged: bool,
+    /// The position of the last record. A killed process may have left it unsynced.
+    pub(super) last_record: u64,
+}
+
+/// Why no record was read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    Stale,
+    Damaged(u64),
+}
+
+/// The records from one position on, as far as they are intact.
+struct Run {
+    index: Index,
+    last_record: u64,
+    stop: Stop,
+}
+
+/// What the control file and the blocks after a run show.
+struct Survey {
+    /// All records before this position were durable.
+    durable: u64,
+    /// No later entry was acknowledged; none if that is unknown.
+    last: Option<LogId>,
+    /// The first damaged block.
+    damaged: Option<u64>,
+}
+
+struct Scanner<'a> {
+    io: BlockIo,
+    control: &'a Control,
+    segments: &'a BTreeSet<u64>,
+    salt_max: u64,
+    body: Vec<u8>,
+}
+
+/// Reads the log. `applied` returns the last entry that is durable in the state.
+pub(super) fn recover(
+    layout: &Layout,
+    control: &Control,
+    segments: &BTreeSet<u64>,
+    applied: &dyn Fn() -> Option<LogId>,
+) -> Result<Recovery, StorageError> {
+    let (io, path) = (BlockIo::new(layout.clone()), layout.directory.display());
+    let mut scanner = Scanner { io, control, segments, salt_max: control.salt, body: Vec::new() };
+    let mut run = scanner.replay(control)?;
+    let survey = scanner.survey(run.index.state.end)?;
+    let loss = scanner.loss(&run, &survey);
+    if let Some(position) = loss {
+        let applied = applied();
+        if let Some(later) = scanner.resume_after(&run, &survey, applied)? {
+            let reason = layout.describe(position);
+            tracing::warn!(%path, reason, "dropped damaged log entries that the state has applied");
+            run = later;
+        }
+        let remaining = scanner.loss(&run, &survey);
+        if run.index.state.last < applied {
+            // A lost record may have truncated the entries that are left.
+            let state = run.index.state;
+            run.index = Index::empty(&Control { start: state.end, purged: applied, ..state });
+        }
+        if let Some(position) = remaining.filter(|_| !planted(Fault::DroppedJournalTail)) {
+            let (state, reason) = (&mut run.index.state, layout.describe(position));
+            let lost =
+                LostRecord { last: survey.last }.report(state.last, &reason, &layout.directory);
+            state.lost = lost.map(|lost| lost.and(state.lost)).or(state.lost);
+        }
+    } else if let Some(position) = survey.damaged {
+        let reason = layout.describe(position);
+        tracing::warn!(%path, reason, "replacing damaged log blocks that are not in use");
+    }
+    let Run { mut index, last_record, .. } = run;
+    if let Some(index) = index.first_missing() {
+        return Err(StorageError::MissingEntry { index, path: layout.directory.clone() });
+    }
+    index.state.salt = scanner.salt_max + 1;
+    Ok(Recovery { index, is_damaged: loss.or(survey.damaged).is_some(), last_record })
+}
+
+impl Scanner<'_> {
+    /// Reads a block, and appends its body to the one being read.
+    fn block(&mut self, position: u64) -> Result<Result<Header, Stop>, StorageError> {
+        let salt_min = if position < self.control.end { 0 } else { self.control.salt };
+        Ok(match self.io.read(position, salt_min)? {
+            Found::Written(header, part) => {
+                self.salt_max = self.salt_max.max(header.salt);
+                self.body.extend_from_slice(part);
+                Ok(header)
+            }
+            Found::Stale => Err(Stop::Stale),
+            Found::Damaged => Err(Stop::Damaged(position)),
+        })
+    }
+
+    fn first_block(&mut self, position: u64) -> Result<Result<Header, Stop>, StorageError> {
+        self.body.clear();
+        self.block(position)
+    }
+
+    /// Reads the record at `position` into `body`.
+    fn record(&mut self, position: u64) -> Result<Result<Header, Stop>, StorageError> {
+        let first = match self.first_block(position)? {
+            Ok(first) if first.place == 0 => first,
+            other => return Ok(other.and(Err(Stop::Damaged(position)))),
+        };
+        let mut outcome = Ok(first);
+        for (place, position) in (0..).zip(position..).take(first.blocks()).skip(1) {
+            match self.block(position)? {
+                Ok(header) if header == Header { place, ..first } => {}
+                Err(Stop::Stale) => return Ok(Err(Stop::Stale)),
+                _ => outcome = outcome.and(Err(Stop::Damaged(position))),
+            }
+        }
+        self.body.truncate(first.bytes as usize);
+        Ok(outcome)
+    }
+
+    fn replay(&mut self, from: &Control) -> Result<Run, StorageError> {
+        let (mut index, mut last_record, mut salt) = (Index::empty(from), from.start, 0);
+        let stop = loop {
+            let position = index.state.end;
+            if position <= from.end {
+                index.state.lost = from.lost;
+            }
+            if position == from.end {
+                (index.state.last, index.state.committed) =
+                    (index.or_purged(from.last), from.committed);
+            }
+            let header = match self.record(position)? {
+                Ok(header) if header.salt >= salt => header,
+                other => break other.err().unwrap_or(Stop::Stale),
+            };
+            index.apply(&self.body, header.salt, header.last).ok_or_else(|| {
+                let error = newer_write(&self.body).unwrap_or(EnvelopeError::Malformed);
+                StorageError::envelope("a log record", &self.io.layout.directory, &error)
+            })?;
+            (last_record, salt) = (position, header.salt);
+        };
+        Ok(Run { index, last_record, stop })
+    }
+
+    fn survey(&mut self, from: u64) -> Result<Survey, StorageError> {
+        let (layout, from) = (self.io.layout.clone(), from.max(self.control.end));
+        let damaged = (self.first_block(from)? == Err(Stop::Damaged(from))).then_some(from);
+        let mut survey = Survey { durable: from, last: self.control.last, damaged };
+        let (mut end, first) = (from, layout.segment(from));
+        for (expected, &segment) in (first..).zip(self.segments.range(first..)) {
+            if !layout.path(expected).metadata().is_ok_and(|it| it.len() >= layout.segment_bytes())
+            {
+                survey.damaged.get_or_insert(layout.positions(expected).start);
+            }
+            let positions = layout.positions(segment);
+            for position in positions.start.max(from)..positions.end {
+                match self.first_block(position)? {
+                    Ok(header) => {
+                        survey.durable = survey.durable.max(header.number);
+                        survey.last = survey.last.max(header.last);
+                        end = end.max(header.number + header.blocks() as u64);
+                    }
+                    Err(Stop::Damaged(_)) => survey.damaged = survey.damaged.or(Some(position)),
+                    // A spare segment that the writer has not reached.
+                    Err(Stop::Stale) if position == positions.start && position > end => break,
+                    Err(Stop::Stale) => {}
+                }
+            }
+        }
+        if !self.is_closed_at(end) && self.first_block(end)? != Err(Stop::Stale) {
+            survey.last = None;
+        }
+        Ok(survey)
+    }
+
+    fn is_closed_at(&self, position: u64) -> bool {
+        self.control.is_closed && self.control.end == position
+    }
+
+    /// Returns the block at which a record after the run was lost, if one may have been.
+    fn loss(&self, run: &Run, survey: &Survey) -> Option<u64> {
+        let end = run.index.state.end;
+        match run.stop {
+            Stop::Stale => (end < survey.durable).then_some(end),
+            Stop::Damaged(at) => (end < survey.durable || !self.is_closed_at(end)).then_some(at),
+        }
+    }
+
+    /// Returns the last run behind the damage that continues the state without a gap.
+    fn resume_after(
+        &mut self,
+        run: &Run,
+        survey: &Survey,
+        applied: Option<LogId>,
+    ) -> Result<Option<Run>, StorageError> {
+        let (mut start, mut found) = (run.index.state.end + 1, None);
+        let purged = run.index.or_purged(applied);
+        while purged.is_some() && start <= survey.durable {
+            if start == self.control.end || self.record(start)?.is_ok() {
+                let later = self.replay(&Control { start, purged, ..*self.control })?;
+                start = later.index.state.end;
+                if later.index.first_missing().is_none() {
+                    found = Some(later);
+                }
+            }
+            start += 1;
+        }
+        Ok(found)
+    }
+}

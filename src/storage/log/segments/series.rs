@@ -1,0 +1,304 @@
+//! The series of segments that the writer, the readers and the maintenance thread share.
+
+use std::fs;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use super::control::{Control, ControlFiles};
+use super::file::{BlockIo, Found, Layout, remove_all, with_descriptor};
+use super::index::{Extent, Index};
+use super::recovery::{Recovery, recover};
+use crate::consensus::RaftEntry;
+use crate::entropy;
+use crate::failpoint::crash_point;
+use crate::storage::environment::disk_room;
+use crate::storage::log::block::{BLOCK_BYTES, BODY_BYTES};
+use crate::storage::log::entry_layout;
+use crate::storage::log::record::{Item, take_item};
+use crate::storage::log::recovered::{LostRecord, Recovered};
+use crate::storage::{StorageError, durable_file};
+use crate::types::LogId;
+
+/// The most segments that wait for reuse. A new segment is written twice, first with fillers.
+const SPARE_SEGMENTS_MAX: u64 = 16;
+/// A segment takes at most one of this many parts of its disk.
+const DISK_PARTS: u64 = 128;
+/// A segment is created ahead of its need only if this many fit on the disk.
+const FREE_SEGMENTS_MIN: u64 = 4;
+
+/// Returns the size of a segment on a disk.
+pub(in crate::storage::log) fn size_on(disk_bytes: u64, bytes_max: usize) -> u64 {
+    (bytes_max as u64).min(disk_bytes / DISK_PARTS)
+}
+
+/// A log in format 3.
+#[derive(Debug)]
+pub(in crate::storage::log) struct Segments {
+    pub(super) layout: Layout,
+    /// The first segment when the log was opened.
+    first_segment: u64,
+    /// Never held during I/O.
+    pub(super) shared: Mutex<Shared>,
+    /// Also held while segments are created, renamed or removed.
+    control: Mutex<ControlFiles>,
+}
+
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) index: Index,
+    /// The segments that exist durably.
+    files: Range<u64>,
+    /// The first position of each read in progress.
+    pins: Vec<Weak<u64>>,
+}
+
+/// A read whose blocks stay in place until it is dropped, whatever is purged or truncated.
+pub(in crate::storage::log) struct PlannedRead {
+    io: BlockIo,
+    range: Range<u64>,
+    bytes_max: usize,
+    extents: Vec<Extent>,
+    _pin: Arc<u64>,
+}
+
+impl Segments {
+    /// Replaces any segments in `directory` by an empty log that starts after `purged`. It reports
+    /// lost entries until a record says otherwise, so an unfinished log is never trusted.
+    pub(in crate::storage::log) fn create(
+        directory: &Path,
+        segment_bytes: usize,
+        purged: Option<LogId>,
+    ) -> Result<Self, StorageError> {
+        remove_all(directory)?;
+        let bytes = size_on(disk_room(directory)?.total_bytes, segment_bytes);
+        let segment_blocks = (bytes / BLOCK_BYTES as u64).max(2);
+        let salt = entropy::draw::<u64>() << 32;
+        let layout = Layout { directory: directory.to_owned(), segment_blocks, salt };
+        // No record has the number 0.
+        let (start, lost) = (layout.positions(1).start, Some(LostRecord { last: None }));
+        let index = Index::empty(&Control {
+            segment_blocks,
+            salt,
+            start,
+            purged,
+            lost,
+            ..Control::default()
+        });
+        layout.create(1)?;
+        let control = ControlFiles::create(directory, &index.state)?;
+        Ok(Self::new(layout, index, 1..2, control))
+    }
+
+    /// Reads the whole log, and prepares it for writing. `applied` is called only after damage, and
+    /// returns the last entry that is durable in the state.
+    pub(in crate::storage::log) fn open(
+        directory: &Path,
+        applied: &dyn Fn() -> Option<LogId>,
+    ) -> Result<Self, StorageError> {
+        let (mut control, found) = ControlFiles::open(directory)?;
+        let Control { segment_blocks, salt, .. } = found;
+        let mut layout = Layout { directory: directory.to_owned(), segment_blocks, salt };
+        let listed = layout.list()?;
+        let Recovery { index, is_damaged, last_record } =
+            recover(&layout, &found, &listed, applied)?;
+        let Control { start, end, salt, .. } = index.state;
+        layout.salt = salt;
+        let mut files = layout.segment(start)..layout.segment(end) + 1;
+        if last_record < end && found.end < end {
+            let mut io = BlockIo::new(layout.clone());
+            let mut unsynced = layout.segment(last_record)..=layout.segment(end - 1);
+            unsynced.try_for_each(|segment| io.sync(layout.positions(segment).start))?;
+        }
+        // While the log counts as closed, an interrupted repair is not taken for another loss.
+        control.write(&Control { is_closed: is_damaged, ..index.state })?;
+        for segment in listed {
+            if segment == files.end && !is_damaged {
+                files.end += 1;
+            } else if !files.contains(&segment) {
+                durable_file::remove(&layout.path(segment))?;
+            }
+        }
+        if is_damaged {
+            crash_point("log.repair");
+            layout.clear_from(end)?;
+        }
+        durable_file::sync_directory(directory)?;
+        if is_damaged {
+            control.write(&index.state)?;
+        }
+        Ok(Self::new(layout, index, files, control))
+    }
+
+    fn new(layout: Layout, index: Index, files: Range<u64>, control: ControlFiles) -> Self {
+        let first_segment = files.start;
+        let shared = Mutex::new(Shared { index, files, pins: Vec::new() });
+        Self { layout, first_segment, shared, control: Mutex::new(control) }
+    }
+
+    /// Returns what is durable.
+    pub(in crate::storage::log) fn recovered(&self) -> Recovered {
+        self.shared.lock().index.recovered()
+    }
+
+    /// Returns the number of entries, their size, and the size of all segments. The size of the
+    /// entries includes the padding of their blocks beyond one segment, which exists in any case.
+    pub(in crate::storage::log) fn sizes(&self) -> (u64, u64, u64) {
+        let (Shared { index, files, .. }, segment_bytes) =
+            (&*self.shared.lock(), self.layout.segment_bytes());
+        let block_bytes = (index.state.end - index.state.start) * BLOCK_BYTES as u64;
+        let bytes = index.entry_bytes.max(block_bytes.saturating_sub(segment_bytes));
+        (index.entries().count() as u64, bytes, (files.end - files.start) * segment_bytes)
+    }
+
+    /// Plans a read of `range`, or of as many entries from its start as fit into `bytes_max`.
+    pub(in crate::storage::log) fn plan(&self, range: Range<u64>, bytes_max: usize) -> PlannedRead {
+        self.plan_in(&mut self.shared.lock(), range, bytes_max)
+    }
+
+    /// Plans a read of whichever durable entries come first in `range`; none if there are none.
+    pub(in crate::storage::log) fn plan_durable(
+        &self,
+        range: Range<u64>,
+        bytes_max: usize,
+    ) -> Option<PlannedRead> {
+        let mut shared = self.shared.lock();
+        let durable = shared.index.entries();
+        let range = range.start.max(durable.start)..range.end.min(durable.end);
+        (!range.is_empty()).then(|| self.plan_in(&mut shared, range, bytes_max))
+    }
+
+    fn plan_in(&self, shared: &mut Shared, range: Range<u64>, bytes_max: usize) -> PlannedRead {
+        let extents = shared.index.locate(&range, bytes_max);
+        let pin = Arc::new(extents.first().map_or(u64::MAX, |first| first.record));
+        shared.pins.retain(|pin| pin.strong_count() > 0);
+        shared.pins.push(Arc::downgrade(&pin));
+        let mut io = BlockIo::new(self.layout.clone());
+        io.limit = extents.last().map_or(0, |last| last.positions().end);
+        PlannedRead { io, range, bytes_max, extents, _pin: pin }
+    }
+
+    /// Returns whether [`maintain`](Self::maintain) has work.
+    pub(super) fn needs_maintenance(&self, shared: &Shared) -> bool {
+        shared.files.start < self.layout.segment(shared.index.state.start)
+            || shared.files.end <= self.layout.segment(self.horizon(shared))
+    }
+
+    /// Returns the position up to which segments are created in advance.
+    fn horizon(&self, shared: &Shared) -> u64 {
+        shared.index.state.end + self.layout.segment_blocks * 3 / 4
+    }
+
+    /// Recycles purged segments and creates the next one. Returns whether it recycled any.
+    pub(super) fn maintain(&self) -> Result<bool, StorageError> {
+        let recycled = self.recycle(&mut self.control.lock())?;
+        if disk_room(&self.layout.directory)?.free_bytes / self.layout.segment_bytes()
+            >= FREE_SEGMENTS_MIN
+        {
+            let horizon = self.horizon(&self.shared.lock());
+            self.allocate(horizon)?;
+        }
+        Ok(recycled)
+    }
+
+    /// Returns when all segments up to that of `position` exist durably.
+    pub(super) fn allocate(&self, position: u64) -> Result<(), StorageError> {
+        let missing =
+            || Some(self.shared.lock().files.end).filter(|it| *it <= self.layout.segment(position));
+        while missing().is_some() {
+            let mut control = self.control.lock();
+            self.recycle(&mut control)?;
+            if let Some(segment) = missing() {
+                self.layout.create(segment)?;
+                crash_point("log.segment_created");
+                self.shared.lock().files.end += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Renames purged segments to the end of the series, and removes those that are too many. After a
+    /// failure it can be repeated.
+    fn recycle(&self, control: &mut ControlFiles) -> Result<bool, StorageError> {
+        let (layout, shared) = (&self.layout, self.shared.lock());
+        let (state, mut files) = (shared.index.state, shared.files.clone());
+        let pinned = shared.pins.iter().filter_map(Weak::upgrade).map(|pin| *pin);
+        let purged = files.start..layout.segment(pinned.fold(state.start, u64::min));
+        drop(shared);
+        if purged.is_empty() {
+            return Ok(false);
+        }
+        control.write(&state)?;
+        let is_intact =
+            |path: &Path| path.metadata().is_ok_and(|it| it.len() == layout.segment_bytes());
+        for segment in purged {
+            crash_point("log.recycle");
+            let path = layout.path(segment);
+            // Recovery may have skipped damage in the segment where the log started.
+            if files.end - layout.segment(state.end) <= SPARE_SEGMENTS_MAX
+                && segment != self.first_segment
+                && is_intact(&path)
+            {
+                let renamed = fs::rename(&path, layout.path(files.end));
+                renamed.map_err(|source| StorageError::io("rename", &path, source))?;
+                files.end += 1;
+            } else {
+                durable_file::remove(&path)?;
+            }
+            files.start += 1;
+        }
+        with_descriptor(|| durable_file::sync_directory(&layout.directory))?;
+        self.shared.lock().files = files;
+        Ok(true)
+    }
+
+    /// Records that no record follows.
+    pub(super) fn close(&self) -> Result<(), StorageError> {
+        let state = self.shared.lock().index.state;
+        self.control.lock().write(&Control { is_closed: true, ..state })
+    }
+}
+
+impl PlannedRead {
+    /// Reads at least one entry. Blocks.
+    pub(in crate::storage::log) fn run(mut self) -> Result<Vec<RaftEntry>, StorageError> {
+        let (mut entries, mut body, mut bytes_total) = (Vec::new(), Vec::new(), 0);
+        let (path, mut next) = (self.io.layout.directory.clone(), self.range.start);
+        for extent in &self.extents {
+            body.clear();
+            for position in extent.positions() {
+                match self.io.read(position, 0)? {
+                    Found::Written(header, part)
+                        if (header.number, header.salt) == (extent.record, extent.salt) =>
+                    {
+                        body.extend_from_slice(part)
+                    }
+                    _ => return Err(self.io.layout.damage(position)),
+                }
+            }
+            let mut rest = &body[extent.bytes.start as usize % BODY_BYTES..];
+            for index in extent.entries.start..extent.entries.end.min(self.range.end) {
+                let Some(Item::Entry(bytes)) = take_item(&mut rest) else {
+                    return Err(StorageError::MissingEntry { index, path });
+                };
+                if index < next {
+                    continue;
+                }
+                bytes_total += bytes.len();
+                if bytes_total > self.bytes_max && !entries.is_empty() {
+                    return Ok(entries);
+                }
+                let entry = entry_layout::decode(next, bytes);
+                entries
+                    .push(entry.map_err(|error| entry_layout::storage_error(next, &path, error))?);
+                next += 1;
+            }
+        }
+        if entries.is_empty() || (self.bytes_max == usize::MAX && next < self.range.end) {
+            return Err(StorageError::MissingEntry { index: next, path });
+        }
+        Ok(entries)
+    }
+}

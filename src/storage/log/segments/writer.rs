@@ -1,0 +1,102 @@
+//! Appends records to the segments.
+//!
+//! A second thread recycles and creates segments in advance. Its failures are only logged: the writer
+//! does the same work itself when it needs a segment, and its failure is final.
+
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::thread::JoinHandle;
+
+use super::file::BlockIo;
+use super::series::Segments;
+use crate::clock;
+use crate::failpoint::crash_point;
+use crate::storage::log::record::Record;
+use crate::storage::{FatalSink, StorageError, StorageHooks};
+
+const THREAD_NAME: &str = "log-segments";
+
+/// The only writer of a series of segments.
+pub(in crate::storage::log) struct SegmentWriter {
+    segments: Arc<Segments>,
+    io: BlockIo,
+    maintenance: Option<(SyncSender<()>, JoinHandle<()>)>,
+}
+
+impl SegmentWriter {
+    pub(in crate::storage::log) fn start(
+        segments: Segments,
+        fatal: &FatalSink,
+        hooks: Arc<dyn StorageHooks>,
+    ) -> Result<Self, StorageError> {
+        let (io, segments) = (BlockIo::new(segments.layout.clone()), Arc::new(segments));
+        let ((wake, woken), maintained) = (mpsc::sync_channel(1), Arc::clone(&segments));
+        let thread =
+            fatal.run_thread(THREAD_NAME, move || maintain(&maintained, &woken, &*hooks))?;
+        Ok(Self { segments, io, maintenance: Some((wake, thread)) })
+    }
+
+    pub(in crate::storage::log) fn segments(&self) -> &Arc<Segments> {
+        &self.segments
+    }
+
+    /// Returns when the record is durable. After a failure its outcome is unknown.
+    pub(in crate::storage::log) fn write(&mut self, record: &Record) -> Result<(), StorageError> {
+        let (segments, layout) = (&self.segments, &self.segments.layout);
+        let number = segments.shared.lock().index.state.end;
+        let (mut position, end) = (number, number + record.blocks() as u64);
+        segments.allocate(end)?;
+        while position < end {
+            let (place, blocks) =
+                ((position - number) as u32, layout.blocks_left(position).min(end - position));
+            if place > 0 {
+                crash_point("log.between_segments");
+            }
+            self.io.write(position, blocks, |bytes| {
+                record.encode_from(place, bytes, layout.salt, number)
+            })?;
+            position += blocks;
+        }
+        let mut shared = segments.shared.lock();
+        shared
+            .index
+            .apply(record.body(), layout.salt, record.last())
+            .expect("a new record is well formed");
+        if let Some((wake, _)) =
+            self.maintenance.as_ref().filter(|_| segments.needs_maintenance(&shared))
+        {
+            let _already_woken = wake.try_send(());
+        }
+        Ok(())
+    }
+
+    /// Records an orderly shutdown.
+    pub(in crate::storage::log) fn close(self) -> Result<(), StorageError> {
+        let segments = Arc::clone(&self.segments);
+        drop(self);
+        segments.close()
+    }
+}
+
+impl Drop for SegmentWriter {
+    fn drop(&mut self) {
+        if let Some((wake, thread)) = self.maintenance.take() {
+            drop(wake);
+            // The owner of the thread has reported a panic.
+            let _ended = thread.join();
+        }
+    }
+}
+
+fn maintain(segments: &Segments, woken: &Receiver<()>, hooks: &dyn StorageHooks) {
+    let mut was_failing = false;
+    for () in woken {
+        let (started, outcome) = (clock::monotonic(), segments.maintain());
+        match &outcome {
+            Ok(true) => hooks.log_checkpointed(0, started.elapsed().as_secs_f64()),
+            Err(error) if !was_failing => tracing::warn!(%error, "cannot prepare a log segment"),
+            _ => {}
+        }
+        was_failing = outcome.is_err();
+    }
+}
