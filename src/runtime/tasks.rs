@@ -107,7 +107,17 @@ impl Tasks {
         name: &'static str,
         work: impl FnOnce() + Send + 'static,
     ) -> io::Result<thread::JoinHandle<()>> {
-        let (running, injection) = (self.register(name, TaskKind::Thread), self.injection.clone());
+        self.run_thread_as(TaskKind::Thread, name, work)
+    }
+
+    /// Like [`run_thread`](Self::run_thread). As a [`TaskKind::Job`] it may end before its owner.
+    pub fn run_thread_as(
+        &self,
+        kind: TaskKind,
+        name: &'static str,
+        work: impl FnOnce() + Send + 'static,
+    ) -> io::Result<thread::JoinHandle<()>> {
+        let (running, injection) = (self.register(name, kind), self.injection.clone());
         thread::Builder::new().name(name.to_owned()).spawn(move || {
             injection.enter_thread(name);
             running.ended(catch_unwind(AssertUnwindSafe(work)));

@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use tokio::sync::watch;
 
 use super::StorageError;
-use crate::runtime::Tasks;
+use crate::runtime::{TaskKind, Tasks};
 
 /// The stores' end: takes the failure. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -44,6 +44,16 @@ impl FatalSink {
         work: impl FnOnce() + Send + 'static,
     ) -> Result<JoinHandle<()>, StorageError> {
         self.tasks.run_thread(name, work).map_err(|source| StorageError::Thread { name, source })
+    }
+
+    /// The same for a thread that may end before the store.
+    pub(crate) fn run_job(
+        &self,
+        name: &'static str,
+        work: impl FnOnce() + Send + 'static,
+    ) -> Result<JoinHandle<()>, StorageError> {
+        let started = self.tasks.run_thread_as(TaskKind::Job, name, work);
+        started.map_err(|source| StorageError::Thread { name, source })
     }
 
     /// Takes a failure; all but the first are dropped.

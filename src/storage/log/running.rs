@@ -14,6 +14,7 @@ use super::segments::{SegmentWriter, Segments};
 use super::vote::VoteSlots;
 use super::writer::{self, Output, Writer};
 use crate::consensus::vote_to_openraft;
+use crate::runtime::panic_point;
 use crate::storage::directory::format;
 use crate::storage::pages::verify_pages;
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
@@ -78,7 +79,8 @@ impl RunningLog {
         let (core, hooks, directory) =
             (self.core.clone(), self.hooks.clone(), self.directory.clone());
         threads.retain(|thread| !thread.is_finished());
-        threads.push(self.core.fatal.run_thread("log-conversion", move || {
+        threads.push(self.core.fatal.run_job("log-conversion", move || {
+            panic_point();
             match format::raise(directory.path())
                 .and_then(|()| convert::prepare(&core, &tables, hooks))
             {

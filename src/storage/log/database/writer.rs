@@ -64,7 +64,7 @@ impl DatabaseWriter {
             purged,
             journal.sequence(),
         );
-        let checkpointer = core.fatal.run_thread(checkpointer::THREAD_NAME, move || work.run())?;
+        let checkpointer = core.fatal.run_job(checkpointer::THREAD_NAME, move || work.run())?;
         Ok(Self {
             core,
             tables,

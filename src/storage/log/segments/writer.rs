@@ -11,6 +11,7 @@ use super::file::BlockIo;
 use super::series::Segments;
 use crate::clock;
 use crate::failpoint::crash_point;
+use crate::runtime::panic_point;
 use crate::storage::log::record::Record;
 use crate::storage::{FatalSink, StorageError, StorageHooks};
 
@@ -31,8 +32,7 @@ impl SegmentWriter {
     ) -> Result<Self, StorageError> {
         let (io, segments) = (BlockIo::new(segments.layout.clone()), Arc::new(segments));
         let ((wake, woken), maintained) = (mpsc::sync_channel(1), Arc::clone(&segments));
-        let thread =
-            fatal.run_thread(THREAD_NAME, move || maintain(&maintained, &woken, &*hooks))?;
+        let thread = fatal.run_job(THREAD_NAME, move || maintain(&maintained, &woken, &*hooks))?;
         Ok(Self { segments, io, maintenance: Some((wake, thread)) })
     }
 
@@ -89,6 +89,7 @@ impl Drop for SegmentWriter {
 }
 
 fn maintain(segments: &Segments, woken: &Receiver<()>, hooks: &dyn StorageHooks) {
+    panic_point();
     let mut was_failing = false;
     for () in woken {
         let (started, outcome) = (clock::monotonic(), segments.maintain());
