@@ -32,6 +32,7 @@ use crate::consensus::{
     RaftEntry, RaftVote, TypeConfig, entry_from_openraft, log_id_from_openraft, log_id_to_openraft,
     vote_from_openraft, vote_to_openraft,
 };
+use crate::failpoint::stretched;
 use crate::rpc::peer::{
     self, AppendRequest, AppendResponse, Lane, PeerCallError, PeerConnection, PeerConnections,
     PeerRefusal,
@@ -276,7 +277,7 @@ impl PeerNetwork {
         unfold(Some((Pipeline::new(requests), control, true)), move |state| async move {
             let (mut pipeline, control, is_first) = state?;
             let send = |rpc: raft::AppendEntriesRequest<TypeConfig>| {
-                let is_near = control.distance().is_none_or(|distance| distance < FAR);
+                let is_near = control.distance().is_none_or(|distance| distance < stretched(FAR));
                 (rpc.entries.iter().map(entry_bytes).sum(), Box::pin(self.append(rpc, is_near)))
             };
             // On a thin link, further appends would only make each other late.
