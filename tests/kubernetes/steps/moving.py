@@ -50,7 +50,8 @@ def switching(
         member.server.stop()
     scenario.store = new
     scenario.start_api()
-    expect_equal(api.versions(maps), before, f"resource versions on {name}")
+    expected, found = before.items(), api.versions(maps).items()
+    expect_equal(dict(found - expected), dict(expected - found), f"resource versions on {name}")
     api.create(maps, f"on-{name}")
     workload.deploy(api, f"on-{name}", 3)
     informer.wait_current()
