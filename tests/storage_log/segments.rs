@@ -216,6 +216,20 @@ async fn damage_within_the_applied_entries_loses_nothing() {
 }
 
 #[tokio::test]
+async fn the_records_behind_a_loss_stay_on_the_disk_across_restarts() {
+    let [mut image, _] = Image::recycled().await.after(&written()).await;
+    image.flip_entry(1, 2);
+    let directory = image.restore();
+    for _ in 0..2 {
+        assert!(open(directory.path(), TINY).unwrap().0.lost().is_some());
+        let kept = Image::of(directory.path()).0;
+        for (name, bytes) in image.0.iter().filter(|(name, _)| name.starts_with("segment.")) {
+            assert!(kept.values().any(|it| it == bytes), "{name} was changed or removed");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_lost_truncation_revives_no_entry_that_contradicts_the_state() {
     let directory = Image::recycled().await.restore();
     let (mut log, _watch) = open(directory.path(), TINY).unwrap();

@@ -28,9 +28,12 @@ impl RaftSnapshots {
             && registry.wait_for(|it| it.written_format() >= COMMAND_FORMAT_4).await.is_ok()
         {
             let bytes = log.stats().map_or(0, |stats| stats.disk_bytes);
-            if bytes < state.space(0).budget.writable / 2
-                && let Err(error) = log.convert()
-            {
+            if bytes >= state.space(0).budget.writable / 2 {
+                tracing::warn!(
+                    bytes,
+                    "the conversion of the log waits for twice this much free space"
+                );
+            } else if let Err(error) = log.convert() {
                 tracing::warn!(%error, "cannot start the conversion of the log; will retry");
             }
             sleep(CONVERSION_INTERVAL).await;

@@ -11,11 +11,13 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::storage::environment::disk_room;
 use crate::storage::log::block::{self, AlignedBuffer, BLOCK_BYTES, Block, DIRECT, Header};
 use crate::storage::{StorageError, durable_file};
 
 const SEGMENT_PREFIX: &str = "segment.";
 const CONTROL_PREFIX: &str = "control.";
+const LOST_PREFIX: &str = "segment.lost.";
 const WHAT: &str = "a log segment";
 /// The most blocks in one read.
 const READ_BLOCKS: u64 = 128;
@@ -83,6 +85,35 @@ impl Layout {
             file.sync_all()
         };
         clear().map_err(|source| StorageError::io("write", &path, source))
+    }
+
+    /// Keeps the segments from a loss on under other names: no other member may have their intact
+    /// records. It gives up if the disk would then lack space for their replacements.
+    pub(super) fn keep_lost<'a>(&self, segments: impl Iterator<Item = &'a u64> + Clone) {
+        let bytes = (segments.clone().count() as u64 + 1) * self.segment_bytes();
+        if !disk_room(&self.directory).is_ok_and(|disk| disk.free_bytes > 2 * bytes) {
+            return;
+        }
+        for (place, segment) in segments.enumerate() {
+            let (from, to) =
+                (self.path(*segment), self.directory.join(format!("{LOST_PREFIX}{segment:010}")));
+            let kept = match place {
+                _ if to.exists() => continue,
+                // The log continues in this one.
+                0 => fs::copy(from, &to).and_then(|_| File::open(&to)?.sync_all()),
+                _ => fs::hard_link(from, &to),
+            };
+            if let Err(error) = kept {
+                tracing::warn!(path = %to.display(), %error, "cannot keep a damaged log segment");
+            }
+        }
+    }
+
+    pub(super) fn remove_lost(&self) -> Result<(), StorageError> {
+        let mut lost = with_descriptor(|| names(&self.directory))?
+            .into_iter()
+            .filter(|name| name.starts_with(LOST_PREFIX));
+        lost.try_for_each(|name| durable_file::remove(&self.directory.join(name)))
     }
 
     /// Describes an unusable block for the operator.

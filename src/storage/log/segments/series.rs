@@ -114,6 +114,11 @@ impl Segments {
         }
         // While the log counts as closed, an interrupted repair is not taken for another loss.
         control.write(&Control { is_closed: is_damaged, ..index.state })?;
+        if is_damaged && index.state.lost.is_some() {
+            layout.keep_lost(listed.range(layout.segment(end)..));
+        } else if index.state.lost.is_none() {
+            layout.remove_lost()?;
+        }
         for segment in listed {
             if segment == files.end && !is_damaged {
                 files.end += 1;
@@ -231,6 +236,9 @@ impl Segments {
             return Ok(false);
         }
         control.write(&state)?;
+        if state.lost.is_none() && purged.start == self.first_segment {
+            layout.remove_lost()?;
+        }
         let is_intact =
             |path: &Path| path.metadata().is_ok_and(|it| it.len() == layout.segment_bytes());
         for segment in purged {
