@@ -16,13 +16,16 @@ need() {
         coredns) cached from_conda "$tool" 1.8.4 ;;
         etcd) cached from_debian_suite etcd-server trixie ;;
         etcdctl) cached from_debian_suite etcd-client trixie ;;
+        etcd-3.4) cached from_debian_suite etcd-server bookworm ;;
+        grpcio) cached from_pypi_library "$tool" 1.86.1; export PYTHONPATH="$cache/$tool-1.86.1${PYTHONPATH:+:$PYTHONPATH}" ;;
         helm) cached from_conda kubernetes-helm 4.2.0 ;;
         kubectl) cached from_conda kubernetes-client 1.34.3 ;;
         kubernetes) cached from_conda_kubernetes "$tool" 1.34.3 ;;
         kubernetes-validate) cached from_pypi "$tool" 1.37.0 ;;
         mypy) cached from_pypi "$tool" 2.5.0 ;;
         oxlint) need node; cached from_npm "$tool" 1.99.0 ;;
-        pyyaml) cached from_pypi_library "$tool" 6.0.2; export PYTHONPATH="$cache/$tool-6.0.2" ;;
+        pyyaml) cached from_pypi_library "$tool" 6.0.2; export PYTHONPATH="$cache/$tool-6.0.2${PYTHONPATH:+:$PYTHONPATH}" ;;
+        seaweedfs) cached from_conda "$tool" 4.18 ;;
         ruff) cached from_pypi "$tool" 0.17.8 ;;
         vault) cached from_conda "$tool" 2.0.1 ;;
         # The pinned version is that of Debian 12.

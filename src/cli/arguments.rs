@@ -195,6 +195,12 @@ pub(super) enum ClusterCommand {
         /// The voter's ID or name [default: the voter with the longest log]
         to: Option<String>,
     },
+    /// Refuse or allow writes in the whole cluster
+    ReadOnly {
+        /// While it is on, reads and watches continue, and no lease expires
+        #[arg(value_parser = ["on", "off"])]
+        state: String,
+    },
     /// Finish a rolling upgrade
     Upgrade {
         /// What to do

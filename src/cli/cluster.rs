@@ -36,3 +36,20 @@ pub(super) fn table(header: &[&str]) -> Table {
     table.load_style(presets::NOTHING).set_header(header.iter().copied());
     table
 }
+
+pub(super) async fn read_only(
+    global: &Global,
+    is_on: bool,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    global.client()?.connect().await?.cluster().set_read_only(is_on).await?;
+    match global.json() {
+        true => terminal.json(&serde_json::json!({ "read_only": is_on }))?,
+        false => terminal.line(if is_on {
+            "the cluster is read-only"
+        } else {
+            "the cluster accepts writes"
+        })?,
+    }
+    Ok(terminal.flush()?)
+}

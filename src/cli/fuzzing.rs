@@ -1,8 +1,8 @@
 //! What the fuzz targets reach of the command line's formats. Compiled for them only.
 
-pub use super::transfer::etcd_fuzzing::{etcd_bbolt, etcd_snapshot, etcd_wal};
 use super::transfer::{Document, line};
 use super::txn::syntax;
+pub use crate::etcd::database::read::fuzzing::{etcd_bbolt, etcd_snapshot, etcd_wal};
 
 /// A line of a transaction: a compare or a request.
 /// Reads a line of `txn`.

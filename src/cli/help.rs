@@ -31,6 +31,7 @@ const SECTIONS: [(&str, &[&str]); 6] = [
             "audit",
             "snapshot",
             "defragment",
+            "read-only",
         ],
     ),
     ("Members", &["member", "join", "move-leader", "upgrade"]),

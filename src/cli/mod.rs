@@ -165,6 +165,9 @@ fn dispatch<'a>(
         Command::Alarm { command: AlarmCommand::List } => {
             alarms::list(global, terminal).boxed_local()
         }
+        Command::ReadOnly { state } => {
+            cluster::read_only(global, state == "on", terminal).boxed_local()
+        }
         Command::Defragment => defragment::run(global, terminal).boxed_local(),
         Command::Member { command } => members::run(global, command, terminal).boxed_local(),
         Command::Join { command: JoinCommand::Status } => {

@@ -91,6 +91,8 @@ pub struct EtcdMode {
     pub forces_new_cluster: bool,
     /// Whether `member remove` skips the quorum check.
     pub forces_removals: bool,
+    /// etcd's `--max-learners`, with which its log is read.
+    pub learners_max: usize,
 }
 
 /// An address to listen on, with its scheme.

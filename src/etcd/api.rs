@@ -247,7 +247,7 @@ impl Api {
 
     /// Returns the ID by which clients know a node.
     pub(super) fn member_id(&self, node: NodeId) -> u64 {
-        self.service.header().cluster_id.etcd_member_id(node)
+        self.service.node_registry().etcd.member_id(self.service.header().cluster_id, node)
     }
 
     /// Returns the header of a response at `revision`.
@@ -255,7 +255,7 @@ impl Api {
         let node = self.service.header();
         Some(ResponseHeader {
             cluster_id: node.cluster_id.etcd_id(),
-            member_id: node.cluster_id.etcd_member_id(node.node_id),
+            member_id: self.service.node_registry().etcd.member_id(node.cluster_id, node.node_id),
             revision: to_i64(revision),
             raft_term: node.term,
         })

@@ -15,6 +15,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use crate::actors::watch::Trouble;
+use crate::types::conditions::READ_ONLY;
 use crate::types::{AccessError, OperationError, RequestError, WatchEnd};
 
 /// The limit on a response that goes through the log.
@@ -226,6 +227,9 @@ impl From<OperationError> for Failure {
             Error::LeaseExists { .. } => precondition("etcdserver: lease already exists"),
             Error::LeaseTtlTooLong { .. } => {
                 Self::new(Code::OutOfRange, "etcdserver: too large lease TTL")
+            }
+            Error::PermissionDenied { reason } if reason == READ_ONLY => {
+                Self::told(Code::FailedPrecondition, format!("etcdserver: {reason}"))
             }
             Error::PermissionDenied { .. } => Self::PERMISSION_DENIED,
             Error::Access(error) => error.into(),

@@ -7,7 +7,9 @@
 
 use std::sync::Arc;
 
+use crate::types::access::AccessOperation;
 use crate::types::command_format::COMMAND_FORMAT_2;
+use crate::types::conditions::READ_ONLY;
 use crate::types::import::{IN_PROGRESS, is_held_back};
 use crate::types::scanned::Scanned;
 use crate::types::{
@@ -138,6 +140,9 @@ fn execute<V: StateView>(
     limits: &ApplyLimits,
     rules: Rules,
 ) -> Result<Executed, V::Error> {
+    if changes_data(command) && view.node_registry().etcd.is_read_only {
+        return Ok(Err(OperationError::PermissionDenied { reason: READ_ONLY.to_owned() }));
+    }
     match &command.operation {
         LogOperation::Base(operation) => {
             execute_base(view, command, (operation, scanned), now_ms, limits, rules)
@@ -152,6 +157,25 @@ fn execute<V: StateView>(
         LogOperation::Etcd(change) => Ok(super::etcd_records::apply(&view.node_registry(), change)),
         LogOperation::InitializeStore(id) => Ok(Ok(store_records::initialize(view, *id))),
         LogOperation::ScannedTxn(_) => unreachable!("it was unwrapped"),
+    }
+}
+
+/// Returns whether a command changes what a snapshot for etcd holds. Access keys are not in it.
+fn changes_data(command: &LogCommand) -> bool {
+    match &command.operation {
+        LogOperation::Base(Operation::Access(operation)) => !matches!(
+            operation,
+            AccessOperation::CreateKey { .. }
+                | AccessOperation::SetKeyActive { .. }
+                | AccessOperation::RemoveKey { .. }
+                | AccessOperation::Reseal { .. }
+                | AccessOperation::NoteUse { .. }
+        ),
+        LogOperation::Base(operation) => is_held_back(operation),
+        LogOperation::Import(_) | LogOperation::SetAuthEnabled(_) | LogOperation::ScannedTxn(_) => {
+            true
+        }
+        LogOperation::InitializeStore(_) | LogOperation::Etcd(_) => false,
     }
 }
 

@@ -13,7 +13,10 @@ pub(super) fn validate(change: &EtcdChange) -> Result<(), OperationError> {
     let is_valid = match change {
         EtcdChange::SetPeerUrls(_, urls) => fits(urls),
         EtcdChange::Advertise(_, urls) => fits(&urls.peers) && fits(&urls.clients),
-        EtcdChange::Activate(..) | EtcdChange::Deactivate(..) | EtcdChange::SetRootRole(_) => true,
+        EtcdChange::Activate(..)
+        | EtcdChange::Deactivate(..)
+        | EtcdChange::SetRootRole(_)
+        | EtcdChange::SetReadOnly(_) => true,
     };
     let reason = format!("its URLs exceed {URLS_BYTES_MAX} bytes");
     is_valid.then_some(()).ok_or(OperationError::InvalidMember { reason })
@@ -30,7 +33,9 @@ pub(super) fn apply(
     }
     // A join that is cancelled changes no membership, so its URLs are dropped here.
     etcd.urls.retain(|node, _| {
-        registry.incarnations.contains_key(node) || registry.open_join_of(*node).is_some()
+        registry.incarnations.contains_key(node)
+            || registry.etcd.member_ids.contains_key(node)
+            || registry.open_join_of(*node).is_some()
     });
     let mut next = StoreRegistry { etcd, ..registry.clone() };
     if let EtcdChange::SetPeerUrls(node, urls) = change

@@ -112,6 +112,7 @@ pub fn node_registry_after_membership(
     next.claims.retain(|node, _| is_known(node));
     next.etcd_urls.retain(|node, _| is_known(node));
     next.etcd.urls.retain(|node, _| is_known(node));
+    next.etcd.member_ids.retain(|node, _| is_known(node));
     next.leaving.retain(|node, _| membership.nodes.contains_key(node));
     (next != *node_registry).then_some(next)
 }

@@ -24,7 +24,7 @@ pub(super) fn set(
 
     let status = handles.raft.status();
     let (id, minor) = (
-        status.cluster_id.etcd_member_id(status.node_id),
+        handles.raft.registry().etcd.member_id(status.cluster_id, status.node_id),
         ETCD_CLUSTER_VERSION.trim_end_matches(".0"),
     );
     let is_learner = status.role == crate::types::NodeRole::Learner;

@@ -13,6 +13,7 @@ use crate::actors::RaftHandle;
 use crate::config::NodeConfig;
 use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::blocking;
+use crate::storage::directory::takeover::comes_from_etcd;
 use crate::storage::directory::{check_usable, create_directories, is_made, log_link};
 use crate::storage::names::IDENTITY;
 use crate::storage::repair::{PeerBook, discard_if_unused};
@@ -43,7 +44,10 @@ pub(super) async fn prepare_directory(config: &NodeConfig) -> Result<(), StartEr
         let directory = directory.clone();
         blocking(move || log_link::move_to(&directory, &wal_dir)).await?;
     }
-    if joining.is_none() && PeerBook::read(directory).is_ok_and(|peers| peers.is_empty()) {
+    if joining.is_none()
+        && !comes_from_etcd(directory)
+        && PeerBook::read(directory).is_ok_and(|peers| peers.is_empty())
+    {
         let identity = Identity::read(&directory.join(IDENTITY))?;
         let is_other = |list| !founding::may_found(&identity, list, true);
         if config.initial_cluster.as_ref().is_some_and(is_other) || !config.join.is_empty() {

@@ -50,6 +50,9 @@ mod run;
 mod shared_key;
 mod start;
 mod storage;
+#[cfg(feature = "etcd")]
+#[doc(hidden)]
+pub mod takeover;
 #[cfg(test)]
 mod tests;
 mod tls;

@@ -151,7 +151,7 @@ fn announce(node: &Node) {
 }
 
 /// Reports readiness to a service manager that waits for it, as etcd's units do (`Type=notify`).
-fn notify_systemd() {
+pub(super) fn notify_systemd() {
     let Some(path) = std::env::var_os("NOTIFY_SOCKET") else { return };
     let address = match path.as_encoded_bytes().strip_prefix(b"@") {
         #[cfg(target_os = "linux")]

@@ -12,7 +12,8 @@ use crate::auth::{SecretKey, password};
 use crate::entropy;
 use crate::machine::StateView as _;
 use crate::rpc::api::WriteRequest;
-use crate::types::command_format::COMMAND_FORMAT_2;
+use crate::types::command_format::{COMMAND_FORMAT_2, COMMAND_FORMAT_4};
+use crate::types::etcd_records::EtcdChange;
 use crate::types::import::{ImportRequest, ImportResponse, Mark, Step};
 use crate::types::limits::REQUEST_BYTES_CEILING;
 use crate::types::{
@@ -63,6 +64,23 @@ impl Session {
         };
         let applied = self.propose(Some(request_id), operation, None, deadline).await?;
         Ok(ImportResponse { revision: applied.made_revision(), mark: None })
+    }
+
+    /// Refuses or allows writes, which makes a snapshot for the way back to etcd complete.
+    pub async fn set_read_only(
+        &self,
+        request_id: RequestId,
+        is_read_only: bool,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        validate_request_id(&request_id)?;
+        let change = EtcdChange::SetReadOnly(is_read_only);
+        self.may_or_refuse(Action::Etcd(&change))?;
+        if !self.writes_format(COMMAND_FORMAT_4).await {
+            let reason = "read-only mode requires that every member is upgraded and 'chainfire upgrade finish' has run";
+            return Err(RequestError::Refused { reason: reason.to_owned() });
+        }
+        self.propose(Some(request_id), LogOperation::Etcd(change), None, deadline).await.map(drop)
     }
 
     /// Collects a piece, and returns the step that the last one completes.

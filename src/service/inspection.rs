@@ -7,6 +7,7 @@ use crate::actors::NodeReport;
 use crate::rpc::sizes::{MESSAGE_BYTES, WireSize};
 use crate::runtime::blocking;
 use crate::types::ActorHealth;
+use crate::types::conditions::Conditions;
 use crate::types::member_health::{ForeignBackups, MemberHealth};
 use crate::types::{NodeId, RateSample, RequestError};
 
@@ -45,6 +46,16 @@ impl Session {
     pub async fn pending_moves(&self) -> Result<Vec<NodeId>, RequestError> {
         self.permit(None, Action::Status)?;
         Ok(self.backend.raft.pending_moves().await)
+    }
+
+    /// Returns the conditions of the store.
+    pub fn conditions(&self) -> Result<Conditions, RequestError> {
+        self.permit(None, Action::Status)?;
+        let registry = self.backend.raft.registry();
+        Ok(Conditions {
+            is_read_only: registry.etcd.is_read_only,
+            awaited: registry.awaited().map(|(_, node)| node).collect(),
+        })
     }
 
     /// Returns this node's backups that its store does not descend from.

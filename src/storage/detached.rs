@@ -13,9 +13,11 @@
 //!   replaces it.
 //! - After a crash every step can be done again.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use super::directory::takeover::Takeover;
 use super::directory::{is_made, log_link, remove_contents, restored};
 use super::log::reset;
 use super::migrate::prepare_directory;
@@ -53,6 +55,31 @@ pub fn restore_snapshot(
         reset(&directory.join(LOG), map_bytes, applied, node_id)?;
         listed.map_or(Ok(()), |listed| restored::write(directory, listed))?;
         summary_of(&directory.join(STATE), map_bytes)
+    })
+}
+
+/// Creates the data directory of a member that has fenced etcd's files. The source takes its converted
+/// state; any other member starts empty, and receives a snapshot. Blocks.
+pub fn finish_takeover(
+    takeover: &Takeover,
+    identity: &Identity,
+    peers: &BTreeMap<NodeId, String>,
+    is_source: bool,
+    map_bytes: u64,
+) -> Result<(), StorageError> {
+    takeover.finish(identity, |directory| {
+        if is_source {
+            let state = directory.join(STATE);
+            fs::rename(takeover.staging().join(STATE), &state)
+                .map_err(|source| StorageError::io("replace", &state, source))?;
+            reset(
+                &directory.join(LOG),
+                map_bytes,
+                summary_of(&state, map_bytes)?.applied,
+                identity.node_id,
+            )?;
+        }
+        PeerBook::write(directory, peers)
     })
 }
 

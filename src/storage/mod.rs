@@ -8,6 +8,7 @@
 //!   CLAIM         what each start claimed of the identity      directory::claim
 //!   JOINING       until the node is a member                   directory::joining
 //!   RESTORED      the initial cluster of a restore             directory::restored
+//!   TAKEOVER      how far the takeover of etcd's data is       directory::takeover
 //!   FAULT         a byte for each death by a fault             directory::fault_mark
 //!   STOPPED       what the state was at the last orderly stop  stopped
 //!   DISTRUSTED    while the state must not be trusted          repair

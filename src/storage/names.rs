@@ -29,6 +29,10 @@ pub(crate) const FAULT: &str = "FAULT";
 pub(crate) const RESERVE: &str = "RESERVE";
 /// etcd's name for its data. A regular file here, so that etcd refuses the directory.
 pub(crate) const ETCD_MEMBER: &str = "member";
+/// etcd's data after a takeover.
+pub(crate) const ETCD_FENCED: &str = "member.etcd";
+/// How far the takeover of etcd's data is.
+pub(crate) const TAKEOVER: &str = "TAKEOVER";
 /// The audit log.
 pub(crate) const AUDIT: &str = "audit.log";
 /// The audit log before the current one.

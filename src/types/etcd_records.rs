@@ -21,6 +21,10 @@ pub struct EtcdRecords {
     /// Whether the role `root` counts as added; none = it does while authentication is enabled, because
     /// `etcdctl auth enable` adds it. The role is built in, so this decides no permission.
     pub has_root_role: Option<bool>,
+    /// The IDs that members had in the etcd cluster that was taken over.
+    pub member_ids: BTreeMap<NodeId, u64>,
+    /// Whether changes of keys, leases, users and roles are refused.
+    pub is_read_only: bool,
 }
 
 /// The URLs of a member.
@@ -56,12 +60,19 @@ pub enum EtcdChange {
     Deactivate(Alarm, u64),
     /// Sets whether the role `root` counts as added.
     SetRootRole(bool),
+    /// Sets whether the cluster is read-only.
+    SetReadOnly(bool),
 }
 
 impl EtcdRecords {
     /// Returns whether this alarm is raised for any member.
     pub fn has_alarm(&self, alarm: Alarm) -> bool {
         self.alarms.iter().any(|(raised, _)| *raised == alarm)
+    }
+
+    /// Returns the member ID that etcd's clients see.
+    pub fn member_id(&self, cluster: ClusterId, node: NodeId) -> u64 {
+        self.member_ids.get(&node).copied().unwrap_or_else(|| cluster.etcd_member_id(node))
     }
 
     /// Returns the records after a change.
@@ -80,6 +91,7 @@ impl EtcdRecords {
             EtcdChange::Activate(alarm, member) => drop(next.alarms.insert((*alarm, *member))),
             EtcdChange::Deactivate(alarm, member) => drop(next.alarms.remove(&(*alarm, *member))),
             EtcdChange::SetRootRole(is_added) => next.has_root_role = Some(*is_added),
+            EtcdChange::SetReadOnly(is_read_only) => next.is_read_only = *is_read_only,
         }
         next
     }

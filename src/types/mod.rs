@@ -20,6 +20,8 @@ pub mod command;
 #[doc(hidden)]
 pub mod command_format;
 #[doc(hidden)]
+pub mod conditions;
+#[doc(hidden)]
 pub mod consensus;
 mod deprecated;
 #[doc(hidden)]
@@ -75,6 +77,8 @@ pub mod state_hash;
 mod store_id;
 mod store_records;
 mod store_registry;
+#[doc(hidden)]
+pub mod takeover;
 #[doc(hidden)]
 pub mod tls_policy;
 #[doc(hidden)]

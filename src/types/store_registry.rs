@@ -18,6 +18,14 @@ pub struct StoreRegistry {
     pub etcd: EtcdRecords,
 }
 
+impl StoreRegistry {
+    /// Returns the etcd members that have not entered the cluster since it was taken over.
+    pub fn awaited(&self) -> impl Iterator<Item = (u64, super::NodeId)> {
+        let members = self.etcd.member_ids.iter().map(|(node, member)| (*member, *node));
+        members.filter(|(_, node)| !self.incarnations.contains_key(node))
+    }
+}
+
 impl From<NodeRegistry> for StoreRegistry {
     fn from(nodes: NodeRegistry) -> Self {
         Self { nodes, ..Self::default() }

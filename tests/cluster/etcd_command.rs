@@ -112,22 +112,21 @@ async fn a_member_is_added_and_joins_an_existing_cluster_by_its_peer_url() {
 }
 
 #[test]
-fn a_directory_with_etcds_data_is_left_as_it_is_and_the_advice_stays_inside_it() {
+fn etcds_data_is_not_taken_over_when_it_is_incomplete_or_was_imported() {
     let (directory, member) = (tempfile::tempdir().expect("a directory"), Member::new("a"));
     let data = directory.path().join("a.etcd");
     fs::create_dir_all(data.join("member/snap")).expect("made");
-    let refusal = || {
-        assert_eq!(member.start(directory.path(), "").wait_exit().code(), Some(2));
+    let refusal = |code| {
+        assert_eq!(member.start(directory.path(), "").wait_exit().code(), Some(code));
         let log = fs::read_to_string(directory.path().join("a.log")).expect("a log");
         log.lines().last().expect("a reason").to_owned()
     };
-    let line = refusal();
-    assert!(line.contains(" import --exact --from-etcd-snapshot a.etcd`"), "{line}");
-    assert!(line.contains("--data-dir a.etcd/chainfire,"), "{line}");
+    let line = refusal(1);
+    assert!(line.contains("a.etcd/member/snap/db: No such file"), "{line}");
     assert_eq!(fs::read_dir(&data).expect("listed").count(), 1);
 
     member.start(directory.path(), "--data-dir a.etcd/chainfire").wait_ready();
-    let line = refusal();
+    let line = refusal(2);
     assert!(line.ends_with("--data-dir a.etcd/chainfire") && !line.contains("import"), "{line}");
 }
 

@@ -2,9 +2,12 @@
 
 import itertools
 import json
+import os
 import secrets
 import signal
 import subprocess
+import time
+import traceback
 from pathlib import Path
 
 from harness.checks import TIMEOUT_S, CheckError, expect, expect_equal, wait_for
@@ -12,6 +15,23 @@ from harness.network import Host
 from harness.process import Server, run
 
 HOST_NUMBERS = itertools.count(1)
+
+
+def run_scenarios(scenarios, new_cluster, directory):
+    """Each scenario gets a cluster and a directory of its own. ONLY=NAME,... selects some."""
+    scenarios, failed = {it.__name__: it for it in scenarios}, []
+    for name in os.environ.get("ONLY", ",".join(scenarios)).split(","):
+        (directory / name).mkdir()
+        os.chdir(directory / name)
+        cluster, start = new_cluster(), time.monotonic()
+        try:
+            result = scenarios[name](cluster) or ""
+            print(f"ok     {name:20}{time.monotonic() - start:4.0f} s  {result}")
+        except Exception:  # noqa: BLE001 (the remaining scenarios still run)
+            failed.append(name)
+            print(f"FAILED {name}\n{traceback.format_exc()}")
+        cluster.kill()
+    expect(not failed, ", ".join(failed))
 
 
 def refused(action, *arguments, saying=""):
@@ -48,7 +68,7 @@ class Member:
         self.program, self.name, self.host = cluster.program, name, Host(next(HOST_NUMBERS))
         self.address, self.data = self.host.address, Path(f"{name}.etcd")
         self.flags, self.client_flags, self.server = {"name": name}, [], None
-        self.trusts_network = cluster.trusts_network
+        self.trusts_network, self.environment = cluster.trusts_network, []
         self.listen_for_clients("http")
         self.listen_for_peers("http")
 
@@ -79,7 +99,7 @@ class Member:
         trust = ["ETCD_TRUST_NETWORK=true"] if self.trusts_network else []
         log = Path(f"{self.name}.log").absolute()
         log.unlink(missing_ok=True)
-        self.server = Server(self.host.command("env", *trust, self.program, *flags), log)
+        self.server = Server(self.host.command("env", *trust, *self.environment, self.program, *flags), log)
         return self
 
     def wait_logged(self, text="ready to serve client requests"):

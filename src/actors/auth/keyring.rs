@@ -57,6 +57,12 @@ impl Keyring {
         Self { cluster, views, cache: KeyCache::random(rng), token_keys }
     }
 
+    /// Returns a keyring without users, which seals the secrets of a state that is being built.
+    pub fn offline(cluster: ClusterKey) -> Self {
+        let (_, views) = watch::channel(Arc::new(AuthView::new(Arc::default())));
+        Self::new(cluster, views, &mut crate::entropy::source())
+    }
+
     /// The cluster's name: the region of every signature.
     pub fn cluster_name(&self) -> &str {
         &self.cluster.cluster_name
@@ -209,7 +215,7 @@ impl Keyring {
     }
 
     /// The first key of the user root, sealed anew each time.
-    pub(super) fn root_key(&self, rng: &mut impl CryptoRng) -> AccessKey {
+    pub(crate) fn root_key(&self, rng: &mut impl CryptoRng) -> AccessKey {
         let key = self.seal(&self.cluster.root_credentials(), crate::types::access::ROOT, rng);
         // It counts as used: a new cluster is set up with it.
         AccessKey { used_day: today(), ..key }

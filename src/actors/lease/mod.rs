@@ -204,7 +204,7 @@ fn on_look(state: &mut LeaseState) {
         return;
     }
     let raft = state.raft.clone();
-    if raft.access().is_importing() {
+    if raft.access().is_importing() || raft.registry().etcd.is_read_only {
         return;
     }
     let mut due = raft.due_leases(EXPIRED_AT_ONCE_MAX);

@@ -40,6 +40,16 @@ pub(super) fn examine(data_dir: &Path) -> Vec<Finding> {
         findings.push(free(disk.f_bavail.saturating_mul(disk.f_frsize)));
     }
     findings.push(modes(data_dir));
+    if let fenced = data_dir.join(crate::storage::names::ETCD_FENCED)
+        && fenced.is_dir()
+    {
+        let found = format!("{} still holds etcd's files", fenced.display());
+        findings.push(Finding::warning(
+            "takeover",
+            found,
+            "remove them once you have a backup of the new cluster",
+        ));
+    }
     let key = data_dir.join(CLUSTER_KEY_FILE);
     if key.exists() {
         findings.push(match ClusterKey::load(&key) {

@@ -39,6 +39,17 @@ pub(super) async fn run(
     arguments: DoctorArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
+    // Until the changeover there is no cluster to ask.
+    #[cfg(feature = "server")]
+    if let Some(step) =
+        arguments.data_dir.as_deref().and_then(crate::storage::directory::takeover::progress)
+    {
+        return show(
+            global,
+            &[Finding::warning("takeover", step, "see docs/operations/takeover.md")],
+            terminal,
+        );
+    }
     let mut findings = match survey(global).await {
         Ok(asked) => {
             let import = unfinished_import(global, &asked).await;

@@ -8,6 +8,7 @@ use super::survey::{Survey, client};
 use crate::cli::global::Global;
 use crate::types::NodeRole;
 use crate::types::command_format::COMMAND_FORMAT_4;
+use crate::types::conditions::Conditions;
 use crate::types::member_health::ForeignBackups;
 
 pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
@@ -32,7 +33,29 @@ pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
             let advice = "restart it there, or correct the address with 'chainfire member update'";
             Finding::warning("address", found, advice)
         });
-        Some(backups.into_iter().chain(trust).chain(moves))
+        let conditions = match status.role {
+            NodeRole::Leader => client.cluster().conditions().await.unwrap_or_default(),
+            _ => Conditions::default(),
+        };
+        Some(
+            backups.into_iter().chain(trust).chain(moves).chain(of_conditions(&conditions, survey)),
+        )
     });
     join_all(asked).await.into_iter().flatten().flatten().collect()
+}
+
+fn of_conditions(conditions: &Conditions, survey: &Survey) -> Vec<Finding> {
+    let awaited =
+        survey.members.iter().filter(|it| conditions.awaited.contains(&it.id)).map(|it| {
+            let advice = "replace etcd there now, because it serves nobody; or remove the member";
+            Finding::failed("takeover", format!("{} does not run Chainfire yet", it.name), advice)
+        });
+    let read_only = conditions.is_read_only.then(|| {
+        Finding::warning(
+            "writes",
+            "the cluster is read-only",
+            "unless you are moving to etcd, run 'chainfire read-only off'",
+        )
+    });
+    awaited.chain(read_only).collect()
 }

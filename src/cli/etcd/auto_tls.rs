@@ -10,6 +10,7 @@ use crate::auth::replace_private_file;
 use crate::clock;
 use crate::config::ListenUrl;
 use crate::storage::directory::create_directories;
+use crate::storage::directory::takeover::comes_from_etcd;
 
 const YEAR_SECONDS: u64 = 365 * 86_400;
 /// Keeps the expiry within the four digits of a certificate's year.
@@ -26,7 +27,9 @@ pub(super) struct SelfSigned {
 impl SelfSigned {
     pub(super) fn new(data_dir: &Path, side: &str, urls: &[ListenUrl], years: u64) -> Self {
         let hosts = urls.iter().map(|url| url.address.ip().to_string()).chain(["localhost".into()]);
-        Self { directory: data_dir.join("fixtures").join(side), hosts: hosts.collect(), years }
+        // etcd generates P-521 keys, which rustls cannot use.
+        let fixtures = if comes_from_etcd(data_dir) { "fixtures/chainfire" } else { "fixtures" };
+        Self { directory: data_dir.join(fixtures).join(side), hosts: hosts.collect(), years }
     }
 
     /// Returns the paths of the certificate and its private key.

@@ -73,6 +73,7 @@ impl Plan {
             forces_new_cluster: given.is_set("force-new-cluster")?,
             forces_removals: given.text("strict-reconfig-check").is_some()
                 && !given.is_set("strict-reconfig-check")?,
+            learners_max: given.number("max-learners")?.unwrap_or(1) as usize,
             ..EtcdMode::default()
         };
         self.self_signed = tls::configure(given, config, &mut mode)?;
@@ -206,8 +207,10 @@ impl Plan {
 fn wal_dir(given: &Given, config: &NodeConfig) -> Result<Option<PathBuf>, FlagError> {
     let (data_dir, log) = (&config.data_dir, config.data_dir.join(LOG));
     // In the data directory, only a mount point is worth a link, and `member/wal` cannot be created.
-    let is_separate =
-        |it: &PathBuf| !it.starts_with(data_dir) || it.is_dir() && !it.starts_with(&log);
+    let is_separate = |it: &PathBuf| {
+        !it.starts_with(data_dir)
+            || it.is_dir() && !it.starts_with(&log) && !it.starts_with(data_dir.join("member"))
+    };
     let wal_dir = given.text("wal-dir").map(PathBuf::from).filter(is_separate);
     let is_new = !is_made(data_dir) && config.join.is_empty();
     let reason = match &wal_dir {

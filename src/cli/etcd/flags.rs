@@ -67,6 +67,8 @@ const HONOURED: &[(&str, &str, &str)] = &[
     ("trust-network", "", "Trust whoever reaches a port, as etcd does"),
     ("cluster-key", "FILE", "Chainfire's cluster key file"),
     ("chainfire-config", "FILE", "A TOML file with further Chainfire settings"),
+    ("max-learners", "N", "Used only to read etcd's log in a takeover [1]"),
+    ("check", "", "Test the takeover of this etcd member, running or stopped"),
     ("version", "", "Print the version"),
     ("help", "", "Print this help"),
 ];
@@ -82,7 +84,7 @@ const IGNORED: &str = "apply-warning-duration backend-batch-interval backend-bat
     enable-lease-checkpoint-persist enable-log-rotation enable-pprof enable-v2 enable-v2v3 \
     feature-gates grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout \
     heartbeat-interval memory-mlock initial-corrupt-check initial-election-tick-advance \
-    log-output log-package-levels log-rotation-config-json logger max-learners \
+    log-output log-package-levels log-rotation-config-json logger \
     max-snapshots max-wals metrics next-cluster-version-compatible \
     peer-skip-client-san-verification pre-vote proxy-dial-timeout proxy-failure-wait \
     proxy-read-timeout proxy-refresh-interval proxy-write-timeout raft-read-timeout \

@@ -11,7 +11,8 @@ use super::sources::Given;
 use super::urls::{address, urls};
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::cli::shell::quoted;
-use crate::config::{InitialCluster, NodeConfig, TlsSection};
+use crate::config::{InitialCluster, NodeConfig};
+use crate::storage::directory::takeover::{comes_from_etcd, has_etcd_data};
 use crate::storage::directory::{holds_data, is_made};
 use crate::types::etcd_records::is_plain;
 
@@ -19,7 +20,7 @@ const LIST: &str = "initial-cluster";
 const ADVERTISED: &str = "initial-advertise-peer-urls";
 const DEFAULT_TOKEN: &str = "etcd-cluster";
 
-/// The data directory that is advised inside etcd's. Nothing else is known to be on the volume.
+/// The usual name of a data directory inside etcd's.
 const INSIDE_ETCDS: &str = "chainfire";
 
 /// One item of `--initial-cluster`. A member may have several.
@@ -30,7 +31,7 @@ struct Listed<'a> {
 }
 
 pub(super) fn configure(given: &Given, config: &mut NodeConfig) -> Result<(), FlagError> {
-    let has_data = is_made(&config.data_dir);
+    let has_data = is_made(&config.data_dir) || comes_from_etcd(&config.data_dir);
     if let Some(flag) = DISCOVERY.into_iter().find(|flag| given.text(flag).is_some() && !has_data) {
         let instead = "list the members in --initial-cluster";
         return Err(FlagError::Refused { flag: flag.to_owned(), instead });
@@ -59,7 +60,7 @@ pub(super) fn configure(given: &Given, config: &mut NodeConfig) -> Result<(), Fl
     mode.peer_urls = own_urls;
     mode.plain_peers.extend(listed.into_iter().filter(|it| is_plain(it.url)).map(|it| it.address));
     let is_alone = members.len() == 1;
-    refuse_etcd_data(config, is_alone)?;
+    refuse_outdated_etcd_data(config)?;
     let joins = match given.text("initial-cluster-state").unwrap_or("new") {
         "new" => false,
         "existing" if !is_alone || has_data => true,
@@ -115,34 +116,18 @@ fn key_file(given: &Given, config: &NodeConfig) -> Option<PathBuf> {
         .or(beside.filter(|path| path.exists() && !config.data_dir.join(CLUSTER_KEY_FILE).exists()))
 }
 
-fn refuse_etcd_data(config: &NodeConfig, is_alone: bool) -> Result<(), FlagError> {
-    let member = config.data_dir.join("member");
-    let has_etcds = member.join("snap").exists() || member.join("wal").exists();
-    if !has_etcds || holds_data(&config.data_dir) {
-        return Ok(());
+/// After an import into a directory inside etcd's, etcd's files are outdated.
+fn refuse_outdated_etcd_data(config: &NodeConfig) -> Result<(), FlagError> {
+    let directory = config.data_dir.components().as_path();
+    let ours = directory.join(INSIDE_ETCDS);
+    if has_etcd_data(directory) && !holds_data(directory) && holds_data(&ours) {
+        let inside = quoted(&ours.display().to_string());
+        return Err(FlagError::EtcdDataAndOurs {
+            directory: directory.display().to_string(),
+            inside,
+        });
     }
-    let directory = config.data_dir.components().as_path().display().to_string();
-    let ours = config.data_dir.components().as_path().join(INSIDE_ETCDS);
-    let inside = quoted(&ours.display().to_string());
-    if holds_data(&ours) {
-        return Err(FlagError::EtcdDataAndOurs { directory, inside });
-    }
-    let credentials = if is_alone || config.shares_key() {
-        ours.join("root-credentials.toml").display().to_string()
-    } else {
-        "root-credentials.toml".to_owned()
-    };
-    let mut words = vec!["--endpoints".to_owned(), config.advertised_peer(config.listen_peer)];
-    words.extend(["--credentials".to_owned(), credentials]);
-    if let Some(TlsSection { certificate, key, ca: Some(ca) }) = &config.tls.peer {
-        for (flag, file) in [("--tls-ca", ca), ("--tls-cert", certificate), ("--tls-key", key)] {
-            words.extend([flag.to_owned(), file.display().to_string()]);
-        }
-    }
-    words.extend(["import", "--exact", "--from-etcd-snapshot", &directory].map(str::to_owned));
-    let words: Vec<_> = words.iter().map(|word| quoted(word)).collect();
-    let command = format!("chainfire {}", words.join(" "));
-    Err(FlagError::EtcdData { directory, inside, command })
+    Ok(())
 }
 
 /// Returns an address at which this machine reaches a listener.

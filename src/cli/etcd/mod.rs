@@ -6,10 +6,10 @@
 //!
 //! # What must stay true
 //! - A flag about security or durability is honoured or refused, unless it only weakens them.
-//! - A directory with etcd's data is not written to.
 
 mod advice;
 mod auto_tls;
+mod check;
 mod config;
 mod flags;
 mod log;
@@ -44,12 +44,7 @@ enum FlagError {
     Invalid { flag: String, reason: String },
     #[error("--{flag} is not supported: {instead}")]
     Refused { flag: String, instead: &'static str },
-    #[error(
-        "{directory} holds etcd's data, which was left untouched. Stop etcd's clients, because \
-         they would find an empty store. Start this node with --data-dir {inside}, which is on the \
-         same volume, then import the data, once for the cluster, with `{command}`"
-    )]
-    EtcdData { directory: String, inside: String, command: String },
+
     #[error(
         "{directory} holds etcd's data, and {inside} holds Chainfire's. Start this node with \
          --data-dir {inside}"
@@ -100,6 +95,10 @@ fn try_run(arguments: &[OsString]) -> Result<ExitCode, FlagError> {
         return Ok(ExitCode::SUCCESS);
     }
     let Plan { config, notes, self_signed } = config::plan(&given)?;
+    if given.is_set("check")? {
+        return Ok(check::run(&config, &notes)
+            .map_or_else(|error| super::report(&error), |()| ExitCode::SUCCESS));
+    }
     let filter = std::env::var(FILTER_VARIABLE).ok().or_else(|| config.log.clone());
     log::init(&given, filter.as_deref())?;
     for certificate in self_signed {

@@ -16,8 +16,8 @@ use crate::bounded::Bounded;
 /// The largest configuration file, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Flags that also count beside a configuration file, which etcd's own do not.
-const BESIDE_FILE: [&str; 6] =
-    ["trust-network", "cluster-key", "chainfire-config", "version", "help", "h"];
+const BESIDE_FILE: [&str; 7] =
+    ["trust-network", "cluster-key", "chainfire-config", "check", "version", "help", "h"];
 
 /// The flags that were given.
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ pub(super) fn read(
         };
         let name = name.to_lowercase().replace('_', "-");
         // Images set ETCD_VERSION to a number.
-        if !value.is_empty() && !matches!(&name[..], "version" | "help" | "h") {
+        if !value.is_empty() && !matches!(&name[..], "check" | "version" | "help" | "h") {
             given.set_if_known(
                 &name,
                 text(&value)?,

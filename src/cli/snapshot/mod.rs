@@ -90,6 +90,9 @@ pub(super) struct SaveArguments {
     /// Overwrite the file if it exists
     #[arg(long)]
     force: bool,
+    /// First make the cluster read-only, so that the snapshot has every write. It stays read-only
+    #[arg(long, conflicts_with = "from_data_dir")]
+    read_only: bool,
     /// The format of the file
     #[cfg(feature = "etcd")]
     #[arg(long, value_enum, default_value_t = Format::Chainfire)]
@@ -157,6 +160,11 @@ async fn save(
         }
         Format::Chainfire => None,
     };
+    if arguments.read_only {
+        global.client()?.connect().await?.cluster().set_read_only(true).await?;
+        terminal.warn(crate::types::conditions::READ_ONLY);
+        save::forget_partial(&output)?;
+    }
     let file = match &arguments.from_data_dir {
         None => save::download(global, &output, terminal).await?,
         Some(data_dir) => save::from_data_dir(data_dir, &output, terminal).await?,

@@ -220,3 +220,8 @@ mod tests {
         assert!(begun(&output("other.snap")).unwrap().is_none());
     }
 }
+
+/// Removes an interrupted download, which would lack later writes.
+pub(super) fn forget_partial(output: &Output) -> Result<(), CommandError> {
+    begun(output)?.map_or(Ok(()), |(_, part)| remove(&part))
+}

@@ -6,12 +6,12 @@
 
 mod document;
 #[cfg(feature = "etcd")]
-mod etcd;
+pub(super) mod etcd;
 mod export;
 mod import;
 pub(super) mod line;
 
+#[cfg(all(fuzzing, feature = "etcd"))]
+pub(super) use document::Document;
 pub(super) use export::{ExportArguments, run as export};
 pub(super) use import::{ImportArguments, run as import};
-#[cfg(all(fuzzing, feature = "etcd"))]
-pub(super) use {document::Document, etcd::fuzz_snapshot as etcd_fuzzing};

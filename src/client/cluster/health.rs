@@ -7,6 +7,7 @@ use crate::client::connection::Store;
 use crate::client::error::{Error, Failure};
 use crate::types::NodeId;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
+use crate::types::conditions::Conditions;
 use crate::types::member_health::MemberHealth;
 
 impl Cluster {
@@ -16,6 +17,27 @@ impl Cluster {
         let inner = &self.client.inner;
         let ask = |store: Store, context| async move { store.trusts_network(context).await };
         inner.ask(0, inner.timeout, ask).await
+    }
+
+    /// Returns the conditions of the store. The first endpoint must read command format 4.
+    #[doc(hidden)]
+    pub async fn conditions(&self) -> Result<Conditions, Error> {
+        let inner = &self.client.inner;
+        let ask = |store: Store, context| async move { store.conditions(context).await };
+        inner.ask(0, inner.timeout, ask).await
+    }
+
+    /// Makes the cluster refuse or accept changes of keys, leases, users and roles. While it is
+    /// read-only, no lease expires. The cluster must have finished its upgrade to release 0.4.
+    ///
+    /// # Errors
+    /// The user does not have the role root, or the cluster is unavailable.
+    pub async fn set_read_only(&self, is_read_only: bool) -> Result<(), Error> {
+        let inner = &self.client.inner;
+        let send = |store: Store, context, id| async move {
+            store.set_read_only(context, id, is_read_only).await
+        };
+        inner.apply_once(&inner.sessions, inner.timeout, None, send).await
     }
 
     /// Returns the members that the first endpoint does not find at their updated peer addresses. It

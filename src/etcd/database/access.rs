@@ -170,7 +170,7 @@ impl Access {
     fn admit_administrator(&mut self, tables: &AccessTables, options: &AccessOptions) {
         if let Some(password) = &options.root_password {
             let root = self.users.entry(ROOT.to_owned()).or_insert_with(|| UserRecord::new(ROOT));
-            root.password = bcrypt_hash(password);
+            root.password = bcrypt_hash(password.expose().as_bytes());
             if let Err(place) = root.roles.binary_search(&root.name) {
                 root.roles.insert(place, ROOT.to_owned());
             }
@@ -187,7 +187,7 @@ impl Access {
                 let found = keys.find_map(|key| Some((key.id.clone(), secret(key)?)));
                 drop(keys);
                 let Some((id, secret)) = found else { continue };
-                user.password = bcrypt_hash(&secret);
+                user.password = bcrypt_hash(secret.expose().as_bytes());
                 self.report.administrator_access_key = Some(id);
             }
             self.report.administrator = Some(user.name.clone());
@@ -224,8 +224,8 @@ fn roles(tables: &AccessTables) -> BTreeMap<String, RoleRecord> {
     records
 }
 
-fn bcrypt_hash(password: &SecretKey) -> String {
-    let hash = bcrypt::hash_with_salt(password.expose(), BCRYPT_COST, entropy::draw());
+pub(super) fn bcrypt_hash(password: &[u8]) -> String {
+    let hash = bcrypt::hash_with_salt(password, BCRYPT_COST, entropy::draw());
     hash.expect("the cost is within bcrypt's limits").format_for_version(bcrypt::Version::TwoA)
 }
 

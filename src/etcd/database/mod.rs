@@ -1,4 +1,5 @@
-//! A snapshot in etcd's format, which both etcd and Chainfire restore.
+//! etcd's files. `read` reads them, `convert` turns them into a state, and this file writes a snapshot
+//! in etcd's format, which both etcd and Chainfire restore.
 //!
 //! ```text
 //!   file     bbolt database | our own snapshot | zeros up to a multiple of 4,096 | SHA-256 of all before
@@ -16,7 +17,10 @@
 //! 0046](../../../docs/adr/0046-snapshots-in-etcds-format.md)).
 
 mod access;
-pub(crate) mod bolt;
+mod bolt;
+pub mod convert;
+pub mod fit;
+pub mod read;
 #[cfg(test)]
 mod tests;
 

@@ -50,7 +50,7 @@ impl<P: Protocol> Acceptor<P> {
 
     /// Accepts connections until the stop signal, and then waits for them to end. Returns whether
     /// all ended by themselves.
-    pub(super) async fn run(self, socket: Bound) -> bool {
+    pub(super) async fn run(self, socket: Arc<Bound>) -> bool {
         let acceptor = Arc::new(self);
         let mut stop = acceptor.stop.clone();
         let mut connections = JoinSet::new();

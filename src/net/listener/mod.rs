@@ -30,6 +30,7 @@ mod stop;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
@@ -70,9 +71,10 @@ pub enum ListenError {
 }
 
 /// A bound port. Connections wait in the queue of the system until [`serve`](Self::serve).
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Listener {
-    socket: Bound,
+    /// Clones share it, so one protocol can follow another without a refused connection.
+    socket: Arc<Bound>,
     local_addr: SocketAddr,
     tls: Option<TlsServer>,
     /// Who owns the accept loop, and under which name.
@@ -115,9 +117,12 @@ impl Listener {
 
     fn new(address: &str, bound: io::Result<(SocketAddr, Bound)>) -> Result<Self, ListenError> {
         match bound {
-            Ok((local_addr, socket)) => {
-                Ok(Self { socket, local_addr, tls: None, owner: (Tasks::default(), "listener") })
-            }
+            Ok((local_addr, socket)) => Ok(Self {
+                socket: Arc::new(socket),
+                local_addr,
+                tls: None,
+                owner: (Tasks::default(), "listener"),
+            }),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
                 Err(ListenError::InUse { address: address.to_owned() })
             }
@@ -156,7 +161,7 @@ impl Listener {
     pub fn serve(self, protocol: impl Protocol, limits: ConnectionLimits) -> ListenerHandle {
         let Self { socket, local_addr, tls, owner: (tasks, name) } = self;
         if limits.expects_bursts
-            && let Bound::Tcp(socket) = &socket
+            && let Bound::Tcp(socket) = &*socket
             && let Err(error) = set_backlog(socket, BURST_BACKLOG)
         {
             tracing::warn!(%error, "cannot enlarge the listen queue; bursts will connect slowly");

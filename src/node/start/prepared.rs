@@ -44,12 +44,21 @@ impl Prepared {
     ) -> Result<(Self, Listeners), StartError> {
         config.validate()?;
         let certificates = Certificates::load(&config)?;
+        let lifetime = Lifetime { tasks: TaskTree::new(), exit: Exit::default() };
+        #[cfg(feature = "etcd")]
+        let bound =
+            Box::pin(crate::node::takeover::run(&config, &certificates, &lifetime.tasks.root()))
+                .await?;
+        #[cfg(not(feature = "etcd"))]
+        let bound = None;
         etcd_mode::prepare_directory(&config).await?;
         Box::pin(shared_key::obtain(&config, certificates.to_peers.as_ref())).await?;
         let cluster_key = keys::load(&config)?;
         metrics.insecure_no_auth(cluster_key.is_none());
-        let lifetime = Lifetime { tasks: TaskTree::new(), exit: Exit::default() };
-        let listeners = Listeners::bind(&config, &certificates, &lifetime.tasks.root()).await?;
+        let listeners = match bound {
+            Some(listeners) => listeners,
+            None => Listeners::bind(&config, &certificates, &lifetime.tasks.root()).await?,
+        };
         listeners.warn_of_clear_text(&metrics);
         let addresses = listeners.addresses();
         let introduction =

@@ -23,6 +23,7 @@ use crate::rpc::peer::{Incarnations, PeerConnections};
 use crate::rpc::server::{self, PeerAcceptor, PeerService, RpcProtocol, SharedPort, StoreAcceptor};
 use crate::rpc::transport::{self, Guard};
 use crate::service::{AuditLog, Backend, FrontEnd, FrontEndCalls, PeerCalls, RequestLog};
+use crate::storage::directory::takeover::comes_from_etcd;
 use crate::types::RequestError;
 use crate::types::etcd_records::MemberUrls;
 use crate::types::import::IN_PROGRESS;
@@ -165,7 +166,7 @@ impl Running {
     async fn found(&self) -> Result<(), StartError> {
         let Prepared { config, initial_members, .. } = &self.prepared;
         let consensus = self.actors.handles.members.clone();
-        if consensus.is_founded().await? {
+        if consensus.is_founded().await? || comes_from_etcd(&config.data_dir) {
             return Ok(());
         }
         let identity = self.storage.directory.identity();
@@ -218,11 +219,16 @@ impl Running {
         clients: impl FnOnce() -> RpcProtocol<StoreAcceptor>,
     ) -> Option<Arc<SharedPort<StoreAcceptor>>> {
         use crate::rpc::peer::key_exchange::KeyOffer;
+        use crate::rpc::peer::takeover::ReportExchange;
 
         let (trusts_network, api) =
             (self.prepared.config.etcd_mode.as_ref()?.trusts_network, api.clone());
         Some(Arc::new(SharedPort {
             clients: clients(),
+            takeover: (
+                ReportExchange::new(self.prepared.cluster_key.as_ref(), trusts_network),
+                crate::node::takeover::reporter(self.identity.cluster_id, &self.storage.state),
+            ),
             key: KeyOffer { key: self.shared_key().cloned(), trusts_network },
             http: Box::new(move |first, rest| Box::pin(api.clone().serve_peer_route(first, rest))),
         }))

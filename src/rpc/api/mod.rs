@@ -16,6 +16,7 @@ pub use snapshot::{
 pub use watch::{WatchRequest, WatchResponse};
 
 use crate::rpc::message::service_table;
+use crate::types::conditions::Conditions;
 use crate::types::import::{ImportRequest, ImportResponse};
 use crate::types::member_health::{ForeignBackups, MemberHealth};
 use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
@@ -59,6 +60,8 @@ service_table!(StoreRequest => StoreResponse {
     PendingMoves()                  "pending_moves" Reads,
     StreamOpen()                    "snapshot_open" Reads,
     StreamRead(request)             "snapshot_read" Reads,
+    Conditions()                    "conditions"    Reads,
+    SetReadOnly(request_id, is_read_only) "set_read_only" Changes,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -125,4 +128,8 @@ pub trait Store {
     async fn stream_open() -> Result<Option<StreamHead>, RequestError>;
     /// Reads a piece of a stream that was opened on the same node.
     async fn stream_read(request: StreamRead) -> Result<StreamPiece, RequestError>;
+    /// Returns the conditions of the store, as this node knows them.
+    async fn conditions() -> Result<Conditions, RequestError>;
+    /// Refuses or allows writes in the whole cluster.
+    async fn set_read_only(request_id: RequestId, is_read_only: bool) -> Result<(), RequestError>;
 }

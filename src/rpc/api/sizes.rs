@@ -5,6 +5,7 @@ use super::{
 };
 use crate::rpc::sizes::{PART_BYTES, WireSize, counts_nothing, together};
 use crate::types::RequestId;
+use crate::types::conditions::Conditions;
 use crate::types::import::{ImportRequest, ImportResponse};
 use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
 
@@ -15,7 +16,8 @@ counts_nothing!(
     RequestId,
     StreamRead,
     Option<StreamHead>,
-    ImportResponse
+    ImportResponse,
+    Conditions
 );
 
 impl WireSize for ImportRequest {

@@ -16,6 +16,7 @@ mod life;
 mod messages;
 mod round_trip;
 mod seed;
+pub mod takeover;
 
 pub use calls::{PeerCallError, PeerConnection};
 pub use connections::{AddressBook, PeerConnections};

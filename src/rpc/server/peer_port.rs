@@ -12,8 +12,10 @@ use super::service::Acceptor;
 use crate::net::listener::{Connection, PlainConnection, Protocol, SetupError};
 use crate::net::{Listener, ListenerHandle, TlsError};
 use crate::rpc::peer::key_exchange::{self, KeyOffer};
+use crate::rpc::peer::takeover::{self, ReportExchange};
 use crate::rpc::transport::{Greeting, HandshakeError};
 use crate::telemetry::LogLimit;
+use crate::types::takeover::Report;
 
 /// What the port serves besides peers.
 pub struct SharedPort<C> {
@@ -21,6 +23,8 @@ pub struct SharedPort<C> {
     pub clients: RpcProtocol<C>,
     /// The cluster key, for new members.
     pub key: KeyOffer,
+    /// For the members of an etcd cluster that was taken over.
+    pub takeover: (ReportExchange, Box<dyn Fn() -> Report + Send + Sync>),
     /// Serves HTTP on a connection whose first byte has been read.
     pub http: Box<dyn Fn(u8, Connection) -> BoxFuture<'static, ()> + Send + Sync>,
 }
@@ -56,6 +60,14 @@ impl<P: Acceptor, C: Acceptor> Protocol for PeerPort<P, C> {
                 match timeout_at(*set_up_by, shared.key.serve(stream, *remote)).await {
                     Ok(Ok(())) => return,
                     Ok(Err(error)) => Ok(Err(error)),
+                    Err(elapsed) => Err(elapsed),
+                }
+            }
+            Ok(Ok(first)) if first == takeover::REQUEST[0] => {
+                let (exchange, report) = &shared.takeover;
+                match timeout_at(*set_up_by, exchange.serve(stream, &report())).await {
+                    Ok(Ok(())) => return,
+                    Ok(Err(error)) => Ok(Err(error.into())),
                     Err(elapsed) => Err(elapsed),
                 }
             }

@@ -93,6 +93,10 @@ impl Service for StoreService {
             Request::Rates {} => Response::Rates(session.rates()),
             Request::Console {} => Response::Console(session.console()),
             Request::TrustsNetwork {} => Response::TrustsNetwork(session.trusts_network()),
+            Request::Conditions {} => Response::Conditions(session.conditions()),
+            Request::SetReadOnly { request_id: id, is_read_only: is_on } => {
+                Response::SetReadOnly(Box::pin(session.set_read_only(id, is_on, deadline)).await)
+            }
             Request::PendingMoves {} => {
                 Response::PendingMoves(Box::pin(session.pending_moves()).await)
             }

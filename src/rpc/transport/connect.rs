@@ -207,7 +207,7 @@ async fn connect_socket(
 }
 
 /// Opens a socket to `address`, with TLS when a configuration is given.
-pub(in crate::rpc) async fn open(
+pub(crate) async fn open(
     address: &str,
     tls: Option<&TlsClient>,
     unacknowledged_max: Option<Duration>,

@@ -37,9 +37,11 @@ pub use accept::{
     refuse,
 };
 pub use codec::CodecError;
+#[cfg(feature = "server")]
+pub(crate) use connect::open;
 pub use connect::{ConnectError, ConnectOptions, StoreConnection, connect_store};
 #[cfg(feature = "server")]
-pub(in crate::rpc) use connect::{client_config, dial, is_refused, open};
+pub(in crate::rpc) use connect::{client_config, dial, is_refused};
 pub use deadline::{call_context, remaining, shorten};
 pub use frame_authenticator::{FrameAuthError, FrameAuthenticator, PassThrough, SessionKeys};
 pub use frame_room::FrameRoom;

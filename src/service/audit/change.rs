@@ -69,6 +69,7 @@ pub(in crate::service) fn action_name(action: Action<'_>) -> &'static str {
         Action::Etcd(EtcdChange::Activate(..)) => "alarm_activate",
         Action::Etcd(EtcdChange::Deactivate(..)) => "alarm_deactivate",
         Action::Etcd(EtcdChange::SetRootRole(_)) => "root_role",
+        Action::Etcd(EtcdChange::SetReadOnly(_)) => "read_only",
         Action::Operation(Operation::Put(_)) => "put",
         Action::Operation(Operation::DeleteRange(_)) => "delete_range",
         Action::Operation(Operation::Txn(_)) => "txn",
@@ -176,6 +177,9 @@ pub(in crate::service) fn target(action: Action<'_>) -> String {
             format!("{alarm:?}")
         }
         Action::Etcd(EtcdChange::SetRootRole(is_added)) => format!("listed={is_added}"),
+        Action::Etcd(EtcdChange::SetReadOnly(is_on)) => {
+            if *is_on { "on" } else { "off" }.to_owned()
+        }
         Action::Operation(_) | Action::Range(_) | Action::ReadTxn(_) => keys(action),
         Action::Access(AccessRequest::WhoAmI)
         | Action::Import

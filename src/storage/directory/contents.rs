@@ -12,6 +12,7 @@ use super::etcd_guard;
 use super::format::is_made;
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
+use crate::storage::names::TAKEOVER;
 use crate::storage::names::{
     ADMIN, ADMIN_BEFORE, AUDIT, AUDIT_BEFORE, BACKUPS, CLAIM, DISTRUSTED, ETCD_MEMBER, FAULT,
     FORMAT, IDENTITY, INCOMING, JOINING, LOCK, LOG, PEERS, REFUSED, REFUSED_BEFORE, RESERVE,
@@ -20,15 +21,16 @@ use crate::storage::names::{
 use crate::storage::{StorageError, durable_file};
 
 /// What is made with the directory and must be there ever after.
-const SUBDIRECTORIES: [&str; 4] = [LOG, STATE, SNAPSHOTS, INCOMING];
+pub(super) const SUBDIRECTORIES: [&str; 4] = [LOG, STATE, SNAPSHOTS, INCOMING];
 /// Everything a node makes in its directory; `FORMAT` goes first, so that what is half removed is
 /// no data directory.
-const REMOVED: [&str; 21] = [
+pub(super) const REMOVED: [&str; 22] = [
     FORMAT,
     IDENTITY,
     CLAIM,
     RESTORED,
     STOPPED,
+    TAKEOVER,
     LOG,
     STATE,
     DISTRUSTED,

@@ -240,7 +240,7 @@ pub(in crate::storage) fn lock(path: &Path) -> Result<Lock, StorageError> {
 }
 
 /// Makes a directory that has everything else a data directory.
-fn finish(path: &Path, identity: &Identity) -> Result<(), StorageError> {
+pub(super) fn finish(path: &Path, identity: &Identity) -> Result<(), StorageError> {
     identity.write(&path.join(IDENTITY))?;
     format::write(path)
 }

@@ -28,7 +28,7 @@ pub(super) fn place(data_dir: &Path) {
     }
 }
 
-fn create(path: &Path) -> Result<(), StorageError> {
+pub(super) fn create(path: &Path) -> Result<(), StorageError> {
     let written = File::create_new(path).and_then(|mut file| file.write_all(TEXT.as_bytes()));
     match written {
         Ok(()) => durable_file::sync_parent(path),

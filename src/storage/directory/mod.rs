@@ -21,6 +21,7 @@ pub mod identity;
 pub mod joining;
 pub mod log_link;
 pub mod restored;
+pub mod takeover;
 
 pub use claim::StartedClaim;
 pub(super) use contents::remove_contents;

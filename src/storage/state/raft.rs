@@ -6,16 +6,19 @@ use futures_util::Stream;
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 
-use super::changes::apply::apply_stream;
+use super::changes::apply::{apply_changes, apply_stream};
 use super::memory::recent_keys::RecentKeys;
 use super::shared::head::Position;
 use super::snapshots::install::install;
 use super::snapshots::loader::Prepared;
 use super::store::StateStore;
 use crate::consensus::{RaftLogId, TypeConfig, log_id_to_openraft};
+use crate::consensus::{RaftStoredMembership, membership_to_openraft};
+use crate::machine::Change;
 use crate::runtime::blocking;
 use crate::storage::StorageError;
 use crate::storage::snapshot::SnapshotFile;
+use crate::types::{LogId, MembershipConfig};
 
 impl RaftStateMachine<TypeConfig> for StateStore {
     type SnapshotData = SnapshotFile;
@@ -63,6 +66,19 @@ impl RaftStateMachine<TypeConfig> for StateStore {
 }
 
 impl StateStore {
+    /// Builds a state from another store's data. It must not have applied any entry of a log.
+    pub async fn apply_changes(
+        &self,
+        log_id: LogId,
+        changes: Vec<Change>,
+        membership: Option<&MembershipConfig>,
+    ) -> Result<(), StorageError> {
+        let stored =
+            |membership| RaftStoredMembership::new(Some(log_id_to_openraft(&log_id)), membership);
+        let membership = membership.and_then(membership_to_openraft).map(stored);
+        apply_changes(&self.core, log_id, changes, membership).await
+    }
+
     /// Replaces the state.
     ///
     /// # Errors

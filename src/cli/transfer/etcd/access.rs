@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::accounts::Accounts;
 use super::job::Job;
 use crate::cli::failure::CommandError;
 use crate::client::{Access, Error, Failure};
+use crate::etcd::database::read::Accounts;
 use crate::types::Permission;
 use crate::types::access::ROOT;
 use crate::types::import::ImportRequest;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 /// An etcd cluster to import from.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Migration from etcd")]
 pub(in crate::cli) struct EtcdArguments {
     /// Copy keys, leases, users and roles from a running etcd cluster; each URL is http://HOST:PORT

@@ -12,7 +12,7 @@ use tonic::{Code, Status, Streaming};
 use super::arguments::EtcdArguments;
 use super::grpc::Connection;
 use crate::cli::failure::CommandError;
-use crate::client::{IdentityFiles, TlsClient, TlsClientFiles};
+use crate::client::{EtcdPeerFiles, IdentityFiles, TlsClient};
 use crate::etcd::wire::etcdserverpb::{
     AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, AuthenticateResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -78,7 +78,10 @@ impl Etcd {
                         ));
                     }
                 };
-                let tls = TlsClient::load(TlsClientFiles { ca, identity });
+                let tls = TlsClient::for_etcd_peers(
+                    EtcdPeerFiles { ca: Some(ca), identity, policy: Default::default() },
+                    Some([].into()),
+                );
                 Some(tls.map_err(|error| wrong(error.to_string()))?.with_protocols(&["h2"]))
             }
         };

@@ -12,12 +12,9 @@
 mod access;
 mod accounts;
 mod arguments;
-mod bolt;
 mod compare;
 mod exact;
 mod expected;
-mod fields;
-mod fit;
 mod follow;
 mod grpc;
 mod job;
@@ -27,7 +24,6 @@ mod plain;
 mod saved;
 mod source;
 mod target;
-mod wal;
 mod writers;
 
 use std::time::Duration;
@@ -36,6 +32,7 @@ use crate::cli::bytes::from_argument;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::terminal::Terminal;
+use crate::etcd::database::fit;
 use crate::machine::Rules;
 use crate::types::KeyRange;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
@@ -46,8 +43,7 @@ use job::{Job, Summary};
 use live::Etcd;
 use saved::Saved;
 
-#[cfg(fuzzing)]
-pub(in crate::cli) use saved::fuzz as fuzz_snapshot;
+pub(in crate::cli) use source::download_from;
 
 enum Source {
     Live(Etcd),

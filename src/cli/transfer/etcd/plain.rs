@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use super::accounts::Accounts;
 use super::compare::Comparison;
 use super::expected::Expected;
 use super::job::{Job, Summary};
@@ -16,6 +15,7 @@ use crate::cli::grants;
 use crate::cli::signals::Signals;
 use crate::cli::terminal::Progress;
 use crate::client::{Error, Failure};
+use crate::etcd::database::read::Accounts;
 use crate::machine::Rules;
 use crate::types::KeyRange;
 use crate::types::access::ROOT;
@@ -71,7 +71,7 @@ pub(super) async fn import_live(
         job.list_unfit(page.pairs.into_iter().filter_map(fits))?;
     }
     job.check_space(bytes).await?;
-    let accounts = Accounts::ask(etcd).await?;
+    let accounts = super::accounts::ask(etcd).await?;
     if accounts.is_none() {
         job.terminal.warn("users and roles are not imported, which only etcd's root may read");
     }

@@ -1,59 +1,35 @@
 //! What etcd's database holds.
 //!
-//! ```text
-//!   key         revision (main u64 | "_" | sub u64 | "t" for a delete) -> the pair
-//!   lease       id u64 -> the time that it was granted for
-//!   meta        consistent_index, finishedCompactRev, scheduledCompactRev
-//!   members     id in hex -> the member
-//!   auth        authEnabled, authRevision;  authUsers, authRoles: name -> the record
-//! ```
-//!
 //! The database has every revision that was not compacted. It is read once to learn which record of
 //! each key is the last one, which finds damage before anything is written, and then for the pairs.
 //! Memory grows with the number of keys, not with their size.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
-use std::io::{Read, Seek};
 use std::mem;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use prost::Message;
 use tokio::sync::mpsc;
 
-use super::accounts::Accounts;
-use super::bolt::{Bolt, BoltError};
 use super::fit;
 use super::pair::{self, KeyDigest, PairDigest};
 use crate::cli::failure::CommandError;
 use crate::cli::terminal::Progress;
-use crate::etcd::wire::mvccpb::KeyValue;
+use crate::etcd::database::read::{Accounts, Backend, ReadError, visit_changes};
 use crate::types::LeaseId;
 use crate::types::import::{KeyChange, SOURCE_MEMBERS_MAX};
 
-/// Length of a revision without the tombstone mark.
-const REVISION_BYTES: usize = 17;
 /// The reader hands over records when it has so many bytes, or so many records.
 const HANDED_BYTES: usize = 1 << 20;
 const HANDED_RECORDS: usize = 1_024;
 /// Lots of records that are read ahead of the writes.
 const LOTS_AHEAD: usize = 4;
 
-/// `leasepb.Lease`.
-#[derive(Clone, PartialEq, Message)]
-struct Lease {
-    #[prost(int64, tag = "1")]
-    id: i64,
-    #[prost(int64, tag = "2")]
-    ttl: i64,
-}
-
 /// A database that was read once.
 pub(super) struct Saved {
     /// For messages.
     pub(super) path: PathBuf,
-    /// One reader at a time: they share its position.
     pub(super) file: Arc<File>,
     pub(super) contents: Contents,
 }
@@ -99,10 +75,10 @@ pub(super) struct Records {
 }
 
 /// Why a walk ends early; none = nobody wants more.
-struct Stop(Option<BoltError>);
+struct Stop(Option<ReadError>);
 
-impl From<BoltError> for Stop {
-    fn from(error: BoltError) -> Self {
+impl From<ReadError> for Stop {
+    fn from(error: ReadError) -> Self {
         Self(Some(error))
     }
 }
@@ -125,7 +101,7 @@ impl Saved {
         let (file, selection) = (Arc::clone(&self.file), of.clone());
         let found = crate::runtime::blocking(move || {
             let mut first = None;
-            visit_selected(file, &selection, |record| first.replace(record.mod_revision).is_some())
+            visit_selected(&file, &selection, |record| first.replace(record.mod_revision).is_some())
                 .map(|()| first)
         });
         found.await.map_err(|error| unreadable(&self.path, &error))
@@ -137,7 +113,7 @@ impl Saved {
         let (path, file) = (self.path.clone(), Arc::clone(&self.file));
         tokio::task::spawn_blocking(move || {
             let (mut lot, mut bytes) = (Vec::new(), 0);
-            let read = visit_selected(file, &selection, |record| {
+            let read = visit_selected(&file, &selection, |record| {
                 bytes += record.key.len() + record.value.len();
                 lot.push(record);
                 if bytes < HANDED_BYTES && lot.len() < HANDED_RECORDS {
@@ -182,46 +158,28 @@ impl Selection {
 }
 
 impl Contents {
-    fn read(file: impl Read + Seek) -> Result<Self, BoltError> {
-        let mut database = Bolt::open(file)?;
-        let mut contents = Self { revision: 1, ..Self::default() };
-        database.visit(b"lease", |_, value| {
-            let Lease { id, ttl } = Lease::decode(value).map_err(malformed)?;
-            contents.leases.insert(id, ttl);
-            Ok::<_, BoltError>(())
-        })?;
-        contents.read_keys(&mut database)?;
-        database.visit(b"meta", |name, value| {
-            let number = value.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
-            match name {
-                b"consistent_index" => contents.applied_index = number,
-                // Compaction may have removed the deletes of the last revisions.
-                b"finishedCompactRev" | b"scheduledCompactRev" if number > contents.revision => {
-                    contents.revision = number;
-                    contents.last_deletes.clear();
-                }
-                _ => {}
-            }
-            Ok::<_, BoltError>(())
-        })?;
-        database.visit_if_there(b"members", |id, _| {
-            let id = str::from_utf8(id).ok().and_then(|id| u64::from_str_radix(id, 16).ok());
-            contents.members.extend(id.filter(|_| contents.members.len() < SOURCE_MEMBERS_MAX));
-            Ok(())
-        })?;
-        contents.accounts = Accounts::read(&mut database)?;
+    fn read(file: &File) -> Result<Self, ReadError> {
+        let backend = Backend::read(file)?;
+        let mut contents = Self {
+            revision: 1,
+            applied_index: backend.applied_index,
+            members: backend.members.into_keys().take(SOURCE_MEMBERS_MAX).collect(),
+            leases: backend.leases,
+            accounts: Accounts::of(&backend.auth),
+            ..Self::default()
+        };
+        contents.read_keys(file)?;
+        // Compaction may have removed the deletes of the last revisions.
+        if backend.compact_revision > contents.revision {
+            contents.revision = backend.compact_revision;
+            contents.last_deletes.clear();
+        }
         Ok(contents)
     }
 
-    fn read_keys(&mut self, database: &mut Bolt<impl Read + Seek>) -> Result<(), BoltError> {
-        let mut progress = Progress::start("revisions read", None);
-        let (mut before, mut number) = (Vec::new(), 0_u32);
-        database.visit(b"key", |revision, value| {
-            if revision <= &before[..] {
-                return Err(BoltError::Damaged("its revisions are out of order"));
-            }
-            revision.clone_into(&mut before);
-            let record = decode(revision, value)?;
+    fn read_keys(&mut self, file: &File) -> Result<(), ReadError> {
+        let (mut progress, mut number) = (Progress::start("revisions read", None), 0_u32);
+        visit_changes::<ReadError>(file, |record| {
             if record.mod_revision > self.revision {
                 self.revision = record.mod_revision;
                 self.last_deletes.clear();
@@ -238,7 +196,7 @@ impl Contents {
                 self.keys.insert(key, LastRecord { number, digest, created, bytes });
                 self.has_unfit |= !fits;
             }
-            number = number.checked_add(1).ok_or(BoltError::Damaged("it has too many records"))?;
+            number = number.checked_add(1).ok_or(ReadError::Damaged("it has too many records"))?;
             if number.is_multiple_of(1_024) {
                 progress.set(number.into());
             }
@@ -252,43 +210,22 @@ impl Contents {
 
 /// Visits the selected records while `take` returns true.
 fn visit_selected(
-    file: impl Read + Seek,
+    file: &File,
     selection: &Selection,
     mut take: impl FnMut(KeyChange) -> bool,
-) -> Result<(), BoltError> {
+) -> Result<(), ReadError> {
     let mut number = 0;
-    let visited = Bolt::open(file)?.visit(b"key", |revision, value| {
+    let visited = visit_changes(file, |record| {
         number += 1;
-        let goes_on = !selection.has(number - 1) || take(decode(revision, value)?);
+        let goes_on = !selection.has(number - 1) || take(record);
         if goes_on { Ok(()) } else { Err(Stop(None)) }
     });
     visited.or_else(|Stop(error)| error.map_or(Ok(()), Err))
 }
 
-/// Decodes a record of the bucket `key`. The last byte of its revision alone does not mark a
-/// delete: it may belong to the sub-revision.
-fn decode(revision: &[u8], value: &[u8]) -> Result<KeyChange, BoltError> {
-    let pair = pair::of_etcd(KeyValue::decode(value).map_err(malformed)?);
-    let main = revision.first_chunk().map_or(0, |main| u64::from_be_bytes(*main));
-    let is_possible = pair.version > 0 && (1..=main).contains(&pair.create_revision);
-    match revision.get(REVISION_BYTES..) {
-        Some([]) if pair.mod_revision == main && is_possible => Ok(pair),
-        Some([]) => Err(BoltError::Damaged("a pair does not match its revision")),
-        Some([b't']) => Ok(KeyChange { key: pair.key, mod_revision: main, ..KeyChange::default() }),
-        _ => Err(BoltError::Damaged("a revision is malformed")),
-    }
-}
-
-fn malformed(_: prost::DecodeError) -> BoltError {
-    BoltError::Damaged("a record is malformed")
-}
-
-fn unreadable(path: &Path, error: &BoltError) -> CommandError {
+fn unreadable(path: &Path, error: &ReadError) -> CommandError {
     CommandError::Etcd(format!("{}: {error}", path.display()))
 }
-
-#[cfg(fuzzing)]
-pub(in crate::cli) mod fuzz;
 
 #[cfg(test)]
 mod tests {

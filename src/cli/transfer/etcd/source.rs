@@ -5,15 +5,19 @@ use std::fs::{File, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use tonic::Code;
 
+use super::EtcdArguments;
 use super::live::Etcd;
 use super::saved::Saved;
-use super::wal;
 use crate::cli::failure::CommandError;
 use crate::cli::seekable::open_seekable;
 use crate::cli::terminal::Progress;
+use crate::config::TlsSection;
+use crate::etcd::database::read::Wal;
 use crate::runtime::blocking;
 use crate::sha256::Sha256;
 use crate::storage::snapshot::format::MAGIC;
@@ -42,7 +46,7 @@ pub(super) async fn open(given: &Path) -> Result<Saved, CommandError> {
     if !(is_directory || path.ends_with("member/snap/db") && log.is_dir()) {
         return Ok(saved);
     }
-    match wal::writes_after(&log, saved.contents.applied_index) {
+    match Wal::read(&log).and_then(|wal| wal.writes_after(saved.contents.applied_index)) {
         Ok(0) => Ok(saved),
         Ok(writes) => Err(refused(&format!(
             "has {writes} writes in its WAL that its database lacks; start etcd, let it apply \
@@ -88,6 +92,26 @@ pub(super) async fn download(etcd: &mut Etcd) -> Result<Result<Saved, String>, C
     }
     progress.finish();
     read(PathBuf::from("the downloaded snapshot"), file).await.map(Ok)
+}
+
+/// Downloads the database of a running etcd, with the credentials in etcdctl's variables or else `tls`.
+pub(in crate::cli) async fn download_from(
+    url: String,
+    tls: Option<&TlsSection>,
+) -> Result<Arc<File>, CommandError> {
+    let file = |name, default: Option<&PathBuf>| {
+        std::env::var_os(name).map(PathBuf::from).or(default.cloned())
+    };
+    let arguments = EtcdArguments {
+        from_etcd: vec![url],
+        etcd_user: std::env::var("ETCDCTL_USER").ok(),
+        etcd_ca: file("ETCDCTL_CACERT", tls.and_then(|it| it.ca.as_ref())),
+        etcd_cert: file("ETCDCTL_CERT", tls.map(|it| &it.certificate)),
+        etcd_key: file("ETCDCTL_KEY", tls.map(|it| &it.key)),
+        ..EtcdArguments::default()
+    };
+    let mut etcd = Etcd::new(arguments, Duration::from_secs(10))?;
+    Ok(download(&mut etcd).await?.map_err(CommandError::Etcd)?.file)
 }
 
 async fn read(path: PathBuf, file: File) -> Result<Saved, CommandError> {

@@ -82,6 +82,24 @@ where
     Ok(())
 }
 
+/// Applies changes that no command has made, as the entry `log_id`.
+pub(crate) async fn apply_changes(
+    core: &StateCore,
+    log_id: LogId,
+    changes: Vec<Change>,
+    membership: Option<RaftStoredMembership>,
+) -> Result<(), StorageError> {
+    core.check()?;
+    if core.is_full() {
+        core.control.force();
+        core.wait_for_flush(|| !core.is_full()).await?;
+    }
+    let mut applier = Applier::new(core, RecentKeys::default())?;
+    applier.publish(log_id, Effect { changes, membership, ..Effect::default() }, true)?;
+    applier.announce();
+    Ok(())
+}
+
 /// Measures a batch, on the thread that applies it.
 struct Stopwatch {
     started: Instant,

@@ -14,7 +14,6 @@ mod writer;
 use std::future::ready;
 use std::mem;
 
-use super::accounts::Accounts;
 use super::compare::Comparison;
 use super::expected::Expected;
 use super::follow::asked_to_finish;
@@ -26,6 +25,7 @@ use super::{access, fit, source, writers};
 use crate::cli::failure::CommandError;
 use crate::cli::signals::Signals;
 use crate::cli::terminal::Progress;
+use crate::etcd::database::read::Accounts;
 use crate::machine::Rules;
 use crate::types::KeyRange;
 use crate::types::import::KeyChange;

@@ -1,13 +1,13 @@
 //! The top-level fields of a protobuf message, without its schema.
 
-/// A field: its number, and its value as a number or as bytes. The other form is 0 or empty.
 /// etcd's messages have about ten. Parsed, a field of two bytes takes 32.
 const FIELDS_MAX: usize = 1_024;
 
-pub(super) type Field<'a> = (u64, u64, &'a [u8]);
+/// A field: its number, and its value as a number or as bytes. The other form is 0 or empty.
+pub(in super::super) type Field<'a> = (u64, u64, &'a [u8]);
 
 /// Splits a message into its fields; none when it is malformed.
-pub(super) fn fields(mut message: &[u8]) -> Option<Vec<Field<'_>>> {
+pub(in super::super) fn fields(mut message: &[u8]) -> Option<Vec<Field<'_>>> {
     let mut found = Vec::new();
     while !message.is_empty() {
         let tag = varint(&mut message).filter(|_| found.len() < FIELDS_MAX)?;
@@ -24,7 +24,7 @@ pub(super) fn fields(mut message: &[u8]) -> Option<Vec<Field<'_>>> {
 }
 
 /// Returns a field as a number and as bytes; 0 and empty when it is absent.
-pub(super) fn field<'a>(fields: &[Field<'a>], wanted: u64) -> (u64, &'a [u8]) {
+pub(in super::super) fn field<'a>(fields: &[Field<'a>], wanted: u64) -> (u64, &'a [u8]) {
     let found = fields.iter().rfind(|(number, ..)| *number == wanted);
     found.map_or((0, &[]), |(_, number, bytes)| (*number, *bytes))
 }

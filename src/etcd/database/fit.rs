@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::accounts::Accounts;
-use super::pair::shown;
+use super::read::Accounts;
 use crate::access::{Action, Grants};
 use crate::machine::Rules;
 use crate::types::access::{PERMISSIONS_PER_ROLE_MAX, ROLES_MAX, ROLES_PER_USER_MAX, USERS_MAX};
@@ -11,18 +10,31 @@ use crate::types::import::KeyChange;
 use crate::types::limits::{KEY_BYTES_MAX, LEASES_PER_USER_MAX, REQUEST_BYTES_CEILING};
 use crate::types::{AccessOperation, GrantLeaseRequest, LeaseId, Operation, PutRequest};
 
+/// Most bytes of a key that a message shows.
+const SHOWN_BYTES_MAX: usize = 200;
+
 /// Most bytes of a key and its value in an exact import: a command, less the step around them.
 const EXACT_BYTES_MAX: usize = REQUEST_BYTES_CEILING - 128;
 
 /// Checks a pair for an exact import.
-pub(super) fn exact_pair(pair: &KeyChange, leases: &BTreeMap<LeaseId, i64>) -> Result<(), String> {
+pub fn exact_pair(pair: &KeyChange, leases: &BTreeMap<LeaseId, i64>) -> Result<(), String> {
+    if pair.lease != 0 && !leases.contains_key(&pair.lease) {
+        return Err(format!(
+            "key {}: its lease {} does not exist in etcd",
+            shown(&pair.key),
+            pair.lease
+        ));
+    }
+    sizes(pair)
+}
+
+/// Checks the sizes of a key and its value.
+pub(super) fn sizes(pair: &KeyChange) -> Result<(), String> {
     let (key_bytes, bytes) = (pair.key.len(), pair.key.len() + pair.value.len());
     let reason = if !(1..=KEY_BYTES_MAX).contains(&key_bytes) {
         format!("the key has {key_bytes} bytes; 1 to {KEY_BYTES_MAX} are allowed")
     } else if bytes > EXACT_BYTES_MAX {
         format!("key and value have {bytes} bytes; at most {EXACT_BYTES_MAX} are allowed")
-    } else if pair.lease != 0 && !leases.contains_key(&pair.lease) {
-        format!("its lease {} does not exist in etcd", pair.lease)
     } else {
         return Ok(());
     };
@@ -30,11 +42,7 @@ pub(super) fn exact_pair(pair: &KeyChange, leases: &BTreeMap<LeaseId, i64>) -> R
 }
 
 /// Checks a pair for an ordinary put by a user with these grants; none = they are not known.
-pub(super) fn plain_pair(
-    pair: &KeyChange,
-    rules: Rules,
-    grants: Option<&Grants>,
-) -> Result<(), String> {
+pub fn plain_pair(pair: &KeyChange, rules: Rules, grants: Option<&Grants>) -> Result<(), String> {
     let KeyChange { key, value, .. } = pair.clone();
     let put = Operation::Put(PutRequest { key, value, ..PutRequest::default() });
     let grant = Operation::GrantLease(GrantLeaseRequest { id: pair.lease, ttl_seconds: 0 });
@@ -51,12 +59,12 @@ pub(super) fn plain_pair(
 }
 
 /// Returns the least space that a pair takes in a store: its key is stored twice, and with metadata.
-pub(super) fn stored_bytes(key: &[u8], value: &[u8]) -> u32 {
+pub fn stored_bytes(key: &[u8], value: &[u8]) -> u32 {
     u32::try_from(2 * key.len() + value.len() + 100).unwrap_or(u32::MAX)
 }
 
 /// Lists the leases that do not fit.
-pub(super) fn leases(leases: &BTreeMap<LeaseId, i64>, rules: Rules) -> Vec<String> {
+pub fn leases(leases: &BTreeMap<LeaseId, i64>, rules: Rules) -> Vec<String> {
     let refused = leases.iter().filter_map(|(&id, &ttl_seconds)| {
         let grant = Operation::GrantLease(GrantLeaseRequest { id, ttl_seconds });
         Some(format!("lease {id}: {}", rules.validate(&grant).err()?))
@@ -65,7 +73,7 @@ pub(super) fn leases(leases: &BTreeMap<LeaseId, i64>, rules: Rules) -> Vec<Strin
 }
 
 /// Lists the users and roles that do not fit.
-pub(super) fn accounts(accounts: &Accounts, rules: Rules) -> Vec<String> {
+pub fn accounts(accounts: &Accounts, rules: Rules) -> Vec<String> {
     let refusal =
         |operation| Some(rules.validate(&Operation::Access(operation)).err()?.to_string());
     let mut found = accounts.unreadable.clone();
@@ -93,4 +101,10 @@ pub(super) fn accounts(accounts: &Accounts, rules: Rules) -> Vec<String> {
 
 fn too_many(what: &str, count: usize, max: usize) -> Option<String> {
     (count > max).then(|| format!("{count} {what}; at most {max} are allowed"))
+}
+
+/// Returns a key as a message shows it.
+pub fn shown(key: &[u8]) -> String {
+    let rest = if key.len() > SHOWN_BYTES_MAX { "..." } else { "" };
+    format!("\"{}\"{rest}", key[..key.len().min(SHOWN_BYTES_MAX)].escape_ascii())
 }

@@ -15,9 +15,10 @@
 //! # What must stay true
 //! - Nothing in a file makes this read without end, or take more memory than a page that the file has.
 
-use std::io::{self, Read, Seek, SeekFrom};
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
 
-use thiserror::Error;
+use super::ReadError;
 
 use crate::etcd::database::bolt::{
     BRANCH, ELEMENT_BYTES, IS_BUCKET, LEAF, PAGE_HEAD_BYTES, VERSION, fnv_1a,
@@ -31,22 +32,13 @@ const PAGE_SIZES: [u64; 5] = [4_096, 8_192, 16_384, 32_768, 65_536];
 /// Deeper trees do not fit into any file.
 const DEPTH_MAX: usize = 32;
 /// Longest page with its overflow. etcd's longest value is 1.5 MiB, unless somebody has changed that.
-pub(super) const PAGE_BYTES_MAX: u64 = 256 * 1_024 * 1_024;
+const PAGE_BYTES_MAX: u64 = 256 * 1_024 * 1_024;
 
 const NO_BUCKET: &str = "a bucket is missing";
 
-/// Why a file cannot be read.
-#[derive(Debug, Error)]
-pub(super) enum BoltError {
-    #[error(transparent)]
-    File(#[from] io::Error),
-    #[error("not an etcd database, or damaged: {0}")]
-    Damaged(&'static str),
-}
-
 /// An open file.
-pub(super) struct Bolt<F> {
-    file: F,
+pub(super) struct Bolt<'a> {
+    file: &'a File,
     bytes: u64,
     page_bytes: u64,
     root: u64,
@@ -55,10 +47,10 @@ pub(super) struct Bolt<F> {
 /// The elements of a page, or what is wrong.
 type Elements<'a> = Vec<(u32, &'a [u8], &'a [u8])>;
 
-impl<F: Read + Seek> Bolt<F> {
+impl<'a> Bolt<'a> {
     /// Opens a file, by the newer of its two meta pages.
-    pub(super) fn open(mut file: F) -> Result<Self, BoltError> {
-        let bytes = file.seek(SeekFrom::End(0))?;
+    pub(super) fn open(file: &'a File) -> Result<Self, ReadError> {
+        let bytes = file.metadata()?.len();
         let mut newest: Option<(u64, u64, u64)> = None;
         // The second one says where it is only when the first is whole.
         for at in [0].into_iter().chain(PAGE_SIZES) {
@@ -66,8 +58,7 @@ impl<F: Read + Seek> Bolt<F> {
             if at + page.len() as u64 > bytes {
                 break;
             }
-            file.seek(SeekFrom::Start(at))?;
-            file.read_exact(&mut page)?;
+            file.read_exact_at(&mut page, at)?;
             if let Some((page_bytes, root, transaction)) = meta(&page[PAGE_HEAD_BYTES..])
                 && (at == 0 || at == page_bytes)
                 && newest.is_none_or(|(.., known)| transaction > known)
@@ -76,12 +67,12 @@ impl<F: Read + Seek> Bolt<F> {
             }
         }
         let (page_bytes, root, _) =
-            newest.ok_or(BoltError::Damaged("it has no valid meta page"))?;
+            newest.ok_or(ReadError::Damaged("it has no valid meta page"))?;
         Ok(Self { file, bytes, page_bytes, root })
     }
 
     /// Visits the pairs of a bucket in the order of their keys. A missing bucket is an error.
-    pub(super) fn visit<E: From<BoltError>>(
+    pub(super) fn visit<E: From<ReadError>>(
         &mut self,
         bucket: &[u8],
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
@@ -95,9 +86,9 @@ impl<F: Read + Seek> Bolt<F> {
             Ok::<_, E>(())
         })?;
         let Some(found) = found else {
-            return Err(BoltError::Damaged(NO_BUCKET).into());
+            return Err(ReadError::Damaged(NO_BUCKET).into());
         };
-        let damaged = || BoltError::Damaged("a bucket is truncated");
+        let damaged = || ReadError::Damaged("a bucket is truncated");
         let root = found.first_chunk::<8>().ok_or_else(damaged)?;
         let visit = &mut |_, key: &[u8], value: &[u8]| visit(key, value);
         match u64::from_le_bytes(*root) {
@@ -116,16 +107,16 @@ impl<F: Read + Seek> Bolt<F> {
     pub(super) fn visit_if_there(
         &mut self,
         bucket: &[u8],
-        visit: impl FnMut(&[u8], &[u8]) -> Result<(), BoltError>,
-    ) -> Result<(), BoltError> {
+        visit: impl FnMut(&[u8], &[u8]) -> Result<(), ReadError>,
+    ) -> Result<(), ReadError> {
         match self.visit(bucket, visit) {
-            Err(BoltError::Damaged(NO_BUCKET)) => Ok(()),
+            Err(ReadError::Damaged(NO_BUCKET)) => Ok(()),
             visited => visited,
         }
     }
 
     /// Visits the leaves below a page.
-    fn walk<E: From<BoltError>>(
+    fn walk<E: From<ReadError>>(
         &mut self,
         root: u64,
         visit: &mut impl FnMut(u32, &[u8], &[u8]) -> Result<(), E>,
@@ -135,7 +126,7 @@ impl<F: Read + Seek> Bolt<F> {
         // Every page of a tree is visited once.
         let mut left = self.bytes / self.page_bytes;
         while let Some((id, depth)) = next.pop() {
-            left = left.checked_sub(1).ok_or(BoltError::Damaged("its pages form a cycle"))?;
+            left = left.checked_sub(1).ok_or(ReadError::Damaged("its pages form a cycle"))?;
             let page = self.read(id)?;
             match u16_at(&page, 8)? {
                 LEAF => {
@@ -151,28 +142,28 @@ impl<F: Read + Seek> Bolt<F> {
                     }
                     if next.len() as u64 > self.bytes / self.page_bytes {
                         return Err(
-                            BoltError::Damaged("it refers to more pages than it has").into()
+                            ReadError::Damaged("it refers to more pages than it has").into()
                         );
                     }
                 }
-                _ => return Err(BoltError::Damaged("a page is neither branch nor leaf").into()),
+                _ => return Err(ReadError::Damaged("a page is neither branch nor leaf").into()),
             }
         }
         Ok(())
     }
 
     /// Reads a page with those that it flows over into.
-    fn read(&mut self, id: u64) -> Result<Vec<u8>, BoltError> {
-        let outside = BoltError::Damaged("a page lies outside the file");
+    fn read(&mut self, id: u64) -> Result<Vec<u8>, ReadError> {
+        let outside = ReadError::Damaged("a page lies outside the file");
         let Some(at) = id.checked_mul(self.page_bytes) else { return Err(outside) };
         if at.saturating_add(self.page_bytes) > self.bytes {
             return Err(outside);
         }
-        self.file.seek(SeekFrom::Start(at))?;
+
         let mut page = vec![0; self.page_bytes as usize];
-        self.file.read_exact(&mut page)?;
+        self.file.read_exact_at(&mut page, at)?;
         if u64_at(&page, 0)? != id {
-            return Err(BoltError::Damaged("a page has the ID of another page"));
+            return Err(ReadError::Damaged("a page has the ID of another page"));
         }
         let overflow = u64::from(u32_at(&page, 12)?);
         let bytes = (overflow + 1) * self.page_bytes;
@@ -180,7 +171,7 @@ impl<F: Read + Seek> Bolt<F> {
             return Err(outside);
         }
         page.resize(usize::try_from(bytes).map_err(|_| outside)?, 0);
-        self.file.read_exact(&mut page[self.page_bytes as usize..])?;
+        self.file.read_exact_at(&mut page[self.page_bytes as usize..], at + self.page_bytes)?;
         Ok(page)
     }
 }
@@ -194,7 +185,7 @@ fn meta(meta: &[u8]) -> Option<(u64, u64, u64)> {
     is_valid.then_some((page_bytes, u64_at(meta, 16).ok()?, u64_at(meta, 48).ok()?))
 }
 
-fn leaves(page: &[u8]) -> Result<Elements<'_>, BoltError> {
+fn leaves(page: &[u8]) -> Result<Elements<'_>, ReadError> {
     let count = usize::from(u16_at(page, 10)?);
     let mut elements = Vec::with_capacity(count.min(page.len() / ELEMENT_BYTES));
     for element in 0..count {
@@ -202,26 +193,26 @@ fn leaves(page: &[u8]) -> Result<Elements<'_>, BoltError> {
         let field = |offset| u32_at(page, at + offset).map(|number| number as usize);
         let (from, key_bytes, value_bytes) = (at + field(4)?, field(8)?, field(12)?);
         let bytes = page.get(from..from + key_bytes + value_bytes);
-        let bytes = bytes.ok_or(BoltError::Damaged("a page is truncated"))?;
+        let bytes = bytes.ok_or(ReadError::Damaged("a page is truncated"))?;
         let (key, value) = bytes.split_at(key_bytes);
         elements.push((u32_at(page, at)?, key, value));
     }
     Ok(elements)
 }
 
-fn bytes_at<const N: usize>(page: &[u8], at: usize) -> Result<[u8; N], BoltError> {
+fn bytes_at<const N: usize>(page: &[u8], at: usize) -> Result<[u8; N], ReadError> {
     let bytes = page.get(at..).and_then(|rest| rest.first_chunk());
-    bytes.copied().ok_or(BoltError::Damaged("a page is truncated"))
+    bytes.copied().ok_or(ReadError::Damaged("a page is truncated"))
 }
 
-fn u16_at(page: &[u8], at: usize) -> Result<u16, BoltError> {
+fn u16_at(page: &[u8], at: usize) -> Result<u16, ReadError> {
     bytes_at(page, at).map(u16::from_le_bytes)
 }
 
-fn u32_at(page: &[u8], at: usize) -> Result<u32, BoltError> {
+fn u32_at(page: &[u8], at: usize) -> Result<u32, ReadError> {
     bytes_at(page, at).map(u32::from_le_bytes)
 }
 
-fn u64_at(page: &[u8], at: usize) -> Result<u64, BoltError> {
+fn u64_at(page: &[u8], at: usize) -> Result<u64, ReadError> {
     bytes_at(page, at).map(u64::from_le_bytes)
 }

@@ -1,0 +1,314 @@
+//! Turns etcd's database and the rest of its log into a state. Everything here blocks.
+//!
+//! # What must stay true
+//! - The result is the state that etcd has after it has applied its whole log.
+//! - Nothing is left out or guessed: what does not fit, or is not understood, is an error.
+
+mod permission;
+mod replay;
+
+use std::collections::{BTreeMap, HashMap};
+use std::fs::File;
+use std::mem;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use bytesize::ByteSize;
+use tokio::runtime::Handle;
+
+use super::fit;
+use super::read::{Accounts, Backend, Member, ReadError, Wal, auth, visit_changes};
+use crate::actors::Keyring;
+use crate::auth::{ClusterKey, SecretKey};
+use crate::entropy;
+use crate::machine::{Change, Rules};
+use crate::storage::{DataDir, FatalSink, NoHooks, StateOptions, StateStore, StorageError};
+use crate::types::access::{AccessEdit, ROOT, Role, User};
+use crate::types::command_format::COMMAND_FORMAT_VERSION;
+use crate::types::etcd_records::{MemberUrls, address_of};
+use crate::types::import::KeyChange;
+use crate::types::limits::LEASE_TTL_SECONDS_MIN;
+use crate::types::{
+    Lease, LeaseId, LogId, MembershipConfig, NodeId, PeerAddress, Principal, Revision,
+    StoreRegistry, VersionMeta,
+};
+
+/// Changes are applied when they have this many bytes.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// How many problems are listed.
+const LISTED_MAX: usize = 100;
+
+/// What is converted.
+pub struct Source<'a> {
+    pub database: &'a File,
+    /// For messages.
+    pub path: &'a Path,
+    pub backend: &'a Backend,
+    pub wal: &'a Wal,
+    /// In the order of their node IDs, from 1.
+    pub members: Vec<Member>,
+}
+
+/// What the state holds.
+#[derive(Clone, Debug)]
+pub struct Converted {
+    pub revision: u64,
+    /// Versions and deletes in the database.
+    pub versions: u64,
+    /// Requests that only the log had.
+    pub replayed: u64,
+    pub state_bytes: u64,
+    pub peers: BTreeMap<NodeId, String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ConvertError {
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error("the data does not fit: {}", .0.join("; "))]
+    Unfit(Vec<String>),
+    #[error(
+        "WAL entry {index} cannot be applied: {reason}; start etcd, write any key, and stop it with SIGTERM"
+    )]
+    Entry { index: u64, reason: String },
+    #[error("the conversion was cancelled")]
+    Cancelled,
+}
+
+struct Converter {
+    state: StateStore,
+    /// Follows the log.
+    backend: Backend,
+    /// The last entry of the state. It continues etcd's term and index, which clients see.
+    log_id: LogId,
+    unfit: Vec<String>,
+}
+
+/// Writes the state of an empty directory. `progress` gets the bytes that were read, and returns
+/// whether to continue.
+pub fn convert(
+    source: &Source<'_>,
+    into: &DataDir,
+    options: StateOptions,
+    key: &ClusterKey,
+    progress: &dyn Fn(u64) -> bool,
+) -> Result<Converted, ConvertError> {
+    // Each flush rewrites much of the index, so a large database gets large ones.
+    let database_bytes = source.database.metadata().map_err(ReadError::from)?.len();
+    let flush_bytes = (database_bytes / 8).clamp(8 << 20, 64 << 20) as usize;
+    let options = StateOptions {
+        flush_bytes,
+        unflushed_bytes_max: 3 * flush_bytes,
+        scrub_bytes_per_second: 0,
+        ..options
+    };
+    let (fatal, _failure) = FatalSink::channel();
+    let last = source.wal.last();
+    let mut converter = Converter {
+        state: StateStore::open(into, options, fatal, Arc::new(NoHooks))?,
+        backend: source.backend.clone(),
+        log_id: LogId { term: source.wal.term.max(last.term), ..last },
+        unfit: Vec::new(),
+    };
+    let versions = converter.load(source.database, progress).map_err(|error| match error {
+        ConvertError::Read(error) => ReadError::at(source.path)(error).into(),
+        other => other,
+    })?;
+    let replayed = if converter.unfit.is_empty() { converter.replay(source.wal)? } else { 0 };
+    converter.add_accounts(key)?;
+    let peers = converter.add_members(&source.members)?;
+    Handle::current().block_on(converter.state.flush())?;
+    converter.check_space()?;
+    if !converter.unfit.is_empty() {
+        return Err(ConvertError::Unfit(converter.unfit));
+    }
+    let (revision, state_bytes) =
+        (converter.state.applied().borrow().revision, converter.state.space(0).stored_bytes);
+    Ok(Converted { revision, versions, replayed, state_bytes, peers })
+}
+
+impl Converter {
+    fn apply(
+        &mut self,
+        changes: Vec<Change>,
+        membership: Option<&MembershipConfig>,
+    ) -> Result<(), ConvertError> {
+        self.log_id.index += 1;
+        Ok(Handle::current().block_on(self.state.apply_changes(
+            self.log_id,
+            changes,
+            membership,
+        ))?)
+    }
+
+    fn list(&mut self, problems: impl IntoIterator<Item = String>) {
+        for problem in problems {
+            match self.unfit.len() {
+                ..LISTED_MAX if !self.unfit.contains(&problem) => self.unfit.push(problem),
+                LISTED_MAX => self.unfit.push("and more".to_owned()),
+                _ => {}
+            }
+        }
+    }
+
+    /// A store that starts full would refuse writes, and the disk must not fill up under etcd.
+    fn check_space(&mut self) -> Result<(), ConvertError> {
+        let is_full = || {
+            let space = self.state.space(0);
+            (space.stored_bytes >= space.budget.limit).then_some(ByteSize(space.budget.limit))
+        };
+        if is_full().is_some() {
+            Handle::current().block_on(self.state.flush())?;
+        }
+        let Some(limit) = is_full() else { return Ok(()) };
+        self.unfit.push(format!("it exceeds the {limit} that the quota and the free space allow; raise --quota-backend-bytes, free space, or compact etcd"));
+        Err(ConvertError::Unfit(mem::take(&mut self.unfit)))
+    }
+
+    /// Loads the history and the leases. Returns the number of records.
+    fn load(
+        &mut self,
+        database: &File,
+        progress: &dyn Fn(u64) -> bool,
+    ) -> Result<u64, ConvertError> {
+        let (mut changes, mut leased) = (Vec::new(), HashMap::new());
+        let (mut next, mut versions, mut bytes, mut applied_bytes) =
+            (Revision::new(Revision::EMPTY_STORE, 0), 0, 0, 0);
+        visit_changes(database, |pair| {
+            if let Err(problem) = fit::sizes(&pair) {
+                self.list([format!("{problem} (delete it, and compact etcd past the delete)")]);
+                return Ok(());
+            }
+            if pair.mod_revision > next.main {
+                if bytes - applied_bytes >= BATCH_BYTES {
+                    self.apply(mem::take(&mut changes), None)?;
+                    self.check_space()?;
+                    progress(bytes as u64).then_some(()).ok_or(ConvertError::Cancelled)?;
+                    applied_bytes = bytes;
+                }
+                next = Revision::new(pair.mod_revision, 0);
+                changes.push(Change::SetRevision(next.main));
+            }
+            let KeyChange { key, value, create_revision, version, lease, .. } = pair;
+            (versions, bytes) = (versions + 1, bytes + fit::stored_bytes(&key, &value) as usize);
+            if lease == 0 {
+                leased.remove(&key)
+            } else {
+                leased.insert(key.clone(), lease)
+            };
+            changes.push(match version {
+                0 => Change::Delete { key, revision: next },
+                _ => Change::Put {
+                    key,
+                    value,
+                    meta: VersionMeta { create_revision, mod_revision: next, version, lease },
+                },
+            });
+            next.sub += 1;
+            Ok::<_, ConvertError>(())
+        })?;
+        let compacted = self.backend.compact_revision;
+        changes.extend((compacted > next.main).then_some(Change::SetRevision(compacted)));
+        changes.extend((compacted > 0).then_some(Change::Compact(compacted)));
+        self.apply(changes, None)?;
+        self.add_leases(leased).map(|()| versions)
+    }
+
+    fn add_leases(&mut self, leased: HashMap<Bytes, LeaseId>) -> Result<(), ConvertError> {
+        let leases = mem::take(&mut self.backend.leases);
+        self.list(fit::leases(&leases, Rules::DEFAULT));
+        let mut changes: Vec<_> = leases.iter().map(|(id, ttl)| grant(*id, *ttl)).collect();
+        for (key, lease) in leased {
+            self.list(
+                fit::exact_pair(
+                    &KeyChange { key: key.clone(), lease, ..KeyChange::default() },
+                    &leases,
+                )
+                .err(),
+            );
+            changes.push(Change::AttachKey { lease, key });
+        }
+        if self.unfit.is_empty() { self.apply(changes, None) } else { Ok(()) }
+    }
+
+    fn add_accounts(&mut self, key: &ClusterKey) -> Result<(), ConvertError> {
+        let (mut accounts, keyring) =
+            (Accounts::of(&self.backend.auth), Keyring::offline(key.clone()));
+        self.list(fit::accounts(&accounts, Rules::DEFAULT));
+        accounts.users.entry(ROOT.to_owned()).or_default().roles.insert(ROOT.to_owned());
+        let random = &mut entropy::source();
+        let mut edits = vec![
+            AccessEdit::SetAuthEnabled(accounts.is_enabled),
+            AccessEdit::SetKey(keyring.root_key(random)),
+        ];
+        edits.extend(
+            accounts
+                .roles
+                .into_iter()
+                .map(|(name, permissions)| AccessEdit::SetRole(Role { name, permissions })),
+        );
+        for (name, account) in accounts.users {
+            let password =
+                account.hash.map(|hash| keyring.seal_hash(&name, &SecretKey::new(hash), random));
+            edits.extend(password.map(AccessEdit::SetPassword));
+            edits.push(AccessEdit::SetUser(User { name, roles: account.roles, active: true }));
+        }
+        let change = Change::SetAccess { revision: accounts.revision.max(1), edits };
+        if self.unfit.is_empty() { self.apply(vec![change], None) } else { Ok(()) }
+    }
+
+    /// Returns their peer addresses.
+    fn add_members(
+        &mut self,
+        members: &[Member],
+    ) -> Result<BTreeMap<NodeId, String>, ConvertError> {
+        let mut registry = StoreRegistry::default();
+        (registry.last_node_id, registry.format_in_use) =
+            (members.len() as u64, COMMAND_FORMAT_VERSION);
+        registry.etcd.alarms = mem::take(&mut self.backend.alarms);
+        registry.etcd.has_root_role = Some(self.backend.auth.roles.contains_key(auth::ROOT));
+        let (mut membership, mut changes) =
+            (MembershipConfig { voter_sets: vec![[].into()], nodes: [].into() }, Vec::new());
+        for (node_id, member) in (1..).zip(members) {
+            let Some(peer_addr) = member.peer_urls().first().and_then(|url| address_of(url)) else {
+                self.list([format!(
+                    "member {:x}: its peer URL is not SCHEME://HOST:PORT",
+                    member.id
+                )]);
+                continue;
+            };
+            let name = if member.name.is_empty() {
+                format!("{:x}", member.id)
+            } else {
+                member.name.clone()
+            };
+            let address = PeerAddress { name, peer_addr: peer_addr.clone() };
+            let urls = MemberUrls {
+                peers: member.peer_urls().to_vec(),
+                clients: member.client_urls.clone(),
+                is_plain: false,
+            };
+            registry.etcd.urls.insert(node_id, urls);
+            registry.etcd.member_ids.insert(node_id, member.id);
+            membership.voter_sets[0].extend((!member.is_learner).then_some(node_id));
+            membership.nodes.insert(node_id, address.clone());
+            changes.push(Change::SetMember { node_id, address, client_addr: peer_addr });
+        }
+        changes.push(Change::SetNodeRegistry(Arc::new(registry)));
+        self.apply(changes, Some(&membership))?;
+        Ok(membership.nodes.into_iter().map(|(id, it)| (id, it.peer_addr)).collect())
+    }
+}
+
+/// A lease starts with its whole TTL, as after an election in etcd.
+fn grant(id: LeaseId, ttl_seconds: i64) -> Change {
+    let ttl_ms = ttl_seconds.max(LEASE_TTL_SECONDS_MIN).unsigned_abs().saturating_mul(1_000);
+    Change::SetLease {
+        id,
+        lease: Lease { owner: Principal(ROOT.to_owned()), ttl_ms, deadline_ms: ttl_ms },
+    }
+}

@@ -1,0 +1,164 @@
+//! Applies the entries that etcd's database lacks.
+
+use prost::Message;
+
+use super::permission::Checker;
+use super::{ConvertError, Converter};
+use crate::etcd::convert::{key_range, request_of_put, request_of_txn, to_u64};
+use crate::etcd::database::read::fields::{field, fields};
+use crate::etcd::database::read::wal::Kind;
+use crate::etcd::database::read::{Accounts, Wal, alarm_of};
+use crate::etcd::wire::etcdserverpb as wire;
+use crate::etcd::wire::etcdserverpb::alarm_request::AlarmAction;
+use crate::machine::{self, Applied, ApplyLimits};
+use crate::storage::{StorageError, View};
+use crate::types::access::ROOT;
+use crate::types::command_format::COMMAND_FORMAT_VERSION;
+use crate::types::{
+    Command, CompactRequest, DeleteRangeRequest, GrantLeaseRequest, KeyRange, Operation,
+    OperationError, Principal, RangeRequest, TxnOperation, TxnRequest,
+};
+
+// The fields of `InternalRaftRequest`.
+const PUT: u64 = 4;
+const DELETE: u64 = 5;
+const TXN: u64 = 6;
+const COMPACT: u64 = 7;
+const GRANT_LEASE: u64 = 8;
+const REVOKE_LEASE: u64 = 9;
+const ALARM: u64 = 10;
+const HEADER: u64 = 100;
+
+impl Converter {
+    /// Returns the number of requests.
+    pub(super) fn replay(&mut self, wal: &Wal) -> Result<u64, ConvertError> {
+        let (mut requests, mut tables) = (0, Accounts::of(&self.backend.auth).tables());
+        for entry in wal.after(self.backend.applied_index)? {
+            let failed = |reason: &str| ConvertError::Entry {
+                index: entry.id.index,
+                reason: reason.to_owned(),
+            };
+            let unknown = || failed("it is malformed or of an unknown type");
+            let kind = match entry.kind {
+                Kind::Request(kind) => kind,
+                Kind::Unknown => return Err(unknown()),
+                Kind::WithoutEffect | Kind::ConfChange | Kind::V2Write => continue,
+            };
+            requests += 1;
+            let data = wal.data(entry)?;
+            let message = fields(&data).ok_or_else(unknown)?;
+            let header = fields(field(&message, HEADER).1).ok_or_else(unknown)?;
+            let (request, caller) = (field(&message, kind).1, field(&header, 2).1);
+            if kind == ALARM {
+                self.change_alarm(wire::AlarmRequest::decode(request).map_err(|_| unknown())?);
+            } else if kind > ALARM {
+                self.backend.auth.apply(caller, kind, request).ok_or_else(unknown)?;
+                tables = Accounts::of(&self.backend.auth).tables();
+            } else {
+                let (operation, view) =
+                    (operation(kind, request).ok_or_else(unknown)?, self.state.view()?);
+                let checker =
+                    Checker::new(&view, &self.backend, &tables, caller, field(&header, 3).0);
+                if !checker
+                    .allows(&operation)
+                    .ok_or_else(|| failed("only some releases of etcd refuse it"))?
+                {
+                    continue;
+                }
+                let Applied { response, changes } = execute(view, operation)?;
+                match response {
+                    Ok(_) => self.apply(changes, None)?,
+                    Err(error) if etcd_refuses_too(&error) => {}
+                    Err(error) => return Err(failed(&error.to_string())),
+                }
+            }
+        }
+        Ok(requests)
+    }
+
+    fn change_alarm(&mut self, request: wire::AlarmRequest) {
+        let Some(alarm) = alarm_of(request.alarm()).map(|kind| (kind, request.member_id)) else {
+            return;
+        };
+        match request.action() {
+            AlarmAction::Activate => drop(self.backend.alarms.insert(alarm)),
+            AlarmAction::Deactivate => drop(self.backend.alarms.remove(&alarm)),
+            AlarmAction::Get => {}
+        }
+    }
+}
+
+fn operation(kind: u64, request: &[u8]) -> Option<Operation> {
+    let number = |number| Some(field(&fields(request)?, number).0.cast_signed());
+    Some(match kind {
+        PUT => Operation::Put(request_of_put(Message::decode(request).ok()?).ok()?),
+        DELETE => {
+            let wire::DeleteRangeRequest { key, range_end, prev_kv } =
+                Message::decode(request).ok()?;
+            Operation::DeleteRange(DeleteRangeRequest {
+                range: key_range(key, range_end).ok()?,
+                prev_kv,
+            })
+        }
+        TXN => Operation::Txn(request_of_txn(Message::decode(request).ok()?, usize::MAX).ok()?),
+        COMPACT => Operation::Compact(CompactRequest { revision: to_u64(number(1)?) }),
+        GRANT_LEASE => {
+            Operation::GrantLease(GrantLeaseRequest { ttl_seconds: number(1)?, id: number(2)? })
+        }
+        REVOKE_LEASE => Operation::RevokeLease { id: number(1)? },
+        _ => return None,
+    })
+}
+
+/// Applies an operation without the limits on its work and its response.
+fn execute(view: View, mut operation: Operation) -> Result<Applied, StorageError> {
+    match &mut operation {
+        Operation::Put(put) => put.prev_kv = false,
+        Operation::DeleteRange(delete) => delete.prev_kv = false,
+        Operation::Txn(txn) => drop_responses(txn),
+        _ => {}
+    }
+    let unlimited = u32::MAX.into();
+    let limits = ApplyLimits {
+        keys_visited_max: unlimited,
+        delete_keys_at_once_max: unlimited,
+        ..ApplyLimits::default()
+    };
+    let principal = match operation {
+        Operation::GrantLease(_) => Principal(ROOT.to_owned()),
+        _ => Principal::cluster(),
+    };
+    let command =
+        Command { request_id: None, principal, auth_revision: 0, leader_time_ms: 0, operation };
+    machine::apply_in(COMMAND_FORMAT_VERSION, &view, &command, &limits)
+}
+
+/// A read stays, because its revision can make the transaction fail.
+fn drop_responses(txn: &mut TxnRequest) {
+    for operation in txn.success.iter_mut().chain(&mut txn.failure) {
+        match operation {
+            TxnOperation::Range(read) => {
+                *read = RangeRequest {
+                    revision: read.revision,
+                    count_only: true,
+                    ..RangeRequest::new(KeyRange::single("a"))
+                };
+            }
+            TxnOperation::Put(put) => put.prev_kv = false,
+            TxnOperation::DeleteRange(delete) => delete.prev_kv = false,
+            TxnOperation::Txn(nested) => drop_responses(nested),
+        }
+    }
+}
+
+fn etcd_refuses_too(error: &OperationError) -> bool {
+    matches!(
+        error,
+        OperationError::FutureRevision { .. }
+            | OperationError::Compacted { .. }
+            | OperationError::KeyNotFound
+            | OperationError::LeaseNotFound { .. }
+            | OperationError::LeaseExists { .. }
+            | OperationError::LeaseTtlTooLong { .. }
+    )
+}

@@ -1,0 +1,121 @@
+//! The directory `member` of a stopped etcd, as etcd would recover it.
+
+use std::collections::BTreeSet;
+use std::fs::{File, TryLockError};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use super::wal::Kind;
+use super::{Backend, Membership, ReadError, Wal};
+use crate::bounded::Bounded;
+use crate::types::LogId;
+
+/// Only keys of the v2 API make a `.snap` file larger than a few KiB.
+const SNAP_BYTES_MAX: u64 = 64 << 20;
+
+/// etcd cannot start while this exists.
+pub struct MemberDirectory {
+    pub database: File,
+    pub database_path: PathBuf,
+    pub backend: Backend,
+    pub wal: Wal,
+    /// As of the last entry.
+    pub membership: Membership,
+    /// The voters of each configuration, from the last that is known to be committed.
+    pub voter_sets: Vec<BTreeSet<u64>>,
+    _lock: File,
+}
+
+impl MemberDirectory {
+    /// Returns whether a process has the directory open.
+    pub fn is_in_use(member: &Path) -> bool {
+        File::open(member.join("snap/db"))
+            .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+
+    /// The last two arguments are etcd's `--wal-dir` and `--max-learners`.
+    pub fn open(
+        member: &Path,
+        wal_dir: Option<&Path>,
+        learners_max: usize,
+    ) -> Result<Self, ReadError> {
+        let mut path = member.join("snap/db");
+        let _lock = File::open(&path).map_err(ReadError::at(&path))?;
+        if let Err(TryLockError::WouldBlock) = _lock.try_lock() {
+            return Err(ReadError::at(&path)(ReadError::invalid("it is in use; stop etcd first")));
+        }
+        let wal = Wal::read(wal_dir.unwrap_or(&member.join("wal")))?;
+        let mut backend = Backend::read(&_lock).map_err(ReadError::at(&path))?;
+        let snapshot = wal.snapshots.last().copied().filter(|it| it.index > 0);
+        // etcd stopped while it installed a snapshot from the leader.
+        if let Some(LogId { index, .. }) = snapshot.filter(|it| it.index > backend.applied_index)
+            && let Ok(received) = File::open(member.join(format!("snap/{index:016x}.snap.db")))
+        {
+            path.set_file_name(format!("{index:016x}.snap.db"));
+            backend = Backend::read(&received).map_err(ReadError::at(&path))?;
+        }
+        if wal.is_torn && wal.last().index < backend.applied_index {
+            return Err(ReadError::invalid(format!(
+                "the WAL is damaged after entry {}",
+                wal.last().index
+            )));
+        }
+        let membership =
+            snapshot.map(|id| read_snapshot(member, id)).transpose()?.unwrap_or_default();
+        let (database, voter_sets) = (File::open(&path)?, vec![membership.voters()]);
+        let mut directory =
+            Self { database, database_path: path, backend, wal, membership, voter_sets, _lock };
+        directory.apply_conf_changes(snapshot.map_or(0, |it| it.index), learners_max)?;
+        Ok(directory)
+    }
+
+    /// Does what `--force-new-cluster` does.
+    pub fn remove_other_members(&mut self) {
+        self.membership.members.retain(|id, _| *id == self.wal.member_id);
+        self.membership.leaving.retain(|id, _| *id == self.wal.member_id);
+        self.voter_sets = vec![[self.wal.member_id].into()];
+    }
+
+    fn apply_conf_changes(&mut self, after: u64, learners_max: usize) -> Result<(), ReadError> {
+        let Self { backend, wal, membership, voter_sets, .. } = self;
+        for entry in wal.after(after)? {
+            membership.has_v2_keys |= entry.kind == Kind::V2Write;
+            if entry.kind != Kind::ConfChange {
+                continue;
+            }
+            let index = entry.id.index;
+            let admits = |id, learners| {
+                backend.members.contains_key(&id)
+                    || backend.removed_members.contains(&id)
+                    || index > backend.applied_index && learners < learners_max
+            };
+            let unknown =
+                || ReadError::invalid(format!("WAL entry {index} is an unknown change of members"));
+            membership.apply(&wal.data(entry)?, admits).ok_or_else(unknown)?;
+            if index <= wal.commit_index.max(backend.applied_index) {
+                voter_sets.clear();
+                membership.leaving.clear();
+            }
+            voter_sets.push(membership.voters());
+        }
+        for member in membership.members.values_mut() {
+            if let Some(published) =
+                backend.members.get(&member.id).filter(|it| !it.name.is_empty())
+            {
+                (member.name, member.client_urls) =
+                    (published.name.clone(), published.client_urls.clone());
+            }
+        }
+        Ok(())
+    }
+}
+
+fn read_snapshot(member: &Path, LogId { term, index }: LogId) -> Result<Membership, ReadError> {
+    let path = member.join(format!("snap/{term:016x}-{index:016x}.snap"));
+    let read = || {
+        let mut bytes = Vec::new();
+        Bounded::new(File::open(&path)?, SNAP_BYTES_MAX).read_to_end(&mut bytes)?;
+        Membership::of_snapshot(&bytes).ok_or(ReadError::invalid("it is damaged"))
+    };
+    read().map_err(ReadError::at(&path))
+}

@@ -1,0 +1,115 @@
+//! The members of an etcd cluster: those of the last Raft snapshot, and the changes since.
+//!
+//! The database is not the source, because before 3.6 it may list members of the cluster that it was
+//! restored from. A `.snap` file holds the v2 store as JSON, with the members below `/0`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::ReadError;
+use super::fields::{field, fields};
+
+const ADD_VOTER: u64 = 0;
+const REMOVE: u64 = 1;
+const UPDATE: u64 = 2;
+const ADD_LEARNER: u64 = 3;
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Member {
+    pub id: u64,
+    /// Empty until the member has started.
+    pub name: String,
+    #[serde(rename = "peerURLs")]
+    peer_urls: Option<Vec<String>>,
+    #[serde(rename = "clientURLs")]
+    pub client_urls: Vec<String>,
+    pub is_learner: bool,
+    /// Set in a change that promotes a learner.
+    is_promote: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Membership {
+    pub members: BTreeMap<u64, Member>,
+    /// Members whose removal may not be committed.
+    pub leaving: BTreeMap<u64, Member>,
+    removed: BTreeSet<u64>,
+    /// Whether keys were written through the v2 API.
+    pub has_v2_keys: bool,
+}
+
+impl Member {
+    pub(super) fn parse(json: &[u8]) -> Result<Self, ReadError> {
+        serde_json::from_slice(json).map_err(|_| ReadError::Damaged("a member is malformed"))
+    }
+
+    pub fn peer_urls(&self) -> &[String] {
+        self.peer_urls.as_deref().unwrap_or_default()
+    }
+}
+
+impl Membership {
+    /// Parses a `.snap` file; none if it is damaged.
+    pub(super) fn of_snapshot(file: &[u8]) -> Option<Self> {
+        let file = fields(file)?;
+        let (checksum, snapshot) = (field(&file, 1).0, field(&file, 2).1);
+        let snapshot =
+            fields(snapshot).filter(|_| u64::from(crc32c::crc32c(snapshot)) == checksum)?;
+        let store: Value = serde_json::from_slice(field(&snapshot, 1).1).ok()?;
+        let children = |path| store.pointer(path).and_then(Value::as_object).into_iter().flatten();
+        let has_v2_keys = children("/Root/Children/1/Children").next().is_some();
+        let mut membership = Self { has_v2_keys, ..Self::default() };
+        for (id, node) in children("/Root/Children/0/Children/members/Children") {
+            let part =
+                |name| Member::parse(node["Children"][name]["Value"].as_str()?.as_bytes()).ok();
+            let Member { name, client_urls, .. } = part("attributes").unwrap_or_default();
+            let id = u64::from_str_radix(id, 16).ok()?;
+            membership.members.extend(
+                part("raftAttributes").map(|raft| (id, Member { id, name, client_urls, ..raft })),
+            );
+        }
+        for (id, _) in children("/Root/Children/0/Children/removed_members/Children") {
+            membership.removed.insert(u64::from_str_radix(id, 16).ok()?);
+        }
+        Some(membership)
+    }
+
+    pub fn voters(&self) -> BTreeSet<u64> {
+        self.members.values().filter(|it| !it.is_learner).map(|it| it.id).collect()
+    }
+
+    /// Applies a change unless etcd refuses it; none if it is malformed. `admits` gets the ID of a new
+    /// learner and the number of learners.
+    pub(super) fn apply(
+        &mut self,
+        change: &[u8],
+        admits: impl Fn(u64, usize) -> bool,
+    ) -> Option<()> {
+        let change = fields(change)?;
+        let (kind, id) = (field(&change, 2).0, field(&change, 3).0);
+        if kind == REMOVE {
+            self.leaving.extend(self.members.remove_entry(&id));
+            self.removed.extend(self.leaving.keys());
+            return Some(());
+        }
+        let new = Member::parse(field(&change, 4).1).ok()?;
+        let others = self.members.values().filter(|it| it.id != id);
+        let is_taken = others.flat_map(Member::peer_urls).any(|url| new.peer_urls().contains(url));
+        let learners = self.members.len() - self.voters().len();
+        let is_refused = is_taken
+            || new.is_promote
+            || self.removed.contains(&id)
+            || new.is_learner && !admits(id, learners);
+        match (kind, self.members.get_mut(&id)) {
+            (ADD_VOTER, Some(known)) if new.is_promote => known.is_learner = false,
+            (ADD_VOTER | ADD_LEARNER, None) if !is_refused => drop(self.members.insert(id, new)),
+            (UPDATE, Some(known)) if !is_taken => known.peer_urls = new.peer_urls,
+            (ADD_VOTER | ADD_LEARNER | UPDATE, _) => {}
+            _ => return None,
+        }
+        Some(())
+    }
+}

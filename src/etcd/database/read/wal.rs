@@ -1,0 +1,226 @@
+//! etcd's write-ahead log.
+//!
+//! ```text
+//!   file      frames: [u64 little-endian: 7 bytes of length, then 0x80 | padding][record][padding]
+//!   record    protobuf: 1 type | 2 CRC-32C of the data of all records so far | 3 data
+//!   entry     protobuf: 1 type | 2 term | 3 index | 4 data
+//! ```
+//!
+//! etcd does not sync its commit index, so after a crash an acknowledged write may look uncommitted.
+//! Every entry counts, as it does for a member that wins an election.
+
+use std::fs::{self, File};
+use std::io::{BufReader, Read};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use super::ReadError;
+use super::fields::{field, fields};
+use crate::types::LogId;
+
+const METADATA: u64 = 1;
+const ENTRY: u64 = 2;
+const HARD_STATE: u64 = 3;
+const CHECKSUM: u64 = 4;
+const SNAPSHOT: u64 = 5;
+
+const RECORD_BYTES_MAX: u64 = 128 << 20;
+const SECTOR_BYTES: u64 = 512;
+
+/// The fields of `InternalRaftRequest` that change nothing here: the ID, the header, reads, logins,
+/// lease checkpoints, versions and member attributes.
+const WITHOUT_EFFECT: [u64; 14] =
+    [1, 100, 3, 1013, 1102, 1106, 1107, 1202, 1012, 11, 1300, 1301, 1302, 9900];
+
+/// A verified log. The entries stay in their files.
+#[derive(Default)]
+pub struct Wal {
+    pub cluster_id: u64,
+    pub member_id: u64,
+    /// The member's current term.
+    pub term: u64,
+    pub(super) commit_index: u64,
+    pub(super) snapshots: Vec<LogId>,
+    /// Whether the last record is incomplete.
+    pub(super) is_torn: bool,
+    entries: Vec<Entry>,
+    files: Vec<File>,
+}
+
+/// An entry, and where its record is.
+#[derive(Clone, Copy)]
+pub struct Entry {
+    pub id: LogId,
+    pub kind: Kind,
+    file: usize,
+    offset: u64,
+    bytes: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    WithoutEffect,
+    /// The number of its field in `InternalRaftRequest`.
+    Request(u64),
+    ConfChange,
+    /// A write to a key of the v2 API.
+    V2Write,
+    Unknown,
+}
+
+impl Wal {
+    pub fn read(directory: &Path) -> Result<Self, ReadError> {
+        let list = || {
+            fs::read_dir(directory)?
+                .map(|entry| Ok(entry?.path()))
+                .collect::<Result<Vec<_>, ReadError>>()
+        };
+        let mut paths = list().map_err(ReadError::at(directory))?;
+        paths.retain(|path| path.extension().is_some_and(|extension| extension == "wal"));
+        paths.sort();
+        let (mut wal, mut checksum) = (Self::default(), None);
+        for path in &paths {
+            let file = File::open(path).map_err(ReadError::at(path))?;
+            wal.scan(BufReader::with_capacity(1 << 18, &file), &mut checksum)
+                .map_err(ReadError::at(path))?;
+            if wal.is_torn && Some(path) != paths.last() {
+                return Err(ReadError::at(path)(ReadError::invalid("it is truncated or damaged")));
+            }
+            wal.files.push(file);
+        }
+        if wal.member_id == 0 {
+            return Err(ReadError::at(directory)(ReadError::invalid("it holds no WAL")));
+        }
+        // A snapshot from the leader counts once it is committed, and replaces a log that lacks it.
+        wal.snapshots.retain(|snapshot| snapshot.index <= wal.commit_index);
+        wal.snapshots.sort();
+        if wal.entries.last().map(|last| &last.id) < wal.snapshots.last() {
+            wal.entries.clear();
+        }
+        Ok(wal)
+    }
+
+    /// Returns the position that Raft compares in an election.
+    pub fn last(&self) -> LogId {
+        let last = self.entries.last().map(|last| last.id).or(self.snapshots.last().copied());
+        last.unwrap_or(LogId { term: 0, index: 0 })
+    }
+
+    /// Returns all entries after `index`.
+    pub fn after(&self, index: u64) -> Result<&[Entry], ReadError> {
+        let entries = &self.entries[self.entries.partition_point(|it| it.id.index <= index)..];
+        if entries.len() as u64 == self.last().index.saturating_sub(index) {
+            return Ok(entries);
+        }
+        Err(ReadError::invalid(format!(
+            "the WAL lacks entries after index {index}; a file is missing or outdated"
+        )))
+    }
+
+    /// Counts the entries after `index` that may change keys, leases, users or roles.
+    pub fn writes_after(&self, index: u64) -> Result<usize, ReadError> {
+        let is_write =
+            |it: &&Entry| matches!(it.kind, Kind::Request(4..=6 | 8 | 9 | 12..) | Kind::Unknown);
+        Ok(self.after(index)?.iter().filter(is_write).count())
+    }
+
+    pub fn data(&self, entry: &Entry) -> Result<Vec<u8>, ReadError> {
+        let mut record = vec![0; entry.bytes];
+        self.files[entry.file].read_exact_at(&mut record, entry.offset)?;
+        let entry = fields(&record).and_then(|record| fields(field(&record, 3).1));
+        Ok(field(&entry.ok_or(ReadError::invalid("the WAL has changed"))?, 4).1.to_vec())
+    }
+
+    pub(super) fn scan(
+        &mut self,
+        mut file: impl Read,
+        checksum: &mut Option<u32>,
+    ) -> Result<(), ReadError> {
+        let (mut offset, mut frame) = (0, Vec::new());
+        let mut read = |frame: &mut Vec<u8>, bytes: u64| {
+            frame.clear();
+            file.by_ref().take(bytes).read_to_end(frame).map(|read| read as u64 == bytes)
+        };
+        loop {
+            let damaged = move || {
+                ReadError::invalid(format!(
+                    "the record at byte {offset} is damaged or of an unknown type"
+                ))
+            };
+            read(&mut frame, 8)?;
+            let Some(head @ 1..) = frame.first_chunk().copied().map(u64::from_le_bytes) else {
+                return Ok(());
+            };
+            let (length, padding) = (head << 8 >> 8, (head >> 63) * (head >> 56 & 7));
+            if length > RECORD_BYTES_MAX || !(length + padding).is_multiple_of(8) {
+                return Err(damaged());
+            }
+            offset += 8;
+            let is_whole = read(&mut frame, length + padding)?;
+            let record = frame.get(..length as usize).and_then(|record| verify(record, checksum));
+            let Some((kind, data)) = record else {
+                self.is_torn = !is_whole || has_unwritten_sector(&frame, offset);
+                return if self.is_torn { Ok(()) } else { Err(damaged()) };
+            };
+            self.add(kind, data, offset, length as usize).ok_or_else(damaged)?;
+            offset += length + padding;
+        }
+    }
+
+    fn add(&mut self, kind: u64, data: &[u8], offset: u64, bytes: usize) -> Option<()> {
+        let message = fields(data)?;
+        let [first, second, third] = [1, 2, 3].map(|number| field(&message, number).0);
+        match kind {
+            METADATA => (self.member_id, self.cluster_id) = (first, second),
+            HARD_STATE => (self.term, self.commit_index) = (first, third),
+            SNAPSHOT => self.snapshots.push(LogId { index: first, term: second }),
+            ENTRY => {
+                // A new leader has replaced these.
+                while self.entries.pop_if(|last| last.id.index >= third).is_some() {}
+                let kind = match first {
+                    0 => kind_of(field(&message, 4).1),
+                    1 => Kind::ConfChange,
+                    _ => Kind::Unknown,
+                };
+                let id = LogId { term: second, index: third };
+                self.entries.push(Entry { id, kind, file: self.files.len(), offset, bytes });
+            }
+            CHECKSUM => {}
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+/// Returns the type and data of a record that continues the checksum.
+fn verify<'a>(record: &'a [u8], checksum: &mut Option<u32>) -> Option<(u64, &'a [u8])> {
+    let record = fields(record)?;
+    let (kind, stored, data) =
+        (field(&record, 1).0, u32::try_from(field(&record, 2).0).ok()?, field(&record, 3).1);
+    let before = checksum.replace(stored).unwrap_or(stored);
+    (crc32c::crc32c_append(before, data) == stored).then_some((kind, data))
+}
+
+/// This is how etcd tells an interrupted write from damage.
+fn has_unwritten_sector(frame: &[u8], offset: u64) -> bool {
+    let (first, rest) =
+        frame.split_at(frame.len().min((SECTOR_BYTES - offset % SECTOR_BYTES) as usize));
+    rest.chunks(SECTOR_BYTES as usize)
+        .chain([first])
+        .any(|sector| sector.iter().all(|byte| *byte == 0))
+}
+
+fn kind_of(request: &[u8]) -> Kind {
+    let Some(request) = fields(request) else { return Kind::Unknown };
+    // Only a v2 request has a method and a path. Below /0, etcd 3.4 and 3.5 keep their own records.
+    match [2, 3].map(|number| field(&request, number).1) {
+        [b"", _] => {
+            let mut numbers = request.iter().map(|(number, ..)| *number);
+            numbers
+                .find(|number| !WITHOUT_EFFECT.contains(number))
+                .map_or(Kind::WithoutEffect, Kind::Request)
+        }
+        [b"PUT" | b"POST", path] if path.starts_with(b"/1") => Kind::V2Write,
+        _ => Kind::WithoutEffect,
+    }
+}

@@ -1,0 +1,343 @@
+//! Takes over a member of an etcd cluster in its own directory, before the node starts.
+//!
+//! ```text
+//!   convert --> wait for a majority --> fence and vote --> win --> start with the converted state
+//!      |                |                     |
+//!      +----------------+---------------------+--> another member serves: fence, start empty
+//! ```
+//!
+//! # What must stay true
+//! - A member counts towards the majority only after its conversion has succeeded. So bad data is
+//!   found while etcd can still be put back.
+//! - The new cluster has etcd's voters, so only a majority of them acknowledges a write.
+//! - The ports stay bound from here on. During the changeover, new connections wait in their queues.
+//!
+//! # On failure
+//! The next start converts again, and continues at the recorded step.
+
+mod election;
+mod ports;
+pub mod source;
+mod status;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use bytesize::ByteSize;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use self::ports::{Port, Service};
+use self::source::SOURCE_NODE;
+use self::status::Status;
+use super::listeners::Listeners;
+use super::tls::Certificates;
+use super::{StartError, keys, limits};
+use crate::auth::ClusterKey;
+use crate::auth::cluster_key::CLUSTER_KEY_FILE;
+use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
+use crate::config::NodeConfig;
+use crate::entropy;
+use crate::etcd::database::convert::Converted;
+use crate::etcd::database::read::MemberDirectory;
+use crate::failpoint::crash_point;
+use crate::net::{Listener, ListenerHandle};
+use crate::rpc::peer::takeover::ReportExchange;
+use crate::runtime::{Tasks, blocking};
+use crate::storage::detached::finish_takeover;
+use crate::storage::directory::takeover::Takeover;
+use crate::storage::{Identity, StateStore, StorageError};
+use crate::types::takeover::{Elector, Invitation, Rank, Report, Step};
+use crate::types::{ClusterId, NodeId};
+
+/// How often a conversion reports its progress.
+const PROGRESS_EVERY: Duration = Duration::from_secs(2);
+
+struct Member<'a> {
+    config: &'a NodeConfig,
+    directory: Arc<Takeover>,
+    /// The operator's, or a new one that is kept only if this member wins.
+    key: ClusterKey,
+    status: watch::Sender<Status>,
+    listeners: &'a Listeners,
+    servers: Mutex<Vec<ListenerHandle>>,
+}
+
+enum Outcome {
+    Won(Converted),
+    Invited(Invitation),
+}
+
+/// Turns etcd's directory into this node's, and returns the bound ports; none if it is not etcd's.
+pub(super) async fn run(
+    config: &NodeConfig,
+    certificates: &Certificates,
+    tasks: &Tasks,
+) -> Result<Option<Listeners>, StartError> {
+    let (Some(mode), path) = (&config.etcd_mode, config.data_dir.clone()) else { return Ok(None) };
+    let Some((directory, step)) = blocking(move || Takeover::open(&path)).await? else {
+        return Ok(None);
+    };
+    let key = match source::has_key_file(config) || config.auth.insecure_no_auth {
+        true => keys::load(config)?.ok_or_else(|| failed(config, "insecure_no_auth is set"))?,
+        false => ClusterKey::generate_shared(&mut entropy::source()),
+    };
+    let exchange = ReportExchange::new(Some(&key), mode.trusts_network);
+    let listeners = Listeners::bind(config, certificates, tasks).await?;
+    let status = watch::Sender::new(Status {
+        own: Report::Converting,
+        text: String::new(),
+        peers: BTreeMap::new(),
+    });
+    let member = Member {
+        config,
+        directory: Arc::new(directory),
+        key,
+        status,
+        listeners: &listeners,
+        servers: Mutex::default(),
+    };
+    member.report("reading etcd's log".to_owned());
+    for listener in listeners.more_peers.iter().chain([&listeners.peer]) {
+        member.serve(listener.clone(), Service::Reports(exchange.clone()));
+    }
+    listeners.metrics.iter().for_each(|listener| member.serve(listener.clone(), Service::Probes));
+
+    let (settings, path) = (config.clone(), member.directory.source());
+    let etcd = Arc::new(
+        blocking(move || source::open(&settings, &path))
+            .await
+            .map_err(|error| failed(config, error))?,
+    );
+    member.status.send_modify(|status| status.peers = status::peers_of(&etcd, config));
+    let outcome = tokio::select! {
+        outcome = member.decide(&etcd, step) => outcome?,
+        never = status::poll(&member.status, &exchange, certificates.to_peers.as_ref()) => match never {},
+    };
+    join_all(member.take_servers().into_iter().map(|server| server.stop(Duration::ZERO))).await;
+    member.finish(&etcd, outcome).await?;
+    Ok(Some(listeners))
+}
+
+/// Returns what tells the remaining members of an etcd cluster how to enter this one.
+pub(super) fn reporter(
+    cluster_id: ClusterId,
+    state: &StateStore,
+) -> Box<dyn Fn() -> Report + Send + Sync> {
+    let (registry, peers) = (state.node_registry(), state.peer_addrs());
+    Box::new(move || {
+        let (registry, peers) = (Arc::clone(&registry.borrow()), BTreeMap::clone(&peers.borrow()));
+        if registry.last_node_id == 0 || peers.is_empty() {
+            return Report::Converting;
+        }
+        Report::Serving(Invitation { cluster_id, awaited: registry.awaited().collect(), peers })
+    })
+}
+
+impl Member<'_> {
+    async fn decide(&self, etcd: &Arc<MemberDirectory>, step: Step) -> Result<Outcome, StartError> {
+        let (cluster, cancel) = (etcd.wal.cluster_id, CancellationToken::new());
+        let _cancel_at_shutdown = cancel.clone().drop_guard();
+        let mut changes = self.status.subscribe();
+        let mut conversion = pin!(self.convert(Arc::clone(etcd), cancel.clone()));
+        let converted = tokio::select! {
+            converted = &mut conversion => converted,
+            _ = async { changes.wait_for(|it| it.invitation(cluster).is_some()).await.is_ok() } => {
+                cancel.cancel();
+                conversion.await
+            }
+        };
+        let converted = match converted {
+            Ok(converted) => converted,
+            // After the changeover, this member's data does not matter.
+            Err(error) => {
+                let is_known = |it: &Status| {
+                    !cancel.is_cancelled() && it.peers.values().all(|peer| peer.report.is_some())
+                };
+                let status =
+                    changes.wait_for(|it| it.invitation(cluster).is_some() || is_known(it)).await;
+                return status
+                    .ok()
+                    .and_then(|it| it.invitation(cluster))
+                    .map(Outcome::Invited)
+                    .ok_or(error);
+            }
+        };
+        crash_point("takeover.converted");
+        let rank = Rank { last: etcd.wal.last(), member: etcd.wal.member_id };
+        let invitation = self
+            .elect(cluster, Elector { rank, voter_sets: etcd.voter_sets.clone(), step })
+            .await?;
+        Ok(invitation.map_or(Outcome::Won(converted), Outcome::Invited))
+    }
+
+    async fn convert(
+        &self,
+        etcd: Arc<MemberDirectory>,
+        cancel: CancellationToken,
+    ) -> Result<Converted, StartError> {
+        let (config, directory, key) =
+            (self.config.clone(), Arc::clone(&self.directory), self.key.clone());
+        let (started, total) =
+            (Instant::now(), ByteSize(etcd.database.metadata().map_or(0, |it| it.len())));
+        let read = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&read);
+        let mut conversion = pin!(blocking(move || {
+            source::convert(
+                &config,
+                &source::source_of(&etcd),
+                &directory.staging(),
+                &key,
+                &|bytes| {
+                    counter.store(bytes, Relaxed);
+                    !cancel.is_cancelled()
+                },
+            )
+        }));
+        let converted = loop {
+            self.report(format!(
+                "converting etcd's database: {} of at most {total}",
+                ByteSize(read.load(Relaxed)).min(total)
+            ));
+            if let Ok(converted) = timeout(PROGRESS_EVERY, &mut conversion).await {
+                break converted.map_err(|error| failed(self.config, error))?;
+            }
+        };
+        let Converted { revision, versions, replayed, .. } = converted;
+        tracing::info!(revision, versions, replayed, elapsed = ?started.elapsed(), "takeover: converted etcd's data");
+        Ok(converted)
+    }
+
+    /// Returns none if this member wins.
+    async fn elect(
+        &self,
+        cluster: u64,
+        mut own: Elector,
+    ) -> Result<Option<Invitation>, StartError> {
+        let (mut changes, mut is_proxy) = (self.status.subscribe(), false);
+        while own.step != Step::Won {
+            self.status.send_modify(|status| status.own = Report::Electing(cluster, own.clone()));
+            let (others, invitation, peers, may_proxy) = {
+                let status = changes.borrow_and_update();
+                (
+                    status.electors(cluster),
+                    status.invitation(cluster),
+                    status.describe_peers(),
+                    status.is_proxy(),
+                )
+            };
+            if invitation.is_some() {
+                return Ok(invitation);
+            }
+            let step = election::next_step(&own, &others);
+            if step != own.step {
+                let directory = Arc::clone(&self.directory);
+                blocking(move || directory.advance(step)).await?;
+                own.step = step;
+                continue;
+            }
+            if let Step::Voted(Rank { member, .. }) = step {
+                self.report(format!(
+                    "etcd's files are fenced; waiting until member {member:x} is elected and serves"
+                ));
+            } else if let Some(peers) = peers {
+                self.report(format!("waiting for a majority of the voters{peers}"));
+                if may_proxy && !std::mem::replace(&mut is_proxy, true) {
+                    self.start_proxy();
+                }
+            }
+            changes.changed().await.expect("this member holds the sender");
+        }
+        Ok(None)
+    }
+
+    async fn finish(self, etcd: &MemberDirectory, outcome: Outcome) -> Result<(), StartError> {
+        let is_source = matches!(outcome, Outcome::Won(_));
+        let (cluster_id, node_id, peers): (_, NodeId, _) = match outcome {
+            Outcome::Won(converted) => {
+                self.report(format!(
+                    "the cluster changes over with this member's data, at revision {}",
+                    converted.revision
+                ));
+                self.save_key()?;
+                // etcd's clients see the first half. The second tells two restores of one cluster apart.
+                let id = u128::from(etcd.wal.cluster_id) << 64 | u128::from(entropy::draw::<u64>());
+                (ClusterId(id), SOURCE_NODE, converted.peers)
+            }
+            Outcome::Invited(Invitation { cluster_id, awaited, peers }) => {
+                let reason = "a cluster with this ID runs Chainfire and does not expect this member. To restore a \
+                    snapshot, stop all members first; to rejoin, remove and add the member, with an empty directory";
+                let node_id =
+                    *awaited.get(&etcd.wal.member_id).ok_or_else(|| failed(self.config, reason))?;
+                self.report("the cluster has changed over; receiving its snapshot".to_owned());
+                (cluster_id, node_id, peers)
+            }
+        };
+        let identity = Identity {
+            cluster_id,
+            node_id,
+            incarnation: entropy::draw(),
+            name: self.config.name.clone(),
+        };
+        let (directory, map_bytes) = (self.directory, limits::state_options(self.config).map_bytes);
+        Ok(blocking(move || finish_takeover(&directory, &identity, &peers, is_source, map_bytes))
+            .await?)
+    }
+
+    fn save_key(&self) -> Result<(), StartError> {
+        if !source::has_key_file(self.config) {
+            self.key.create(&self.config.data_dir.join(CLUSTER_KEY_FILE))?;
+        }
+        let credentials = self.config.data_dir.join(ROOT_CREDENTIALS_FILE);
+        if self.key.is_shared() && !credentials.exists() {
+            self.key.root_credentials().create(&credentials)?;
+        }
+        Ok(())
+    }
+
+    fn start_proxy(&self) {
+        for listener in &self.listeners.etcd {
+            self.serve(
+                listener.clone().with_tls(None),
+                Service::Proxy { has_tls: listener.has_tls() },
+            );
+        }
+        tracing::info!("takeover: passing clients on to etcd");
+        // Whoever replaces the members in turn waits for one of these.
+        tracing::info!("ready to serve client requests");
+        super::run::notify_systemd();
+    }
+
+    fn serve(&self, listener: Listener, service: Service) {
+        let port = Port { service, status: self.status.subscribe() };
+        self.servers.lock().push(listener.serve(port, limits::etcd_limits(self.config)));
+    }
+
+    fn take_servers(&self) -> Vec<ListenerHandle> {
+        std::mem::take(&mut self.servers.lock())
+    }
+
+    /// Shows the current step in the log, the probes and `doctor`.
+    fn report(&self, text: String) {
+        if self.status.borrow().text != text {
+            tracing::info!("takeover: {text}");
+            self.directory.set_progress(&text);
+            self.status.send_modify(|status| status.text = text);
+        }
+    }
+}
+
+fn failed(config: &NodeConfig, reason: impl ToString) -> StartError {
+    let reason = format!(
+        "{}. etcd's files are unchanged; see docs/operations/takeover.md",
+        reason.to_string()
+    );
+    StorageError::io("take over", &config.data_dir, io::Error::other(reason)).into()
+}

@@ -1,0 +1,127 @@
+//! What the ports serve until the changeover.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use http::{Request, Response, StatusCode, Uri};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncReadExt, copy_bidirectional};
+use tokio::sync::watch;
+use tokio::time::{timeout, timeout_at};
+
+use super::status::Status;
+use crate::net::Stream;
+use crate::net::listener::{Connection, PlainConnection, Protocol, SetupError};
+use crate::rpc::peer::takeover::{REQUEST, ReportExchange};
+use crate::rpc::transport::open;
+
+/// How long a member may take to accept a connection.
+const CONNECT_MAX: Duration = Duration::from_secs(1);
+
+pub(super) struct Port {
+    pub(super) service: Service,
+    pub(super) status: watch::Receiver<Status>,
+}
+
+#[derive(Clone)]
+pub(super) enum Service {
+    /// Reports to other members. etcd sees a member that is down.
+    Reports(ReportExchange),
+    Probes,
+    /// Passes the bytes on to etcd, which does all authentication.
+    Proxy {
+        has_tls: bool,
+    },
+}
+
+impl Protocol for Port {
+    fn name(&self) -> &'static str {
+        "takeover"
+    }
+
+    /// A failure ends the connection, which tells its client.
+    async fn serve(
+        &self,
+        Connection { mut stream, remote, place, set_up_by, mut stop }: Connection,
+    ) {
+        let served = async {
+            match &self.service {
+                Service::Reports(exchange) => {
+                    let report = async {
+                        stream.read_u8().await.ok().filter(|first| *first == REQUEST[0])?;
+                        let report = self.status.borrow().own.clone();
+                        exchange.serve(&mut stream, &report).await.ok()
+                    };
+                    timeout_at(set_up_by, report).await.ok()?
+                }
+                Service::Probes => {
+                    let probe =
+                        service_fn(|request: Request<Incoming>| self.probe(request.uri().clone()));
+                    let served = http1::Builder::new()
+                        .keep_alive(false)
+                        .serve_connection(TokioIo::new(stream), probe);
+                    timeout_at(set_up_by, served).await.ok()?.ok()
+                }
+                Service::Proxy { has_tls } => {
+                    place.admit(&remote.ip().to_string()).ok()?;
+                    let mut upstream = self.connect(*has_tls).await?;
+                    copy_bidirectional(&mut stream, &mut upstream).await.ok().map(drop)
+                }
+            }
+        };
+        tokio::select! {
+            _ = served => {}
+            () = stop.requested() => {}
+        }
+    }
+
+    async fn refuse_plain(&self, _: PlainConnection) {}
+
+    fn record_failure(&self, remote: SocketAddr, error: SetupError) {
+        tracing::debug!(%remote, %error, "rejected a connection during the takeover");
+    }
+}
+
+impl Port {
+    async fn connect(&self, with_tls: bool) -> Option<Stream> {
+        let upstreams = self.status.borrow().upstreams();
+        for (address, has_tls) in upstreams {
+            if has_tls == with_tls
+                && let Ok(Ok(stream)) =
+                    timeout(CONNECT_MAX, open(&address, None, None, CONNECT_MAX)).await
+            {
+                return Some(stream);
+            }
+        }
+        None
+    }
+
+    /// A waiting member is ready, so that a rolling update continues with the next one.
+    async fn probe(&self, uri: Uri) -> Result<Response<String>, Infallible> {
+        let (is_ready, step) = {
+            let status = self.status.borrow();
+            (status.is_proxy(), format!("takeover: {}", status.text))
+        };
+        let (is_ok, body) = match uri.path().split('/').nth(1) {
+            Some("livez") => (true, format!("ok\n{step}\n")),
+            Some("readyz") if is_ready => (true, format!("ok\n{step}\n")),
+            Some("health") => {
+                let is_ok = is_ready
+                    || uri.query().is_some_and(|query| query.contains("serializable=true"));
+                (
+                    is_ok,
+                    serde_json::json!({ "health": is_ok.to_string(), "reason": step }).to_string(),
+                )
+            }
+            _ => (false, format!("{step}\n")),
+        };
+        let mut response = Response::new(body);
+        *response.status_mut() =
+            if is_ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+        Ok(response)
+    }
+}

@@ -1,0 +1,84 @@
+//! Opens and converts etcd's data under a node's configuration, for a takeover and for its dry run.
+//! Everything here blocks.
+
+use std::path::Path;
+
+use crate::auth::ClusterKey;
+use crate::auth::cluster_key::CLUSTER_KEY_FILE;
+use crate::config::NodeConfig;
+use crate::etcd::database::convert::{self, ConvertError, Converted, Source};
+use crate::etcd::database::read::{Member, MemberDirectory};
+use crate::node::limits::state_options;
+use crate::storage::budget::{Usage, divide};
+use crate::storage::{DataDir, Identity};
+use crate::types::{ClusterId, NodeId};
+
+/// The source is the first node, which is the one that may generate the cluster key.
+pub(super) const SOURCE_NODE: NodeId = 1;
+
+/// Opens etcd's directory `member`.
+pub fn open(config: &NodeConfig, member: &Path) -> Result<MemberDirectory, ConvertError> {
+    let mode = config.etcd_mode.clone().unwrap_or_default();
+    let mut etcd = MemberDirectory::open(member, mode.wal_dir.as_deref(), mode.learners_max)?;
+    if mode.forces_new_cluster {
+        etcd.remove_other_members();
+    }
+    if etcd.membership.has_v2_keys {
+        let problem = "keys of the v2 API are not supported; delete them, and run etcd once with --snapshot-count 1";
+        return Err(ConvertError::Unfit(vec![problem.to_owned()]));
+    }
+    check_trust(config, etcd.membership.members.len()).map(|()| etcd)
+}
+
+/// The flags need not list the other members, so they alone do not show this.
+pub fn check_trust(config: &NodeConfig, members: usize) -> Result<(), ConvertError> {
+    let problem = "the members cannot authenticate each other; use https peer URLs with --peer-trusted-ca-file, \
+        set ETCD_TRUST_NETWORK=true, or give every member --cluster-key FILE";
+    let is_possible = members == 1 || config.shares_key() || has_key_file(config);
+    is_possible.then_some(()).ok_or_else(|| ConvertError::Unfit(vec![problem.to_owned()]))
+}
+
+pub(super) fn has_key_file(config: &NodeConfig) -> bool {
+    config.auth.cluster_key.is_some() || config.data_dir.join(CLUSTER_KEY_FILE).exists()
+}
+
+/// Describes the data for the case that this member wins. It must then be able to lead.
+pub fn source_of(etcd: &MemberDirectory) -> Source<'_> {
+    let (mut members, id) = (etcd.membership.members.clone(), etcd.wal.member_id);
+    let mut own = members.remove(&id).or(etcd.membership.leaving.get(&id).cloned());
+    own.iter_mut().for_each(|own: &mut Member| own.is_learner = false);
+    let members = own.into_iter().chain(members.into_values()).collect();
+    Source {
+        database: &etcd.database,
+        path: &etcd.database_path,
+        backend: &etcd.backend,
+        wal: &etcd.wal,
+        members,
+    }
+}
+
+/// Converts the data into a new data directory, of which only the state is of use.
+pub fn convert(
+    config: &NodeConfig,
+    source: &Source<'_>,
+    into: &Path,
+    key: &ClusterKey,
+    progress: &dyn Fn(u64) -> bool,
+) -> Result<Converted, ConvertError> {
+    let identity = Identity {
+        cluster_id: ClusterId(0),
+        node_id: SOURCE_NODE,
+        incarnation: 0,
+        name: config.name.clone(),
+    };
+    let (directory, _) = DataDir::create_or_open(into, || identity)?;
+    convert::convert(source, &directory, state_options(config), key, progress)
+}
+
+/// Returns how large the store may be on a disk, beside what is there.
+pub fn limit_on(config: &NodeConfig, total: u64, free: u64) -> u64 {
+    let options = state_options(config);
+    let (quota, map, log_max, audit_max) =
+        (options.quota_bytes, options.map_bytes, options.log_bytes_max, options.audit_bytes_max);
+    divide(&Usage { total, free, quota, map, log_max, audit_max, ..Usage::default() }).limit
+}

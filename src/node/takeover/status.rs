@@ -1,0 +1,145 @@
+//! What a member knows during a takeover, and how it learns of the others.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::config::NodeConfig;
+use crate::etcd::database::read::MemberDirectory;
+use crate::net::TlsClient;
+use crate::rpc::peer::takeover::ReportExchange;
+use crate::types::etcd_records::{address_of, is_plain};
+use crate::types::takeover::{Elector, Invitation, Report, Step};
+
+/// The pause between two requests to a member when the changeover may be near, and otherwise.
+const PAUSE: Duration = Duration::from_millis(40);
+const IDLE_PAUSE: Duration = Duration::from_millis(250);
+
+pub(super) struct Status {
+    pub(super) own: Report,
+    /// What the member is doing, for operators.
+    pub(super) text: String,
+    /// By peer address.
+    pub(super) peers: BTreeMap<String, Peer>,
+}
+
+pub(super) struct Peer {
+    is_plain: bool,
+    client_urls: Vec<String>,
+    /// None until it was asked.
+    pub(super) report: Option<Result<Option<Report>, String>>,
+}
+
+impl Status {
+    pub(super) fn electors(&self, cluster: u64) -> Vec<Elector> {
+        let electors = self.peers.values().filter_map(|peer| match &peer.report {
+            Some(Ok(Some(Report::Electing(of, elector)))) if *of == cluster => {
+                Some(elector.clone())
+            }
+            _ => None,
+        });
+        electors.collect()
+    }
+
+    pub(super) fn invitation(&self, cluster: u64) -> Option<Invitation> {
+        self.peers.values().find_map(|peer| match &peer.report {
+            Some(Ok(Some(Report::Serving(it)))) if it.cluster_id.etcd_id() == cluster => {
+                Some(it.clone())
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns whether this member waits while another still runs etcd.
+    pub(super) fn is_proxy(&self) -> bool {
+        is_waiting(&self.own) && self.peers.values().any(|peer| peer.report == Some(Ok(None)))
+    }
+
+    /// Says why the other members do not count yet; none until each was asked.
+    pub(super) fn describe_peers(&self) -> Option<String> {
+        let parts = self.peers.iter().map(|(address, peer)| {
+            Some(match peer.report.as_ref()? {
+                Err(reason) => format!("; {reason}"),
+                Ok(None) => format!("; {address} runs etcd, or does not trust this member"),
+                Ok(Some(Report::Converting)) => format!("; {address} converts its data"),
+                Ok(Some(report)) if cluster_of(report) == cluster_of(&self.own) => String::new(),
+                Ok(Some(_)) => format!("; {address} belongs to another cluster"),
+            })
+        });
+        parts.collect()
+    }
+
+    /// Returns the client address of each member that may still run etcd, and whether it has TLS.
+    pub(super) fn upstreams(&self) -> Vec<(String, bool)> {
+        let is_local = |address: &str| {
+            ["localhost:", "127.", "[::1]", "unix:"].iter().any(|it| address.starts_with(it))
+        };
+        let mut found = Vec::new();
+        for (peer_addr, peer) in self.peers.iter().filter(|(_, it)| it.report == Some(Ok(None))) {
+            let urls =
+                peer.client_urls.iter().filter_map(|url| Some((address_of(url)?, !is_plain(url))));
+            // Another machine's loopback address would lead back here.
+            found.extend(urls.filter(|(address, _)| is_local(peer_addr) || !is_local(address)));
+        }
+        found
+    }
+}
+
+fn cluster_of(report: &Report) -> Option<u64> {
+    match report {
+        Report::Converting => None,
+        Report::Electing(cluster, _) => Some(*cluster),
+        Report::Serving(invitation) => Some(invitation.cluster_id.etcd_id()),
+    }
+}
+
+fn is_waiting(report: &Report) -> bool {
+    matches!(report, Report::Electing(_, it) if it.step == Step::Waiting)
+}
+
+/// Returns the other members. One that has not received the log knows them only from its flags.
+pub(super) fn peers_of(etcd: &MemberDirectory, config: &NodeConfig) -> BTreeMap<String, Peer> {
+    let (members, mut peers) = (&etcd.membership.members, BTreeMap::new());
+    for address in config.join.iter().filter(|_| !members.contains_key(&etcd.wal.member_id)) {
+        let is_plain = config.etcd_mode.iter().any(|mode| mode.plain_peers.contains(address));
+        peers.insert(address.clone(), Peer { is_plain, client_urls: Vec::new(), report: None });
+    }
+    for member in members
+        .values()
+        .chain(etcd.membership.leaving.values())
+        .filter(|it| it.id != etcd.wal.member_id)
+    {
+        let Some(url) = member.peer_urls().first() else { continue };
+        let peer =
+            Peer { is_plain: is_plain(url), client_urls: member.client_urls.clone(), report: None };
+        peers.extend(address_of(url).map(|address| (address, peer)));
+    }
+    peers
+}
+
+/// Keeps the reports up to date. A member that does not respond delays no other.
+pub(super) async fn poll(
+    status: &watch::Sender<Status>,
+    exchange: &ReportExchange,
+    tls: Option<&TlsClient>,
+) -> Infallible {
+    let peers: Vec<_> =
+        status.borrow().peers.iter().map(|(address, it)| (address.clone(), it.is_plain)).collect();
+    let polls = peers.into_iter().map(|(address, is_plain)| async move {
+        loop {
+            let report = exchange.ask(&address, is_plain, tls).await;
+            let is_idle =
+                is_waiting(&status.borrow().own) && report.iter().flatten().all(is_waiting);
+            status.send_modify(|status| {
+                status.peers.entry(address.clone()).and_modify(|peer| peer.report = Some(report));
+            });
+            sleep(if is_idle { IDLE_PAUSE } else { PAUSE }).await;
+        }
+    });
+    join_all(polls).await;
+    std::future::pending().await
+}

@@ -1,0 +1,172 @@
+//! A data directory on its way from etcd to Chainfire. Everything here blocks.
+//!
+//! ```text
+//!   member/        etcd's files; after the fence, a regular file that etcd refuses
+//!   member.etcd/   etcd's files after the fence. They are never changed
+//!   takeover.tmp/  the converted state and the progress, made anew at each start
+//!   TAKEOVER       this member's step. It is void while `member` is a directory
+//! ```
+//!
+//! `TAKEOVER` is written before the fence, and says `Finished` before the node first runs. So etcd's
+//! files never replace a store that has served.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+use super::contents::{
+    REMOVED, SUBDIRECTORIES, create_directories, create_subdirectories, holds_data,
+};
+use super::data_dir::{Lock, finish, lock};
+use super::{DataDir, Identity, etcd_guard, is_made};
+use crate::failpoint::crash_point;
+use crate::storage::names::{ETCD_FENCED, ETCD_MEMBER, TAKEOVER};
+use crate::storage::{StorageError, durable_file, envelope};
+use crate::types::takeover::Step;
+
+const VERSION: u8 = 1;
+const STAGING: &str = "takeover.tmp";
+const PROGRESS: &str = "progress";
+
+/// A takeover in progress. Dropping it removes the staging directory.
+pub struct Takeover {
+    data_dir: PathBuf,
+    _lock: Lock,
+}
+
+/// Returns whether the directory has etcd's files where etcd looks for them.
+pub fn has_etcd_data(data_dir: &Path) -> bool {
+    ["snap", "wal"].iter().any(|name| data_dir.join(ETCD_MEMBER).join(name).exists())
+}
+
+/// Returns whether the directory is being taken over, or was.
+pub fn comes_from_etcd(data_dir: &Path) -> bool {
+    data_dir.join(TAKEOVER).exists() || has_etcd_data(data_dir) && !holds_data(data_dir)
+}
+
+/// Returns what a running takeover is doing.
+pub fn progress(data_dir: &Path) -> Option<String> {
+    let staging = data_dir.join(STAGING);
+    let text = durable_file::read(&staging.join(PROGRESS)).ok()??;
+    String::from_utf8(text).ok().filter(|_| DataDir::is_in_use(&staging))
+}
+
+impl Takeover {
+    /// Begins or resumes a takeover, and returns the step that was reached; none if there is nothing
+    /// to take over.
+    pub fn open(data_dir: &Path) -> Result<Option<(Self, Step)>, StorageError> {
+        let step = match read_step(data_dir)? {
+            _ if has_etcd_data(data_dir) && !holds_data(data_dir) => {
+                check_names(data_dir).map(|()| Step::Waiting)?
+            }
+            None | Some(Step::Finished) => return Ok(None),
+            Some(step) => step,
+        };
+        create_directories(&data_dir.join(STAGING))?;
+        let takeover =
+            Self { data_dir: data_dir.to_owned(), _lock: lock(&data_dir.join(STAGING))? };
+        remove_directory(&takeover.staging())?;
+        if is_made(data_dir) {
+            return takeover.advance(Step::Finished).map(|()| None);
+        }
+        Ok(Some((takeover, step)))
+    }
+
+    /// Returns where etcd's files are.
+    pub fn source(&self) -> PathBuf {
+        self.data_dir.join(if has_etcd_data(&self.data_dir) { ETCD_MEMBER } else { ETCD_FENCED })
+    }
+
+    /// Returns the place for a data directory with the converted state.
+    pub fn staging(&self) -> PathBuf {
+        self.data_dir.join(STAGING).join("data")
+    }
+
+    /// Tells `doctor` what the takeover is doing. A failure does not matter.
+    pub fn set_progress(&self, text: &str) {
+        let _ = fs::write(self.data_dir.join(STAGING).join(PROGRESS), text);
+    }
+
+    /// Records a step, and fences etcd's files.
+    pub fn advance(&self, step: Step) -> Result<(), StorageError> {
+        durable_file::replace(&self.data_dir.join(TAKEOVER), &envelope::seal(VERSION, &step))?;
+        crash_point("takeover.recorded");
+        let (member, fenced) = (self.data_dir.join(ETCD_MEMBER), self.data_dir.join(ETCD_FENCED));
+        if member.is_dir() {
+            // Without anything of that name, etcd would start an empty cluster.
+            etcd_guard::create(&fenced)?;
+            crash_point("takeover.before_fence");
+            if renameat_with(CWD, &member, CWD, &fenced, RenameFlags::EXCHANGE).is_err() {
+                durable_file::remove(&fenced)?;
+                fs::rename(&member, &fenced)
+                    .map_err(|source| StorageError::io("rename", &member, source))?;
+            }
+        }
+        etcd_guard::create(&member)?;
+        durable_file::sync_directory(&self.data_dir)?;
+        crash_point("takeover.fenced");
+        Ok(())
+    }
+
+    /// Fences etcd's files, and creates the data directory. `fill` gets it with empty subdirectories.
+    pub(in crate::storage) fn finish(
+        &self,
+        identity: &Identity,
+        fill: impl FnOnce(&Path) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        if has_etcd_data(&self.data_dir) {
+            self.advance(Step::Waiting)?;
+        }
+        SUBDIRECTORIES.iter().try_for_each(|name| remove_directory(&self.data_dir.join(name)))?;
+        create_subdirectories(&self.data_dir)?;
+        fill(&self.data_dir)?;
+        remove_directory(&self.staging())?;
+        crash_point("takeover.filled");
+        finish(&self.data_dir, identity)?;
+        crash_point("takeover.created");
+        self.advance(Step::Finished)
+    }
+}
+
+impl Drop for Takeover {
+    fn drop(&mut self) {
+        if let Err(error) = remove_directory(&self.data_dir.join(STAGING)) {
+            tracing::warn!(%error, "cannot remove the temporary files of the takeover");
+        }
+    }
+}
+
+fn read_step(data_dir: &Path) -> Result<Option<Step>, StorageError> {
+    let path = data_dir.join(TAKEOVER);
+    let Some(bytes) = durable_file::read(&path)? else { return Ok(None) };
+    match envelope::unseal(VERSION, &bytes) {
+        Err(_) if is_made(data_dir) => Ok(Some(Step::Finished)),
+        step => step
+            .map(Some)
+            .map_err(|error| StorageError::envelope("the record of the takeover", &path, &error)),
+    }
+}
+
+/// Refuses etcd's directory if a name that the takeover needs is in use.
+pub fn check_names(data_dir: &Path) -> Result<(), StorageError> {
+    let taken = REMOVED.into_iter().find(|name| *name != TAKEOVER && data_dir.join(name).exists());
+    let Some(name) = taken.or(data_dir.join(ETCD_FENCED).is_dir().then_some(ETCD_FENCED)) else {
+        return Ok(());
+    };
+    Err(StorageError::io(
+        "take over",
+        data_dir,
+        io::Error::other(format!("{name} is in the way; move it elsewhere")),
+    ))
+}
+
+fn remove_directory(path: &Path) -> Result<(), StorageError> {
+    match fs::remove_dir_all(path) {
+        Err(source) if source.kind() != io::ErrorKind::NotFound => {
+            Err(StorageError::io("remove", path, source))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,17 @@
+//! Conditions of the store that an operator should know.
+
+use serde::{Deserialize, Serialize};
+
+use super::NodeId;
+
+/// Why a read-only cluster refuses a write.
+pub const READ_ONLY: &str =
+    "the cluster is read-only; 'chainfire read-only off' allows writes again";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Conditions {
+    pub is_read_only: bool,
+    /// Members of the etcd cluster that was taken over which have not run Chainfire yet.
+    pub awaited: Vec<NodeId>,
+}
