@@ -245,7 +245,9 @@ impl<'a> Action<'a> {
             LogOperation::SetAuthEnabled(is_enabled) => Self::SetAuthEnabled(*is_enabled),
             LogOperation::Etcd(change) => Self::Etcd(change),
             // Apply unwraps a scanned transaction before it checks permissions, and no client sends one.
-            LogOperation::InitializeStore(_) | LogOperation::ScannedTxn(_) => Self::InitializeStore,
+            LogOperation::InitializeStore(_)
+            | LogOperation::ReplaceStoreId(_)
+            | LogOperation::ScannedTxn(_) => Self::InitializeStore,
         }
     }
 

@@ -38,6 +38,8 @@ pub struct SupervisorArgs {
     pub data_dir: PathBuf,
     /// When and where backups are taken.
     pub backup_config: BackupConfig,
+    /// Continuous backup.
+    pub archive_config: crate::config::ArchiveConfig,
     /// The listeners that speak TLS.
     pub certificates: Vec<TlsListener>,
     /// What this node publishes of itself.
@@ -89,6 +91,10 @@ impl NodeHandles {
     /// Handles to actors that do not run yet.
     pub(super) fn new(args: &SupervisorArgs) -> Self {
         let Consensus { raft, members, snapshots, .. } = args.consensus.clone();
+        if args.archive_config.archive.is_some() {
+            // Until the archive has been listed.
+            snapshots.hold_log_after(0);
+        }
         let snapshot = SnapshotHandle::new(snapshots, args.incoming.clone());
         let keys = args.cluster_key.as_ref().map(ClusterKey::ids);
         let health = Health::new(args.tasks.clone(), &args.certificates, keys);

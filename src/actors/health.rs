@@ -10,6 +10,7 @@ use super::backup::BackupRecord;
 use super::certificates::TlsListener;
 use crate::clock::{monotonic, wall};
 use crate::runtime::{TaskKind, TaskTree};
+use crate::types::archive::{ArchiveStatus, Point};
 use crate::types::member_health::{ForeignBackups, KeyIds, NodeHealth};
 use crate::types::{ActorFailure, ActorHealth, TaskHealth};
 
@@ -23,6 +24,8 @@ pub struct Health {
     children: Arc<Mutex<BTreeMap<&'static str, Child>>>,
     /// None when no backups are scheduled.
     backup: Arc<Mutex<Option<BackupRecord>>>,
+    #[cfg(feature = "archive")]
+    pub(super) archive: Arc<super::archive::ArchiveRecord>,
     listeners: Arc<[TlsListener]>,
     keys: Option<KeyIds>,
 }
@@ -37,7 +40,15 @@ struct Child {
 impl Health {
     pub(super) fn new(tasks: TaskTree, listeners: &[TlsListener], keys: Option<KeyIds>) -> Self {
         let (children, backup) = Default::default();
-        Self { tasks, children, backup, listeners: listeners.into(), keys }
+        Self {
+            tasks,
+            children,
+            backup,
+            #[cfg(feature = "archive")]
+            archive: Arc::default(),
+            listeners: listeners.into(),
+            keys,
+        }
     }
 
     pub(super) fn set_backup(&self, record: BackupRecord) {
@@ -56,6 +67,23 @@ impl Health {
     /// Returns the backup files that do not expire, if there are any.
     pub fn foreign_backups(&self) -> Option<ForeignBackups> {
         self.backup.lock().as_ref()?.foreign.clone()
+    }
+
+    /// Returns the status of the archive, if this member has one.
+    pub fn archive(&self) -> Option<ArchiveStatus> {
+        #[cfg(feature = "archive")]
+        return self.archive.status();
+        #[cfg(not(feature = "archive"))]
+        None
+    }
+
+    /// Returns where the store was at a time, if this member remembers it.
+    #[cfg_attr(not(feature = "archive"), expect(unused_variables))]
+    pub fn point_at(&self, time_ms: u64) -> Option<Point> {
+        #[cfg(feature = "archive")]
+        return self.archive.timeline.lock().at(time_ms);
+        #[cfg(not(feature = "archive"))]
+        None
     }
 
     pub(super) fn started(&self, actor: &'static str) {

@@ -27,6 +27,8 @@
 //!   which is not.
 //! - No global registry and no process groups: several nodes live in one process.
 
+#[cfg(feature = "archive")]
+mod archive;
 mod auth;
 mod backup;
 mod certificates;

@@ -15,7 +15,7 @@ use chacha20poly1305::{Key, XChaCha20Poly1305};
 
 use super::cluster_key::ClusterKey;
 
-const MAGIC: &[u8; 8] = b"chfrseal";
+pub(crate) const MAGIC: &[u8; 8] = b"chfrseal";
 const FORMAT: u8 = 1;
 const PART_BYTES: usize = 64 * 1_024;
 const TAG_BYTES: usize = 16;

@@ -45,6 +45,7 @@ mod lock;
 mod log_output;
 pub mod logging;
 mod members;
+mod moment;
 mod output;
 mod presign;
 mod put;

@@ -21,7 +21,9 @@ pub enum ConfigError {
     #[error("backup.every_seconds requires backup.directory; set it to the directory for backups")]
     NoBackupDirectory,
     /// Backup encryption is enabled without a cluster key.
-    #[error("backup.seal requires a cluster key; remove --insecure-no-auth")]
+    #[error(
+        "backup.seal requires a cluster key, and so does backup.archive_seal; remove --insecure-no-auth"
+    )]
     NoKeysToSeal,
     /// `--learner` is set without `--join`. A learner cannot bootstrap a cluster.
     #[error("--learner requires --join; a learner cannot bootstrap a cluster")]

@@ -8,6 +8,7 @@
 //! never ignored; every error is one line and says what to change. This module does not access the
 //! clock, environment variables or the network.
 
+mod archive;
 mod deprecated;
 mod error;
 mod etcd_api;
@@ -27,6 +28,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+pub use archive::{ArchiveConfig, ArchiveUrl};
 pub use error::ConfigError;
 pub use etcd_api::EtcdApiConfig;
 #[doc(hidden)]
@@ -117,6 +119,9 @@ pub struct NodeConfig {
     pub snapshot: SnapshotConfig,
     /// Scheduled backups.
     pub backup: BackupConfig,
+    /// Continuous backup. Only [`from_toml`](Self::from_toml) reads it, from the section `[backup]`.
+    #[serde(skip)]
+    pub archive: ArchiveConfig,
     /// Limits of connections and requests.
     pub limits: LimitsConfig,
     /// The HTTP listener.
@@ -167,6 +172,7 @@ impl Default for NodeConfig {
             history: HistoryConfig::default(),
             snapshot: SnapshotConfig::default(),
             backup: BackupConfig::default(),
+            archive: ArchiveConfig::default(),
             limits: LimitsConfig::default(),
             http: HttpConfig::default(),
             etcd: EtcdConfig::default(),
@@ -277,10 +283,12 @@ impl NodeConfig {
         let line_at = |text: &str, offset| Some(text.get(..offset)?.matches('\n').count() + 1);
         let text = &notation::normalize(text)
             .map_err(|(offset, reason)| (line_at(text, offset).unwrap_or(0), reason))?;
-        let mut config: Self = toml::from_str(text).map_err(|error| {
+        let located = |error: toml::de::Error| {
             let line = error.span().and_then(|span| line_at(text, span.start)).unwrap_or(0);
             (line, error.message().replace('\n', " "))
-        })?;
+        };
+        let mut config: Self = toml::from_str(text).map_err(located)?;
+        config.archive = toml::from_str::<archive::ArchiveSections>(text).map_err(located)?.backup;
         config.raft = legacy_timings::resolve(&config.raft, text).unwrap_or(config.raft);
         Ok(config)
     }

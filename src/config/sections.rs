@@ -81,11 +81,24 @@ struct BackupSection {
     keep: Option<u64>,
     command: Option<PathBuf>,
     seal: bool,
+    // These belong to `ArchiveConfig`.
+    archive: serde::de::IgnoredAny,
+    archive_keep_s: serde::de::IgnoredAny,
+    archive_seal: serde::de::IgnoredAny,
 }
 
 impl From<BackupSection> for BackupConfig {
     fn from(
-        BackupSection { every_seconds, directory, keep, command, seal }: BackupSection,
+        BackupSection {
+            every_seconds,
+            directory,
+            keep,
+            command,
+            seal,
+            archive: _,
+            archive_keep_s: _,
+            archive_seal: _,
+        }: BackupSection,
     ) -> Self {
         let keep = keep.unwrap_or(Self::default().keep);
         let is_wanted = directory.is_some() && keep > 0;

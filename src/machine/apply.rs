@@ -155,6 +155,7 @@ fn execute<V: StateView>(
             Ok(store_records::set_auth_enabled(&view.access(), *is_enabled, rules))
         }
         LogOperation::Etcd(change) => Ok(super::etcd_records::apply(&view.node_registry(), change)),
+        LogOperation::ReplaceStoreId(id) => Ok(Ok(store_records::replace_id(view, *id))),
         LogOperation::InitializeStore(id) => Ok(Ok(store_records::initialize(view, *id))),
         LogOperation::ScannedTxn(_) => unreachable!("it was unwrapped"),
     }
@@ -175,7 +176,9 @@ fn changes_data(command: &LogCommand) -> bool {
         LogOperation::Import(_) | LogOperation::SetAuthEnabled(_) | LogOperation::ScannedTxn(_) => {
             true
         }
-        LogOperation::InitializeStore(_) | LogOperation::Etcd(_) => false,
+        LogOperation::InitializeStore(_)
+        | LogOperation::ReplaceStoreId(_)
+        | LogOperation::Etcd(_) => false,
     }
 }
 

@@ -29,6 +29,14 @@ pub(super) fn initialize(view: &impl StateView, id: StoreId) -> (OperationRespon
     (OperationResponse::Cluster(ClusterOperationResponse::Done), changes)
 }
 
+pub(super) fn replace_id(view: &impl StateView, id: StoreId) -> (OperationResponse, Vec<Change>) {
+    let next = StoreRegistry { store_id: Some(id), ..StoreRegistry::clone(&view.node_registry()) };
+    (
+        OperationResponse::Cluster(ClusterOperationResponse::Done),
+        vec![Change::SetNodeRegistry(Arc::new(next))],
+    )
+}
+
 /// Returns the change that stores the progress of an import.
 pub(super) fn set_import(tables: &AccessTables, mark: Mark, rules: Rules) -> Change {
     if rules.format < COMMAND_FORMAT_4 && tables.import.is_none() {

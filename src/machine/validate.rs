@@ -51,7 +51,9 @@ impl Rules {
             }
             LogOperation::Etcd(change) => super::etcd_records::validate(change),
             LogOperation::ScannedTxn(txn) => self.validate_txn(&txn.0),
-            LogOperation::SetAuthEnabled(_) | LogOperation::InitializeStore(_) => Ok(()),
+            LogOperation::SetAuthEnabled(_)
+            | LogOperation::InitializeStore(_)
+            | LogOperation::ReplaceStoreId(_) => Ok(()),
         }
     }
 

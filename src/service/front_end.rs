@@ -258,6 +258,19 @@ impl FrontEnd {
         self.run(&session, self.calls.members, 0, within, async |_| session.members()).await
     }
 
+    /// Returns the conditions of the store.
+    ///
+    /// # Errors
+    /// The caller may not read the status.
+    pub async fn conditions(
+        &self,
+        caller: Caller,
+        within: Duration,
+    ) -> Result<crate::types::conditions::Conditions, RequestError> {
+        let session = self.session(caller);
+        self.run(&session, self.calls.members, 0, within, async |_| session.conditions()).await
+    }
+
     /// Gives free room of this node's state back to its disk.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ use crate::actors::NodeReport;
 use crate::rpc::sizes::{MESSAGE_BYTES, WireSize};
 use crate::runtime::blocking;
 use crate::types::ActorHealth;
+use crate::types::archive::Point;
 use crate::types::conditions::Conditions;
 use crate::types::member_health::{ForeignBackups, MemberHealth};
 use crate::types::{NodeId, RateSample, RequestError};
@@ -48,12 +49,19 @@ impl Session {
         Ok(self.backend.raft.pending_moves().await)
     }
 
+    /// Returns where the store was at a time, if this node remembers it.
+    pub fn point_at(&self, time_ms: u64) -> Result<Option<Point>, RequestError> {
+        self.permit(None, Action::Status)?;
+        Ok(self.backend.health.point_at(time_ms))
+    }
+
     /// Returns the conditions of the store.
     pub fn conditions(&self) -> Result<Conditions, RequestError> {
         self.permit(None, Action::Status)?;
         let registry = self.backend.raft.registry();
         Ok(Conditions {
             is_read_only: registry.etcd.is_read_only,
+            archive: self.backend.health.archive(),
             awaited: registry.awaited().map(|(_, node)| node).collect(),
         })
     }

@@ -33,6 +33,8 @@
 //! process reads it. The store reports the failure to its [`FatalSink`] and refuses everything after it.
 //! The node stops; a restart recovers.
 
+#[cfg(feature = "archive")]
+pub mod archive;
 pub mod budget;
 pub mod contents;
 pub(crate) mod damage_report;

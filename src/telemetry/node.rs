@@ -57,6 +57,25 @@ impl NodeMetrics {
         set(&c::BACKUP_FAILING, f64::from(u8::from(is_failing)));
     }
 
+    /// Sets the status of the archive.
+    pub fn archive(&self, status: Option<&crate::types::archive::ArchiveStatus>) {
+        let set = |metric, value: Option<u64>| {
+            self.registry().gauge(metric, Vec::new()).set(value.unwrap_or(0) as f64)
+        };
+        set(&c::ARCHIVE_LAG, status.map(|it| it.lag_seconds));
+        set(
+            &c::ARCHIVE_LAST,
+            status.and_then(|it| it.ranges.last()).map(|last| last.to.time_ms / 1_000),
+        );
+        set(&c::ARCHIVE_FAILING, status.map(|it| it.error.is_some().into()));
+        self.registry().counter(&c::ARCHIVE_GAPS, Vec::new()).increment(0);
+    }
+
+    /// The archive continues after a gap.
+    pub fn archive_gap(&self) {
+        self.registry().counter(&c::ARCHIVE_GAPS, Vec::new()).increment(1);
+    }
+
     /// A backup failed.
     pub fn backup_failed(&self) {
         self.registry().counter(&c::BACKUPS_FAILED, Vec::new()).increment(1);

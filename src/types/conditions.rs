@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::NodeId;
+use super::archive::ArchiveStatus;
 
 /// Why a read-only cluster refuses a write.
 pub const READ_ONLY: &str =
@@ -14,4 +15,6 @@ pub struct Conditions {
     pub is_read_only: bool,
     /// Members of the etcd cluster that was taken over which have not run Chainfire yet.
     pub awaited: Vec<NodeId>,
+    /// None if this member has no archive setting.
+    pub archive: Option<ArchiveStatus>,
 }

@@ -25,6 +25,7 @@ const SET_AUTH_ENABLED: u32 = 13;
 const INITIALIZE_STORE: u32 = 14;
 const SCANNED_TXN: u32 = 15;
 const ETCD: u32 = 16;
+const REPLACE_STORE_ID: u32 = 17;
 
 /// What a command does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +43,8 @@ pub enum LogOperation {
     ScannedTxn(Box<(TxnRequest, Scanned)>),
     /// Change a member's URLs, or an alarm.
     Etcd(EtcdChange),
+    /// Give the store a new ID, because another history has continued under its present one.
+    ReplaceStoreId(StoreId),
 }
 
 /// A command as the log stores it: its [format](super::command_format) in one byte, then this in
@@ -66,7 +69,10 @@ impl LogOperation {
         match self {
             Self::Base(operation) => operation.format(),
             Self::Import(_) | Self::SetAuthEnabled(_) => COMMAND_FORMAT_2,
-            Self::InitializeStore(_) | Self::Etcd(_) | Self::ScannedTxn(_) => COMMAND_FORMAT_4,
+            Self::InitializeStore(_)
+            | Self::ReplaceStoreId(_)
+            | Self::Etcd(_)
+            | Self::ScannedTxn(_) => COMMAND_FORMAT_4,
         }
     }
 
@@ -77,6 +83,7 @@ impl LogOperation {
             Self::Import(_)
             | Self::SetAuthEnabled(_)
             | Self::InitializeStore(_)
+            | Self::ReplaceStoreId(_)
             | Self::Etcd(_)
             | Self::ScannedTxn(_) => None,
         }
@@ -129,6 +136,9 @@ impl Serialize for LogOperation {
             Self::InitializeStore(id) => {
                 to.serialize_newtype_variant(NAME, INITIALIZE_STORE, "InitializeStore", id)
             }
+            Self::ReplaceStoreId(id) => {
+                to.serialize_newtype_variant(NAME, REPLACE_STORE_ID, "ReplaceStoreId", id)
+            }
             Self::Etcd(change) => to.serialize_newtype_variant(NAME, ETCD, "Etcd", change),
             Self::ScannedTxn(txn) => {
                 to.serialize_newtype_variant(NAME, SCANNED_TXN, "ScannedTxn", txn)
@@ -159,6 +169,7 @@ impl<'de> Visitor<'de> for ByNumber {
             IMPORT => body.newtype_variant().map(LogOperation::Import),
             SET_AUTH_ENABLED => body.newtype_variant().map(LogOperation::SetAuthEnabled),
             INITIALIZE_STORE => body.newtype_variant().map(LogOperation::InitializeStore),
+            REPLACE_STORE_ID => body.newtype_variant().map(LogOperation::ReplaceStoreId),
             ETCD => body.newtype_variant().map(LogOperation::Etcd),
             SCANNED_TXN => body.newtype_variant().map(LogOperation::ScannedTxn),
             _ => Operation::deserialize(EnumAccessDeserializer::new(Numbered { number, body }))

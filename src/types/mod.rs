@@ -10,6 +10,8 @@
 #[doc(hidden)]
 pub mod access;
 #[doc(hidden)]
+pub mod archive;
+#[doc(hidden)]
 pub mod calendar;
 #[doc(hidden)]
 pub mod claim;

@@ -47,6 +47,7 @@ const CORRIDORS: &[(&str, &[&str])] = &[(
         "detached",
         "salvage",
         "sole_member",
+        "archive",
     ],
 )];
 

@@ -6,7 +6,6 @@ import shutil
 import signal
 import socket
 import struct
-from pathlib import Path
 
 import wire
 from client import expect_same
@@ -113,8 +112,7 @@ def strangers(cluster):
     cluster.kill()
     expect_refused(cluster, a, "cannot authenticate each other", initial_cluster=f"a={a.peer_url}")
     for member in (a, b):
-        Path(member.name).mkdir()
-        run(cluster.chainfire, "keygen", cwd=member.name)
+        run(cluster.chainfire, "keygen", f"--out={member.name}")
         cluster.replace(member, cluster_key=f"{member.name}/cluster-key.toml").wait_logged(WAITING)
     a.wait_logged(f"{b.address}:2380 runs etcd, or does not trust this member")
     with socket.create_connection((a.address, 2380)) as stranger:

@@ -95,7 +95,7 @@ def put_back(cluster):
 def five_members(cluster):
     """With a cluster key file in place of trust, and the WAL on another disk."""
     cluster.trusts_network = False
-    run(cluster.chainfire, "keygen")
+    run(cluster.chainfire, "keygen", "--out=.")
     for member in cluster.add("abcde"):
         member.flags["wal_dir"], member.environment = f"{member.name}.wal", ["ETCD_CLUSTER_KEY=cluster-key.toml"]
     cluster.start()

@@ -73,10 +73,14 @@ class Writer(generator.Generator):
 
     def change_members(self):
         urls = [f"http://127.0.0.1:{self.random.randrange(9000, 9004)}"]
-        learners = [it["ID"] for it in self.root.call("MemberList")["members"] if it.get("isLearner")]
-        requests = [("MemberAdd", {"peerURLs": urls, "isLearner": True})]
-        for learner in learners:
-            requests += [("MemberRemove", {"ID": learner}), ("MemberUpdate", {"ID": learner, "peerURLs": urls})]
+        requests = [("MemberAdd", {"peerURLs": urls, "isLearner": True})] * 3
+        for member in self.root.call("MemberList")["members"]:
+            # etcd 3.5 lists a learner as a voter once it is updated.
+            if member.get("isLearner"):
+                requests += [("MemberRemove", {"ID": member["ID"]})] * 3
+            else:
+                first = member["peerURLs"][0]
+                requests += [("MemberUpdate", {"ID": member["ID"], "peerURLs": [first, f"{first}{self.pick(1, 2)}"]})]
         method, request = self.pick(*requests)
         self.root.attempt(method, **request)
 

@@ -30,7 +30,7 @@ use crate::runtime::Tasks;
 pub const RAFT: &str = "raft";
 
 /// The children in the order in which they start. They stop in the opposite order.
-pub(super) static CHILDREN: [Child; 9] = [
+pub(super) static CHILDREN: &[Child] = &[
     Child {
         name: RAFT,
         mailbox: None,
@@ -124,6 +124,25 @@ pub(super) static CHILDREN: [Child; 9] = [
         },
         #[cfg(test)]
         panic: |actor| actor.send_message(crate::actors::backup::BackupMessage::Panic).is_ok(),
+    },
+    #[cfg(feature = "archive")]
+    Child {
+        name: "archive",
+        mailbox: None,
+        start: |Node { args, handles }, tasks, supervisor| {
+            use crate::actors::archive::{ArchiveActor, Archiver};
+            let (raft, config) = (args.consensus.snapshots, args.archive_config);
+            let archiver = Archiver {
+                handles,
+                raft,
+                config,
+                cluster_key: args.cluster_key,
+                metrics: args.metrics,
+            };
+            spawn(ArchiveActor, (archiver, tasks), supervisor)
+        },
+        #[cfg(test)]
+        panic: |actor| actor.send_message(crate::actors::archive::ArchiveMessage::Panic).is_ok(),
     },
     Child {
         name: "certificates",

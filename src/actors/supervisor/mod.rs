@@ -139,7 +139,7 @@ impl Actor for NodeSupervisor {
         let (running, budgets) = (HashMap::new(), HashMap::new());
         let mut state =
             SupervisorState { node, myself, running, budgets, has_consensus_stopped: false };
-        for child in &CHILDREN {
+        for child in CHILDREN {
             state.start(&actor, child).await?;
         }
         Ok(state)

@@ -4,9 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::finding::Finding;
+use crate::types::archive::ArchiveStatus;
 use crate::types::member_health::{BackupHealth, CertificateHealth, KeyIds, MemberHealth};
 
 const DAY_SECONDS: u64 = 86_400;
+
+/// A follower learns of an upload some seconds later.
+const ARCHIVE_LAG_SECONDS_MAX: u64 = 30;
+
+pub(super) const NO_BACKUPS: &str =
+    "set backup.archive, or backup.directory on a member; see docs/operations/backup.md";
 /// A certificate that expires sooner must be replaced now, as in the alert
 /// `ChainfireCertificateExpires`.
 const CERTIFICATE_SECONDS_MIN: u64 = 7 * DAY_SECONDS;
@@ -21,8 +28,7 @@ pub(super) fn examine(members: &[MemberHealth], now: Duration) -> Vec<Finding> {
             true => "none are scheduled",
             false => "none are scheduled on the members that answer",
         };
-        let advice = "set backup.directory on a member; see docs/operations/backup.md";
-        findings.push(Finding::warning("backup", found, advice));
+        findings.push(Finding::warning("backup", found, NO_BACKUPS));
     }
     let keys = all().filter_map(|(name, it)| Some((&name[..], it.cluster_key.as_ref()?)));
     findings.extend(rotation(&Vec::from_iter(keys)));
@@ -31,6 +37,43 @@ pub(super) fn examine(members: &[MemberHealth], now: Duration) -> Vec<Finding> {
         Some(certificate(name, first, now.as_secs()))
     }));
     findings
+}
+
+pub(super) fn archive(name: &str, status: &ArchiveStatus) -> Finding {
+    let found = match status.ranges.last().map(|last| last.to) {
+        Some(last) => format!(
+            "the last restorable point is {last}, {} ago",
+            span(crate::clock::wall().as_secs().saturating_sub(last.time_ms / 1_000))
+        ),
+        None => "nothing is restorable yet".to_owned(),
+    };
+    match &status.error {
+        Some(error) => Finding::failed(
+            "archive",
+            format!("{found}; on {name}, {}", error.replace(char::is_control, " ")),
+            "correct the cause; the node keeps trying",
+        ),
+        None if status.lag_seconds >= ARCHIVE_LAG_SECONDS_MAX => {
+            let advice = "set the same backup.archive on every member, and read the leader's log";
+            Finding::failed(
+                "archive",
+                format!(
+                    "{found}; {name} has writes of the last {} that are not archived",
+                    span(status.lag_seconds)
+                ),
+                advice,
+            )
+        }
+        None if status.ranges.is_empty() => {
+            Finding::warning("archive", found, "the leader uploads the first snapshot")
+        }
+        None if status.ranges.len() > 1 => Finding::warning(
+            "archive",
+            format!("{found}; there are gaps before it"),
+            "see 'chainfire snapshot list'",
+        ),
+        None => Finding::ok("archive", found),
+    }
 }
 
 fn backup(name: &str, backup: &BackupHealth) -> Finding {

@@ -73,6 +73,9 @@ pub(super) async fn run(
         let advice = "this program was built without the server; omit --data-dir";
         return Err(CommandError::Usage(advice.to_owned()));
     }
+    if findings.iter().any(|finding| finding.check == "archive") {
+        findings.retain(|finding| finding.advice != health::NO_BACKUPS);
+    }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     show(global, &findings, terminal)?;
     match findings.iter().filter(|finding| finding.level == Level::Failed).count() {

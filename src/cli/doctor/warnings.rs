@@ -33,13 +33,12 @@ pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
             let advice = "restart it there, or correct the address with 'chainfire member update'";
             Finding::warning("address", found, advice)
         });
-        let conditions = match status.role {
-            NodeRole::Leader => client.cluster().conditions().await.unwrap_or_default(),
-            _ => Conditions::default(),
-        };
-        Some(
-            backups.into_iter().chain(trust).chain(moves).chain(of_conditions(&conditions, survey)),
-        )
+        let conditions = client.cluster().conditions().await.unwrap_or_default();
+        let is_leader = status.role == NodeRole::Leader;
+        let archive = conditions.archive.as_ref().map(|it| super::health::archive(name, it));
+        let archive = archive.filter(|finding| is_leader || finding.level != super::Level::Ok);
+        let conditions = if is_leader { of_conditions(&conditions, survey) } else { Vec::new() };
+        Some(backups.into_iter().chain(trust).chain(moves).chain(archive).chain(conditions))
     });
     join_all(asked).await.into_iter().flatten().flatten().collect()
 }

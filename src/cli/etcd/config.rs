@@ -38,6 +38,10 @@ pub(super) fn plan(given: &Given) -> Result<Plan, FlagError> {
     given.text("name").unwrap_or(DEFAULT_NAME).clone_into(&mut config.name);
     let data_dir = given.text("data-dir").map(PathBuf::from);
     config.data_dir = data_dir.unwrap_or_else(|| format!("{}.etcd", config.name).into());
+    if let Some(url) = given.text("archive") {
+        config.archive.archive =
+            Some(url.parse().map_err(|error| FlagError::invalid("archive", error))?);
+    }
     plan.set_listeners(given)?;
     plan.set_limits(given)?;
     plan.set_history(given)?;

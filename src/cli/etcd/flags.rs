@@ -66,6 +66,7 @@ const HONOURED: &[(&str, &str, &str)] = &[
     ("log-outputs", "TARGETS", "stderr, stdout or files [stderr]"),
     ("trust-network", "", "Trust whoever reaches a port, as etcd does"),
     ("cluster-key", "FILE", "Chainfire's cluster key file"),
+    ("archive", "URL", "Back up continuously to s3://BUCKET/PREFIX or file:///DIR"),
     ("chainfire-config", "FILE", "A TOML file with further Chainfire settings"),
     ("max-learners", "N", "Used only to read etcd's log in a takeover [1]"),
     ("check", "", "Test the takeover of this etcd member, running or stopped"),

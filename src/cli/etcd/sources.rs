@@ -16,8 +16,16 @@ use crate::bounded::Bounded;
 /// The largest configuration file, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Flags that also count beside a configuration file, which etcd's own do not.
-const BESIDE_FILE: [&str; 7] =
-    ["trust-network", "cluster-key", "chainfire-config", "check", "version", "help", "h"];
+const BESIDE_FILE: [&str; 8] = [
+    "trust-network",
+    "cluster-key",
+    "archive",
+    "chainfire-config",
+    "check",
+    "version",
+    "help",
+    "h",
+];
 
 /// The flags that were given.
 #[derive(Debug, Default)]

@@ -8,10 +8,6 @@ use super::sources::Given;
 use crate::config::{EtcdMode, ListenUrl, NodeConfig, TlsSection};
 use crate::types::tls_policy::TlsPolicy;
 
-/// Where Debian and Red Hat keep the system's CAs.
-const SYSTEM_CAS: [&str; 2] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
-
 /// Returns the certificates that have to be generated.
 pub(super) fn configure(
     given: &Given,
@@ -47,11 +43,9 @@ pub(super) fn configure(
     require_ca(given, "peer-", &names)?;
     config.tls.peer = Some(section(given, "peer-", &config.data_dir, &mode.peers, &mut generated)?);
     if mode.peer_ca.is_none() && file(given, "peer-cert").is_some() {
-        let named = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
-        let system = named.or(SYSTEM_CAS.into_iter().map(PathBuf::from).find(|path| path.exists()));
         let missing =
             || FlagError::invalid("listen-peer-urls", "https needs --peer-trusted-ca-file");
-        mode.peer_ca = Some(system.ok_or_else(missing)?);
+        mode.peer_ca = Some(crate::net::tls::system_ca().ok_or_else(missing)?);
     }
     Ok(generated)
 }

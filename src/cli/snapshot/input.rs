@@ -13,6 +13,7 @@ use crate::cli::failure::CommandError;
 use crate::cli::seekable::open_seekable;
 use crate::cli::shell::quoted;
 use crate::cli::terminal::Terminal;
+use crate::config::ArchiveUrl;
 use crate::storage::contents::access_tables;
 use crate::storage::directory::holds_data;
 use crate::storage::{SnapshotError, SnapshotFile, StorageError};
@@ -31,9 +32,49 @@ impl KeyArgument {
     }
 }
 
+/// Which point of an archive is read. Without either option it is the last.
+#[derive(Clone, Debug, Default, Args)]
+pub(in crate::cli) struct PointArguments {
+    /// With an archive URL: the last point at or before this time, such as '2026-03-01 14:58' (local),
+    /// '2026-03-01T13:58:30Z' or '10m ago' [default: the end]
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::moment::parse)]
+    pub(super) to_time: Option<u64>,
+    /// With an archive URL: exactly this revision
+    #[arg(long, value_name = "REVISION", conflicts_with = "to_time")]
+    pub(super) to_revision: Option<u64>,
+}
+
+/// Returns the URL if an argument is one.
+pub(super) fn url_of(source: &Path) -> Result<Option<ArchiveUrl>, CommandError> {
+    let text = source.to_str().filter(|text| text.contains("://") && !source.exists());
+    text.map(str::parse).transpose().map_err(|reason: &str| CommandError::Usage(reason.to_owned()))
+}
+
+/// Opens a file or a point of an archive.
+pub(super) async fn open_at(
+    source: &Path,
+    point: &PointArguments,
+    key: Option<&ClusterKey>,
+    scratch: &Path,
+    terminal: &Terminal,
+) -> Result<SnapshotFile, CommandError> {
+    match url_of(source)? {
+        #[cfg(feature = "archive")]
+        Some(url) => {
+            let file =
+                Box::pin(super::archive::snapshot(&url, point, key, scratch, terminal)).await?;
+            key.map_or(Ok(()), |key| check_key(&file, key, terminal)).map(|()| file)
+        }
+        _ if point.to_time.or(point.to_revision).is_none() => open(source, key, scratch, terminal),
+        _ => Err(CommandError::Usage(
+            "--to-time and --to-revision require an archive URL".to_owned(),
+        )),
+    }
+}
+
 /// Opens a file, reads every byte of it and checks `key` against it. A sealed backup is decrypted
 /// into a file in `scratch` that has no name, so that nothing outlasts the process.
-pub(super) fn open(
+fn open(
     path: &Path,
     key: Option<&ClusterKey>,
     scratch: &Path,

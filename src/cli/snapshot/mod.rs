@@ -2,6 +2,8 @@
 //!
 //! `save` works online, from any member; the others read files and directories, and need no node.
 
+#[cfg(feature = "archive")]
+pub(super) mod archive;
 #[cfg(feature = "etcd")]
 mod convert;
 mod file;
@@ -34,7 +36,7 @@ pub(super) enum SnapshotCommand {
     /// Convert a snapshot file or sealed backup to etcd's format, which Chainfire restores too
     #[cfg(feature = "etcd")]
     Convert {
-        /// The snapshot file or sealed backup; - for standard input
+        /// The snapshot file, sealed backup or archive URL; - for standard input
         snapshot: PathBuf,
         /// The output file, created once it is complete
         file: PathBuf,
@@ -42,12 +44,23 @@ pub(super) enum SnapshotCommand {
         #[arg(long)]
         force: bool,
         #[command(flatten)]
+        point: input::PointArguments,
+        #[command(flatten)]
         access: convert::AccessArguments,
+    },
+    /// List the restorable ranges and the gaps of an archive
+    #[cfg(feature = "archive")]
+    List {
+        /// s3://BUCKET/PREFIX or file:///DIRECTORY
+        url: crate::config::ArchiveUrl,
     },
     /// Verify a snapshot file and show its metadata
     Status {
-        /// The snapshot file or sealed backup; - for standard input
+        /// The snapshot file, sealed backup or archive URL; - for standard input
         file: PathBuf,
+        #[command(flatten)]
+        point: input::PointArguments,
+
         #[command(flatten)]
         key: KeyArgument,
     },
@@ -63,7 +76,7 @@ pub(super) enum SnapshotCommand {
     },
     /// Test a backup: restore it to a temporary directory beside it, compare, and clean up
     Rehearse {
-        /// The snapshot file or sealed backup, or a directory whose newest one is used
+        /// The snapshot file or sealed backup, a directory whose newest one is used, or an archive URL
         path: PathBuf,
         #[command(flatten)]
         key: KeyArgument,
@@ -120,14 +133,18 @@ pub(super) async fn run(
     match command {
         SnapshotCommand::Save(arguments) => save(global, &arguments, terminal).await,
         #[cfg(feature = "etcd")]
-        SnapshotCommand::Convert { snapshot, file, force, access } => {
+        SnapshotCommand::Convert { snapshot, file, force, point, access } => {
             let (output, options) = (Output::new(&file, force)?, access.load()?);
             let key = options.cluster_key.as_ref();
-            let snapshot = input::open(&snapshot, key, &output.directory(), terminal)?;
+            let snapshot =
+                input::open_at(&snapshot, &point, key, &output.directory(), terminal).await?;
             convert::write(global, &snapshot, &options, &output, terminal)
         }
-        SnapshotCommand::Status { file, key } => {
-            let snapshot = input::open(&file, key.load()?.as_ref(), &temp_dir(), terminal)?;
+        #[cfg(feature = "archive")]
+        SnapshotCommand::List { url } => archive::list(global, &url, terminal).await,
+        SnapshotCommand::Status { file, point, key } => {
+            let snapshot =
+                input::open_at(&file, &point, key.load()?.as_ref(), &temp_dir(), terminal).await?;
             file::tell(global, &snapshot, &file, terminal)
         }
         SnapshotCommand::Unseal { sealed, file, cluster_key } => {
@@ -139,7 +156,7 @@ pub(super) async fn run(
         SnapshotCommand::Restore(arguments) => {
             // As a node does: the directory is for its owner alone.
             umask(Mode::RWXG | Mode::RWXO);
-            restore::restore(global, &arguments, terminal)
+            restore::restore(global, &arguments, terminal).await
         }
         SnapshotCommand::Detach(arguments) => restore::detach(global, &arguments, terminal),
     }

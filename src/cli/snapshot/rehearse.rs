@@ -30,6 +30,10 @@ pub(super) async fn run(
     key: &KeyArgument,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
+    #[cfg(feature = "archive")]
+    if let Some(url) = input::url_of(path)? {
+        super::archive::verify(&url, key.load()?.as_ref(), terminal).await?;
+    }
     let mut path = path.to_owned();
     if path.is_dir() {
         let Newest { file, postdated, all } = newest(&path)?;
@@ -65,9 +69,11 @@ async fn rehearse(
     key: &KeyArgument,
     terminal: &Terminal,
 ) -> Result<SnapshotFile, CommandError> {
-    let beside = path.parent().filter(|parent| parent.is_dir()).unwrap_or(Path::new("."));
-    let file = input::open(path, key.load()?.as_ref(), beside, terminal)?;
-    let directory = path.with_extension(NAME);
+    let scratch = input::url_of(path)?.map(|_| tempfile::tempdir()).transpose()?;
+    let directory = scratch.as_ref().map_or(path.with_extension(NAME), |it| it.path().join(NAME));
+    let beside = directory.parent().filter(|parent| parent.is_dir()).unwrap_or(Path::new("."));
+    let file =
+        input::open_at(path, &Default::default(), key.load()?.as_ref(), beside, terminal).await?;
     let failed = |source| CommandError::File { path: directory.clone(), source };
     if directory.exists() {
         let directory = directory.display();

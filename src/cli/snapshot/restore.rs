@@ -12,6 +12,7 @@ use crate::cli::shell::quoted;
 use crate::cli::terminal::Terminal;
 use crate::config::{DEFAULT_NAME, InitialCluster};
 use crate::node::{REVISION_STEP, Restored, detach_copy, new_cluster_from, new_member_from};
+use crate::storage::directory::check_empty;
 
 /// `snapshot detach`.
 #[derive(Clone, Debug, Args)]
@@ -33,7 +34,7 @@ pub(in crate::cli) struct DetachArguments {
 /// `snapshot restore`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct RestoreArguments {
-    /// The snapshot file or sealed backup; - for standard input
+    /// The snapshot file, sealed backup or archive URL; - for standard input
     file: PathBuf,
     /// The data directory to create; must be absent or empty
     #[arg(long, value_name = "DIR")]
@@ -60,17 +61,25 @@ pub(in crate::cli) struct RestoreArguments {
     initial_cluster: Option<InitialCluster>,
     #[command(flatten)]
     key: KeyArgument,
+    #[command(flatten)]
+    point: input::PointArguments,
 }
 
-pub(super) fn restore(
+pub(super) async fn restore(
     global: &Global,
     arguments: &RestoreArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let RestoreArguments { file, data_dir, name, new_cluster, key, .. } = arguments;
+    // The old cluster's log does not continue a point of its archive.
+    let new_cluster = &(*new_cluster || input::url_of(file)?.is_some());
+    if input::url_of(file)?.is_some() && data_dir.exists() {
+        check_empty(data_dir)?;
+    }
     // The disk that is to hold the data has space for it.
     let scratch = data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
-    let file = &input::open(file, key.load()?.as_ref(), scratch, terminal)?;
+    let file =
+        &input::open_at(file, &arguments.point, key.load()?.as_ref(), scratch, terminal).await?;
     let made = if *new_cluster {
         let step = if arguments.keep_revisions { 0 } else { arguments.bump_revision };
         new_cluster_from(file, data_dir, name, arguments.initial_cluster.as_ref(), step)?

@@ -6,6 +6,7 @@ use super::Cluster;
 use crate::client::connection::Store;
 use crate::client::error::{Error, Failure};
 use crate::types::NodeId;
+use crate::types::archive::Point;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::conditions::Conditions;
 use crate::types::member_health::MemberHealth;
@@ -24,6 +25,14 @@ impl Cluster {
     pub async fn conditions(&self) -> Result<Conditions, Error> {
         let inner = &self.client.inner;
         let ask = |store: Store, context| async move { store.conditions(context).await };
+        inner.ask(0, inner.timeout, ask).await
+    }
+
+    /// Returns where the store was at a time, if the first endpoint remembers it.
+    #[doc(hidden)]
+    pub async fn point_at(&self, time_ms: u64) -> Result<Option<Point>, Error> {
+        let inner = &self.client.inner;
+        let ask = |store: Store, context| async move { store.point_at(context, time_ms).await };
         inner.ask(0, inner.timeout, ask).await
     }
 

@@ -55,7 +55,12 @@ impl NodeConfig {
     fn validate_auth(&self) -> Result<(), ConfigError> {
         match (&self.auth.cluster_key, self.auth.insecure_no_auth) {
             (Some(_), true) => Err(ConfigError::KeyWithoutUse),
-            (None, true) if self.backup.seal => Err(ConfigError::NoKeysToSeal),
+            (None, true)
+                if self.backup.seal
+                    || self.archive.archive.is_some() && self.archive.archive_seal =>
+            {
+                Err(ConfigError::NoKeysToSeal)
+            }
             (None, false) if !self.is_alone() && self.etcd_mode.is_none() => {
                 Err(ConfigError::NoClusterKey)
             }

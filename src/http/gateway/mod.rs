@@ -261,6 +261,7 @@ impl Shared {
             Call::WhoAmI => manage::whoami(self, request).await,
             Call::Nodes => manage::nodes(self, request).await,
             Call::Rates => manage::rates(self, request).await,
+            Call::Archive => manage::archive(self, request).await,
             Call::Joins => manage::joins(self, request).await,
             Call::ChangeMember => manage::change_member(self, request).await,
             Call::Users => manage::users(self, request).await,

@@ -185,3 +185,14 @@ fn configs(
         Ok(config)
     })
 }
+
+/// Returns the system's CA bundle: `SSL_CERT_FILE`, or else that of Debian, Red Hat or macOS.
+pub fn system_ca() -> Option<std::path::PathBuf> {
+    let usual = [
+        "/etc/ssl/certs/ca-certificates.crt",
+        "/etc/pki/tls/certs/ca-bundle.crt",
+        "/etc/ssl/cert.pem",
+    ];
+    let found = usual.into_iter().map(std::path::PathBuf::from).find(|path| path.exists());
+    std::env::var_os("SSL_CERT_FILE").map(std::path::PathBuf::from).or(found)
+}

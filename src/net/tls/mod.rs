@@ -36,6 +36,7 @@ use rustls::{AlertDescription, CertificateError, Error, SupportedProtocolVersion
 #[cfg(feature = "server")]
 pub(crate) use client::EtcdPeerFiles;
 pub use client::TlsClient;
+pub use client::system_ca;
 #[cfg(feature = "server")]
 pub use files::TlsServerFiles;
 pub use files::{IdentityFiles, TlsClientFiles, TlsFileError};

@@ -221,6 +221,7 @@ impl Opened {
             incoming: self.storage.directory.incoming_path(),
             data_dir: self.storage.directory.path().to_owned(),
             backup_config: config.backup.clone(),
+            archive_config: config.archive.clone(),
             certificates: certificates.listeners(),
             registration: Registration {
                 address: PeerAddress {

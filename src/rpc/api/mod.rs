@@ -16,6 +16,7 @@ pub use snapshot::{
 pub use watch::{WatchRequest, WatchResponse};
 
 use crate::rpc::message::service_table;
+use crate::types::archive::Point;
 use crate::types::conditions::Conditions;
 use crate::types::import::{ImportRequest, ImportResponse};
 use crate::types::member_health::{ForeignBackups, MemberHealth};
@@ -62,6 +63,7 @@ service_table!(StoreRequest => StoreResponse {
     StreamRead(request)             "snapshot_read" Reads,
     Conditions()                    "conditions"    Reads,
     SetReadOnly(request_id, is_read_only) "set_read_only" Changes,
+    PointAt(time_ms)                "point_at"      Reads,
 });
 
 /// The calls on the client port. Any node accepts all of them and forwards what needs the leader
@@ -132,4 +134,6 @@ pub trait Store {
     async fn conditions() -> Result<Conditions, RequestError>;
     /// Refuses or allows writes in the whole cluster.
     async fn set_read_only(request_id: RequestId, is_read_only: bool) -> Result<(), RequestError>;
+    /// Returns where the store was at a time, if this node remembers it.
+    async fn point_at(time_ms: u64) -> Result<Option<Point>, RequestError>;
 }

@@ -5,6 +5,7 @@ use super::{
 };
 use crate::rpc::sizes::{PART_BYTES, WireSize, counts_nothing, together};
 use crate::types::RequestId;
+use crate::types::archive::Point;
 use crate::types::conditions::Conditions;
 use crate::types::import::{ImportRequest, ImportResponse};
 use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
@@ -17,7 +18,8 @@ counts_nothing!(
     StreamRead,
     Option<StreamHead>,
     ImportResponse,
-    Conditions
+    Conditions,
+    Option<Point>
 );
 
 impl WireSize for ImportRequest {

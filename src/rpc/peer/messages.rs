@@ -332,7 +332,9 @@ impl WireSize for ForwardedWrite {
             LogOperation::Import(step) => step.encoded_bytes() + PART_BYTES,
             LogOperation::Etcd(_) => PART_BYTES + 2 * URLS_BYTES_MAX,
             LogOperation::ScannedTxn(txn) => txn.0.wire_bytes(),
-            LogOperation::SetAuthEnabled(_) | LogOperation::InitializeStore(_) => PART_BYTES,
+            LogOperation::SetAuthEnabled(_)
+            | LogOperation::InitializeStore(_)
+            | LogOperation::ReplaceStoreId(_) => PART_BYTES,
         }
     }
 }

@@ -150,7 +150,7 @@ fn check(path: &Path, is_tolerated: fn(&str) -> bool) -> Result<(), StorageError
 }
 
 /// Refuses a directory that holds anything at all.
-pub(super) fn check_empty(path: &Path) -> Result<(), StorageError> {
+pub fn check_empty(path: &Path) -> Result<(), StorageError> {
     let failed = |source| StorageError::io("list data directory", path, source);
     for entry in fs::read_dir(path).map_err(failed)? {
         let found = entry.map_err(failed)?.file_name().to_string_lossy().into_owned();

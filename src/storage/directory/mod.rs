@@ -25,7 +25,7 @@ pub mod takeover;
 
 pub use claim::StartedClaim;
 pub(super) use contents::remove_contents;
-pub use contents::{check_ours, check_usable, create_directories, holds_data};
+pub use contents::{check_empty, check_ours, check_usable, create_directories, holds_data};
 pub use data_dir::DataDir;
 pub use format::is_made;
 pub use identity::Identity;

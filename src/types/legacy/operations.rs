@@ -53,7 +53,11 @@ impl LogOperation {
         match self {
             Self::Import(step) => Some(Operation::Put(step.to_put())),
             Self::SetAuthEnabled(is_enabled) => Some(Operation::Access(set_auth(*is_enabled))),
-            Self::Base(_) | Self::InitializeStore(_) | Self::Etcd(_) | Self::ScannedTxn(_) => None,
+            Self::Base(_)
+            | Self::InitializeStore(_)
+            | Self::ReplaceStoreId(_)
+            | Self::Etcd(_)
+            | Self::ScannedTxn(_) => None,
         }
     }
 }

@@ -9,6 +9,7 @@ mod install;
 mod retention;
 mod upkeep;
 
+use parking_lot::Mutex;
 use std::sync::Arc;
 
 use super::engine::{Engine, NodeDescription};
@@ -31,6 +32,8 @@ pub struct RaftSnapshots {
     integrity: Arc<Integrity>,
     replication: Arc<Replication>,
     outbox: Outbox,
+    /// The last entry that the archive has.
+    archived: Arc<Mutex<Option<u64>>>,
 }
 
 impl RaftSnapshots {
@@ -40,7 +43,32 @@ impl RaftSnapshots {
         replication: Arc<Replication>,
         outbox: Outbox,
     ) -> Self {
-        Self { engine, integrity, replication, outbox }
+        Self { engine, integrity, replication, outbox, archived: Arc::default() }
+    }
+
+    /// Keeps the later entries for the archive, up to the log's size limit.
+    pub(in crate::actors) fn hold_log_after(&self, index: u64) {
+        *self.archived.lock() = Some(index);
+    }
+
+    /// Returns some entries from the start of a range; none if the first is not in the log.
+    #[cfg(feature = "archive")]
+    pub(in crate::actors) async fn read_log(
+        &self,
+        range: std::ops::Range<u64>,
+    ) -> Vec<crate::types::LogEntry> {
+        use openraft::RaftLogReader;
+        // The log reports its own failures.
+        let entries = self
+            .engine
+            .log()
+            .reader()
+            .limited_get_log_entries(range.start, range.end)
+            .await
+            .unwrap_or_default();
+        let consecutive =
+            entries.iter().zip(range).take_while(|(entry, index)| entry.log_id.index == *index);
+        consecutive.map(|(entry, _)| crate::consensus::entry_from_openraft(entry)).collect()
     }
 
     /// Who this node is.

@@ -2,7 +2,7 @@
 //!
 //! The log is the only cheap way to bring a follower up to date, and openraft cannot safely give a
 //! snapshot to a live follower under load (its issue 2116). So entries stay until every
-//! follower has them, with a margin, and for as long as a join holds them. When the log reaches its
+//! follower has them, with a margin, and for as long as a join or the archive holds them. When the log reaches its
 //! limit in bytes, followers and joins that need older entries are given up.
 //!
 //! # What must stay true
@@ -25,7 +25,7 @@ pub(super) struct RetentionInput {
     pub(super) purged: Option<u64>,
     /// ... each follower is known to have; empty unless this node leads.
     pub(super) followers: Vec<Option<u64>>,
-    /// ... a join needs before every later one; none when nobody joins.
+    /// ... a join or the archive has; none if neither needs the log.
     pub(super) held: Option<u64>,
     /// The last entry in the log.
     pub(super) last: Option<u64>,

@@ -74,7 +74,8 @@ impl RaftSnapshots {
     async fn retention_input(&self, config: &RaftConfig) -> RetentionInput {
         let (engine, config) = (Arc::clone(&self.engine), config.clone());
         // The sizes are read from the databases, which may block.
-        blocking(move || retention_input(&engine, &config)).await
+        let input = blocking(move || retention_input(&engine, &config)).await;
+        RetentionInput { held: input.held.into_iter().chain(*self.archived.lock()).min(), ..input }
     }
 }
 

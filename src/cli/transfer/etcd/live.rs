@@ -12,13 +12,14 @@ use tonic::{Code, Status, Streaming};
 use super::arguments::EtcdArguments;
 use super::grpc::Connection;
 use crate::cli::failure::CommandError;
-use crate::client::{EtcdPeerFiles, IdentityFiles, TlsClient};
+use crate::client::{IdentityFiles, TlsClient};
 use crate::etcd::wire::etcdserverpb::{
     AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, AuthenticateResponse,
     LeaseLeasesRequest, LeaseLeasesResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     RangeRequest, RangeResponse, SnapshotRequest, SnapshotResponse, WatchRequest, WatchResponse,
 };
 use crate::etcd::wire::mvccpb::KeyValue;
+use crate::net::tls::EtcdPeerFiles;
 use crate::types::KeyRange;
 
 /// The pause before another member is asked.

@@ -42,7 +42,9 @@ impl Converter {
             let kind = match entry.kind {
                 Kind::Request(kind) => kind,
                 Kind::Unknown => return Err(unknown()),
-                Kind::WithoutEffect | Kind::ConfChange | Kind::V2Write => continue,
+                Kind::WithoutEffect | Kind::ConfChange | Kind::Attributes | Kind::V2Write => {
+                    continue;
+                }
             };
             requests += 1;
             let data = wal.data(entry)?;

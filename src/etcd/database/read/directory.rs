@@ -80,6 +80,9 @@ impl MemberDirectory {
         let Self { backend, wal, membership, voter_sets, .. } = self;
         for entry in wal.after(after)? {
             membership.has_v2_keys |= entry.kind == Kind::V2Write;
+            if entry.kind == Kind::Attributes {
+                membership.publish(&wal.data(entry)?);
+            }
             if entry.kind != Kind::ConfChange {
                 continue;
             }
@@ -97,14 +100,6 @@ impl MemberDirectory {
                 membership.leaving.clear();
             }
             voter_sets.push(membership.voters());
-        }
-        for member in membership.members.values_mut() {
-            if let Some(published) =
-                backend.members.get(&member.id).filter(|it| !it.name.is_empty())
-            {
-                (member.name, member.client_urls) =
-                    (published.name.clone(), published.client_urls.clone());
-            }
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::ReadError;
 use super::fields::{field, fields};
+use super::wal::ATTRIBUTES;
 
 const ADD_VOTER: u64 = 0;
 const REMOVE: u64 = 1;
@@ -60,6 +61,10 @@ impl Membership {
             fields(snapshot).filter(|_| u64::from(crc32c::crc32c(snapshot)) == checksum)?;
         let store: Value = serde_json::from_slice(field(&snapshot, 1).1).ok()?;
         let children = |path| store.pointer(path).and_then(Value::as_object).into_iter().flatten();
+        // An update of a learner's URLs can clear its flag in the store, though it still does not vote.
+        let conf_state = fields(field(&fields(field(&snapshot, 2).1)?, 1).1)?;
+        let is_voter =
+            |id| conf_state.iter().any(|(number, member, _)| (*number, *member) == (1, id));
         let has_v2_keys = children("/Root/Children/1/Children").next().is_some();
         let mut membership = Self { has_v2_keys, ..Self::default() };
         for (id, node) in children("/Root/Children/0/Children/members/Children") {
@@ -67,14 +72,39 @@ impl Membership {
                 |name| Member::parse(node["Children"][name]["Value"].as_str()?.as_bytes()).ok();
             let Member { name, client_urls, .. } = part("attributes").unwrap_or_default();
             let id = u64::from_str_radix(id, 16).ok()?;
-            membership.members.extend(
-                part("raftAttributes").map(|raft| (id, Member { id, name, client_urls, ..raft })),
-            );
+            membership.members.extend(part("raftAttributes").map(|raft| {
+                (id, Member { id, name, client_urls, is_learner: !is_voter(id), ..raft })
+            }));
         }
         for (id, _) in children("/Root/Children/0/Children/removed_members/Children") {
             membership.removed.insert(u64::from_str_radix(id, 16).ok()?);
         }
         Some(membership)
+    }
+
+    /// Sets a member's name and client URLs. Without them it is only no target for clients.
+    pub(super) fn publish(&mut self, request: &[u8]) -> Option<()> {
+        let (request, text) =
+            (fields(request)?, |bytes| String::from_utf8_lossy(bytes).into_owned());
+        let (id, name, urls) = match fields(field(&request, ATTRIBUTES).1)? {
+            v3 if !v3.is_empty() => {
+                let attributes = fields(field(&v3, 2).1)?;
+                let urls = attributes
+                    .iter()
+                    .filter(|(number, ..)| *number == 2)
+                    .map(|(.., url)| text(url));
+                (field(&v3, 1).0, text(field(&attributes, 1).1), urls.collect())
+            }
+            _ => {
+                let Member { name, client_urls, .. } = Member::parse(field(&request, 4).1).ok()?;
+                (
+                    u64::from_str_radix(text(field(&request, 3).1).rsplit('/').nth(1)?, 16).ok()?,
+                    name,
+                    client_urls,
+                )
+            }
+        };
+        self.members.get_mut(&id).map(|member| (member.name, member.client_urls) = (name, urls))
     }
 
     pub fn voters(&self) -> BTreeSet<u64> {

@@ -24,13 +24,16 @@ const HARD_STATE: u64 = 3;
 const CHECKSUM: u64 = 4;
 const SNAPSHOT: u64 = 5;
 
+/// The field of `InternalRaftRequest`.
+pub(super) const ATTRIBUTES: u64 = 1301;
+
 const RECORD_BYTES_MAX: u64 = 128 << 20;
 const SECTOR_BYTES: u64 = 512;
 
 /// The fields of `InternalRaftRequest` that change nothing here: the ID, the header, reads, logins,
-/// lease checkpoints, versions and member attributes.
-const WITHOUT_EFFECT: [u64; 14] =
-    [1, 100, 3, 1013, 1102, 1106, 1107, 1202, 1012, 11, 1300, 1301, 1302, 9900];
+/// lease checkpoints and versions.
+const WITHOUT_EFFECT: [u64; 13] =
+    [1, 100, 3, 1013, 1102, 1106, 1107, 1202, 1012, 11, 1300, 1302, 9900];
 
 /// A verified log. The entries stay in their files.
 #[derive(Default)]
@@ -63,6 +66,8 @@ pub enum Kind {
     /// The number of its field in `InternalRaftRequest`.
     Request(u64),
     ConfChange,
+    /// A member publishes its name and client URLs.
+    Attributes,
     /// A write to a key of the v2 API.
     V2Write,
     Unknown,
@@ -214,6 +219,7 @@ fn kind_of(request: &[u8]) -> Kind {
     let Some(request) = fields(request) else { return Kind::Unknown };
     // Only a v2 request has a method and a path. Below /0, etcd 3.4 and 3.5 keep their own records.
     match [2, 3].map(|number| field(&request, number).1) {
+        _ if !field(&request, ATTRIBUTES).1.is_empty() => Kind::Attributes,
         [b"", _] => {
             let mut numbers = request.iter().map(|(number, ..)| *number);
             numbers
@@ -221,6 +227,7 @@ fn kind_of(request: &[u8]) -> Kind {
                 .map_or(Kind::WithoutEffect, Kind::Request)
         }
         [b"PUT" | b"POST", path] if path.starts_with(b"/1") => Kind::V2Write,
+        [b"PUT", path] if path.ends_with(b"/attributes") => Kind::Attributes,
         _ => Kind::WithoutEffect,
     }
 }

@@ -55,6 +55,13 @@ impl<'a> From<&'a NodeReport> for NodeJson<'a> {
     }
 }
 
+/// `GET /v1/archive`
+pub(in crate::http::gateway) async fn archive(gateway: &Shared, request: &Request) -> Outcome {
+    parameters::none(request)?;
+    let conditions = gateway.service.conditions(request.caller(), gateway.timeout).await?;
+    ApiResponse::json(&conditions.archive.as_slice())
+}
+
 /// `GET /v1/nodes`
 pub(in crate::http::gateway) async fn nodes(gateway: &Shared, request: &Request) -> Outcome {
     parameters::none(request)?;

@@ -12,7 +12,7 @@ mod tree;
 
 pub(super) use access::{access_keys, change_access, create_access_key, roles, users, whoami};
 pub(super) use audit::audit;
-pub(super) use cluster::{change_member, joins, nodes, rates};
+pub(super) use cluster::{archive, change_member, joins, nodes, rates};
 pub(super) use leases::leases;
 pub(super) use tree::tree;
 

@@ -5,14 +5,19 @@
 //! The first pass lists the changes and checks their size and permissions, so that a key which the
 //! cluster would refuse stops the command before it writes.
 
+mod source;
+
 use std::cmp::Ordering;
 use std::ffi::OsString;
 use std::io::{self, Write};
 
 use bytes::Bytes;
 use clap::Args;
+use futures_util::stream::Fuse;
+use futures_util::{StreamExt, TryStreamExt};
 use serde::Serialize;
 
+use self::source::{Pages, Source, SourceArguments};
 use super::failure::CommandError;
 use super::global::Global;
 use super::grants;
@@ -20,7 +25,7 @@ use super::keys::{KeyArguments, one_prefix};
 use super::shell::quoted_bytes;
 use super::terminal::{Progress, Terminal, confirm};
 use crate::access::{self, Grants};
-use crate::client::{Client, Condition, Error, Pages, Step, Txn};
+use crate::client::{Client, Condition, Error, Step, Txn};
 use crate::json::Base64;
 use crate::types::limits::{REQUEST_BYTES_MAX, TXN_OPERATIONS_MAX};
 use crate::types::{KeyRange, KeyValue, Operation, PutRequest};
@@ -43,9 +48,8 @@ pub(super) struct RollbackArguments {
     /// Select all keys greater than or equal to KEY
     #[arg(long, conflicts_with = "prefix")]
     from_key: bool,
-    /// The revision to go back to
-    #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
-    rev: u64,
+    #[command(flatten)]
+    source: SourceArguments,
     /// Apply the changes without asking
     #[arg(long, short)]
     yes: bool,
@@ -139,21 +143,20 @@ struct ChangeJson {
 
 /// The pairs of a range at one revision, in key order.
 struct Pairs {
-    pages: Pages,
+    pages: Fuse<Pages>,
     page: std::vec::IntoIter<KeyValue>,
 }
 
 impl Pairs {
-    fn at(client: &Client, range: &KeyRange, revision: u64) -> Self {
-        let pages = client.range(range.clone()).revision(revision).pages();
-        Self { pages, page: Vec::new().into_iter() }
+    fn of(source: &Source) -> Self {
+        Self { pages: (source.pages)().fuse(), page: Vec::new().into_iter() }
     }
 
-    async fn peek(&mut self) -> Result<Option<&KeyValue>, Error> {
+    async fn peek(&mut self) -> Result<Option<&KeyValue>, CommandError> {
         if self.page.len() == 0
-            && let Some(page) = self.pages.next().await?
+            && let Some(page) = self.pages.try_next().await?
         {
-            self.page = page.kvs.into_iter();
+            self.page = page.into_iter();
         }
         Ok(self.page.as_slice().first())
     }
@@ -174,15 +177,15 @@ impl<'a> Changes<'a> {
         client: &'a Client,
         grants: Option<&'a Grants>,
         range: &KeyRange,
-        earlier: u64,
+        earlier: &Source,
         current: u64,
     ) -> Self {
         let (earlier, current) =
-            (Pairs::at(client, range, earlier), Pairs::at(client, range, current));
+            (Pairs::of(earlier), Pairs::of(&Source::in_cluster(client, range, current)));
         Self { client, grants, earlier, current, lease: (0, true) }
     }
 
-    async fn next(&mut self) -> Result<Option<Change>, Error> {
+    async fn next(&mut self) -> Result<Option<Change>, CommandError> {
         loop {
             let order = match (self.earlier.peek().await?, self.current.peek().await?) {
                 (Some(earlier), Some(current)) => earlier.key.cmp(&current.key),
@@ -221,9 +224,10 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let range = arguments.range()?;
     let client = global.client()?.connect().await?;
+    let earlier = arguments.source.open(&client, &range, terminal).await?;
     let current = client.range(range.clone()).limit(1).keys_only().await?.revision;
     let grants = grants::of_caller(&client).await?;
-    let changes = || Changes::new(&client, grants.as_ref(), &range, arguments.rev, current);
+    let changes = || Changes::new(&client, grants.as_ref(), &range, &earlier, current);
     let Listed { writes: total, refused } = list(global, changes(), terminal).await?;
     if let Some((keys, first)) = refused {
         let reason = format!("{keys} keys cannot be rolled back, starting with {}", quoted(&first));
@@ -232,7 +236,8 @@ pub(super) async fn run(
                 "{reason}; nothing was changed. Repeat with --partial to roll back the others"
             )));
         }
-        terminal.warn(&format!("{reason}; read them with 'chainfire get --rev {}'", arguments.rev));
+        terminal
+            .warn(&format!("{reason}; read them with 'chainfire get --rev {}'", earlier.revision));
     }
     if total == 0 || arguments.dry_run {
         let hint = match total == 0 && range.is_single() {
@@ -242,7 +247,7 @@ pub(super) async fn run(
         return Ok(writeln!(io::stderr(), "{total} keys to change; nothing was changed{hint}")?);
     }
     if !arguments.yes {
-        let question = format!("Change {total} keys back to revision {}?", arguments.rev);
+        let question = format!("Change {total} keys back to revision {}?", earlier.revision);
         let unasked = || CommandError::Usage("nothing was changed; repeat with --yes".to_owned());
         if !confirm(&question)?.ok_or_else(unasked)? {
             return Err(CommandError::Declined);

@@ -1,0 +1,198 @@
+//! The actor that archives the committed log and snapshots.
+//!
+//! The leader uploads. Every member follows the archive's end by listing, and keeps its log from
+//! there, so a new leader continues without a gap. The archive is the only record of progress.
+//!
+//! # On failure
+//! The node keeps serving, and retries. The log is kept up to its size limit. Beyond it the archive
+//! gets a gap, and continues with a new snapshot.
+
+mod log;
+mod record;
+mod snapshots;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use tokio::time::sleep;
+
+pub(super) use self::record::{Progress, Timeline};
+use super::NodeHandles;
+use super::myself::Myself;
+use super::raft::RaftSnapshots;
+use crate::auth::ClusterKey;
+use crate::clock::wall;
+use crate::config::{ArchiveConfig, ArchiveUrl};
+use crate::runtime::{Tasks, blocking};
+use crate::storage::archive::{Archive, Bucket, Mark};
+use crate::telemetry::NodeMetrics;
+use crate::types::archive::{ArchiveStatus, Point};
+
+/// The precision of a restore to a time.
+const MARK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The pause after a failure.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+pub enum ArchiveMessage {
+    /// Archive the store under its current ID.
+    Open,
+    /// Update the metrics.
+    Publish,
+    /// Fail, to prove supervision.
+    #[cfg(test)]
+    Panic,
+}
+
+pub struct Archiver {
+    pub(super) handles: NodeHandles,
+    pub(super) raft: RaftSnapshots,
+    pub(super) config: ArchiveConfig,
+    pub(super) cluster_key: Option<ClusterKey>,
+    pub(super) metrics: NodeMetrics,
+}
+
+/// What the actor shows of itself. `progress` is locked first.
+#[derive(Default)]
+pub(super) struct ArchiveRecord {
+    progress: Mutex<Progress>,
+    pub(super) timeline: Mutex<Timeline>,
+}
+
+pub struct ArchiveActor;
+
+impl Actor for ArchiveActor {
+    type Msg = ArchiveMessage;
+    type State = (Arc<Archiver>, Myself<ArchiveMessage>);
+    type Arguments = (Archiver, Tasks);
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<ArchiveMessage>,
+        (archiver, tasks): Self::Arguments,
+    ) -> Result<Self::State, ActorProcessingErr> {
+        let (archiver, myself) = (Arc::new(archiver), Myself::new(myself, tasks));
+        myself.tasks().run_loop("timeline", Arc::clone(&archiver).keep_timeline());
+        archiver.publish();
+        if let Some(url) = &archiver.config.archive {
+            archiver.record().progress.lock().url = url.to_string();
+            myself.every("metrics", Duration::from_secs(1), || ArchiveMessage::Publish);
+            myself.send(ArchiveMessage::Open);
+        }
+        Ok((archiver, myself))
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<ArchiveMessage>,
+        message: ArchiveMessage,
+        (archiver, myself): &mut Self::State,
+    ) -> Result<(), ActorProcessingErr> {
+        match message {
+            ArchiveMessage::Open => myself.run("upload", Arc::clone(archiver).run()),
+            ArchiveMessage::Publish => archiver.publish(),
+            #[cfg(test)]
+            ArchiveMessage::Panic => panic!("asked to fail"),
+        }
+        Ok(())
+    }
+}
+
+impl ArchiveRecord {
+    pub(super) fn status(&self) -> Option<ArchiveStatus> {
+        self.progress.lock().status(&self.timeline.lock(), now_ms())
+    }
+}
+
+impl Archiver {
+    /// Runs also without an archive, for `rollback --to-time`.
+    async fn keep_timeline(self: Arc<Self>) {
+        let mut applied = self.handles.raft.applied();
+        applied.mark_changed();
+        while applied.changed().await.is_ok() {
+            let now = *applied.borrow_and_update();
+            if let Some(index) = now.log_id.map(|it| it.index)
+                && let Some(hash) = self.raft.state().hash_at(index)
+            {
+                let point = Point { index, revision: now.revision, time_ms: now_ms() };
+                self.record().timeline.lock().push(Mark { point, hash });
+            }
+            sleep(MARK_INTERVAL).await;
+        }
+    }
+
+    /// Archives until the store's ID changes.
+    async fn run(self: Arc<Self>) -> ArchiveMessage {
+        let url = self.config.archive.clone().expect("nothing is opened without one");
+        match self.open(url).await {
+            Ok(archive) => {
+                let mut registry = self.handles.raft.node_registry();
+                tokio::select! {
+                    () = Box::pin(self.archive_log(&archive)) => {}
+                    () = Box::pin(self.archive_snapshots(&archive)) => {}
+                    _ = registry.wait_for(|it| it.store_id != Some(archive.store)) => {}
+                }
+            }
+            Err(error) => self.settle(|it| &mut it.log_error, Err(error)).await,
+        }
+        ArchiveMessage::Open
+    }
+
+    async fn open(&self, url: ArchiveUrl) -> Result<Archive, Failure> {
+        let bucket = blocking(move || Bucket::open(&url)).await?;
+        let mut registry = self.handles.raft.node_registry();
+        let known = async { registry.wait_for(|it| it.store_id.is_some()).await.ok()?.store_id };
+        let store = tokio::time::timeout(Duration::from_secs(30), known).await.ok().flatten();
+        let store = store
+            .ok_or("the store has no ID yet; after an upgrade, run 'chainfire upgrade finish'")?;
+        let archive =
+            bucket.archive(store, self.cluster_key.clone().filter(|_| self.config.archive_seal));
+        *self.record().progress.lock() = Progress { url: archive.url(), ..Progress::default() };
+        match self.config.archive_seal {
+            true => tracing::info!(
+                url = archive.url(),
+                "archiving; a restore needs the cluster key file, so keep a copy elsewhere"
+            ),
+            false => tracing::warn!(url = archive.url(), "archiving without encryption"),
+        }
+        Ok(archive)
+    }
+
+    fn record(&self) -> &ArchiveRecord {
+        &self.handles.health.archive
+    }
+
+    fn uploads(&self) -> bool {
+        self.handles.raft.leads() && self.raft.trust().check_serves().is_ok()
+    }
+
+    /// Records the outcome of an attempt, and pauses after a failure.
+    async fn settle(
+        &self,
+        slot: fn(&mut Progress) -> &mut Option<String>,
+        outcome: Result<(), Failure>,
+    ) {
+        let error = outcome.err().map(|error| error.to_string());
+        let before = std::mem::replace(slot(&mut self.record().progress.lock()), error.clone());
+        match (before, &error) {
+            (None, Some(error)) => tracing::error!(error, "archiving has failed; retrying"),
+            (Some(_), None) => tracing::info!("archiving has resumed"),
+            _ => {}
+        }
+        if error.is_some() {
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    fn publish(&self) {
+        self.metrics.archive(self.record().status().as_ref());
+    }
+}
+
+fn now_ms() -> u64 {
+    u64::try_from(wall().as_millis()).unwrap_or(u64::MAX)
+}

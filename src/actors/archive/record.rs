@@ -1,0 +1,134 @@
+//! What a member knows of its recent history and of the archive. It outlasts the actor. Pure.
+
+use std::ops::RangeInclusive;
+
+use crate::storage::archive::{Chain, LogName, Mark};
+use crate::types::archive::{ArchiveStatus, Point};
+
+/// Half of these cover at least 27 minutes.
+const MARKS_MAX: usize = 32_768;
+
+/// How many ranges a status lists.
+const RANGES_MAX: usize = 100;
+
+/// When this member applied its entries. Older marks are thinned out.
+#[derive(Default)]
+pub(in crate::actors) struct Timeline {
+    marks: Vec<Mark>,
+    /// The marks from this position on are complete.
+    thinned: usize,
+}
+
+/// What is archived.
+#[derive(Default)]
+pub(in crate::actors) struct Progress {
+    /// Empty without an archive.
+    pub(super) url: String,
+    /// As of the last full listing.
+    pub(super) chains: Vec<Chain>,
+    /// The end of the archived log, with the first entry after the last gap or full listing.
+    pub(super) tail: Option<LogName>,
+    /// The size of the log after the newest snapshot.
+    pub(super) log_bytes: u64,
+    /// Whether an object after the newest snapshot is known to be unreadable.
+    pub(super) needs_snapshot: bool,
+    pub(super) log_error: Option<String>,
+    pub(super) snapshot_error: Option<String>,
+}
+
+impl Timeline {
+    pub(super) fn push(&mut self, mark: Mark) {
+        if self.marks.len() == MARKS_MAX {
+            let mut places = 0..;
+            self.marks.retain(|_| {
+                places.next().is_some_and(|place| place % 2 == 0 || place >= MARKS_MAX / 2)
+            });
+            self.thinned = MARKS_MAX / 4;
+        }
+        if self.last().is_none_or(|last| last.index < mark.point.index) {
+            self.marks.push(mark);
+        }
+    }
+
+    pub(super) fn last(&self) -> Option<Point> {
+        self.marks.last().map(|mark| mark.point)
+    }
+
+    pub(super) fn within(&self, entries: RangeInclusive<u64>) -> Vec<Mark> {
+        let later =
+            &self.marks[self.marks.partition_point(|it| it.point.index < *entries.start())..];
+        later.iter().take_while(|it| entries.contains(&it.point.index)).copied().collect()
+    }
+
+    /// Returns the last point at or before a time, unless that is too long ago.
+    pub(in crate::actors) fn at(&self, time_ms: u64) -> Option<Point> {
+        self.marks[self.thinned..]
+            .iter()
+            .map(|mark| mark.point)
+            .take_while(|it| it.time_ms <= time_ms)
+            .last()
+    }
+}
+
+impl Progress {
+    /// Notes a log object. They come in the order of their last entries.
+    pub(super) fn add(&mut self, log: LogName, bytes: u64) {
+        if self.tail.is_none_or(|tail| tail.last < log.last) {
+            let continued = self.tail.filter(|tail| log.first <= tail.last + 1);
+            self.tail = Some(LogName { first: continued.unwrap_or(log).first, ..log });
+            self.log_bytes += bytes;
+        }
+    }
+
+    /// Returns whether a snapshot and the log after it reach the tail.
+    pub(super) fn is_continuous(&self) -> bool {
+        self.chains.last().zip(self.tail).is_some_and(|(chain, tail)| tail.first <= chain.last + 1)
+    }
+
+    pub(in crate::actors) fn status(
+        &self,
+        timeline: &Timeline,
+        now_ms: u64,
+    ) -> Option<ArchiveStatus> {
+        let newest = &self.chains[self.chains.len().saturating_sub(RANGES_MAX)..];
+        let mut ranges = Vec::from_iter(newest.iter().map(|chain| chain.range));
+        if let (true, Some(last), Some(tail)) = (self.is_continuous(), ranges.last_mut(), self.tail)
+        {
+            last.to = last.to.max(tail.point);
+        }
+        let (marks, archived) = (&timeline.marks, ranges.last().map_or(0, |last| last.to.revision));
+        let missing = marks.get(marks.partition_point(|it| it.point.revision <= archived));
+        let lag_seconds = missing.map_or(0, |it| now_ms.saturating_sub(it.point.time_ms) / 1_000);
+        let error = self.log_error.clone().or(self.snapshot_error.clone());
+        (!self.url.is_empty()).then(|| ArchiveStatus {
+            url: self.url.clone(),
+            ranges,
+            lag_seconds,
+            error,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::StateHash;
+
+    #[test]
+    fn a_day_of_writes_stays_bounded_and_only_exact_times_are_answered() {
+        let (mut timeline, marks) = (Timeline::default(), 864_000);
+        for index in 1..=marks {
+            timeline.push(Mark {
+                point: Point { index, revision: index, time_ms: 100 * index },
+                hash: StateHash::EMPTY,
+            });
+        }
+        assert!(timeline.marks.len() <= MARKS_MAX);
+        for index in (1..marks).step_by(997) {
+            let found = timeline.at(100 * index + 50).map(|it| it.index);
+            assert!(found == Some(index) || found.is_none() && marks - index > 16_200, "{index}");
+        }
+        let progress = Progress { url: "s3://b".to_owned(), ..Progress::default() };
+        assert_eq!(progress.status(&timeline, 100 * marks).unwrap().lag_seconds, 86_399);
+    }
+}

@@ -1,0 +1,242 @@
+//! A store's committed log and snapshots in object storage.
+//!
+//! ```text
+//!   URL/STORE-ID/log/LAST-FIRST-POINT    the entries FIRST to LAST; POINT is INDEX-REVISION-TIME
+//!   URL/STORE-ID/part/POINT-NUMBER       pieces of a snapshot stream
+//!   URL/STORE-ID/snapshot/POINT          its head, written after all parts
+//! ```
+//!
+//! # What must stay true
+//! - An object is a few MiB at most, unless one entry is larger, and is written by one request.
+//! - A name never gets other contents. Committed entries agree, so overlap is harmless, and writers
+//!   need no lock.
+//! - A listing alone tells what can be restored.
+
+mod catalog;
+mod http;
+mod name;
+mod object;
+mod restore;
+mod s3;
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{ObjectStore, ObjectStoreExt};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub use catalog::{Catalog, Chain};
+pub use name::{LogName, Name};
+pub use object::{LogObject, Manifest, Mark};
+pub use restore::{Recovered, Target};
+
+use super::StorageError;
+use crate::auth::ClusterKey;
+use crate::config::ArchiveUrl;
+use crate::runtime::blocking;
+use crate::types::StoreId;
+use crate::types::archive::Point;
+
+/// An object is closed when it has this many bytes.
+pub const OBJECT_BYTES: usize = 4 << 20;
+
+/// A larger object is not ours.
+const OBJECT_BYTES_MAX: usize = 128 << 20;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    #[error("{url}: {reason}")]
+    Unavailable { url: String, reason: String },
+    #[error("{url}: {reason}")]
+    Damaged { url: String, reason: String },
+    #[error("{reason}; {}", nearest.map_or("no earlier point can be restored".to_owned(), |it| format!("the nearest restorable point is {it}")))]
+    Unreachable { reason: String, nearest: Option<Point> },
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+/// The place that a URL names. Each store has an archive of its own there.
+#[derive(Clone)]
+pub struct Bucket {
+    objects: Arc<dyn ObjectStore>,
+    /// `s3://BUCKET` or `file://`.
+    origin: String,
+    prefix: Path,
+}
+
+/// The objects of one store.
+#[derive(Clone)]
+pub struct Archive {
+    bucket: Bucket,
+    pub store: StoreId,
+    /// Seals what is written, and opens what is read.
+    key: Option<Arc<ClusterKey>>,
+}
+
+impl Bucket {
+    /// Reads the environment, and sends no request.
+    pub fn open(url: &ArchiveUrl) -> Result<Self, ArchiveError> {
+        let url = url.to_string();
+        let failed = |reason: String| ArchiveError::Unavailable { url: url.clone(), reason };
+        let (origin, prefix) =
+            url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
+        let objects: Arc<dyn ObjectStore> = match origin.strip_prefix("s3://") {
+            Some(bucket) => Arc::new(s3::open(bucket).map_err(failed)?),
+            None => Arc::new(LocalFileSystem::new().with_fsync(true)),
+        };
+        let prefix = Path::parse(prefix).map_err(|error| failed(error.to_string()))?;
+        Ok(Self { objects, origin: origin.to_owned(), prefix })
+    }
+
+    pub fn archive(&self, store: StoreId, key: Option<ClusterKey>) -> Archive {
+        let bucket = Self { prefix: self.prefix.clone().join(store.to_string()), ..self.clone() };
+        Archive { bucket, store, key: key.map(Arc::new) }
+    }
+
+    /// Returns the archives below the URL, or else the one that it ends with.
+    pub async fn archives(&self, key: Option<&ClusterKey>) -> Result<Vec<Archive>, ArchiveError> {
+        let store =
+            |path: &Path| path.filename().filter(|name| name.len() == 32)?.parse::<StoreId>().ok();
+        let listed = self
+            .objects
+            .list_with_delimiter(Some(&self.prefix))
+            .await
+            .map_err(self.failed(&self.prefix))?;
+        let mut found = Vec::from_iter(
+            listed
+                .common_prefixes
+                .iter()
+                .filter_map(store)
+                .map(|it| self.archive(it, key.cloned())),
+        );
+        if found.is_empty()
+            && let Some(store) = store(&self.prefix)
+        {
+            found.push(Archive { bucket: self.clone(), store, key: key.cloned().map(Arc::new) });
+        }
+        Ok(found)
+    }
+
+    fn url(&self, path: &Path) -> String {
+        format!("{}/{path}", self.origin)
+    }
+
+    fn failed(&self, path: &Path) -> impl Fn(object_store::Error) -> ArchiveError {
+        |error| {
+            // It may hold a whole response of the server.
+            let reason =
+                error.to_string().replace(char::is_control, " ").chars().take(600).collect();
+            ArchiveError::Unavailable { url: self.url(path), reason }
+        }
+    }
+}
+
+impl Archive {
+    pub fn url(&self) -> String {
+        self.bucket.url(&self.bucket.prefix)
+    }
+
+    pub fn url_of(&self, name: Name) -> String {
+        format!("{}/{name}", self.url())
+    }
+
+    /// Lists everything.
+    pub async fn catalog(&self) -> Result<Catalog, ArchiveError> {
+        // Snapshots first: the log before a listed snapshot is then not taken for a gap.
+        let mut names = self.list("snapshot", 0).await?;
+        names.extend(self.list("part", 0).await?);
+        names.extend(self.list("log", 0).await?);
+        Ok(names.into_iter().collect())
+    }
+
+    /// Lists the snapshots and log objects that end at `index` or later.
+    pub async fn catalog_from(
+        &self,
+        index: u64,
+        with_snapshots: bool,
+    ) -> Result<Catalog, ArchiveError> {
+        let mut names = self.list("log", index).await?;
+        if with_snapshots {
+            names.extend(self.list("snapshot", index).await?);
+        }
+        Ok(names.into_iter().collect())
+    }
+
+    /// Returns the size of the object.
+    pub async fn put(
+        &self,
+        name: Name,
+        contents: impl Serialize + Send + 'static,
+    ) -> Result<u64, ArchiveError> {
+        let (store, key, path) = (self.store, self.key.clone(), self.path(name));
+        let bytes = blocking(move || object::encode(store, name, contents, key.as_deref())).await;
+        let size = bytes.len() as u64;
+        self.bucket
+            .objects
+            .put(&path, bytes.into())
+            .await
+            .map(|_| size)
+            .map_err(self.bucket.failed(&path))
+    }
+
+    /// Returns the verified contents of an object, and whether it is sealed.
+    pub async fn get<T: DeserializeOwned + Send + 'static>(
+        &self,
+        name: Name,
+    ) -> Result<(T, bool), ArchiveError> {
+        let (store, key, path) = (self.store, self.key.clone(), self.path(name));
+        let bytes = match self.bucket.objects.get(&path).await {
+            Err(object_store::Error::NotFound { .. }) => {
+                return Err(self.damaged(name, "it is missing"));
+            }
+            Ok(found) if found.meta.size > OBJECT_BYTES_MAX as u64 => {
+                return Err(self.damaged(name, "it is too large"));
+            }
+            Ok(found) => found.bytes().await,
+            Err(error) => Err(error),
+        };
+        let bytes = bytes.map_err(self.bucket.failed(&path))?;
+        let decoded = blocking(move || object::decode(store, name, &bytes, key.as_deref())).await;
+        decoded.map_err(|reason| self.damaged(name, reason))
+    }
+
+    pub async fn delete(&self, names: Vec<Name>) -> Result<(), ArchiveError> {
+        let archive = self.clone();
+        let paths = stream::iter(names).map(move |name| Ok(archive.path(name)));
+        let mut deleted = self.bucket.objects.delete_stream(paths.boxed());
+        while let Some(outcome) = deleted.next().await {
+            if !matches!(outcome, Err(object_store::Error::NotFound { .. })) {
+                outcome.map_err(self.bucket.failed(&self.bucket.prefix))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns names and sizes. Other objects are ignored, and never deleted.
+    async fn list(&self, kind: &str, index: u64) -> Result<Vec<(Name, u64)>, ArchiveError> {
+        let (directory, mut names) = (self.bucket.prefix.clone().join(kind), Vec::new());
+        let mut listing = self
+            .bucket
+            .objects
+            .list_with_offset(Some(&directory), &directory.clone().join(format!("{index:020}")));
+        while let Some(object) = listing.try_next().await.map_err(self.bucket.failed(&directory))? {
+            let name = object.location.filename().and_then(|file| Name::parse(kind, file));
+            names.extend(
+                name.filter(|name| self.path(*name) == object.location)
+                    .map(|name| (name, object.size)),
+            );
+        }
+        Ok(names)
+    }
+
+    fn path(&self, name: Name) -> Path {
+        name.to_string().split('/').fold(self.bucket.prefix.clone(), |path, part| path.join(part))
+    }
+
+    fn damaged(&self, name: Name, reason: impl ToString) -> ArchiveError {
+        ArchiveError::Damaged { url: self.url_of(name), reason: reason.to_string() }
+    }
+}

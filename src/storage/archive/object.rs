@@ -1,0 +1,85 @@
+//! The bytes of an object. With a key, all of this is inside a sealed file.
+//!
+//! ```text
+//!   "chfrarch" | length: u32 LE | LZ4 block of envelope 1 of (store ID, name, contents)
+//! ```
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::{Name, OBJECT_BYTES_MAX};
+use crate::auth::ClusterKey;
+use crate::auth::sealed_file::MAGIC as SEALED;
+use crate::entropy;
+use crate::storage::envelope;
+use crate::types::archive::Point;
+use crate::types::snapshot_stream::StreamHead;
+use crate::types::{LogEntry, StateHash, StoreId};
+
+const MAGIC: &[u8; 8] = b"chfrarch";
+const VERSION: u8 = 1;
+
+#[derive(Serialize, Deserialize)]
+pub struct Manifest {
+    pub head: StreamHead,
+    /// Each is a list of the stream's pieces.
+    pub parts: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct LogObject {
+    pub entries: Vec<LogEntry>,
+    /// For some of the entries, in order.
+    pub marks: Vec<Mark>,
+}
+
+/// A point, and the hash that the state had there.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Mark {
+    pub point: Point,
+    pub hash: StateHash,
+}
+
+pub(super) fn encode(
+    store: StoreId,
+    name: Name,
+    contents: impl Serialize,
+    key: Option<&ClusterKey>,
+) -> Vec<u8> {
+    let mut plain = lz4_flex::compress_prepend_size(&envelope::seal(
+        VERSION,
+        &(store, name.to_string(), contents),
+    ));
+    plain.splice(..0, *MAGIC);
+    let Some(key) = key else { return plain };
+    let mut sealed = Vec::with_capacity(plain.len() + plain.len() / 1_024 + 64);
+    key.seal_file(&plain[..], &mut sealed, entropy::draw())
+        .expect("memory can be read and written");
+    sealed
+}
+
+/// Returns the contents, and whether they were sealed.
+pub(super) fn decode<T: DeserializeOwned>(
+    store: StoreId,
+    name: Name,
+    bytes: &[u8],
+    key: Option<&ClusterKey>,
+) -> Result<(T, bool), String> {
+    const DAMAGED: &str = "it is truncated or damaged";
+    let (is_sealed, mut opened) = (bytes.starts_with(SEALED), Vec::new());
+    if is_sealed {
+        let key = key.ok_or("it is sealed; give its cluster's key file with --cluster-key")?;
+        key.open_file(bytes, &mut opened).map_err(|error| error.to_string())?;
+    }
+    let plain = if is_sealed { &opened[..] } else { bytes };
+    let (length, packed) =
+        plain.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).ok_or(DAMAGED)?;
+    let length = (u32::from_le_bytes(*length) as usize).min(OBJECT_BYTES_MAX);
+    let body = lz4_flex::decompress(packed, length).map_err(|_| DAMAGED)?;
+    let (of, called, contents): (StoreId, String, T) =
+        envelope::unseal(VERSION, &body).map_err(|error| error.to_string())?;
+    if (of, &called) != (store, &name.to_string()) {
+        return Err(format!("it is a copy of another object, {of}/{}", called.escape_debug()));
+    }
+    Ok((contents, is_sealed))
+}

@@ -1,0 +1,346 @@
+//! Rebuilds the state at a point: loads a snapshot, and applies the log after it.
+//!
+//! # What must stay true
+//! - The result is at the target, or there is an error. It never ends early.
+//! - The same objects and target give the same state, byte for byte, so members can restore apart.
+//! - It has a cluster ID of its own. It may end inside an entry, so it must not rejoin the old cluster.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+use openraft::storage::RaftStateMachine;
+use serde::de::DeserializeOwned;
+use tempfile::TempDir;
+
+use super::{Archive, ArchiveError, Catalog, LogName, LogObject, Manifest, Name};
+use crate::consensus::entry_to_openraft;
+use crate::storage::snapshot::{SnapshotReader, encode_head};
+use crate::storage::state::HistoryPins;
+use crate::storage::{
+    DataDir, FatalSink, Identity, NoHooks, SnapshotHeader, StateOptions, StateStore, StorageError,
+};
+use crate::types::archive::Point;
+use crate::types::entry_commands::commands_of;
+use crate::types::snapshot_stream::StreamPiece;
+use crate::types::{ClusterId, LogEntry, LogEntryPayload, LogId};
+
+/// Objects that are fetched at one time.
+const FETCHED_AHEAD: usize = 8;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    End,
+    /// The last point at or before this time, in milliseconds since 1970.
+    Time(u64),
+    Revision(u64),
+}
+
+/// A state in a temporary directory.
+pub struct Recovered {
+    pub state: StateStore,
+    /// For a revision, the time is the first at which it is known to have existed.
+    pub point: Point,
+    pub is_sealed: bool,
+    _directory: TempDir,
+}
+
+/// Gets the number of objects that are done, and of all.
+type Progress<'a> = &'a mut dyn FnMut(u64, u64);
+
+impl Target {
+    /// Returns how far a point is after the target.
+    fn offset(self, point: Point) -> i128 {
+        match self {
+            Self::End => i128::from(point.index) - i128::from(u64::MAX),
+            Self::Time(time_ms) => i128::from(point.time_ms) - i128::from(time_ms),
+            Self::Revision(revision) => i128::from(point.revision) - i128::from(revision),
+        }
+    }
+}
+
+impl Archive {
+    /// Rebuilds the state in a new directory inside `scratch`.
+    pub async fn recover(
+        &self,
+        catalog: &Catalog,
+        target: Target,
+        scratch: &Path,
+        progress: Progress<'_>,
+    ) -> Result<Recovered, ArchiveError> {
+        let (base, logs) = self.plan(catalog, target)?;
+        let mut recovered = Recovered::empty(scratch, ClusterId(self.store.0), base)?;
+        let loaded = recovered
+            .load(self, &mut |done, parts| progress(done, parts + logs.len() as u64))
+            .await;
+        let parts = loaded.map_err(|error| {
+            let mut others = catalog.clone();
+            others.snapshots.retain(|it| *it < base);
+            let nearest = others.chains().last().map(|chain| chain.range.to);
+            let advice = nearest.map(|_| {
+                format!(
+                    ". To use an earlier snapshot, remove {}",
+                    self.url_of(Name::Snapshot(base))
+                )
+            });
+            with_nearest(error, &advice.unwrap_or_default(), nearest)
+        })?;
+        let replayed = recovered
+            .replay(self, &logs, target, &mut |done, logs| progress(parts + done, parts + logs))
+            .await;
+        replayed.map_err(|error| with_nearest(error, "", Some(recovered.point)))?;
+        Ok(recovered)
+    }
+
+    /// Reads and verifies a snapshot's objects.
+    pub async fn verify_snapshot(&self, point: Point) -> Result<(), ArchiveError> {
+        let (manifest, is_sealed) = self.get::<Manifest>(Name::Snapshot(point)).await?;
+        for number in 0..manifest.parts {
+            self.fetch::<Vec<StreamPiece>>(Name::Part(point, number), is_sealed).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads and verifies every object that a restore may need.
+    pub async fn verify(
+        &self,
+        catalog: &Catalog,
+        progress: Progress<'_>,
+    ) -> Result<(), ArchiveError> {
+        let (mut done, all) = (0, (catalog.snapshots.len() + catalog.logs.len()) as u64);
+        for point in &catalog.snapshots {
+            self.verify_snapshot(*point).await?;
+            done += 1;
+            progress(done, all);
+        }
+        let mut logs = stream::iter(&catalog.logs)
+            .map(|(log, _)| self.fetch_log(*log, false))
+            .buffered(FETCHED_AHEAD);
+        while logs.next().await.transpose()?.is_some() {
+            done += 1;
+            progress(done, all);
+        }
+        Ok(())
+    }
+
+    /// Returns the snapshot and the log objects that reach the target.
+    fn plan(
+        &self,
+        catalog: &Catalog,
+        target: Target,
+    ) -> Result<(Point, Vec<LogName>), ArchiveError> {
+        let refused = |reason: String| {
+            let ends =
+                catalog.chains().into_iter().flat_map(|chain| [chain.range.from, chain.range.to]);
+            ArchiveError::Unreachable {
+                reason,
+                nearest: ends.min_by_key(|it| target.offset(*it).abs()),
+            }
+        };
+        let base = catalog.snapshots.iter().take_while(|it| target.offset(**it) <= 0).last();
+        let base =
+            *base.ok_or_else(|| refused(format!("{} has no snapshot that early", self.url())))?;
+        let (mut logs, mut reached, mut last) = (Vec::new(), base, base.index);
+        for log in catalog.path(base.index) {
+            if target.offset(reached) >= 0 {
+                break;
+            }
+            (reached, last) = (reached.max(log.point), log.last);
+            logs.push(log);
+        }
+        let is_continued = catalog.snapshots.iter().any(|it| base < *it && it.index <= last);
+        match catalog.after(last).first() {
+            _ if target.offset(reached) >= 0 || is_continued => Ok((base, logs)),
+            Some((next, _)) => Err(refused(format!(
+                "the entries {} to {} are missing before {}",
+                last + 1,
+                next.first - 1,
+                self.url_of(Name::Log(*next))
+            ))),
+            None if target == Target::End => Ok((base, logs)),
+            None => Err(refused(format!("the log in {} ends before that", self.url()))),
+        }
+    }
+
+    async fn fetch<T: DeserializeOwned + Send + 'static>(
+        &self,
+        name: Name,
+        must_be_sealed: bool,
+    ) -> Result<T, ArchiveError> {
+        match self.get(name).await? {
+            (_, false) if must_be_sealed => {
+                Err(self.damaged(name, "it is not sealed, but its snapshot is"))
+            }
+            (contents, _) => Ok(contents),
+        }
+    }
+
+    async fn fetch_log(
+        &self,
+        name: LogName,
+        must_be_sealed: bool,
+    ) -> Result<(LogName, LogObject), ArchiveError> {
+        let object: LogObject = self.fetch(Name::Log(name), must_be_sealed).await?;
+        let is_complete =
+            object.entries.iter().map(|entry| entry.log_id.index).eq(name.first..=name.last);
+        is_complete
+            .then_some((name, object))
+            .ok_or_else(|| self.damaged(Name::Log(name), "it lacks entries"))
+    }
+}
+
+fn with_nearest(error: ArchiveError, advice: &str, nearest: Option<Point>) -> ArchiveError {
+    match error {
+        ArchiveError::Damaged { .. } => {
+            ArchiveError::Unreachable { reason: format!("{error}{advice}"), nearest }
+        }
+        other => other,
+    }
+}
+
+impl Recovered {
+    fn empty(scratch: &Path, cluster_id: ClusterId, point: Point) -> Result<Self, StorageError> {
+        let created = TempDir::with_prefix_in("chainfire-restore-", scratch);
+        let _directory =
+            created.map_err(|source| StorageError::io("create a directory in", scratch, source))?;
+        let identity = Identity { cluster_id, node_id: 0, incarnation: 0, name: String::new() };
+        let (directory, _) = DataDir::create_or_open(&_directory.path().join("data"), || identity)?;
+        let options = StateOptions {
+            scrub_bytes_per_second: 0,
+            flush_bytes: 32 << 20,
+            unflushed_bytes_max: 96 << 20,
+            ..StateOptions::default()
+        };
+        // How far a compaction gets depends on timing, so none runs.
+        let state = StateStore::open_with_log(
+            &directory,
+            options,
+            FatalSink::channel().0,
+            Arc::new(NoHooks),
+            None,
+            HistoryPins::permanent(),
+        )?;
+        Ok(Self { state, point, is_sealed: false, _directory })
+    }
+
+    /// Returns the number of parts.
+    async fn load(
+        &mut self,
+        archive: &Archive,
+        progress: Progress<'_>,
+    ) -> Result<u64, ArchiveError> {
+        let (base, name) = (self.point, Name::Snapshot(self.point));
+        let (Manifest { mut head, parts }, is_sealed) = archive.get(name).await?;
+        let header = SnapshotReader::open(&head.header[..])
+            .map_err(|error| archive.damaged(name, error))?
+            .header()
+            .clone();
+        let header = SnapshotHeader { cluster_id: ClusterId(archive.store.0), ..header };
+        head.header = encode_head(&header).map_err(|error| archive.damaged(name, error))?.into();
+        let mut load = self.state.loader().stream(&head).await?;
+        let fetch = |number| archive.fetch::<Vec<StreamPiece>>(Name::Part(base, number), is_sealed);
+        let mut fetched = stream::iter(0..parts).map(fetch).buffered(FETCHED_AHEAD).enumerate();
+        while let Some((number, pieces)) = fetched.next().await {
+            for piece in pieces? {
+                load = load.push(piece).await?;
+            }
+            progress(number as u64 + 1, parts);
+        }
+        self.state.install(load.finish().await?).await?;
+        self.is_sealed = is_sealed;
+        Ok(parts)
+    }
+
+    async fn replay(
+        &mut self,
+        archive: &Archive,
+        logs: &[LogName],
+        target: Target,
+        progress: Progress<'_>,
+    ) -> Result<(), ArchiveError> {
+        let (is_sealed, mut next) = (self.is_sealed, self.point.index + 1);
+        let mut fetched = stream::iter(logs)
+            .map(|log| archive.fetch_log(*log, is_sealed))
+            .buffered(FETCHED_AHEAD)
+            .enumerate();
+        // Entries are certain to precede the target up to the last point that does.
+        let certain = logs
+            .iter()
+            .map(|log| log.point)
+            .take_while(|it| target.offset(*it) < 0)
+            .map(|it| it.index)
+            .max()
+            .unwrap_or(0);
+        let mut pending: Vec<LogEntry> = Vec::new();
+        while let Some((done, object)) = fetched.next().await {
+            let (name, LogObject { entries, marks }) = object?;
+            pending.extend(entries.into_iter().filter(|entry| entry.log_id.index >= next));
+            for mark in marks.iter().filter(|mark| mark.point.index >= next) {
+                match target {
+                    Target::Time(time_ms) if mark.point.time_ms > time_ms => return Ok(()),
+                    Target::Revision(revision) if mark.point.revision >= revision => {
+                        return self.step_to(pending, Point { revision, ..mark.point }).await;
+                    }
+                    _ => self.apply_up_to(&mut pending, mark.point.index).await?,
+                }
+                if self.state.hash_at(mark.point.index) != Some(mark.hash) {
+                    return Err(archive.damaged(
+                        Name::Log(name),
+                        "it does not lead to the state that the cluster had",
+                    ));
+                }
+                self.point = mark.point;
+            }
+            next = name.last + 1;
+            self.apply_up_to(&mut pending, if target == Target::End { name.last } else { certain })
+                .await?;
+            progress(done as u64 + 1, logs.len() as u64);
+        }
+        self.point.revision = self.revision();
+        let Target::Revision(revision) = target else { return Ok(()) };
+        self.step_to(pending, Point { revision, ..self.point }).await
+    }
+
+    async fn apply_up_to(
+        &mut self,
+        entries: &mut Vec<LogEntry>,
+        index: u64,
+    ) -> Result<(), StorageError> {
+        let due = entries.drain(..entries.partition_point(|entry| entry.log_id.index <= index));
+        let due = due.map(|entry| {
+            Ok((entry_to_openraft(entry).ok_or(std::io::ErrorKind::InvalidData)?, None))
+        });
+        let applied = self.state.apply(stream::iter(due)).await;
+        applied.map_err(|source| {
+            StorageError::io("apply the archived log in", self._directory.path(), source)
+        })
+    }
+
+    /// Applies each command as an entry of its own, until the state is at the goal's revision.
+    async fn step_to(&mut self, entries: Vec<LogEntry>, goal: Point) -> Result<(), ArchiveError> {
+        let mut index = self.state.applied().borrow().log_id.map_or(0, |it| it.index);
+        for LogEntry { log_id, payload } in entries {
+            let LogEntryPayload::Commands(commands) = payload else { continue };
+            for command in commands_of(&commands).flatten() {
+                if self.revision() < goal.revision {
+                    index += 1;
+                    let payload = LogEntryPayload::Commands(commands.slice_ref(command));
+                    self.apply_up_to(
+                        &mut vec![LogEntry { log_id: LogId { index, ..log_id }, payload }],
+                        index,
+                    )
+                    .await?;
+                }
+            }
+        }
+        self.point = Point { index, revision: self.revision(), ..goal };
+        let reason = format!("the store never was at revision {}", goal.revision);
+        (self.revision() == goal.revision)
+            .then_some(())
+            .ok_or(ArchiveError::Unreachable { reason, nearest: Some(self.point) })
+    }
+
+    fn revision(&self) -> u64 {
+        self.state.applied().borrow().revision
+    }
+}

@@ -1,0 +1,42 @@
+//! Points in a store's history, and which of them its archive can restore.
+
+use serde::{Deserialize, Serialize};
+
+/// At `time_ms` since 1970, the store had applied the entry `index` and was at `revision`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Point {
+    pub index: u64,
+    pub revision: u64,
+    pub time_ms: u64,
+}
+
+/// Every point from one to the other can be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restorable {
+    pub from: Point,
+    pub to: Point,
+}
+
+/// The archive as one member sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ArchiveStatus {
+    /// With the store's ID, once that is known.
+    pub url: String,
+    /// The newest ranges, in order. Between two of them is a gap.
+    pub ranges: Vec<Restorable>,
+    /// The age of the oldest change of keys that cannot be restored; 0 if there is none.
+    pub lag_seconds: u64,
+    /// Why the last attempt failed.
+    pub error: Option<String>,
+}
+
+#[cfg(any(feature = "cli", feature = "server"))]
+impl std::fmt::Display for Point {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        const END_OF_9999_MS: u64 = 253_402_300_799_999;
+        let time = std::time::UNIX_EPOCH
+            + std::time::Duration::from_millis(self.time_ms.min(END_OF_9999_MS));
+        write!(f, "revision {} at {}", self.revision, humantime::format_rfc3339_millis(time))
+    }
+}

@@ -1,0 +1,80 @@
+"""A cluster with an archive, and restores of it."""
+
+import contextlib
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+from client import ALL
+from cluster import Member
+from harness.checks import expect, wait_for
+from members import EtcdCluster, client_of
+from s3 import Proxy
+
+KEY = "--cluster-key=cluster-key.toml"
+
+
+def revision_of(client):
+    return wait_for("a read", lambda: client.call("Range", key=b"k"))["header"]["revision"]
+
+
+def pairs_of(client, revision=0):
+    return client.call("Range", **ALL, revision=revision).get("kvs", [])
+
+
+class ArchivedCluster(EtcdCluster):
+    def __init__(self, program):
+        super().__init__(program)
+        self.etcd, self.program, self.proxy = self.program, program, Proxy()
+        self.url, self.spare = f"s3://backups/{Path.cwd().name}", Member(self, "restored")
+
+    def begin(self, names, settings="", directory=None):
+        """Return a client of the first member."""
+        self.url = f"file://{Path(directory).absolute()}" if directory else self.url
+        Path("node.toml").write_text(f'[backup]\narchive = "{self.url}"\n{settings}')
+        for member in self.add(names):
+            member.flags["chainfire_config"] = "node.toml"
+        self.start()
+        shutil.copy(self.members[0].data / "cluster-key.toml", ".")
+        self.wait_archived()
+        return client_of(self.members[0])
+
+    def command(self, *arguments):
+        first = self.members[0]
+        flags = ["--endpoints", f"{first.address}:2380", "--credentials", first.data / "root-credentials.toml"]
+        done = subprocess.run([self.chainfire, *flags, *arguments], capture_output=True, text=True, check=False)
+        expect(done.returncode == 0, f"{arguments}: {done.stdout}{done.stderr}")
+        return done.stdout + done.stderr
+
+    def archives(self):
+        return [json.loads(line) for line in self.command("snapshot", "list", self.url, "--output=json").splitlines()]
+
+    def wait_archived(self):
+        revision = revision_of(client_of(self.members[0]))
+        return wait_for("the archive", lambda: (it := self.archives()[-1])["ranges"] and it["ranges"][-1]["to"]["revision"] == revision and it)
+
+    def metric(self, member, name):
+        lines = member.curl(f"{member.url}/metrics").splitlines()
+        return next(float(line.split()[-1]) for line in lines if line.startswith(f"chainfire_{name} "))
+
+    def restore(self, *flags):
+        shutil.rmtree(self.spare.data, ignore_errors=True)
+        own = [f"--data-dir={self.spare.data}", "--name=restored", f"--initial-cluster=restored={self.spare.peer_url}"]
+        return self.command("snapshot", "restore", self.url, "--new-cluster", "--keep-revisions", *own, *flags)
+
+    @contextlib.contextmanager
+    def restored(self, *flags):
+        printed = self.restore(KEY, *flags)
+        self.spare.start().wait_logged()
+        try:
+            client = client_of(self.spare)
+            expect(f"reached revision {revision_of(client)} at " in printed, printed)
+            yield client
+        finally:
+            self.spare.server.stop()
+
+    def expect_restorable(self):
+        self.wait_archived()
+        with self.restored() as restored:
+            expect(pairs_of(restored) == pairs_of(client_of(self.members[0])), "the restored pairs differ")

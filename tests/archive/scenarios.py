@@ -1,0 +1,247 @@
+"""From an empty bucket to a restored cluster, with faults on the way."""
+
+import datetime
+import itertools
+import os
+import random
+import re
+import shutil
+import signal
+import time
+from pathlib import Path
+from unittest import mock
+
+import s3
+from archived import KEY, pairs_of, revision_of
+from client import Client, expect_same
+from cluster import certificate, refused
+from harness.checks import expect, expect_equal, expect_throughout, in_parallel, wait_for
+from harness.network import BRIDGE_ADDRESS
+from harness.process import Server, run
+from members import client_of, copy
+
+
+def now():
+    return datetime.datetime.now().astimezone().isoformat()
+
+
+def write_randomly(client, seed):
+    """Several of these at once put many commands into one log entry."""
+    chance = random.Random(seed)
+    for _ in range(30):
+        key, lease = b"k/%02d" % chance.randrange(60), chance.randrange(1, 5)
+        put = {"key": key, "value": chance.randbytes(chance.choice((10, 1000, 20_000)))}
+        requests = [
+            ("Put", put), ("Put", {**put, "lease": lease}), ("DeleteRange", {"key": key[:-1], "range_end": key}),
+            ("Txn", {"success": [{"put": put}, {"put": {"key": key + b"/too"}}]}),
+            ("LeaseGrant", {"ID": lease, "TTL": 36000}), ("LeaseRevoke", {"ID": lease}), ("RoleAdd", {"name": key.decode()}),
+        ]  # fmt: skip
+        method, request = chance.choices(requests, (8, 4, 2, 4, 2, 0.5, 0.5))[0]
+        client.attempt(method, **request)
+
+
+def any_point(cluster):
+    """POINTS sets the number of random revisions."""
+    client, moments = cluster.begin("abc"), {}
+    for turn in range(3):
+        leader = cluster.leader()
+
+        def work(seed, leader=leader):
+            write_randomly(client_of(cluster.members[seed % 3]), seed)
+            if seed % 12 == 0:
+                cluster.replace(leader, stop=signal.SIGKILL).wait_logged()
+
+        in_parallel(work, range(12 * turn, 12 * turn + 12), threads=6)
+        expect_equal(cluster.wait_archived()["gaps"], [], "gaps")
+        moments[f"--to-time={now()}"] = revision_of(client)
+    last = client.call("Put", key=b"last")["header"]["revision"]
+    moments |= {f"--to-revision={it}": it for it in random.Random(1).sample(range(1, last), int(os.environ.get("POINTS", "20")))}
+    expected = {flag: (revision, pairs_of(client, revision)) for flag, revision in moments.items()}
+    whole = {part: it for part, it in client.dump().items() if part not in ("header", "members")}
+    cluster.wait_archived()
+    uploads = len(cluster.proxy.uploads)
+    expect_throughout(6, lambda: len(cluster.proxy.uploads) == uploads, "an idle cluster uploads")
+    expect(f"the last restorable point is revision {last} " in cluster.doctor(cluster.members[0]).stdout, "doctor is silent")
+    cluster.kill()
+    for member in cluster.members:
+        shutil.rmtree(member.data)
+    for flag, (revision, pairs) in expected.items():
+        with cluster.restored(flag) as restored:
+            expect((revision_of(restored), pairs_of(restored)) == (revision, pairs), f"{flag} differs")
+    cluster.command("snapshot", "rehearse", cluster.url, KEY)
+    for member in cluster.members:
+        flags = [f"--data-dir={member.data}", f"--name={member.name}", f"--initial-cluster={cluster.initial()}"]
+        cluster.command("snapshot", "restore", cluster.url, KEY, "--new-cluster", "--keep-revisions", *flags)
+    cluster.start()
+    expect_same(client.dump(), whole)
+    wait_for("a second archive", lambda: len(cluster.archives()) == 2)
+    refused(cluster.restore, KEY, saying="archives of 2 clusters")
+    return f"{len(expected)} points"
+
+
+def bad_objects(cluster):
+    client = cluster.begin("a", directory="archive")
+    for _ in range(3):
+        client.call("Put", key=b"key", value=b"a secret value")
+        cluster.wait_archived()
+    cluster.kill()
+    copy("archive", "intact")
+    *_, before, log, after = sorted(Path("archive").glob("*/log/*"))
+    (part,), (manifest,) = (Path("archive").glob(f"*/{kind}/*") for kind in ("part", "snapshot"))
+    expect(b"a secret" not in log.read_bytes(), "the log is not sealed")
+    for victim, damage in itertools.product((log, part, manifest), (lambda _: b"", lambda it: it[:-20], lambda it: it[:40] + bytes([it[40] ^ 1]) + it[41:], lambda _: before.read_bytes())):
+        victim.write_bytes(damage(victim.read_bytes()))
+        refused(cluster.restore, KEY, saying=victim.name)
+        refused(cluster.restore, KEY, saying="point is revision 2 at" if victim is log else "no earlier point")
+        refused(cluster.command, "snapshot", "rehearse", cluster.url, KEY, saying=victim.name)
+        expect(not cluster.spare.data.exists() and not any(Path().glob("chainfire-restore-*")), "a failed restore left files")
+        copy("intact", "archive")
+    run(cluster.chainfire, "keygen", "--out=other")
+    refused(cluster.restore, "--cluster-key=other/cluster-key.toml", saying="another cluster")
+    refused(cluster.restore, saying="give its cluster's key file")
+    refused(cluster.restore, KEY, "--to-time=1h ago", saying="point is revision 1 at")
+    for beyond in (f"--to-time={now()}", "--to-revision=5"):
+        refused(cluster.restore, KEY, beyond, saying="point is revision 4 at")
+    refused(cluster.command, "snapshot", "restore", cluster.url, KEY, "--data-dir=a.etcd", saying="not empty")
+    log.unlink()
+    refused(cluster.restore, KEY, saying=f"{after.name}; the nearest restorable point is revision 2 at")
+    expect_equal(len(cluster.archives()[0]["gaps"]), 1, "gaps")
+    cluster.restore(KEY, "--to-revision=2")
+    part.unlink()
+    refused(cluster.restore, KEY, "--to-revision=2", saying=f"{part.name}: it is missing")
+    # The cluster finds the gap, and closes it.
+    cluster.start()
+    cluster.expect_restorable()
+
+
+def undo(cluster):
+    client = cluster.begin("a")
+    client.fill(2500, 100)
+    cluster.wait_archived()
+    moment, expected = now(), pairs_of(client)
+    for source in ("history", "archive, by revision", "archive, by time"):
+        client.call("DeleteRange", key=b"fill/4", range_end=b"fill/c")
+        revision = client.call("Put", key=b"fill/new")["header"]["revision"]
+        if source != "history":
+            client.call("Compact", revision=revision)
+            cluster.wait_archived()
+        if source.endswith("time"):
+            cluster.members[0].restart()
+        printed = cluster.command("rollback", "fill/", "--prefix", f"--to-time={moment}", "--yes", KEY)
+        expect_equal("reached revision" in printed, source != "history", "whether the archive was read")
+        expect([(it["key"], it["value"]) for it in pairs_of(client)] == [(it["key"], it["value"]) for it in expected], source)
+    cluster.command("snapshot", "convert", cluster.url, "for-etcd.db", f"--to-time={moment}", KEY, "--no-auth")
+    run("etcdutl", "snapshot", "restore", "for-etcd.db", f"--data-dir={cluster.spare.data}")
+    cluster.members.append(cluster.replace(cluster.spare, program=cluster.etcd))
+    expect(pairs_of(client_of(cluster.spare)) == expected, "etcd has other pairs")
+
+
+def faulty_store(cluster):
+    faults = itertools.chain(["no response"] * 4, itertools.cycle(["slow down", None, "cut", "slow", "away", None, None]))
+    cluster.begin("abc", "[raft]\nlog_kept_entries = 10\nsnapshot_every_entries = 100")
+    # Every member keeps its log through an outage, so a new leader leaves no gap.
+    cluster.proxy.fault = lambda: "away"
+    leader = cluster.leader()
+    in_parallel(lambda seed: write_randomly(client_of(leader), seed), range(20), threads=2)
+    wait_for("the lag", lambda: cluster.metric(leader, "archive_failing") and cluster.metric(leader, "archive_lag_seconds") > 10)
+    expect(re.search(r"FAILED +archive", cluster.doctor(leader).stdout), "doctor is silent")
+    cluster.proxy.fault = lambda: next(faults)
+    for turn in range(4):
+        cluster.replace(cluster.leader(), stop=signal.SIGKILL).wait_logged()
+        write_randomly(client_of(cluster.members[0]), turn)
+    cluster.expect_restorable()
+    expect_equal(cluster.archives()[0]["gaps"], [], "gaps")
+
+
+def long_outage(cluster):
+    client = cluster.begin("abc", '[raft]\nlog_bytes_max = "16MiB"')
+    cluster.proxy.fault = lambda: "away"
+    for _ in range(200):
+        revision = client.call("Put", key=b"large", value=os.urandom(1 << 20))["header"]["revision"]
+        client.call("Compact", revision=revision)
+    for log in (member.data / "log" for member in cluster.members):
+        wait_for("a bounded log", lambda log=log: int(run("du", "-sm", log).split()[0]) < 150)
+    cluster.proxy.fault = lambda: None
+    cluster.expect_restorable()
+    expect_equal(len(cluster.archives()[0]["gaps"]), 1, "gaps")
+    wait_for("the counter", lambda: sum(cluster.metric(it, "archive_gaps_total") for it in cluster.members))
+    refused(cluster.restore, KEY, "--to-revision=100", saying="nearest restorable point")
+
+
+def retention(cluster):
+    foreign = f"backups/retention/{'0' * 32}/log/{1:020}-1-1-1-1"
+    s3.request("PUT", foreign)
+    client = cluster.begin("a", "archive_keep_s = 4\narchive_seal = false")
+    wait_for("old chains to expire", lambda: client.call("Put", key=b"k") and cluster.archives()[-1]["ranges"][0]["from"]["revision"] > 10)
+    (kept,) = cluster.wait_archived()["ranges"]
+    expect(kept["from"]["time_ms"] <= (time.time() - 4) * 1000, f"too little is kept: {kept}")
+    wait_for("one chain", lambda: (it := cluster.archives()[-1])["snapshots"] == 1 and it["ranges"][0]["from"]["revision"] == kept["to"]["revision"])
+    uploads = len(cluster.proxy.uploads)
+    expect_throughout(10, lambda: len(cluster.proxy.uploads) == uploads, "an idle cluster uploads")
+    s3.request("GET", foreign)
+    cluster.expect_restorable()
+    expect("not sealed" in cluster.restore(), "no warning")
+
+
+def other_history(cluster):
+    """A member that lacks archived writes is forced to continue alone."""
+    cluster.begin("abc")
+    a, b, c = cluster.members
+    c.server.stop()
+    cluster.check(a, b)
+    old, pairs = cluster.wait_archived(), pairs_of(client_of(a))
+    cluster.kill()
+    cluster.members, cluster.proxy.fault = [c], lambda: "away"
+    c.start(force_new_cluster="true").wait_logged()
+    write_randomly(client_of(c), 1)
+    cluster.proxy.fault = lambda: None
+    new = cluster.wait_archived()
+    expect_equal(cluster.archives(), [old, new], "the archives")
+    for archive, expected in ((old, pairs), (new, pairs_of(client_of(c)))):
+        cluster.url = archive["url"]
+        with cluster.restored() as restored:
+            expect(pairs_of(restored) == expected, f"{cluster.url} differs")
+
+
+def web_identity(cluster):
+    """With a private CA, and credentials that expire."""
+    certificate("ca")
+    certificate("s3", f"IP:{BRIDGE_ADDRESS}", ca="ca")
+    proxy, token = s3.Proxy("s3"), Path("token")
+    token.write_text("first-token")
+    listing = (run, cluster.chainfire, "snapshot", "list", cluster.url)
+    refused(*listing, saying="AWS_CA_BUNDLE")
+    with mock.patch.dict(os.environ, AWS_ACCESS_KEY_ID="", AWS_SECRET_ACCESS_KEY="", AWS_CA_BUNDLE="ca.crt"):
+        refused(*listing, saying="no credentials")
+        os.environ.update(AWS_WEB_IDENTITY_TOKEN_FILE="token", AWS_ROLE_ARN="arn:aws:iam::1:role/archive", AWS_ENDPOINT_URL_STS=proxy.url)
+        client = cluster.begin("a")
+        token.write_text("second-token")
+        wait_for("a renewal", lambda: client.call("Put", key=b"k") and "second-token" in proxy.tokens[-1])
+        cluster.expect_restorable()
+
+
+def long_listing(cluster):
+    """The objects that matter are on the second page."""
+    client = cluster.begin("a")
+    s3.request("PUT", f"{cluster.archives()[0]['url'].removeprefix('s3://')}/log/{0:020}-other-[1-1100]")
+    write_randomly(client, 1)
+    cluster.expect_restorable()
+
+
+def standby(cluster):
+    """The commands of the manual's section."""
+    page = (Path(__file__).resolve().parents[2] / "docs/operations/archive.md").read_text()
+    serve, *recover = (line.split()[1:] for line in page.partition("## A remote standby")[2].splitlines() if line.startswith("chainfire "))
+    client, (voter, *_) = cluster.begin("abc"), cluster.members
+    addresses = [f"--listen-{name}={BRIDGE_ADDRESS}:{port}" for name, port in (("client", 4601), ("peer", 4602))]
+    learner = Server([cluster.chainfire, *serve[:-1], f"{voter.address}:2380", *addresses], Path("standby.log").absolute())
+    learner.wait_ready(lambda: "ready node=" in learner.log.read_text())
+    write_randomly(client, 1)
+    expected = pairs_of(client)
+    run(cluster.chainfire, f"--endpoints={BRIDGE_ADDRESS}:4601", f"--credentials={voter.data}/root-credentials.toml", "get", "k", "--prefix")
+    cluster.kill()
+    learner.stop()
+    for command in recover:
+        run(cluster.chainfire, *command)
+    cluster.members.append(cluster.spare.start(data_dir="restored"))
+    expect(pairs_of(Client(cluster.spare.address)) == expected, "the standby's pairs differ")
