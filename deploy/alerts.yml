@@ -239,6 +239,26 @@ groups:
           action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
           runbook: docs/operations/alerts.md#chainfirebackupsfail
 
+      # By job, so that a change of leader does not restart the wait.
+      - alert: ChainfireArchiveBehind
+        expr: max by (job) (chainfire_archive_lag_seconds) >= 30 or max by (job) (chainfire_archive_failing) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The archive is behind, or requests to it fail.
+          action: Run "chainfire doctor" for the cause. Check the bucket and the credentials of every member.
+          runbook: docs/operations/alerts.md#chainfirearchivebehind
+
+      - alert: ChainfireArchiveGap
+        expr: increase(chainfire_archive_gaps_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The archive has a new gap, in which no point can be restored.
+          action: Run "chainfire snapshot list URL" to see the gap. The log of {{ $labels.instance }} gives the cause.
+          runbook: docs/operations/alerts.md#chainfirearchivegap
+
       - alert: ChainfireDamageFound
         expr: increase(chainfire_damage_found_total[1h]) > 0
         labels:

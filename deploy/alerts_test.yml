@@ -489,3 +489,60 @@ tests:
               action: Its log says why. Look at the disk that backups go to, and at the command that copies them.
               runbook: docs/operations/alerts.md#chainfirebackupsfail
       - {eval_time: 23m, alertname: ChainfireBackupsFail, exp_alerts: []}
+
+  - name: an archive that falls behind without an error, and catches up
+    interval: 1m
+    input_series:
+      - series: chainfire_archive_lag_seconds{job="chainfire", instance="a"}
+        values: 5x10 60+60x9 0x5
+      - series: chainfire_archive_failing{job="chainfire", instance="a"}
+        values: 0x26
+    alert_rule_test:
+      - {eval_time: 15m, alertname: ChainfireArchiveBehind, exp_alerts: []}
+      - eval_time: 16m
+        alertname: ChainfireArchiveBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chainfire}
+            exp_annotations:
+              summary: The archive is behind, or requests to it fail.
+              action: Run "chainfire doctor" for the cause. Check the bucket and the credentials of every member.
+              runbook: docs/operations/alerts.md#chainfirearchivebehind
+      - {eval_time: 22m, alertname: ChainfireArchiveBehind, exp_alerts: []}
+
+  - name: an archive that fails briefly, and later across a change of leader
+    interval: 1m
+    input_series:
+      - series: chainfire_archive_failing{job="chainfire", instance="a"}
+        values: 0 1x2 0x6 1x2 0x10
+      - series: chainfire_archive_failing{job="chainfire", instance="b"}
+        values: 0x13 1x3 0x6
+    alert_rule_test:
+      - {eval_time: 3m, alertname: ChainfireArchiveBehind, exp_alerts: []}
+      - eval_time: 16m
+        alertname: ChainfireArchiveBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chainfire}
+            exp_annotations:
+              summary: The archive is behind, or requests to it fail.
+              action: Run "chainfire doctor" for the cause. Check the bucket and the credentials of every member.
+              runbook: docs/operations/alerts.md#chainfirearchivebehind
+      - {eval_time: 19m, alertname: ChainfireArchiveBehind, exp_alerts: []}
+
+  - name: an archive that continues after a gap
+    interval: 1m
+    input_series:
+      - series: chainfire_archive_gaps_total{job="chainfire", instance="a"}
+        values: 0x10 1x70
+      - series: chainfire_archive_gaps_total{job="chainfire", instance="b"}
+        values: 0x81
+    alert_rule_test:
+      - {eval_time: 10m, alertname: ChainfireArchiveGap, exp_alerts: []}
+      - eval_time: 12m
+        alertname: ChainfireArchiveGap
+        exp_alerts:
+          - exp_labels: {severity: warning, job: chainfire, instance: a}
+            exp_annotations:
+              summary: The archive has a new gap, in which no point can be restored.
+              action: Run "chainfire snapshot list URL" to see the gap. The log of a gives the cause.
+              runbook: docs/operations/alerts.md#chainfirearchivegap
+      - {eval_time: 75m, alertname: ChainfireArchiveGap, exp_alerts: []}
