@@ -40,12 +40,35 @@ backup:
   size: 32Gi
   className: ""
 
+# Continuous backup to object storage. A restore from an archive also connects with these values.
+archive:
+  # s3://BUCKET/PREFIX. Enables the archive.
+  url: ""
+  # How far back it stays restorable, in s, m, h or d. 0 deletes nothing.
+  keep: 7d
+  # The secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or other AWS_* variables.
+  credentialsSecret: ""
+  # The URL of an S3 server other than AWS.
+  endpoint: ""
+  # Defaults to us-east-1.
+  region: ""
+  # The secret with ca.crt of a private CA, which replaces the image's CAs.
+  caSecret: ""
+
+# An existing service account for the members and the restore Job, such as one with a web identity for the archive.
+serviceAccountName: ""
+
 restore:
   # Selects the data directory: /data/node for 0, otherwise /data/node-GENERATION.
   # Raise it for each restore, and keep the value afterwards.
   generation: 0
   # While this is set, all members are stopped, and a Job restores this file of the source claim.
   file: ""
+  # The same for an archive: s3://BUCKET/PREFIX, or file:///backup/DIRECTORY for a copy on the source claim.
+  archive: ""
+  # The point of that archive: a time with a zone, such as 2026-03-01T13:58:30Z, or a revision. Defaults to its end.
+  toTime: ""
+  toRevision: ""
   # While this is true, all members are stopped, and a Job verifies and logs the newest backup.
   inspect: false
   # The ordinal of the pod whose data volume receives the backup.

@@ -12,6 +12,7 @@ import yaml
 
 ROOT = Path(__file__).resolve().parents[2]
 MONITORING = {"serviceMonitor": {"enabled": True}, "prometheusRule": {"enabled": True}}
+FROM_ARCHIVE = "serviceAccountName=a,restore.generation=1,restore.archive=s3://b"
 BAD_VALUES = {
     "replica=3": "'replica' not allowed",
     "replicas=three": "/replicas",
@@ -34,6 +35,20 @@ BAD_VALUES = {
     "restore.file=/backup/x,restore.generation=1": "must be relative",
     "restore.file=x,restore.generation=1,restore.member=3": "less than replicas",
     "restore.file=x,restore.generation=1,backup.enabled=false": "set restore.claim",
+    "archive.url=file:///backup": "/archive/url",
+    "archive.url=s3://id:secret@b": "/archive/url",
+    "archive.url=s3://b": "needs credentials",
+    "archive.keep=7": "/archive/keep",
+    "archive.endpoint=s3.test:9000": "/archive/endpoint",
+    "settings.backup.archive=s3://b": "use the value archive.url",
+    "restore.archive=s3://b,restore.generation=1": "needs credentials",
+    "restore.archive=file:///backup/a": "restore.archive requires restore.generation",
+    "restore.file=x,restore.generation=1,restore.toRevision=5": "require restore.archive",
+    f"{FROM_ARCHIVE},restore.file=x": "not both",
+    f"{FROM_ARCHIVE},restore.toRevision=0": "/restore/toRevision",
+    f"{FROM_ARCHIVE},restore.toRevision=5,restore.toTime=2026-03-01T13:58:30Z": "not both",
+    f"{FROM_ARCHIVE},restore.toTime=14:58": "a zone",
+    f"{FROM_ARCHIVE},restore.toTime=2026-02-30T13:58:30Z": "day out of range",
 }
 
 
@@ -121,6 +136,48 @@ class Templates(unittest.TestCase):
         default = pod(render())
         self.assertEqual(pod(render(replicas=5)), default)
         self.assertNotEqual(pod(render(backup={"keep": 4})), default)
+
+    def test_the_archive_works_with_and_without_scheduled_backups(self):
+        for enabled, keep in ((True, "30d"), (False, 0)):
+            values = {"backup": {"enabled": enabled}, "serviceAccountName": "a"}
+            others = settings(render(**values)).get("backup", {})
+            backup = settings(render(**values, archive={"url": "s3://b/p", "keep": keep}))["backup"]
+            self.assertEqual(backup, others | {"archive": "s3://b/p", "archive_keep_s": keep})
+
+    def test_the_members_and_the_restore_job_reach_the_bucket_alike(self):
+        archive = {"credentialsSecret": "1", "endpoint": "https://s3.test", "region": "no", "caSecret": "2"}
+        objects = render(archive=archive, serviceAccountName="3", restore={"generation": 1, "archive": "s3://b"})
+        for kind in ("StatefulSet", "Job"):
+            spec = pod(objects, kind)["spec"]
+            (container,) = spec["containers"]
+            volumes = {it["name"]: it for it in spec["volumes"]}
+            mounts = {it["mountPath"]: it["name"] for it in container["volumeMounts"]}
+            self.assertEqual(
+                {it["name"]: it["value"] for it in container["env"] if "value" in it},
+                {"AWS_ENDPOINT_URL": "https://s3.test", "AWS_REGION": "no", "AWS_CA_BUNDLE": "/archive-ca/ca.crt"},
+            )
+            self.assertEqual(container["envFrom"], [{"secretRef": {"name": "1"}}])
+            self.assertEqual(volumes[mounts["/archive-ca"]]["secret"]["secretName"], "2")
+            self.assertEqual(spec["serviceAccountName"], "3")
+
+    def test_a_restore_from_a_bucket_stops_the_members_and_needs_no_backup_claim(self):
+        for point, argument in (
+            ({}, "--data-dir=/data/node-1"),
+            ({"toRevision": 3000000001}, "--to-revision=3000000001"),
+            ({"toRevision": str(2**60 + 1)}, f"--to-revision={2**60 + 1}"),
+            ({"toTime": "2026-03-01T14:58:30.5+01:00"}, "--to-time=2026-03-01T14:58:30.5+01:00"),
+        ):
+            restore = {"generation": 1, "archive": "s3://b/$(POD)"} | point
+            objects = render(serviceAccountName="a", backup={"enabled": False}, restore=restore)
+            job, (members,) = pod(objects, "Job")["spec"], objects["StatefulSet"]
+            self.assertEqual(job["containers"][0]["args"][1:4], ["restore", "s3://b/$$(POD)", argument])
+            self.assertEqual([it["name"] for it in job["volumes"]], ["data", "keys"])
+            self.assertEqual(members["spec"]["replicas"], 0)
+            self.assertIn("chainfire/restore-job", members["metadata"]["annotations"])
+
+    def test_a_copy_of_an_archive_is_restored_from_its_claim(self):
+        job = pod(render(restore={"generation": 1, "archive": "file:///backup/a", "claim": "copy"}), "Job")
+        self.assertIn({"name": "backup", "persistentVolumeClaim": {"claimName": "copy"}}, job["spec"]["volumes"])
 
     def test_an_existing_issuer_replaces_the_generated_ca(self):
         issuer = {"name": "company", "kind": "ClusterIssuer"}

@@ -11,8 +11,11 @@
 {{ .Values.tls.secret | default (print (include "chainfire.name" .) "-tls") }}
 {{- end }}
 
+{{/* Empty unless a Job reads from a claim. */}}
 {{- define "chainfire.sourceClaim" -}}
+{{- if or .Values.restore.file .Values.restore.inspect (.Values.restore.archive | default "" | hasPrefix "file:") -}}
 {{ .Values.restore.claim | default (printf "backup-%s-%d" (include "chainfire.name" .) (int .Values.restore.member)) }}
+{{- end }}
 {{- end }}
 
 {{/* Prometheus's job label, unique to the release. */}}
@@ -25,7 +28,7 @@
 {{- end }}
 
 {{- define "chainfire.replicas" -}}
-{{ if or .Values.restore.file .Values.restore.inspect }}0{{ else }}{{ int .Values.replicas }}{{ end }}
+{{ if or .Values.restore.file .Values.restore.archive .Values.restore.inspect }}0{{ else }}{{ int .Values.replicas }}{{ end }}
 {{- end }}
 
 {{/*
@@ -58,7 +61,7 @@ automountServiceAccountToken: false
 {{- with .Values.podSecurityContext }}
 securityContext: {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- range $field, $value := pick .Values "imagePullSecrets" "nodeSelector" "priorityClassName" "tolerations" }}
+{{- range $field, $value := pick .Values "imagePullSecrets" "nodeSelector" "priorityClassName" "serviceAccountName" "tolerations" }}
 {{- if $value }}
 {{ dict $field $value | toYaml }}
 {{- end }}

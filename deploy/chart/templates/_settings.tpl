@@ -21,6 +21,14 @@
 {{- $_ := set $own "backup" (dict "directory" "/backup" "every_seconds" .everySeconds "keep" .keep "seal" .seal) }}
 {{- end }}
 {{- end }}
+{{- with .Values.archive }}
+{{- if .url }}
+{{- $backup := $own.backup | default dict }}
+{{- $_ := set $backup "archive" .url }}
+{{- $_ := set $backup "archive_keep_s" .keep }}
+{{- $_ := set $own "backup" $backup }}
+{{- end }}
+{{- end }}
 {{- range list "client" "peer" "http" }}
 {{- $files := dict "certificate" "/tls/tls.crt" "key" "/tls/tls.key" }}
 {{- if or (eq . "peer") $.Values.tls.requireClientCertificates }}

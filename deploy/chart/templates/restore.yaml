@@ -5,6 +5,8 @@ empty, and join it.
 {{- define "chainfire.restorePod" -}}
 {{- $name := include "chainfire.name" . }}
 {{- $restore := .Values.restore }}
+{{- $archive := and $restore.archive .Values.archive | default dict }}
+{{- $claim := include "chainfire.sourceClaim" . }}
 {{- $member := printf "%s-%d" $name (int $restore.member) }}
 {{- /* Each bump exceeds the sum of all earlier ones, so no revision is reused, whichever backup is restored. */}}
 {{- $bump := 500000000 }}
@@ -31,7 +33,13 @@ spec:
         {{- else }}
         - restore
         {{- /* Kubernetes expands $(NAME) in arguments. */}}
-        - {{ print "/backup/" $restore.file | replace "$" "$$" | quote }}
+        - {{ $restore.archive | default (print "/backup/" $restore.file) | replace "$" "$$" | quote }}
+        {{- with $restore.toTime }}
+        - --to-time={{ . }}
+        {{- end }}
+        {{- with $restore.toRevision }}
+        - --to-revision={{ kindIs "string" . | ternary . (int64 .) }}
+        {{- end }}
         - --data-dir={{ include "chainfire.dataDirectory" . }}
         - --new-cluster
         - --name={{ $member }}
@@ -39,15 +47,28 @@ spec:
         - --bump-revision={{ $bump }}
         {{- end }}
         - --cluster-key=/keys/cluster-key.toml
+      {{- with $archive }}
+      {{- include "chainfire.environment" . | nindent 6 }}
+      {{- end }}
       volumeMounts:
         - {name: data, mountPath: /data}
+        {{- if $claim }}
         - {name: backup, mountPath: /backup, readOnly: {{ not $restore.inspect }}}
+        {{- end }}
         - {name: keys, mountPath: /keys, readOnly: true}
+        {{- if $archive.caSecret }}
+        - {name: archive-ca, mountPath: /archive-ca, readOnly: true}
+        {{- end }}
   volumes:
     - name: data
       persistentVolumeClaim: {claimName: data-{{ $member }}}
+    {{- if $claim }}
     - name: backup
-      persistentVolumeClaim: {claimName: {{ include "chainfire.sourceClaim" . | quote }}}
+      persistentVolumeClaim: {claimName: {{ quote $claim }}}
+    {{- end }}
+    {{- if $archive.caSecret }}
+    {{- include "chainfire.archiveCaVolume" $archive | nindent 4 }}
+    {{- end }}
     {{- include "chainfire.keysVolume" . | nindent 4 }}
 {{- end }}
 
@@ -56,7 +77,7 @@ spec:
 {{ include "chainfire.name" . }}-restore-{{ include "chainfire.restorePod" . | sha256sum | trunc 6 }}
 {{- end }}
 
-{{- if or .Values.restore.file .Values.restore.inspect -}}
+{{- if or .Values.restore.file .Values.restore.archive .Values.restore.inspect -}}
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,11 +1,12 @@
 {{- $name := include "chainfire.name" . -}}
+{{- $archive := .Values.archive | default dict -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ quote $name }}
   annotations:
     chainfire/restore-generation: {{ int .Values.restore.generation | quote }}
-    {{- if .Values.restore.file }}
+    {{- if or .Values.restore.file .Values.restore.archive }}
     chainfire/restore-job: {{ include "chainfire.restoreJob" . }}
     {{- end }}
 spec:
@@ -76,10 +77,7 @@ spec:
             - --advertise-peer=$(POD).{{ $name }}:4602
             - --advertise-http=$(POD).{{ $name }}:4603
             - --advertise-etcd=$(POD).{{ $name }}:2379
-          env:
-            - name: POD
-              valueFrom:
-                fieldRef: {fieldPath: metadata.name}
+          {{- include "chainfire.environment" $archive | nindent 10 }}
           ports:
             - {name: client, containerPort: 4601}
             - {name: peer, containerPort: 4602}
@@ -101,12 +99,18 @@ spec:
             - {name: config, mountPath: /config, readOnly: true}
             - {name: keys, mountPath: /keys, readOnly: true}
             - {name: tls, mountPath: /tls, readOnly: true}
+            {{- if $archive.caSecret }}
+            - {name: archive-ca, mountPath: /archive-ca, readOnly: true}
+            {{- end }}
       volumes:
         - name: config
           configMap: {name: {{ quote $name }}}
         {{- include "chainfire.keysVolume" . | nindent 8 }}
         - name: tls
           secret: {secretName: {{ include "chainfire.tlsSecret" . | quote }}, defaultMode: 0440}
+        {{- if $archive.caSecret }}
+        {{- include "chainfire.archiveCaVolume" $archive | nindent 8 }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -3,6 +3,9 @@
 {{- $replicas := int .Values.replicas }}
 {{- $restore := .Values.restore }}
 {{- $generation := int $restore.generation }}
+{{- $restoring := or $restore.file $restore.archive }}
+{{- $source := empty $restore.archive | ternary "restore.file" "restore.archive" }}
+{{- $claim := include "chainfire.sourceClaim" . }}
 
 {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,46}[a-z0-9])?$" $name) }}
   {{- fail (printf "invalid name %q: set fullnameOverride to at most 48 lowercase letters, digits and hyphens, starting with a letter" $name) }}
@@ -30,7 +33,8 @@
 
 {{- $managed := dict
   "auth.cluster_key" "clusterKeySecret" "storage.quota_bytes" "storage.quota" "backup.directory" "backup.enabled"
-  "backup.every_seconds" "backup.everySeconds" "backup.keep" "backup.keep" "backup.seal" "backup.seal" }}
+  "backup.every_seconds" "backup.everySeconds" "backup.keep" "backup.keep" "backup.seal" "backup.seal"
+  "backup.archive" "archive.url" "backup.archive_keep_s" "archive.keep" }}
 {{- range $section, $values := .Values.settings }}
   {{- if regexMatch "^(name|data_dir|initial_cluster|join|bootstrap_from|learner|(listen|advertise)_.*)$" $section }}
     {{- fail (printf "settings.%s is managed by the chart; remove it" $section) }}
@@ -45,15 +49,34 @@
   {{- end }}
 {{- end }}
 
-{{- if and (or $restore.file $restore.inspect) (not (or $restore.claim .Values.backup.enabled)) }}
+{{- if and $claim (not (or $restore.claim .Values.backup.enabled)) }}
   {{- fail "backup.enabled is false; set restore.claim to the claim that has the backup" }}
 {{- end }}
-{{- if $restore.file }}
+{{- $archive := .Values.archive | default dict }}
+{{- if and (or $archive.url (and $restore.archive (not $claim))) (not (or $archive.credentialsSecret .Values.serviceAccountName)) }}
+  {{- fail "the archive needs credentials; set archive.credentialsSecret or serviceAccountName" }}
+{{- end }}
+{{- if and (or $restore.toTime $restore.toRevision) (not $restore.archive) }}
+  {{- fail "restore.toTime and restore.toRevision require restore.archive; clear them with it" }}
+{{- else if and $restore.toTime $restore.toRevision }}
+  {{- fail "set either restore.toTime or restore.toRevision, not both" }}
+{{- end }}
+{{- with $restore.toTime }}
+  {{- /* The Job has another time zone than the operator, and starts at an unknown time. */}}
+  {{- if not (regexMatch `^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$` .) }}
+    {{- fail "restore.toTime needs a date, seconds and a zone, such as 2026-03-01T13:58:30Z or 2026-03-01T14:58:30+01:00" }}
+  {{- end }}
+  {{- /* Refuse a date that does not exist before the members are stopped. */}}
+  {{- $_ := mustToDate "2006-01-02T15:04:05Z07:00" . }}
+{{- end }}
+{{- if $restoring }}
   {{- if $restore.inspect }}
-    {{- fail "set either restore.file or restore.inspect, not both" }}
+    {{- fail (printf "set either %s or restore.inspect, not both" $source) }}
+  {{- else if and $restore.file $restore.archive }}
+    {{- fail "set either restore.file or restore.archive, not both" }}
   {{- else if not $generation }}
-    {{- fail "restore.file requires restore.generation: 1 for the first restore, 2 for the next" }}
-  {{- else if or (isAbs $restore.file) (has ".." (splitList "/" $restore.file)) }}
+    {{- fail (printf "%s requires restore.generation: 1 for the first restore, 2 for the next" $source) }}
+  {{- else if and $restore.file (or (isAbs $restore.file) (has ".." (splitList "/" $restore.file))) }}
     {{- fail "restore.file must be relative to the root of the source claim; omit /backup/" }}
   {{- else if ge (int $restore.member) $replicas }}
     {{- fail "restore.member must be less than replicas" }}
@@ -66,16 +89,15 @@
   {{- $before := int .spec.replicas }}
   {{- $after := include "chainfire.replicas" $ | int }}
   {{- if and $after (ne $generation $current) }}
-    {{- fail (printf "the cluster has restore.generation=%d, not %d; keep that value, or change it together with restore.file or replicas=0" $current $generation) }}
-  {{- else if and $restore.file $before (le $generation $current) }}
-    {{- fail (printf "to restore again, raise restore.generation above %d; otherwise clear restore.file" $current) }}
+    {{- fail (printf "the cluster has restore.generation=%d, not %d; keep that value, or change it together with restore.file, restore.archive or replicas=0" $current $generation) }}
+  {{- else if and $restoring $before (le $generation $current) }}
+    {{- fail (printf "to restore again, raise restore.generation above %d; otherwise clear %s" $current $source) }}
   {{- else if and $after (not $before) .status.replicas }}
     {{- fail "members are still stopping; try again when their pods are gone" }}
   {{- else if and $after (le (mul 2 $after) $before) }}
     {{- fail (printf "scaling from %d to %d replicas would lose quorum; remove a minority at a time, or restore a backup at the new size" $before $after) }}
   {{- end }}
-  {{- $claim := include "chainfire.sourceClaim" $ }}
-  {{- if and (or $restore.file $restore.inspect) (not (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim)) }}
+  {{- if and $claim (not (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim)) }}
     {{- fail (printf "the claim %s does not exist; check restore.claim and restore.member" $claim) }}
   {{- end }}
   {{- $job := dig "metadata" "annotations" "chainfire/restore-job" "" . }}
