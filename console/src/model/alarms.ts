@@ -9,7 +9,7 @@ export interface Alarm {
   advice: string;
 }
 
-/** How far clocks may be apart. Leases and access keys end by them. */
+/** How far clocks may be apart. Leases and access keys expire by them. */
 const CLOCK_MS_MAX = 500;
 
 function leaderOf(nodes: ClusterNode[]): ClusterNode | null {
@@ -18,11 +18,16 @@ function leaderOf(nodes: ClusterNode[]): ClusterNode | null {
   return leaders.sort((one, other) => (other.status?.term ?? 0) - (one.status?.term ?? 0))[0] ?? null;
 }
 
-/** How far a node's clock is ahead of the leader's, or of the first node's when nobody leads. */
+/** The leader's clock, or the first reachable node's when there is no leader. */
+export function clusterTimeMs(nodes: ClusterNode[]): number | null {
+  return (leaderOf(nodes) ?? nodes.find(({ status }) => status !== null))?.status?.clock_ms ?? null;
+}
+
+/** How far a node's clock is ahead of the cluster's. */
 export function clockDifference(node: ClusterNode, nodes: ClusterNode[]): number | null {
-  const reference = leaderOf(nodes) ?? nodes.find(({ status }) => status !== null);
-  if (node.status === null || reference?.status == null) return null;
-  return node.status.clock_ms - reference.status.clock_ms;
+  const reference = clusterTimeMs(nodes);
+  if (node.status === null || reference === null) return null;
+  return node.status.clock_ms - reference;
 }
 
 /** Log entries that the leader has and the node has not applied. */
@@ -37,13 +42,13 @@ export function alarmsOf(nodes: ClusterNode[]): Alarm[] {
 }
 
 function clusterAlarms(nodes: ClusterNode[]): Alarm[] {
-  const { spare, needed, voters, alive } = quorumNow(nodes);
+  const { spare } = quorumNow(nodes);
   if (spare < 0) {
     return [
       {
         level: "bad",
         title: "The cluster has lost its quorum",
-        advice: `Nothing can be written. Start the voters that are down: ${needed} of ${voters} must be alive, and ${alive} are.`,
+        advice: "Nothing can be written. Start the voters that are down.",
       },
     ];
   }
@@ -51,9 +56,9 @@ function clusterAlarms(nodes: ClusterNode[]): Alarm[] {
   return [
     {
       level: "bad",
-      title: "No node leads",
+      title: "The cluster has no leader",
       advice:
-        "An election takes about a second. When this stays, look whether the nodes reach each other's peer addresses.",
+        "An election takes about a second. If this persists, check that the nodes reach each other's peer addresses.",
     },
   ];
 }
@@ -62,10 +67,10 @@ function nodeAlarms(node: ClusterNode, nodes: ClusterNode[]): Alarm[] {
   const { name, status, unheard_ms: unheard } = node;
   if (node.role === "joining") return [];
   if (status === null) {
-    const since = unheard === null ? "" : ` The leader last heard of it ${duration(unheard / 1_000)} ago.`;
+    const since = unheard === null ? "" : ` The leader last heard from it ${duration(unheard / 1_000)} ago.`;
     const advice =
-      `${since} Look at the last line of its log. When its machine is lost, replace the member.`.trim();
-    return [{ level: "bad", title: `${name} does not answer`, advice }];
+      `${since} Check the last line of its log. If its machine is lost, replace the member.`.trim();
+    return [{ level: "bad", title: `${name} is unreachable`, advice }];
   }
   const alarms: Alarm[] = [];
   if (status.untrusted.length > 0) {
@@ -75,7 +80,7 @@ function nodeAlarms(node: ClusterNode, nodes: ClusterNode[]): Alarm[] {
   }
   if (status.full) {
     const used = `${size(status.used_bytes)} of ${size(status.limit_bytes)} are in use.`;
-    const advice = `${used} The cluster refuses writes that add. Delete keys and compact, or give the node more room.`;
+    const advice = `${used} The cluster refuses writes that add data. Delete keys and compact, or give the node more space.`;
     alarms.push({ level: "bad", title: `${name} has no space left`, advice });
   }
   if (node.backup?.error != null) {
@@ -91,7 +96,7 @@ function nodeAlarms(node: ClusterNode, nodes: ClusterNode[]): Alarm[] {
     alarms.push({
       level: "warn",
       title,
-      advice: "Look at its time service (chronyc tracking, timedatectl).",
+      advice: "Check its time service (chronyc tracking, timedatectl).",
     });
   }
   return alarms;

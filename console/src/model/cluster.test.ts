@@ -63,8 +63,10 @@ describe("a quorum", () => {
 
   it("says how many voters may fail now", () => {
     expect(quorumNow(three)).toEqual({ voters: 3, alive: 2, needed: 2, spare: 0 });
-    expect(quorumInWords(quorumNow([node(1, {}), node(2, {}), node(3, {})]))).toBe("One voter may fail.");
-    expect(quorumInWords(quorumNow([node(1, {}), node(2, null), node(3, null)]))).toContain("stands still");
+    expect(quorumInWords(quorumNow([node(1, {}), node(2, {}), node(3, {})]))).toBe("Tolerates 1 failure.");
+    expect(quorumInWords(quorumNow([node(1, {}), node(2, null), node(3, null)]))).toBe(
+      "No quorum: 1 of 3 voters is reachable, 2 are required.",
+    );
   });
 
   it("is foreseen for each change", () => {
@@ -94,13 +96,13 @@ describe("alarms", () => {
       "The clock of n2 is 501 ms ahead of the leader's",
       "n3 does not trust its own data (state differs)",
       "n3 has no space left",
-      "n4 does not answer",
+      "n4 is unreachable",
     ]);
   });
 
   it("tell a lost quorum from a missing leader", () => {
     expect(titles([node(1, {}), node(2, null), node(3, null)])[0]).toContain("lost its quorum");
-    expect(titles([node(2, {}), node(3, {})])).toEqual(["No node leads"]);
+    expect(titles([node(2, {}), node(3, {})])).toEqual(["The cluster has no leader"]);
   });
 });
 

@@ -1,4 +1,5 @@
 import type { ClusterNode } from "../api/cluster";
+import { count } from "./words";
 
 export interface Quorum {
   voters: number;
@@ -6,7 +7,7 @@ export interface Quorum {
   alive: number;
   /** Voters that must be alive for anything to be written. */
   needed: number;
-  /** How many more may fail now; below 0 the cluster stands still. */
+  /** How many more may fail now; below 0 there is no quorum. */
   spare: number;
 }
 
@@ -24,14 +25,20 @@ export function quorumNow(nodes: ClusterNode[]): Quorum {
   return quorumOf(voters.length, voters.filter(({ status }) => status !== null).length);
 }
 
-/** Says how many failures the cluster bears, for people. */
-export function quorumInWords({ voters, alive, needed, spare }: Quorum): string {
-  if (voters === 0) return "There is no voter.";
-  if (spare < 0)
-    return `The cluster stands still: ${needed} of ${voters} voters must be alive, and ${alive} are.`;
-  if (voters === 1) return "One voter: when it fails, the cluster stands still.";
-  if (spare === 0) return "No voter may fail now.";
-  return spare === 1 ? "One voter may fail." : `${spare} voters may fail.`;
+/** How many failures the cluster tolerates. */
+export function quorumInWords(quorum: Quorum): string {
+  const { voters, spare } = quorum;
+  if (voters === 0) return "No voters.";
+  if (spare < 0) return `No quorum: ${reachableInWords(quorum)}`;
+  return `Tolerates ${spare === 0 ? "no failures" : count(spare, "failure")}.`;
+}
+
+export function reachableInWords({ voters, alive, needed }: Quorum): string {
+  return `${alive} of ${count(voters, "voter")} ${verb(alive)} reachable, ${needed} ${verb(needed)} required.`;
+}
+
+function verb(amount: number): string {
+  return amount === 1 ? "is" : "are";
 }
 
 export type Step = "promote" | "replace" | "demote" | "remove" | "add-voter" | "add-learner";

@@ -1,7 +1,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 
 import type { EditorOptions } from "../editor";
-import { ErrorNotice } from "./notices";
+import { ErrorNotice, Loading } from "./notices";
 
 interface CodeProps extends EditorOptions {
   isTall?: boolean;
@@ -11,6 +11,7 @@ interface CodeProps extends EditorOptions {
 export function Code({ isTall = false, ...options }: CodeProps) {
   const host = useRef<HTMLDivElement>(null);
   const [error, setError] = useState<unknown>(null);
+  const [isMounted, setMounted] = useState(false);
   const latest = useRef(options);
   latest.current = options;
   const isWritable = options.onChange !== undefined;
@@ -25,6 +26,7 @@ export function Code({ isTall = false, ...options }: CodeProps) {
       const { onChange, ...rest } = latest.current;
       const tell = onChange === undefined ? undefined : (text: string) => latest.current.onChange?.(text);
       unmount = mount(host.current, { ...rest, onChange: tell });
+      setMounted(true);
     }, setError);
     return () => {
       isGone = true;
@@ -33,5 +35,9 @@ export function Code({ isTall = false, ...options }: CodeProps) {
   }, [isWritable, shown, options.before, options.language]);
 
   if (error !== null) return <ErrorNotice error={error} />;
-  return <div ref={host} class={isTall ? "code tall" : "code"} />;
+  return (
+    <div ref={host} class={isTall ? "code tall" : "code"}>
+      {!isMounted && <Loading what="the editor" />}
+    </div>
+  );
 }

@@ -51,7 +51,7 @@ interface LoadingProps {
 export function Loading({ what }: LoadingProps) {
   return (
     <p class="loading faint" role="status">
-      Reading {what}…
+      Loading {what}…
     </p>
   );
 }

@@ -37,7 +37,10 @@ export async function walk({ nodes, browser, address, check }) {
       async () => {
         await go(small, place);
         await small.locator("main h1").waitFor({ state: "attached" });
-        await small.getByText(/^Reading /).waitFor({ state: "detached" });
+        await small
+          .getByText(/^Loading /)
+          .first()
+          .waitFor({ state: "detached" });
         await isAccessible(small);
       },
     );

@@ -37,14 +37,14 @@ function wordsFor(wish: Wish): Words {
       };
     case "promote":
       return {
-        title: `Give ${wish.node.name} a vote`,
-        verb: "Give it a vote",
+        title: `Promote ${wish.node.name} to voter`,
+        verb: "Promote",
         what: "It counts in majorities from then on.",
       };
     case "demote":
       return {
-        title: `Take the vote of ${wish.node.name}`,
-        verb: "Take its vote",
+        title: `Demote ${wish.node.name} to learner`,
+        verb: "Demote",
         what: "It stays a member, receives the log and can be read from.",
       };
     case "remove":
@@ -52,7 +52,7 @@ function wordsFor(wish: Wish): Words {
         title: `Remove ${wish.node.name}`,
         verb: "Remove it",
         isDangerous: true,
-        what: "The node ends and cannot return under its id. A leader hands over first.",
+        what: "The node stops and cannot return under its ID. A leader hands over first.",
       };
     case "replace":
       return {
@@ -72,13 +72,13 @@ function wordsFor(wish: Wish): Words {
         title: `Cancel the join of ${wish.name}`,
         verb: "Cancel the join",
         isDangerous: true,
-        what: "The new node ends. It leaves no member behind.",
+        what: "The new node stops. It leaves no member behind.",
       };
     case "expect":
       return {
         title: "Announce a node",
         verb: "Announce it",
-        what: "It gets its id now. The node that joins from this address takes it.",
+        what: "It gets its ID now. The node that joins from this address takes it.",
       };
   }
 }
@@ -117,7 +117,7 @@ export function ChangeDialog({ wish, nodes, onDone, onClose }: ChangeDialogProps
       {after !== null && <QuorumChange now={quorumNow(nodes)} after={after} />}
       {after !== null && after.spare < 0 && (
         <Check
-          label="Do it nevertheless. The cluster may stand still."
+          label="Proceed even if the cluster would lose quorum"
           isChecked={answers.isForced}
           onChange={(isForced) => answer({ isForced })}
         />
@@ -220,13 +220,13 @@ function QuorumChange({ now, after }: { now: Quorum; after: Quorum }) {
       <div>
         <dt>Now</dt>
         <dd>
-          {count(now.voters, "voter")}, {now.needed} must be alive. {quorumInWords(now)}
+          {count(now.voters, "voter")}, {now.needed} required. {quorumInWords(now)}
         </dd>
       </div>
       <div class={after.spare < 0 ? "bad" : undefined}>
         <dt>Afterwards</dt>
         <dd>
-          {count(after.voters, "voter")}, {after.needed} must be alive. {quorumInWords(after)}
+          {count(after.voters, "voter")}, {after.needed} required. {quorumInWords(after)}
         </dd>
       </div>
     </dl>

@@ -79,11 +79,11 @@ function Actions({ node, isOnly, onWish }: ActionsProps) {
       )}
       {isVoter ? (
         <button type="button" onClick={() => onWish({ kind: "demote", node })}>
-          Take its vote
+          Demote
         </button>
       ) : (
         <button type="button" onClick={() => onWish({ kind: "promote", node })}>
-          Give it a vote
+          Promote
         </button>
       )}
       {isVoter && (

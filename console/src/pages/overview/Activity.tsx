@@ -42,8 +42,8 @@ export function Activity({ nodes, chosen, onChoose }: ActivityProps) {
       </div>
       <ErrorNotice error={error} />
       {samples?.length === 0 && (
-        <Empty title="Nothing was measured yet">
-          <p>The first figures come half a minute after a node has started.</p>
+        <Empty title="No samples yet">
+          <p>A node takes its first sample 30 seconds after it starts.</p>
         </Empty>
       )}
       {samples !== null && samples.length > 0 && <Charts samples={samples} />}
@@ -67,21 +67,21 @@ function Charts({ samples }: { samples: Sample[] }) {
         ]}
       />
       <Chart
-        title="Time for a write"
+        title="Write latency"
         times={times}
         inWords={microseconds}
         lines={[
-          { name: "half within", tone: "first", values: samples.map((sample) => sample.write_p50_us) },
-          { name: "99% within", tone: "second", values: samples.map((sample) => sample.write_p99_us) },
+          { name: "p50", tone: "first", values: samples.map((sample) => sample.write_p50_us) },
+          { name: "p99", tone: "second", values: samples.map((sample) => sample.write_p99_us) },
         ]}
       />
       <Chart
-        title="Time for a read"
+        title="Read latency"
         times={times}
         inWords={microseconds}
         lines={[
-          { name: "half within", tone: "first", values: samples.map((sample) => sample.read_p50_us) },
-          { name: "99% within", tone: "second", values: samples.map((sample) => sample.read_p99_us) },
+          { name: "p50", tone: "first", values: samples.map((sample) => sample.read_p50_us) },
+          { name: "p99", tone: "second", values: samples.map((sample) => sample.read_p99_us) },
         ]}
       />
     </div>

@@ -142,7 +142,7 @@ function NodeRow({ node, nodes, syncUs }: NodeRowProps) {
 
 export function RoleBadge({ node }: { node: ClusterNode }) {
   if (node.status === null)
-    return <Badge tone="bad">{node.role === "joining" ? "joining" : "no answer"}</Badge>;
+    return <Badge tone="bad">{node.role === "joining" ? "joining" : "unreachable"}</Badge>;
   if (node.status.untrusted.length > 0) return <Badge tone="bad">untrusted</Badge>;
   if (node.status.role === "leader") return <Badge tone="accent">leader</Badge>;
   return <Badge>{node.status.role}</Badge>;

@@ -3,10 +3,11 @@ import { useState } from "preact/hooks";
 import { nodes as readNodes, type ClusterNode } from "../../api/cluster";
 import { useLoad, useSession } from "../../app/hooks";
 import { alarmsOf } from "../../model/alarms";
-import { quorumInWords, quorumNow } from "../../model/quorum";
+import { quorumInWords, quorumNow, reachableInWords } from "../../model/quorum";
 import { number } from "../../model/words";
 import { ErrorNotice, Loading } from "../../parts/notices";
 import { Activity } from "./Activity";
+import { Archive } from "./Archive";
 import { NodeTable } from "./NodeTable";
 
 const REFRESH_MS = 3_000;
@@ -32,6 +33,7 @@ export function OverviewPage() {
           <QuorumLine nodes={nodes} />
           <Alarms nodes={nodes} />
           <NodeTable nodes={nodes} />
+          <Archive nodes={nodes} />
           <Activity nodes={nodes} chosen={chosen} onChoose={setChosen} />
         </>
       )}
@@ -71,12 +73,11 @@ function QuorumLine({ nodes }: NodesProps) {
             <span key={id} class={status === null ? "mark gone" : "mark"} />
           ))}
       </span>
-      <strong>{quorumInWords(quorum)}</strong>
-      {quorum.voters > 1 && (
-        <span class="faint">
-          {quorum.alive} of {quorum.voters} voters answer; {quorum.needed} must.
-        </span>
-      )}
+      <strong>
+        {alarmsOf(nodes).length === 0 && "Healthy. "}
+        {quorumInWords(quorum)}
+      </strong>
+      {quorum.voters > 1 && quorum.spare >= 0 && <span class="faint">{reachableInWords(quorum)}</span>}
     </section>
   );
 }
