@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!   hash    hex of: salt: 16 bytes | Argon2id of the password: 32 bytes
-//!           or, for a password imported from etcd, bcrypt's text: $2a$COST$...
+//!           or, for a password that etcd may have to check, bcrypt's text: $2a$COST$...
 //! ```
 
 use argon2::{Algorithm, Argon2, Params, Version};
@@ -19,6 +19,12 @@ pub const PASSWORD_ID: &str = "@password";
 
 /// The longest password in bytes. Those that wait to be checked take memory.
 pub const PASSWORD_BYTES_MAX: usize = 1_024;
+
+/// bcrypt ignores the rest of a longer password.
+pub const BCRYPT_BYTES_MAX: usize = 72;
+
+/// etcd's default for `--bcrypt-cost`.
+const BCRYPT_COST: u32 = 10;
 
 /// Length of a salt in bytes.
 pub const SALT_BYTES: usize = 16;
@@ -42,6 +48,12 @@ pub fn hash(password: &str, salt: [u8; SALT_BYTES]) -> SecretKey {
 /// Returns whether `hash` is a bcrypt hash, as etcd stores them.
 pub fn is_bcrypt(hash: &str) -> bool {
     hash.parse::<bcrypt::HashParts>().is_ok_and(|parts| (4..=31).contains(&parts.get_cost()))
+}
+
+/// Hashes a password as etcd does by default. Only its first [`BCRYPT_BYTES_MAX`] count.
+pub fn bcrypt_hash(password: &[u8], salt: [u8; SALT_BYTES]) -> String {
+    let hash = bcrypt::hash_with_salt(password, BCRYPT_COST, salt);
+    hash.expect("the cost is within bcrypt's limits").format_for_version(bcrypt::Version::TwoA)
 }
 
 /// Checks a password against a bcrypt hash. As in etcd, only its first 72 bytes count.

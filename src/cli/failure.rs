@@ -11,6 +11,7 @@ use crate::auth::{CredentialsError, KeyFileError};
 use crate::client::{Error, Failure};
 use crate::rpc::transport::rejection::{Rejection, Rejections};
 use crate::types::OperationError;
+use crate::types::conditions::READ_ONLY;
 use crate::types::legacy::replies::means_no_quorum;
 
 /// Why a command did not do what it was asked. Its text is one line that says what to do next.
@@ -351,6 +352,7 @@ fn next_step(error: &Error) -> &'static str {
         Failure::Unavailable { .. } => {
             "; check that the nodes are running and --endpoints is correct, or increase --timeout"
         }
+        Failure::PermissionDenied { reason } if reason == READ_ONLY => "",
         Failure::PermissionDenied { .. } => "; ask for the permission or use another user",
         Failure::Operation(error) => match error {
             OperationError::FutureRevision { .. } => {

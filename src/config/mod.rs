@@ -28,6 +28,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
 pub use archive::{ArchiveConfig, ArchiveUrl};
 pub use error::ConfigError;
 pub use etcd_api::EtcdApiConfig;

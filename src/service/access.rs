@@ -18,6 +18,7 @@ use crate::access::Action;
 use crate::actors::Keyring;
 use crate::auth::Credentials;
 use crate::auth::password::PASSWORD_BYTES_MAX;
+use crate::auth::password::{BCRYPT_BYTES_MAX, bcrypt_hash};
 use crate::machine::StateView;
 use crate::runtime::blocking;
 use crate::types::access::{AccessPage, CreatedKey, KeyRecord, Listing, NewPassword, WhoAmI};
@@ -77,7 +78,7 @@ impl Session {
                 // Before the hash, which costs much.
                 self.may_or_refuse(action)?;
                 refuse_long(password)?;
-                let operation = seal_password(keyring, password).await;
+                let operation = seal_password(keyring, password, self.backend.follows_etcd).await;
                 let response = self.change(*request_id, operation, action, deadline).await?;
                 Ok(AccessResponse::Changed(response))
             }
@@ -191,12 +192,25 @@ fn refuse_long(new: &NewPassword) -> Result<(), RequestError> {
 }
 
 /// Hashes and seals a password, on a thread of its own.
-async fn seal_password(keyring: &Arc<Keyring>, new: &NewPassword) -> AccessOperation {
+async fn seal_password(
+    keyring: &Arc<Keyring>,
+    new: &NewPassword,
+    follows_etcd: bool,
+) -> AccessOperation {
     let NewPassword { user, password, adds_user } = new.clone();
     let keyring = Arc::clone(keyring);
     blocking(move || {
-        let password = password
-            .map(|password| keyring.seal_password(&user, &password, &mut entropy::source()));
+        let random = &mut entropy::source();
+        // `etcdutl snapshot restore` keeps only bcrypt hashes.
+        let password =
+            password.map(|password| match follows_etcd && password.len() <= BCRYPT_BYTES_MAX {
+                true => keyring.seal_hash(
+                    &user,
+                    &crate::auth::SecretKey::new(bcrypt_hash(password.as_bytes(), entropy::draw())),
+                    random,
+                ),
+                false => keyring.seal_password(&user, &password, random),
+            });
         AccessOperation::SetPassword { user, password, adds_user }
     })
     .await

@@ -30,6 +30,8 @@ pub struct Backend {
     /// Where the console is served, `SCHEME://HOST:PORT`.
     pub(super) console: Option<String>,
     pub(super) trusts_network: bool,
+    /// Whether the node runs as `chainfire etcd`.
+    pub(super) follows_etcd: bool,
     /// Owns what requests leave running.
     pub(super) tasks: Tasks,
     /// Limits how many reads over many keys are computed at the same time.
@@ -48,7 +50,7 @@ impl Backend {
         metrics: NodeMetrics,
         stale_max: Option<Duration>,
         console: Option<String>,
-        trusts_network: bool,
+        etcd_mode: Option<&crate::config::EtcdMode>,
     ) -> Arc<Self> {
         let NodeHandles { raft, snapshot, auth, membership, leases, watches, .. } = handles.clone();
         Arc::new(Self {
@@ -62,7 +64,8 @@ impl Backend {
             watches,
             health: handles.health.clone(),
             console,
-            trusts_network,
+            trusts_network: etcd_mode.is_some_and(|mode| mode.trusts_network),
+            follows_etcd: etcd_mode.is_some(),
             tasks: handles.tasks.root(),
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
             long_read_bytes: Arc::new(Budget::new(LONG_READ_BYTES_MAX)),

@@ -76,6 +76,12 @@ def any_point(cluster):
     expect_same(client.dump(), whole)
     wait_for("a second archive", lambda: len(cluster.archives()) == 2)
     refused(cluster.restore, KEY, saying="archives of 2 clusters")
+    # The saved key opens the new archive too, and an orderly stop leaves nothing out.
+    cluster.url = cluster.wait_archived()["url"]
+    cluster.check()
+    revision = revision_of(client)
+    in_parallel(lambda member: member.server.stop(signal.SIGTERM), cluster.members)
+    expect(f"reached revision {revision} " in cluster.restore(KEY), "the last writes are not archived")
     return f"{len(expected)} points"
 
 
@@ -187,6 +193,8 @@ def other_history(cluster):
     """A member that lacks archived writes is forced to continue alone."""
     cluster.begin("abc")
     a, b, c = cluster.members
+    c.restart(chainfire_config=None)
+    expect("nothing is archived while c leads" in cluster.doctor(a).stdout, "doctor misses a member without the setting")
     c.server.stop()
     cluster.check(a, b)
     old, pairs = cluster.wait_archived(), pairs_of(client_of(a))

@@ -5,7 +5,7 @@ import signal
 import time
 from pathlib import Path
 
-from client import ALL, Workload, expect_same
+from client import ALL, Client, Workload, expect_same
 from cluster import refused
 from harness.checks import expect, expect_equal, expect_throughout, wait_for
 from harness.process import run
@@ -151,6 +151,20 @@ def restore_one(cluster):
     run(*command, "import", "--dry-run", "--from-etcd-snapshot", member.data / "member.etcd/snap/db")
 
 
+def restore_with_password(cluster):
+    (member,) = cluster.add("a")
+    cluster.replace(member).wait_logged()
+    for command in ("user add root:secret", "user grant-role root root", "auth enable"):
+        member.ctl(*command.split())
+    member.client_flags = ["--user=root:secret"]
+    cluster.check()
+    member.ctl("snapshot", "save", "backup.db")
+    run("etcdutl", "snapshot", "restore", "backup.db", "--data-dir=restored")
+    member.restart(data_dir="restored")
+    cluster.check()
+    refused(Client(member.address).call, "UserList")
+
+
 def restore_three(cluster):
     restore(cluster, "abc")
 
@@ -162,6 +176,7 @@ def read_only(cluster):
     command = [cluster.chainfire, "--endpoints", f"{a.address}:2380", "--credentials", a.data / "root-credentials.toml"]
     client = client_of(b)
     with Workload([client_of(it, timeout_s=2) for it in cluster.members]):
+        refused(run, *command, "snapshot", "save", "missing/file", "--read-only", saying="accepts writes again")
         client.call("Put", key=b"leased", lease=client.call("LeaseGrant", TTL=4)["ID"])
         saved = run(*command, "snapshot", "save", "for-etcd.db", "--format=etcd", "--no-auth", "--read-only")
         for write in ("put k v", "del leased", "lease grant 9", "compact 2", "role add r", "user add u:p"):

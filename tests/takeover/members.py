@@ -37,6 +37,7 @@ class EtcdCluster(Cluster):
         certificate("ca")
         for member in self.add(names):
             certificate(member.name, f"IP:{member.address}", "DNS:localhost", ca="ca")
+            Path(f"{member.name}.key").chmod(0o600)
             member.use_tls(member.name)
             member.flags |= {"client_cert_auth": "true", "listen_metrics_urls": "http://127.0.0.1:2381"}
         return self.members

@@ -13,6 +13,8 @@ use crate::types::archive::Point;
 use crate::types::entry_commands::commands_of;
 use crate::types::{LogCommand, LogEntry, LogEntryPayload, LogOperation, Operation, StoreId};
 
+const OTHER_HISTORY: &str = "the archive belongs to another history";
+
 const TICK: Duration = Duration::from_millis(100);
 
 /// The least time between two uploads that are not full. With a failover, the loss stays below 10 s.
@@ -84,17 +86,7 @@ impl Archiver {
         let mut tail = self.resume(archive).await?;
         let (mut batch, mut due) = (Batch::default(), Instant::now());
         while self.uploads() {
-            let marked = self.record().timeline.lock().last().map_or(0, |point| point.index);
-            while let next = tail.last + batch.entries.len() as u64 + 1
-                && next <= marked
-                && batch.bytes < OBJECT_BYTES
-            {
-                let entries = self.raft.read_log(next..marked + 1).await;
-                if entries.is_empty() {
-                    return Err("the log has reached its size limit before it was archived".into());
-                }
-                batch.extend(entries);
-            }
+            self.fill(&mut batch, tail).await?;
             if batch.bytes >= OBJECT_BYTES || batch.has_write && Instant::now() >= due {
                 due = Instant::now() + UPLOAD_INTERVAL;
                 tail = self.upload(archive, tail, mem::take(&mut batch)).await?;
@@ -104,6 +96,43 @@ impl Archiver {
             if !batch.has_write {
                 self.settle(|it| &mut it.log_error, Ok(())).await;
             }
+        }
+        Ok(())
+    }
+
+    /// Uploads every applied write, if this member's log continues the archive.
+    pub(super) async fn flush(&self, archive: &Archive) -> Result<(), Failure> {
+        self.raft.trust().check_serves()?;
+        self.mark();
+        let end = self.find_end(archive).await?;
+        let mut tail = end.and(self.tail()).ok_or("the log does not continue the archive")?;
+        if let Some(Name::Log(log)) = end
+            && self.differs(archive, log).await?
+        {
+            return Err(OTHER_HISTORY.into());
+        }
+        loop {
+            let mut batch = Batch::default();
+            self.fill(&mut batch, tail).await?;
+            if !batch.has_write && batch.bytes < OBJECT_BYTES {
+                return Ok(());
+            }
+            tail = self.upload(archive, tail, batch).await?;
+        }
+    }
+
+    /// Reads entries until the batch is full, or reaches the last mark.
+    async fn fill(&self, batch: &mut Batch, tail: LogName) -> Result<(), Failure> {
+        let marked = self.record().timeline.lock().last().map_or(0, |point| point.index);
+        while let next = tail.last + batch.entries.len() as u64 + 1
+            && next <= marked
+            && batch.bytes < OBJECT_BYTES
+        {
+            let entries = self.raft.read_log(next..marked + 1).await;
+            if entries.is_empty() {
+                return Err("the log has reached its size limit before it was archived".into());
+            }
+            batch.extend(entries);
         }
         Ok(())
     }
@@ -128,7 +157,7 @@ impl Archiver {
                 "the archive has entries that this cluster lacks; starting a new one beside it"
             );
             self.handles.raft.propose(&write, Instant::now() + CONFIRM_MAX).await?;
-            return Err("the archive belongs to another history".into());
+            return Err(OTHER_HISTORY.into());
         }
         let progress = &mut self.record().progress.lock();
         let start = LogName { first: applied + 1, last: applied, point: Point::default() };

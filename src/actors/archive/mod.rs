@@ -33,6 +33,9 @@ use crate::types::archive::{ArchiveStatus, Point};
 /// The precision of a restore to a time.
 const MARK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How long the last upload may delay a shutdown.
+const FLUSH_MAX: Duration = Duration::from_secs(2);
+
 /// The pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
@@ -100,6 +103,20 @@ impl Actor for ArchiveActor {
         }
         Ok(())
     }
+
+    /// The whole cluster may be stopping, so every member uploads what the archive lacks.
+    async fn post_stop(
+        &self,
+        _: ActorRef<ArchiveMessage>,
+        (archiver, _): &mut Self::State,
+    ) -> Result<(), ActorProcessingErr> {
+        let Some(archive) = archiver.record().progress.lock().archive.take() else { return Ok(()) };
+        let flushed = tokio::time::timeout(FLUSH_MAX, Box::pin(archiver.flush(&archive))).await;
+        if let Err(error) = flushed.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            tracing::warn!(%error, "the last writes may not be archived yet");
+        }
+        Ok(())
+    }
 }
 
 impl ArchiveRecord {
@@ -114,14 +131,18 @@ impl Archiver {
         let mut applied = self.handles.raft.applied();
         applied.mark_changed();
         while applied.changed().await.is_ok() {
-            let now = *applied.borrow_and_update();
-            if let Some(index) = now.log_id.map(|it| it.index)
-                && let Some(hash) = self.raft.state().hash_at(index)
-            {
-                let point = Point { index, revision: now.revision, time_ms: now_ms() };
-                self.record().timeline.lock().push(Mark { point, hash });
-            }
+            self.mark();
             sleep(MARK_INTERVAL).await;
+        }
+    }
+
+    fn mark(&self) {
+        let now = *self.handles.raft.applied().borrow();
+        if let Some(index) = now.log_id.map(|it| it.index)
+            && let Some(hash) = self.raft.state().hash_at(index)
+        {
+            let point = Point { index, revision: now.revision, time_ms: now_ms() };
+            self.record().timeline.lock().push(Mark { point, hash });
         }
     }
 
@@ -151,7 +172,8 @@ impl Archiver {
             .ok_or("the store has no ID yet; after an upgrade, run 'chainfire upgrade finish'")?;
         let archive =
             bucket.archive(store, self.cluster_key.clone().filter(|_| self.config.archive_seal));
-        *self.record().progress.lock() = Progress { url: archive.url(), ..Progress::default() };
+        *self.record().progress.lock() =
+            Progress { archive: Some(archive.clone()), url: archive.url(), ..Progress::default() };
         match self.config.archive_seal {
             true => tracing::info!(
                 url = archive.url(),

@@ -1,8 +1,8 @@
-//! What a member knows of its recent history and of the archive. It outlasts the actor. Pure.
+//! What a member knows of its recent history and of the archive. It outlasts the actor.
 
 use std::ops::RangeInclusive;
 
-use crate::storage::archive::{Chain, LogName, Mark};
+use crate::storage::archive::{Archive, Chain, LogName, Mark};
 use crate::types::archive::{ArchiveStatus, Point};
 
 /// Half of these cover at least 27 minutes.
@@ -24,6 +24,7 @@ pub(in crate::actors) struct Timeline {
 pub(in crate::actors) struct Progress {
     /// Empty without an archive.
     pub(super) url: String,
+    pub(super) archive: Option<Archive>,
     /// As of the last full listing.
     pub(super) chains: Vec<Chain>,
     /// The end of the archived log, with the first entry after the last gap or full listing.

@@ -7,6 +7,7 @@ use super::finding::Finding;
 use super::survey::{Survey, client};
 use crate::cli::global::Global;
 use crate::types::NodeRole;
+use crate::types::archive::ArchiveStatus;
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::conditions::Conditions;
 use crate::types::member_health::ForeignBackups;
@@ -33,20 +34,43 @@ pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
             let advice = "restart it there, or correct the address with 'chainfire member update'";
             Finding::warning("address", found, advice)
         });
-        let conditions = client.cluster().conditions().await.unwrap_or_default();
+        let conditions = client.cluster().conditions().await.ok()?;
         let is_leader = status.role == NodeRole::Leader;
-        let archive = conditions.archive.as_ref().map(|it| super::health::archive(name, it));
-        let archive = archive.filter(|finding| is_leader || finding.level != super::Level::Ok);
+        let archive = (status.role != NodeRole::Learner)
+            .then(|| (name, is_leader, conditions.archive.clone()));
         let conditions = if is_leader { of_conditions(&conditions, survey) } else { Vec::new() };
-        Some(backups.into_iter().chain(trust).chain(moves).chain(archive).chain(conditions))
+        Some((archive, backups.into_iter().chain(trust).chain(moves).chain(conditions)))
     });
-    join_all(asked).await.into_iter().flatten().flatten().collect()
+    let (archives, findings): (Vec<_>, Vec<_>) =
+        join_all(asked).await.into_iter().flatten().unzip();
+    findings
+        .into_iter()
+        .flatten()
+        .chain(of_archives(&Vec::from_iter(archives.into_iter().flatten())))
+        .collect()
+}
+
+/// Each member has its name, whether it leads, and its archive.
+fn of_archives(members: &[(&String, bool, Option<ArchiveStatus>)]) -> Vec<Finding> {
+    let is_set = members.iter().any(|(.., archive)| archive.is_some());
+    let findings =
+        members.iter().filter(|_| is_set).filter_map(|(name, is_leader, archive)| match archive {
+            Some(status) => Some(super::health::archive(name, status))
+                .filter(|it| *is_leader || it.level != super::Level::Ok),
+            None => Some(Finding::failed(
+                "archive",
+                format!("nothing is archived while {name} leads"),
+                "set backup.archive on every member",
+            )),
+        });
+    findings.collect()
 }
 
 fn of_conditions(conditions: &Conditions, survey: &Survey) -> Vec<Finding> {
     let awaited =
         survey.members.iter().filter(|it| conditions.awaited.contains(&it.id)).map(|it| {
-            let advice = "replace etcd there now, because it serves nobody; or remove the member";
+            let advice =
+                "replace etcd there now, because its data is outdated; or remove the member";
             Finding::failed("takeover", format!("{} does not run Chainfire yet", it.name), advice)
         });
     let read_only = conditions.is_read_only.then(|| {

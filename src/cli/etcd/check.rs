@@ -45,6 +45,9 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
         terminal.line(format!("source      {}", member.display()))?;
         source::open(config, &member).and_then(|etcd| convert(&source::source_of(&etcd)))
     } else {
+        if !has_etcd_data(data_dir) {
+            terminal.warn(&format!("{} holds no data of etcd", data_dir.display()));
+        }
         let url = config.etcd_mode.iter().flat_map(|mode| mode.client_urls.first()).next();
         let url = url.map_or("http://localhost:2379", String::as_str);
         terminal.line(format!("source      a snapshot from {url}"))?;

@@ -17,7 +17,7 @@ use crate::storage::archive::{Archive, ArchiveError, Bucket, Catalog, Recovered,
 
 impl From<ArchiveError> for CommandError {
     fn from(error: ArchiveError) -> Self {
-        Self::Snapshot(error.to_string())
+        Self::Refused(error.to_string())
     }
 }
 
@@ -33,7 +33,7 @@ async fn find_all(
     }
     found.sort_by_key(|(_, catalog)| catalog.snapshots.last().map(|it| it.time_ms));
     if found.is_empty() {
-        Err(CommandError::Snapshot(format!("{url} holds no archive; check the URL")))
+        Err(CommandError::Refused(format!("{url} holds no archive; check the URL")))
     } else {
         Ok(found)
     }

@@ -32,7 +32,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 pub(in crate::cli) struct AccessArguments {
     #[command(flatten)]
     key: KeyArgument,
-    /// A file with the password that root gets in etcd [default: its imported password, or else
+    /// A file with the password that root gets in etcd [default: its etcd password, or else
     /// the secret of its access key; both need --cluster-key]
     #[arg(long, value_name = "FILE")]
     root_password_file: Option<PathBuf>,

@@ -82,7 +82,7 @@ pub(super) enum SnapshotCommand {
         key: KeyArgument,
     },
     /// Restore a snapshot into a data directory, for a new member (start it with 'serve --join')
-    /// or, with --new-cluster, for a new cluster
+    /// or, with --new-cluster or from an archive, for a new cluster
     Restore(RestoreArguments),
     /// Remove the member identity from a copy of a stopped member's data directory, so that 'serve
     /// --join' adds it as a new member
@@ -131,6 +131,9 @@ pub(super) async fn run(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     match command {
+        SnapshotCommand::Save(arguments) if arguments.read_only => {
+            Box::pin(save_read_only(global, &arguments, terminal)).await
+        }
         SnapshotCommand::Save(arguments) => save(global, &arguments, terminal).await,
         #[cfg(feature = "etcd")]
         SnapshotCommand::Convert { snapshot, file, force, point, access } => {
@@ -162,6 +165,23 @@ pub(super) async fn run(
     }
 }
 
+/// A save that fails leaves the cluster as it was.
+async fn save_read_only(
+    global: &Global,
+    arguments: &SaveArguments,
+    terminal: &mut Terminal,
+) -> Result<(), CommandError> {
+    let cluster = global.client()?.connect().await?.cluster();
+    let was_read_only = cluster.conditions().await?.is_read_only;
+    cluster.set_read_only(true).await?;
+    terminal.warn(crate::types::conditions::READ_ONLY);
+    let saved = save(global, arguments, terminal).await;
+    if saved.is_err() && !was_read_only && cluster.set_read_only(false).await.is_ok() {
+        terminal.warn("no snapshot was saved, so the cluster accepts writes again");
+    }
+    saved
+}
+
 async fn save(
     global: &Global,
     arguments: &SaveArguments,
@@ -178,8 +198,6 @@ async fn save(
         Format::Chainfire => None,
     };
     if arguments.read_only {
-        global.client()?.connect().await?.cluster().set_read_only(true).await?;
-        terminal.warn(crate::types::conditions::READ_ONLY);
         save::forget_partial(&output)?;
     }
     let file = match &arguments.from_data_dir {

@@ -6,6 +6,9 @@ use clap::Args;
 use serde::Serialize;
 
 use super::input::{self, KeyArgument};
+use crate::auth::ClusterKey;
+use crate::auth::cluster_key::CLUSTER_KEY_FILE;
+use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::shell::quoted;
@@ -86,6 +89,13 @@ pub(super) async fn restore(
     } else {
         new_member_from(file, data_dir, name)?
     };
+    // `chainfire etcd` would generate another key, and the saved one would not open the next archive.
+    if input::url_of(&arguments.file)?.is_some()
+        && let Some(key) = key.load()?.filter(ClusterKey::is_shared)
+    {
+        key.create(&data_dir.join(CLUSTER_KEY_FILE))?;
+        key.root_credentials().create(&data_dir.join(ROOT_CREDENTIALS_FILE))?;
+    }
     let next = next_command(&made, data_dir, !*new_cluster, key.cluster_key.as_deref());
     if let Some(peer) = arguments.initial_cluster.as_ref().and_then(|list| list.peer_addr(name)) {
         let flags = "add the --config or the flags that set its addresses and TLS. Under 'chainfire etcd', \

@@ -203,6 +203,11 @@ fn parse(hex: &str) -> Option<[u8; 32]> {
     Some(digest)
 }
 
+/// Removes an interrupted download, which would lack later writes.
+pub(super) fn forget_partial(output: &Output) -> Result<(), CommandError> {
+    begun(output)?.map_or(Ok(()), |(_, part)| remove(&part))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -219,9 +224,4 @@ mod tests {
         assert_eq!(begun(&backup).unwrap(), Some(([0xab; 32], part)));
         assert!(begun(&output("other.snap")).unwrap().is_none());
     }
-}
-
-/// Removes an interrupted download, which would lack later writes.
-pub(super) fn forget_partial(output: &Output) -> Result<(), CommandError> {
-    begun(output)?.map_or(Ok(()), |(_, part)| remove(&part))
 }

@@ -17,9 +17,6 @@ use crate::etcd::wire::authpb::{Permission, UserAddOptions};
 use crate::types::access::{AccessKey, ROOT};
 use crate::types::{AccessTables, PermissionKind};
 
-/// etcd's default for `--bcrypt-cost`.
-const BCRYPT_COST: u32 = 10;
-
 /// Whether etcd requires a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Authentication {
@@ -225,8 +222,7 @@ fn roles(tables: &AccessTables) -> BTreeMap<String, RoleRecord> {
 }
 
 pub(super) fn bcrypt_hash(password: &[u8]) -> String {
-    let hash = bcrypt::hash_with_salt(password, BCRYPT_COST, entropy::draw());
-    hash.expect("the cost is within bcrypt's limits").format_for_version(bcrypt::Version::TwoA)
+    crate::auth::password::bcrypt_hash(password, entropy::draw())
 }
 
 #[cfg(test)]

@@ -197,7 +197,7 @@ impl Running {
             self.prepared.metrics.clone(),
             stale_max,
             self.prepared.config.console_origin(self.prepared.addresses.http),
-            self.prepared.config.etcd_mode.as_ref().is_some_and(|mode| mode.trusts_network),
+            self.prepared.config.etcd_mode.as_deref(),
         )
     }
 

@@ -108,7 +108,10 @@ impl Pool {
             Some(tls) => {
                 let stream = tls.connect(socket, &address).await;
                 Stream::Tls(Box::new(stream.map_err(|error| {
-                    error.to_string().replace("--tls-ca, for a node 'ca'", "AWS_CA_BUNDLE")
+                    error
+                        .to_string()
+                        .replace("--tls-ca, for a node 'ca'", "AWS_CA_BUNDLE")
+                        .replace("leave --tls-ca out", "use http://")
                 })?))
             }
             None => return Err("the system has no CA bundle; set AWS_CA_BUNDLE".into()),

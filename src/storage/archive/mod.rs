@@ -13,11 +13,13 @@
 //! - A listing alone tells what can be restored.
 
 mod catalog;
+#[cfg(not(simulation))]
 mod http;
 mod name;
 mod object;
 mod restore;
-mod s3;
+#[cfg_attr(simulation, path = "simulated_s3.rs")]
+pub mod s3;
 
 use std::sync::Arc;
 
@@ -45,6 +47,16 @@ pub const OBJECT_BYTES: usize = 4 << 20;
 
 /// A larger object is not ours.
 const OBJECT_BYTES_MAX: usize = 128 << 20;
+
+/// What to check, by what the library's message contains. It does not expose S3's error codes.
+const ADVICE: [(&str, &str); 6] = [
+    ("NoSuchBucket", "the bucket does not exist"),
+    ("RequestTimeTooSkewed", "check this machine's clock"),
+    ("403 Forbidden", "access was denied; check the AWS credentials and their permissions"),
+    ("AuthorizationHeaderMalformed", "check AWS_REGION"),
+    ("redirect", "check AWS_REGION"),
+    ("HTTP error", "the server cannot be reached; check the network and AWS_ENDPOINT_URL"),
+];
 
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
@@ -127,8 +139,11 @@ impl Bucket {
     fn failed(&self, path: &Path) -> impl Fn(object_store::Error) -> ArchiveError {
         |error| {
             // It may hold a whole response of the server.
-            let reason =
+            let details: String =
                 error.to_string().replace(char::is_control, " ").chars().take(600).collect();
+            let advice = ADVICE.iter().find(|(sign, _)| details.contains(sign));
+            let reason =
+                advice.map_or(details.clone(), |(_, advice)| format!("{advice} ({details})"));
             ArchiveError::Unavailable { url: self.url(path), reason }
         }
     }

@@ -46,7 +46,7 @@ pub struct Recovered {
 }
 
 /// Gets the number of objects that are done, and of all.
-type Progress<'a> = &'a mut dyn FnMut(u64, u64);
+type Progress<'a> = &'a mut (dyn FnMut(u64, u64) + Send);
 
 impl Target {
     /// Returns how far a point is after the target.
@@ -89,6 +89,8 @@ impl Archive {
             .replay(self, &logs, target, &mut |done, logs| progress(parts + done, parts + logs))
             .await;
         replayed.map_err(|error| with_nearest(error, "", Some(recovered.point)))?;
+        // The target may lie inside the last object.
+        progress(parts + logs.len() as u64, parts + logs.len() as u64);
         Ok(recovered)
     }
 
@@ -138,8 +140,13 @@ impl Archive {
             }
         };
         let base = catalog.snapshots.iter().take_while(|it| target.offset(**it) <= 0).last();
-        let base =
-            *base.ok_or_else(|| refused(format!("{} has no snapshot that early", self.url())))?;
+        let base = *base.ok_or_else(|| {
+            refused(format!(
+                "{} has no snapshot {}",
+                self.url(),
+                if catalog.snapshots.is_empty() { "yet" } else { "that early" }
+            ))
+        })?;
         let (mut logs, mut reached, mut last) = (Vec::new(), base, base.index);
         for log in catalog.path(base.index) {
             if target.offset(reached) >= 0 {
@@ -158,7 +165,10 @@ impl Archive {
                 self.url_of(Name::Log(*next))
             ))),
             None if target == Target::End => Ok((base, logs)),
-            None => Err(refused(format!("the log in {} ends before that", self.url()))),
+            None => Err(refused(format!(
+                "nothing that late is archived in {} (without --to-time and --to-revision, the end is used)",
+                self.url()
+            ))),
         }
     }
 
@@ -205,12 +215,7 @@ impl Recovered {
             created.map_err(|source| StorageError::io("create a directory in", scratch, source))?;
         let identity = Identity { cluster_id, node_id: 0, incarnation: 0, name: String::new() };
         let (directory, _) = DataDir::create_or_open(&_directory.path().join("data"), || identity)?;
-        let options = StateOptions {
-            scrub_bytes_per_second: 0,
-            flush_bytes: 32 << 20,
-            unflushed_bytes_max: 96 << 20,
-            ..StateOptions::default()
-        };
+        let options = StateOptions { scrub_bytes_per_second: 0, ..StateOptions::default() };
         // How far a compaction gets depends on timing, so none runs.
         let state = StateStore::open_with_log(
             &directory,
@@ -238,7 +243,9 @@ impl Recovered {
         let header = SnapshotHeader { cluster_id: ClusterId(archive.store.0), ..header };
         head.header = encode_head(&header).map_err(|error| archive.damaged(name, error))?.into();
         let mut load = self.state.loader().stream(&head).await?;
-        let fetch = |number| archive.fetch::<Vec<StreamPiece>>(Name::Part(base, number), is_sealed);
+        let fetch = move |number: u64| {
+            archive.fetch::<Vec<StreamPiece>>(Name::Part(base, number), is_sealed)
+        };
         let mut fetched = stream::iter(0..parts).map(fetch).buffered(FETCHED_AHEAD).enumerate();
         while let Some((number, pieces)) = fetched.next().await {
             for piece in pieces? {
@@ -259,8 +266,8 @@ impl Recovered {
         progress: Progress<'_>,
     ) -> Result<(), ArchiveError> {
         let (is_sealed, mut next) = (self.is_sealed, self.point.index + 1);
-        let mut fetched = stream::iter(logs)
-            .map(|log| archive.fetch_log(*log, is_sealed))
+        let mut fetched = stream::iter(logs.iter().copied())
+            .map(|log| archive.fetch_log(log, is_sealed))
             .buffered(FETCHED_AHEAD)
             .enumerate();
         // Entries are certain to precede the target up to the last point that does.
@@ -275,7 +282,7 @@ impl Recovered {
         while let Some((done, object)) = fetched.next().await {
             let (name, LogObject { entries, marks }) = object?;
             pending.extend(entries.into_iter().filter(|entry| entry.log_id.index >= next));
-            for mark in marks.iter().filter(|mark| mark.point.index >= next) {
+            for mark in &marks[marks.partition_point(|mark| mark.point.index < next)..] {
                 match target {
                     Target::Time(time_ms) if mark.point.time_ms > time_ms => return Ok(()),
                     Target::Revision(revision) if mark.point.revision >= revision => {

@@ -123,10 +123,12 @@ mod tests {
             urls: [(2, urls)].into(),
             alarms: [(Alarm::Corrupt, 7)].into(),
             has_root_role: Some(false),
+            member_ids: [(2, 9)].into(),
+            is_read_only: true,
         };
         let with_etcd = StoreRegistry { etcd, ..with_id };
         let bytes = encode_node_registry(&with_etcd);
-        let appended = vec![1, 0xac, 2, 1, 2, 1, 1, b'p', 0, 1, 1, 1, 7, 1, 0];
+        let appended = vec![1, 0xac, 2, 1, 2, 1, 1, b'p', 0, 1, 1, 1, 7, 1, 0, 1, 2, 9, 1];
         assert_eq!(bytes[envelope::ENVELOPE_BYTES..], [expected.concat(), appended].concat());
         assert_eq!((bytes[0], decode_node_registry(&bytes)), (3, Ok(with_etcd)));
     }

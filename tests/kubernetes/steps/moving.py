@@ -44,6 +44,8 @@ def switching(
     new = Store(directory, scenario.pki, binary)
     new.members = [new.create_member(host)]
     new.configure(new.members[0], {})
+    # The controller manager adds this to a new namespace, late when it is busy.
+    wait_for("the root CA", lambda: "kube-root-ca.crt" in api.versions(maps))
     before = api.versions(maps)
     yield new
     for member in old.members:

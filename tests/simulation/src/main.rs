@@ -7,6 +7,8 @@
 //! - `command`, `campaign`, `planted`: many runs; `timeline`: what a run prints
 
 #[cfg(simulation)]
+mod archive;
+#[cfg(simulation)]
 mod campaign;
 #[cfg(simulation)]
 mod clients;

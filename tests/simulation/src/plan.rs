@@ -197,7 +197,11 @@ impl Plan {
             settings: String::new(),
             faults,
         };
-        Self { settings: settings(rng, &plan), ..plan }
+        let mut settings = settings(rng, &plan);
+        if rng.chance(50) {
+            settings = format!("backup.archive = '{}'\n{settings}", crate::archive::URL);
+        }
+        Self { settings, ..plan }
     }
 }
 

@@ -19,11 +19,11 @@ use crate::clients::{self, LOCKERS, Probes};
 use crate::cluster::Cluster;
 use crate::cluster::node::{KEY_FILE, Node, Role, client_address, machine_of};
 use crate::plan::Plan;
-use crate::space;
 use crate::system::executor::Executor;
 use crate::system::machine::Machine;
 use crate::system::{MILLISECOND, Nanos, SECOND, scheduler};
 use crate::timeline::{self, abort, count, finding, say};
+use crate::{archive, space};
 
 /// How often the nodes are looked at.
 const STEP: Nanos = 10 * MILLISECOND;
@@ -53,6 +53,7 @@ pub fn run(plan: Plan, mut rng: Rng) -> ! {
     let count = machines.len();
     scheduler::begin(Rng::new(rng.next()), machines);
     plan.to_string().lines().for_each(|line| say("PLAN", line));
+    archive::start(rng.next());
     let (endpoints, members) = (endpoints(&plan), plan.members);
     let cluster = Cluster::new(Executor::new(count), endpoints.clone(), plan);
     let mut run = Run { cluster, probes: None, healthy_since: 0, compare_at: 0 };
@@ -70,6 +71,9 @@ pub fn run(plan: Plan, mut rng: Rng) -> ! {
         run.wait_for("a client's end", client);
     }
     run.judge(watchers);
+    if run.cluster.plan.settings.contains(archive::URL) {
+        run.restore_archive();
+    }
     // The other plans have logs and transfer rates that are too small for so much data.
     if run.cluster.plan.bulk_bytes >= FILL_FROM_BULK_BYTES {
         run.fill_and_empty(&mut rng);
@@ -92,6 +96,24 @@ fn endpoints(plan: &Plan) -> Endpoints {
 }
 
 impl Run {
+    fn restore_archive(&mut self) {
+        archive::heal();
+        let revision = self.until("an archive of every write", |cluster| {
+            let leader =
+                cluster.nodes.iter().filter_map(Node::handles).find(|it| it.raft.leads())?;
+            let archived = leader.health.archive()?.ranges.last()?.to.revision;
+            (archived == leader.raft.applied_revision()).then_some(archived)
+        });
+        crate::system::isolation::mount_disk(archive::SCRATCH.as_ref(), 1_024).expect("mounted");
+        let slots: Vec<_> = self.cluster.nodes.iter().map(|node| node.slot).collect();
+        let endpoints = self.cluster.endpoints.clone();
+        let client =
+            self.cluster.executor.enter(|| endpoints.client(&slots, 100_000, 10_000, true));
+        if let Err(error) = self.complete("a restore", archive::check(client, revision)) {
+            finding("archive", error);
+        }
+    }
+
     fn pause_max(&self) -> Nanos {
         PAUSE_MAX + PAUSE_STEPS * (self.cluster.plan.sync_time + 2 * self.cluster.plan.link_delay)
     }

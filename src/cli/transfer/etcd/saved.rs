@@ -229,16 +229,22 @@ fn unreadable(path: &Path, error: &ReadError) -> CommandError {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Cursor;
+    use std::os::unix::fs::FileExt as _;
 
     use super::*;
 
     /// Made by etcd 3.4: see `tests/data/README.md`.
     const SNAPSHOT: &[u8] = include_bytes!("../../../../tests/data/etcd.snapshot");
 
+    fn snapshot() -> File {
+        let file = tempfile::tempfile().unwrap();
+        file.write_all_at(SNAPSHOT, 0).unwrap();
+        file
+    }
+
     #[test]
     fn a_snapshot_has_the_last_pair_of_each_key() {
-        let contents = Contents::read(Cursor::new(SNAPSHOT)).unwrap();
+        let contents = Contents::read(&snapshot()).unwrap();
         assert_eq!((contents.revision, contents.keys.len()), (307, 303));
         assert_eq!(contents.leases, [(4_660, 3_600)].into());
         assert!(contents.keys.contains_key(&pair::key_digest(b"changed")));
@@ -249,7 +255,7 @@ mod tests {
             pairs.push((pair.key, pair.value.len(), pair.lease));
             true
         };
-        visit_selected(Cursor::new(SNAPSHOT), &last, take).unwrap();
+        visit_selected(&snapshot(), &last, take).unwrap();
         // 300 keys, so that there are branches, and a value longer than a page.
         assert_eq!(pairs.len(), 303);
         for (key, bytes, lease) in [("changed", 3, 0), ("large", 20_000, 0), ("leased", 5, 4_660)] {
@@ -259,12 +265,13 @@ mod tests {
 
     #[test]
     fn a_damaged_snapshot_is_read_to_an_end() {
-        let mut refused = 0;
-        for at in (0..SNAPSHOT.len()).step_by(7) {
-            let mut bytes = SNAPSHOT.to_vec();
-            bytes[at] ^= 0x41;
-            refused += usize::from(Contents::read(Cursor::new(&bytes)).is_err());
-            let cut = Contents::read(Cursor::new(&SNAPSHOT[..at]));
+        let (mut refused, flipped, shortened) = (0, snapshot(), snapshot());
+        for at in (0..SNAPSHOT.len()).step_by(7).rev() {
+            flipped.write_all_at(&[SNAPSHOT[at] ^ 0x41], at as u64).unwrap();
+            refused += usize::from(Contents::read(&flipped).is_err());
+            flipped.write_all_at(&[SNAPSHOT[at]], at as u64).unwrap();
+            shortened.set_len(at as u64).unwrap();
+            let cut = Contents::read(&shortened);
             assert!(cut.map_or(true, |contents| contents.keys.len() == 303), "cut at {at}");
         }
         assert!(refused > 0);

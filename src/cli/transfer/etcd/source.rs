@@ -102,9 +102,12 @@ pub(in crate::cli) async fn download_from(
     let file = |name, default: Option<&PathBuf>| {
         std::env::var_os(name).map(PathBuf::from).or(default.cloned())
     };
+    let password = std::env::var("ETCDCTL_PASSWORD").map(|password| format!(":{password}"));
     let arguments = EtcdArguments {
         from_etcd: vec![url],
-        etcd_user: std::env::var("ETCDCTL_USER").ok(),
+        etcd_user: std::env::var("ETCDCTL_USER")
+            .ok()
+            .map(|user| user + &password.unwrap_or_default()),
         etcd_ca: file("ETCDCTL_CACERT", tls.and_then(|it| it.ca.as_ref())),
         etcd_cert: file("ETCDCTL_CERT", tls.map(|it| &it.certificate)),
         etcd_key: file("ETCDCTL_KEY", tls.map(|it| &it.key)),
