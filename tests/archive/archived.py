@@ -6,11 +6,12 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from client import ALL
 from cluster import Member
 from harness.checks import expect, wait_for
 from members import EtcdCluster, client_of
 from s3 import Proxy
+
+from client import ALL
 
 KEY = "--cluster-key=cluster-key.toml"
 

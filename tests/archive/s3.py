@@ -80,7 +80,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             headers = [it for it in response.getheaders() if it[0].lower() in ("etag", "last-modified")]
             return self.respond(response.status, response.read(), headers, is_cut=fault == "cut")
 
-    do_PUT = do_POST = do_DELETE = do_GET  # noqa: N815 (the base class names them)
+    do_PUT = do_POST = do_DELETE = do_GET
 
     def assume_role(self, request):
         self.server.tokens.append(request)

@@ -13,12 +13,19 @@ from unittest import mock
 
 import s3
 from archived import KEY, pairs_of, revision_of
-from client import Client, expect_same
 from cluster import certificate, refused
-from harness.checks import expect, expect_equal, expect_throughout, in_parallel, wait_for
+from harness.checks import (
+    expect,
+    expect_equal,
+    expect_throughout,
+    in_parallel,
+    wait_for,
+)
 from harness.network import BRIDGE_ADDRESS
 from harness.process import Server, run
 from members import client_of, copy
+
+from client import Client, expect_same
 
 
 def now():

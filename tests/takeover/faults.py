@@ -8,10 +8,11 @@ import socket
 import struct
 
 import wire
-from client import expect_same
 from harness.checks import expect, expect_equal, expect_throughout
 from harness.process import run
 from members import WAITING, client_of, copy, digests
+
+from client import expect_same
 
 wire.M |= {"Record": ["type:1:u", "crc:2:u", "data:3:b"], "Entry": ["term:2:u", "index:3:u", "data:4:b"], "Future": ["ID:1:u", "new:77:b"]}
 

@@ -5,11 +5,12 @@ import signal
 import time
 from pathlib import Path
 
-from client import ALL, Client, Workload, expect_same
 from cluster import refused
 from harness.checks import expect, expect_equal, expect_throughout, wait_for
 from harness.process import run
 from members import WAITING, client_of, digests
+
+from client import ALL, Client, Workload, expect_same
 
 
 def host_by_host(cluster, leaders_turn, keys=1000):

@@ -6,9 +6,10 @@ import signal
 import subprocess
 from pathlib import Path
 
-from client import Client
 from cluster import Cluster, certificate
 from harness.checks import wait_for
+
+from client import Client
 
 WAITING = "waiting for a majority"
 

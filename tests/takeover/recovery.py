@@ -9,9 +9,10 @@ import signal
 from pathlib import Path
 
 import generator
-from client import expect_same
 from harness.checks import expect, wait_for
 from members import client_of, copy
+
+from client import expect_same
 
 # etcd forgets a lease with a negative ID when it restarts.
 generator.LEASES[:] = [1, 2, 3]
