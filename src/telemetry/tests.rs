@@ -47,6 +47,7 @@ fn busy_metrics() -> NodeMetrics {
     metrics.history(0, 0);
     metrics.access_key_ends(None);
     metrics.backups(0, 0, false);
+    metrics.archive(None);
     metrics.watches(0);
     metrics.follower(2, &PeerProgress::default());
     metrics.peer_distance(2, Duration::from_millis(3));

@@ -261,6 +261,19 @@ async fn the_scrub_finds_damage_to_an_entry_that_is_still_in_memory() {
 }
 
 #[tokio::test]
+async fn a_scrub_that_cannot_open_a_segment_is_incomplete_and_stops_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let (log, watch) = open(directory.path(), SMALL).unwrap();
+    append(&log, entries(1, 0..9)).await.unwrap();
+    let segment = directory.path().join("log/segment.0000000001");
+    fs::remove_file(&segment).unwrap();
+    std::os::unix::fs::symlink(&segment, &segment).unwrap();
+    let message = log.reader().read_through(&|_| true).unwrap_err().to_string();
+    assert!(message.contains("segment.0000000001"), "{message}");
+    assert!(watch.current().is_none());
+}
+
+#[tokio::test]
 async fn a_log_without_a_usable_control_file_is_refused_unchanged() {
     let mut newer = Image::recycled().await;
     let mut missing = newer.clone();

@@ -47,17 +47,15 @@ impl LogReader {
     /// whether it came to the end.
     ///
     /// # Errors
-    /// A page or entry is damaged or missing; the node is told, as of any read.
+    /// A page or entry is damaged or missing; the node is told, as of any read. Any other
+    /// failure is only returned, as a [`StorageError`].
     pub fn read_through(&self, rate_limiter: &dyn Fn(usize) -> bool) -> io::Result<bool> {
         let core = &self.running.core;
         match scrub(core, rate_limiter) {
             Ok(is_complete) => Ok(is_complete),
             Err(error) if error.is_damage() => Err(core.read_failed(error)),
             // A lack of file descriptors, for example, must not stop the node.
-            Err(error) => {
-                tracing::error!(%error, "cannot check the log");
-                Ok(true)
-            }
+            Err(error) => Err(io::Error::other(error)),
         }
     }
 }

@@ -156,8 +156,9 @@ fn files(core: &StateCore) -> Result<Pass, StorageError> {
     let Some(log) = core.scrub.log() else { return Ok(Pass::Complete) };
     match log.read_through(&|bytes| rate_limiter(core, bytes)) {
         Ok(true) => Ok(Pass::Complete),
-        // A log that cannot be read has told the node so, which stops.
-        Ok(false) | Err(_) => Ok(Pass::Stopped),
+        Ok(false) => Ok(Pass::Stopped),
+        // A damaged log has told the node so, which stops.
+        Err(error) => error.downcast::<StorageError>().map_or(Ok(Pass::Stopped), Err),
     }
 }
 
