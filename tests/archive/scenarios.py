@@ -85,8 +85,7 @@ def any_point(cluster):
     refused(cluster.restore, KEY, saying="archives of 2 clusters")
     # The saved key opens the new archive too, and an orderly stop leaves nothing out.
     cluster.url = cluster.wait_archived()["url"]
-    cluster.check()
-    revision = revision_of(client)
+    revision = max(client.call("Put", key=b"%d" % it)["header"]["revision"] for it in range(50))
     in_parallel(lambda member: member.server.stop(signal.SIGTERM), cluster.members)
     expect(f"reached revision {revision} " in cluster.restore(KEY), "the last writes are not archived")
     return f"{len(expected)} points"
