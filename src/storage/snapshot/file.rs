@@ -139,6 +139,7 @@ impl SnapshotFile {
     }
 
     /// Like [`verify`](Self::verify) for a file whose digest this process computed while writing it.
+    #[cfg(feature = "cli")]
     pub(crate) fn verify_written(&self, digest: [u8; DIGEST_BYTES]) -> Result<(), StorageError> {
         self.set_hashed();
         let mut reader = self.reader()?.expecting(digest);
