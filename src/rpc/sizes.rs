@@ -64,7 +64,7 @@ macro_rules! counts_nothing {
 }
 pub(super) use counts_nothing;
 
-counts_nothing!(bool, Defragmented, NodeStatus);
+counts_nothing!((), u64, bool, Defragmented, NodeStatus);
 
 impl WireSize for KeyRange {
     fn wire_bytes(&self) -> usize {

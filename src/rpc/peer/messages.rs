@@ -286,8 +286,6 @@ service_table!(PeerRequest => PeerResponse {
 });
 
 counts_nothing!(
-    (),
-    u64,
     [u8; 32],
     SnapshotRename,
     Option<LogId>,
