@@ -65,7 +65,7 @@ def any_point(cluster):
     moments |= {f"--to-revision={it}": it for it in random.Random(1).sample(range(1, last), int(os.environ.get("POINTS", "20")))}
     expected = {flag: (revision, pairs_of(client, revision)) for flag, revision in moments.items()}
     whole = {part: it for part, it in client.dump().items() if part not in ("header", "members")}
-    cluster.wait_archived()
+    old = cluster.wait_archived()["url"]
     uploads = len(cluster.proxy.uploads)
     expect_throughout(6, lambda: len(cluster.proxy.uploads) == uploads, "an idle cluster uploads")
     expect(f"the last restorable point is revision {last} " in cluster.doctor(cluster.members[0]).stdout, "doctor is silent")
@@ -84,7 +84,8 @@ def any_point(cluster):
     wait_for("a second archive", lambda: len(cluster.archives()) == 2)
     refused(cluster.restore, KEY, saying="archives of 2 clusters")
     # The saved key opens the new archive too, and an orderly stop leaves nothing out.
-    cluster.url = cluster.wait_archived()["url"]
+    (cluster.url,) = {it["url"] for it in cluster.archives()} - {old}
+    cluster.wait_archived()
     revision = max(client.call("Put", key=b"%d" % it)["header"]["revision"] for it in range(50))
     in_parallel(lambda member: member.server.stop(signal.SIGTERM), cluster.members)
     expect(f"reached revision {revision} " in cluster.restore(KEY), "the last writes are not archived")
