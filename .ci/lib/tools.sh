@@ -87,7 +87,8 @@ cached() {
 from_pypi() {
     need python
     python3 -m venv "$3/venv"
-    "$3/venv/bin/pip" install --quiet --disable-pip-version-check "$1==$2"
+    # Without -I, pip leaves out the dependencies that it finds on PYTHONPATH.
+    "$3/venv/bin/python" -I -m pip install --quiet --disable-pip-version-check "$1==$2"
     # Only the tool goes on PATH, not the interpreter of its environment.
     mkdir "$3/bin"
     ln -s "../venv/bin/$1" "$3/bin/"
