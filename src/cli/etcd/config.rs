@@ -170,12 +170,12 @@ impl Plan {
         }
         api.streams_max = u32::try_from(streams_max).unwrap_or(u32::MAX);
         // A configuration file gives times in nanoseconds.
-        let slow = duration(given, "warning-unary-request-duration", Duration::from_nanos)?;
+        let slow = given.duration("warning-unary-request-duration", Duration::from_nanos)?;
         if let Some(slow) = slow.filter(|slow| !slow.is_zero()) {
             self.config.limits.slow_request_ms =
                 u32::try_from(slow.as_millis()).unwrap_or(u32::MAX).max(1).into();
         }
-        let interval = duration(given, "watch-progress-notify-interval", Duration::from_nanos)?;
+        let interval = given.duration("watch-progress-notify-interval", Duration::from_nanos)?;
         if let Some(interval) = interval.filter(|interval| !interval.is_zero()) {
             api.progress_interval_ms =
                 u64::try_from(interval.as_millis()).unwrap_or(u64::MAX).max(100);
@@ -189,7 +189,7 @@ impl Plan {
         let kept = match given.text("auto-compaction-mode").unwrap_or("periodic") {
             "periodic" => {
                 let hours = |hours: u64| Duration::from_secs(hours.saturating_mul(3_600));
-                let time = duration(given, retention, hours)?.filter(|time| !time.is_zero());
+                let time = given.duration(retention, hours)?.filter(|time| !time.is_zero());
                 time.map(|time| (time.as_secs().max(1), 1))
             }
             "revision" => given.number(retention)?.map(|revisions| (0, revisions)),
@@ -232,16 +232,6 @@ fn wal_dir(given: &Given, config: &NodeConfig) -> Result<Option<PathBuf>, FlagEr
         _ => return Ok(wal_dir),
     };
     Err(FlagError::invalid("wal-dir", reason))
-}
-
-/// Reads a time such as `1h30m`. `of_number` converts one without a unit.
-fn duration(
-    given: &Given,
-    flag: &str,
-    of_number: impl Fn(u64) -> Duration,
-) -> Result<Option<Duration>, FlagError> {
-    let parse = |text: &str| text.parse().map(&of_number).or_else(|_| crate::input::duration(text));
-    given.text(flag).map(parse).transpose().map_err(|error| FlagError::invalid(flag, error))
 }
 
 fn log_filter(level: &str) -> Result<String, FlagError> {

@@ -97,6 +97,17 @@ const IGNORED: &str = "apply-warning-duration backend-batch-interval backend-bat
     discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-srv-name \
     discovery-proxy discovery-cert discovery-key discovery-cacert discovery-user discovery-password";
 
+/// Flags that release 0.3 ignored, with any value or none. An invalid value is only a warning.
+pub(super) const LENIENT: [&str; 7] = [
+    "enable-log-rotation",
+    "initial-cluster-token",
+    "log-outputs",
+    "max-learners",
+    "self-signed-cert-validity",
+    "strict-reconfig-check",
+    "warning-unary-request-duration",
+];
+
 /// Keys of the configuration file that take effect and have no flag of that name.
 const FILE_KEYS: &str = "allowed-cn allowed-hostname peer-allowed-cn peer-allowed-hostname";
 

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
+use std::time::Duration;
 
 use yaml_rust2::Yaml;
 
 use super::FlagError;
-use super::flags::{Treatment, treatment};
+use super::flags::{LENIENT, Treatment, treatment};
 use crate::bounded::Bounded;
 
 /// The largest configuration file, in bytes.
@@ -33,7 +34,7 @@ pub(super) struct Given {
     values: BTreeMap<String, String>,
     /// Flags without effect.
     pub(super) ignored: BTreeSet<String>,
-    /// Warnings about variables and keys that etcd does not have either.
+    /// Warnings about variables, keys and values that have no effect.
     pub(super) unknown: Vec<String>,
 }
 
@@ -48,8 +49,12 @@ pub(super) fn read(
             continue;
         };
         let name = name.to_lowercase().replace('_', "-");
-        // Images set ETCD_VERSION to a number.
-        if !value.is_empty() && !matches!(&name[..], "check" | "version" | "help" | "h") {
+        // Images set ETCD_ARCHIVE to the name of a download, and ETCD_VERSION to a number.
+        if name == "archive" && !value.is_empty() && !has_archive_scheme(&value.to_string_lossy()) {
+            given
+                .unknown
+                .push("ETCD_ARCHIVE is not an s3:// or file:// URL; it has no effect".to_owned());
+        } else if !value.is_empty() && !matches!(&name[..], "check" | "version" | "help" | "h") {
             given.set_if_known(
                 &name,
                 text(&value)?,
@@ -90,6 +95,12 @@ fn text(value: &OsString) -> Result<String, FlagError> {
     value.clone().into_string().map_err(|value| FlagError::Positional(value.display().to_string()))
 }
 
+fn has_archive_scheme(text: &str) -> bool {
+    ["s3:", "file:"]
+        .iter()
+        .any(|scheme| text.trim_start_matches([' ', '"', '\'']).to_lowercase().starts_with(scheme))
+}
+
 fn plain(name: &str) -> &str {
     name.strip_prefix("experimental-").unwrap_or(name)
 }
@@ -118,13 +129,14 @@ impl Given {
                 flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value)));
             let treatment =
                 treatment(plain(name)).ok_or_else(|| FlagError::Unknown(name.to_owned()))?;
+            let is_strict = !LENIENT.contains(&plain(name));
             let value = match (value, treatment) {
                 (Some(value), _) => Some(value.to_owned()),
-                (None, Treatment::Value) => arguments.next(),
-                (None, Treatment::Switch) => Some("true".to_owned()),
+                (None, Treatment::Value) if is_strict => arguments.next(),
+                (None, Treatment::Switch) if is_strict => Some("true".to_owned()),
                 (None, _) => arguments
                     .next_if(|next| !next.starts_with('-') || next.parse::<i64>().is_ok())
-                    .or(Some("true".to_owned())),
+                    .or(Some(if treatment == Treatment::Value { "" } else { "true" }.to_owned())),
             };
             let value = value.ok_or_else(|| FlagError::invalid(name, "a value is missing"))?;
             self.values.insert(plain(name).to_owned(), value);
@@ -170,6 +182,18 @@ impl Given {
 
     fn check(&mut self) -> Result<(), FlagError> {
         self.values.retain(|_, value| !value.is_empty());
+        for name in LENIENT {
+            let error = match name {
+                "enable-log-rotation" | "strict-reconfig-check" => self.is_set(name).err(),
+                "max-learners" | "self-signed-cert-validity" => self.number(name).err(),
+                "warning-unary-request-duration" => self.duration(name, Duration::from_nanos).err(),
+                _ => None,
+            };
+            if let Some(error) = error {
+                self.values.remove(name);
+                self.unknown.push(format!("{error}; using the default"));
+            }
+        }
         let ignored = self.values.keys().filter(|name| treatment(name) == Some(Treatment::Ignored));
         self.ignored.extend(ignored.cloned());
         if self.text("proxy").is_some_and(|mode| mode != "off") {
@@ -196,6 +220,17 @@ impl Given {
     pub(super) fn is_set(&self, name: &str) -> Result<bool, FlagError> {
         let value = self.text(name).map_or(Some(false), boolean);
         value.ok_or_else(|| FlagError::invalid(name, "expected true or false"))
+    }
+
+    /// Returns a duration. `of_number` gives the unit of a plain number.
+    pub(super) fn duration(
+        &self,
+        name: &str,
+        of_number: impl Fn(u64) -> Duration,
+    ) -> Result<Option<Duration>, FlagError> {
+        let parse =
+            |text: &str| text.parse().map(&of_number).or_else(|_| crate::input::duration(text));
+        self.text(name).map(parse).transpose().map_err(|error| FlagError::invalid(name, error))
     }
 
     /// Returns a number; none when it is missing or 0, which selects the default.

@@ -120,3 +120,22 @@ fn what_cannot_be_honoured_is_an_error_that_names_the_flag() {
     }
     assert!(planned("--auto-tls=false --auth-token simple --cors * --wal-dir=", &[]).is_ok());
 }
+
+#[test]
+fn what_release_0_3_ignored_does_not_stop_the_start() {
+    for flag in super::flags::LENIENT {
+        for value in ["", "=-1", " false", "=some"] {
+            let config = planned(&format!("--{flag}{value} --name a"), &[]).expect(flag).config;
+            assert_eq!(config.name, "a", "--{flag}{value}");
+        }
+    }
+    let given = read(&words("--enable-log-rotation=some"), std::iter::empty()).expect("valid");
+    assert!(given.is_set("enable-log-rotation").is_ok() && given.unknown.len() == 1);
+    let archive =
+        |value| planned("", &[("ETCD_ARCHIVE", value)]).map(|it| it.config.archive.archive);
+    for download in ["etcd-v3.5.tar.gz", "https://example.test/etcd.tar.gz"] {
+        assert!(archive(download).expect("valid").is_none());
+    }
+    assert!(archive("file:///backup").expect("valid").is_some());
+    assert!(archive("s3:/bucket").is_err() && planned("--archive etcd.tar.gz", &[]).is_err());
+}
