@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use super::finding::Finding;
 use super::survey::{Survey, client};
 use crate::cli::global::Global;
+use crate::client::{Error, Failure};
 use crate::types::NodeRole;
 use crate::types::archive::ArchiveStatus;
 use crate::types::command_format::COMMAND_FORMAT_4;
@@ -16,16 +17,26 @@ pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
     let current = survey.answers().filter(|(_, it)| it.reads_format >= COMMAND_FORMAT_4);
     let asked = current.map(async |(address, status)| {
         let (client, name) = (client(global, address).ok()?, &status.name);
-        let backups = client.snapshot().foreign_backups().await.ok().flatten().map(|files| {
-            let found = format!("on {name}, {files}").replace(char::is_control, " ");
-            Finding::warning("backup", found, ForeignBackups::ADVICE)
-        });
-        let trust = client.cluster().trusts_network().await.unwrap_or(false).then(|| {
-            let advice = "use client and peer certificates, and remove ETCD_TRUST_NETWORK";
-            Finding::warning("trust", format!("{name} trusts whoever reaches its ports"), advice)
-        });
+        let mut failure = None;
+        let backups =
+            noted(client.snapshot().foreign_backups().await, &mut failure).flatten().map(|files| {
+                let found = format!("on {name}, {files}").replace(char::is_control, " ");
+                Finding::warning("backup", found, ForeignBackups::ADVICE)
+            });
+        let trust = noted(client.cluster().trusts_network().await, &mut failure)
+            .unwrap_or(false)
+            .then(|| {
+                let advice = "use client and peer certificates, and remove ETCD_TRUST_NETWORK";
+                Finding::warning(
+                    "trust",
+                    format!("{name} trusts whoever reaches its ports"),
+                    advice,
+                )
+            });
         let moves = match status.role {
-            NodeRole::Leader => client.cluster().pending_moves().await.unwrap_or_default(),
+            NodeRole::Leader => {
+                noted(client.cluster().pending_moves().await, &mut failure).unwrap_or_default()
+            }
             _ => Vec::new(),
         };
         let moves = survey.members.iter().filter(move |it| moves.contains(&it.id)).map(|it| {
@@ -34,12 +45,27 @@ pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
             let advice = "restart it there, or correct the address with 'chainfire member update'";
             Finding::warning("address", found, advice)
         });
-        let conditions = client.cluster().conditions().await.ok()?;
+        let conditions = noted(client.cluster().conditions().await, &mut failure);
         let is_leader = status.role == NodeRole::Leader;
-        let archive = (status.role != NodeRole::Learner)
-            .then(|| (name, is_leader, conditions.archive.clone()));
-        let conditions = if is_leader { of_conditions(&conditions, survey) } else { Vec::new() };
-        Some((archive, backups.into_iter().chain(trust).chain(moves).chain(conditions)))
+        let archive = conditions
+            .as_ref()
+            .filter(|_| status.role != NodeRole::Learner)
+            .map(|it| (name, is_leader, it.archive.clone()));
+        let conditions = conditions
+            .filter(|_| is_leader)
+            .map(|it| of_conditions(&it, survey))
+            .unwrap_or_default();
+        let failure = failure.map(|error| {
+            Finding::warning(
+                "node",
+                format!("some checks of {name} did not run: {error}"),
+                "run doctor again",
+            )
+        });
+        Some((
+            archive,
+            backups.into_iter().chain(trust).chain(moves).chain(conditions).chain(failure),
+        ))
     });
     let (archives, findings): (Vec<_>, Vec<_>) =
         join_all(asked).await.into_iter().flatten().unzip();
@@ -48,6 +74,14 @@ pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
         .flatten()
         .chain(of_archives(&Vec::from_iter(archives.into_iter().flatten())))
         .collect()
+}
+
+/// Keeps the error of a check that the caller is allowed to make.
+fn noted<T>(result: Result<T, Error>, failure: &mut Option<Error>) -> Option<T> {
+    match result {
+        Err(Error::Failed(Failure::PermissionDenied { .. })) => None,
+        other => other.map_err(|error| *failure = Some(error)).ok(),
+    }
 }
 
 /// Each member has its name, whether it leads, and its archive.
