@@ -107,6 +107,12 @@ def five_members(cluster):
     for place, member in enumerate(cluster.members):
         cluster.replace(member, stop=signal.SIGKILL).wait_logged(WAITING if place < 2 else "ready node=")
         cluster.check(member)
+    # The manual's clean-up.
+    for member in cluster.members:
+        shutil.rmtree(member.data / "member.etcd")
+        run("rm", *Path(member.flags["wal_dir"]).glob("*.wal"))
+    cluster.check()
+    cluster.replace_all()
     cluster.check()
 
 

@@ -64,7 +64,7 @@ impl Status {
         let parts = self.peers.iter().map(|(address, peer)| {
             Some(match peer.report.as_ref()? {
                 Err(reason) => format!("; {reason}"),
-                Ok(None) => format!("; {address} runs etcd, or does not trust this member"),
+                Ok(None) => format!("; {address} runs etcd"),
                 Ok(Some(Report::Converting)) => format!("; {address} converts its data"),
                 Ok(Some(report)) if cluster_of(report) == cluster_of(&self.own) => String::new(),
                 Ok(Some(_)) => format!("; {address} belongs to another cluster"),
@@ -73,7 +73,7 @@ impl Status {
         parts.collect()
     }
 
-    /// Returns the client address of each member that may still run etcd, and whether it has TLS.
+    /// Returns the client address of each member that still runs etcd, and whether it has TLS.
     pub(super) fn upstreams(&self) -> Vec<(String, bool)> {
         let is_local = |address: &str| {
             ["localhost:", "127.", "[::1]", "unix:"].iter().any(|it| address.starts_with(it))

@@ -1,4 +1,5 @@
-//! Asks a member how far its takeover is. etcd takes the request for bad HTTP, and closes.
+//! Asks a member how far its takeover is. etcd responds with an HTTP error. A member that does not
+//! trust the caller sends nothing.
 //!
 //! ```text
 //!   request    8 bytes | nonce: 32 | MAC of the nonce: 32
@@ -57,7 +58,7 @@ impl ReportExchange {
         stream.flush().await
     }
 
-    /// Returns the report of the member at `address`; none if it runs etcd or does not trust this one.
+    /// Returns the report of the member at `address`; none if it runs etcd.
     pub async fn ask(
         &self,
         address: &str,
@@ -68,7 +69,9 @@ impl ReportExchange {
             let tls = tls.filter(|_| self.needs_certificate || !is_plain);
             let mut stream =
                 open(address, tls, None, ASK_MAX).await.map_err(|error| error.to_string())?;
-            Ok(self.exchange(&mut stream).await.ok().flatten())
+            self.exchange(&mut stream)
+                .await
+                .map_err(|_| format!("{address} is stopping, or does not trust this member"))
         };
         timeout(ASK_MAX, asked).await.map_err(|_| format!("{address} does not respond"))?
     }
@@ -79,10 +82,18 @@ impl ReportExchange {
             .write_all(&[&REQUEST[..], &nonce, self.mac(&nonce, &[]).as_bytes()].concat())
             .await?;
         stream.flush().await?;
-        let (mut body, mut mac) = (vec![0; stream.read_u16().await?.into()], [0; 32]);
+        let length = stream.read_u16().await?;
+        // No report is that long.
+        if length.to_be_bytes() == *b"HT" {
+            return Ok(None);
+        }
+        let (mut body, mut mac) = (vec![0; length.into()], [0; 32]);
         stream.read_exact(&mut body).await?;
         stream.read_exact(&mut mac).await?;
-        Ok((self.mac(&nonce, &body) == mac).then(|| postcard::from_bytes(&body).ok()).flatten())
+        if self.mac(&nonce, &body) != mac {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        postcard::from_bytes(&body).map(Some).map_err(io::Error::other)
     }
 
     /// The result compares in constant time.
