@@ -34,7 +34,6 @@ mod response;
 mod routes;
 mod shared;
 mod streams;
-mod under_way;
 mod values;
 mod verifier;
 mod watch;
@@ -50,6 +49,7 @@ use std::time::Duration;
 use axum::body::HttpBody;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::response::Response;
+use tokio_util::task::TaskTracker;
 
 use memory::{BodyRoom, Memory};
 use problem::Problem;
@@ -57,7 +57,6 @@ use request::{Origin, Request};
 use routes::Call;
 use shared::Shared;
 use streams::Streams;
-use under_way::UnderWay;
 use verifier::Verifier;
 
 pub use routes::ROUTES;
@@ -133,7 +132,7 @@ impl Gateway {
             memory: Memory::new(bytes_max),
             unproven: Memory::new(bytes_max / UNPROVEN_SHARE),
             timeout,
-            under_way: UnderWay::new(),
+            in_flight: TaskTracker::new(),
             streams: Streams::new(streams_max),
             console: config.console,
         };
@@ -163,7 +162,8 @@ impl Gateway {
 
     /// Accepts no more requests, and waits for those that are under way.
     pub(super) async fn stop(&self, within: Duration) {
-        if !self.shared.under_way.end(within).await {
+        self.shared.in_flight.close();
+        if tokio::time::timeout(within, self.shared.in_flight.wait()).await.is_err() {
             tracing::warn!("HTTP requests did not finish in time");
         }
     }
@@ -198,7 +198,11 @@ impl Shared {
         remote: &Remote,
         origin: Origin,
     ) -> Result<Response, Problem> {
-        let _one = self.under_way.begin().ok_or_else(Problem::stopping)?;
+        // In this order, so that `stop` waits for every request that is not refused.
+        let _token = self.in_flight.token();
+        if self.in_flight.is_closed() {
+            return Err(Problem::stopping());
+        }
         let (head, mut body) = request.into_parts();
         if !self.verifier.can_tell() {
             body::discard(body).await;

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
+use tokio_util::task::TaskTracker;
 
 use super::memory::Memory;
 use super::problem::Problem;
 use super::request::Request;
 use super::response::ApiResponse;
 use super::streams::Streams;
-use super::under_way::UnderWay;
 use super::verifier::Verifier;
 use crate::rpc::api::{LeaseRequest, LeaseResponse};
 use crate::service::FrontEnd;
@@ -25,7 +25,7 @@ pub(super) struct Shared {
     /// For bodies that arrive before anything of their request is proven.
     pub(super) unproven: Memory,
     pub(super) timeout: Duration,
-    pub(super) under_way: UnderWay,
+    pub(super) in_flight: TaskTracker,
     /// One for each watch: some connections are left for everything else.
     pub(super) streams: Arc<Streams>,
     /// Whether the console is served.
