@@ -28,7 +28,9 @@ def start_server(directory):
     (directory / "s3.json").write_text(json.dumps({"identities": [user]}))
     (directory / "s3").mkdir()
     flags = ["-dir=s3", "-ip=127.0.0.1", "-s3.config=s3.json", f"-s3.port={PORT}", "-master.telemetry=false", "-webdav=false", "-admin.ui=false"]
-    Server(["weed", "mini", *flags], directory / "weed.log").wait_ready(lambda: request("PUT", "backups") is not None)
+    # SeaweedFS has sockets and logs at fixed paths in /tmp.
+    own_tmp = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /tmp && cd /tmp && TMPDIR=/tmp exec "$@"', directory]
+    Server([*own_tmp, "weed", "mini", *flags], directory / "weed.log").wait_ready(lambda: request("PUT", "backups") is not None)
     os.environ.update({name: "" for name in os.environ if name.startswith("AWS_")})
 
 

@@ -92,6 +92,33 @@ def any_point(cluster):
     return f"{len(expected)} points"
 
 
+def sudden_loss(cluster):
+    """The leader is lost under writes, and soon all the others."""
+    cluster.begin("abc")
+    leader, acknowledged = cluster.leader(), {}
+    client = client_of(next(it for it in cluster.members if it is not leader))
+    for seconds, fault in ((12, leader.server.stop), (3, cluster.kill)):
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            revision = wait_for("a write", lambda: client.call("Put", key=b"k", value=os.urandom(1000)))["header"]["revision"]
+            acknowledged[revision] = time.monotonic()
+        fault()
+    with cluster.restored() as restored:
+        reached = revision_of(restored)
+    lost = max((end - moment for revision, moment in acknowledged.items() if revision > reached), default=0)
+    expect(lost <= 10, f"{lost:.1f} s of writes are lost")
+    return f"{lost:.1f} s lost"
+
+
+def idle(cluster):
+    """An election leaves an entry that is not uploaded. Nobody keeps asking for it."""
+    cluster.begin("abc")
+    cluster.replace(cluster.leader()).wait_logged()
+    requests = [time.monotonic()]
+    cluster.proxy.fault = lambda: requests.append(time.monotonic())
+    wait_for("the end of all requests", lambda: time.monotonic() - requests[-1] > 12)
+
+
 def bad_objects(cluster):
     client = cluster.begin("a", directory="archive")
     for _ in range(3):

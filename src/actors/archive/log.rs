@@ -20,8 +20,11 @@ const TICK: Duration = Duration::from_millis(100);
 /// The least time between two uploads that are not full. With a failover, the loss stays below 10 s.
 const UPLOAD_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How often a follower lists the archive while it has entries beyond its end.
+/// How often a follower lists the archive while it has revisions beyond its end.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The same with only other entries, which the leader may not upload for a long time.
+const IDLE_FOLLOW_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How long the leader may take to confirm that it has every committed entry.
 const CONFIRM_MAX: Duration = Duration::from_secs(5);
@@ -40,17 +43,26 @@ struct Batch {
 
 impl Archiver {
     pub(super) async fn archive_log(&self, archive: &Archive) {
+        let mut due = Instant::now();
         loop {
-            let outcome =
-                if self.uploads() { self.lead(archive).await } else { self.follow(archive).await };
+            let outcome = if self.uploads() {
+                self.lead(archive).await
+            } else {
+                self.follow(archive, &mut due).await
+            };
             self.settle(|it| &mut it.log_error, outcome).await;
         }
     }
 
-    async fn follow(&self, archive: &Archive) -> Result<(), Failure> {
-        let applied = self.applied_index();
-        if self.tail().is_none_or(|tail| tail.last < applied) {
+    async fn follow(&self, archive: &Archive, due: &mut Instant) -> Result<(), Failure> {
+        let is_behind = |tail: LogName| {
+            tail.last < self.applied_index()
+                && (tail.point.revision < self.handles.raft.applied_revision()
+                    || Instant::now() >= *due)
+        };
+        if self.tail().is_none_or(is_behind) {
             self.find_end(archive).await?;
+            *due = Instant::now() + IDLE_FOLLOW_INTERVAL;
         }
         let _elapsed =
             tokio::time::timeout(FOLLOW_INTERVAL, self.handles.raft.leadership().until(true)).await;

@@ -33,8 +33,8 @@ use crate::types::archive::{ArchiveStatus, Point};
 /// The precision of a restore to a time.
 const MARK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long the last upload may delay a shutdown.
-const FLUSH_MAX: Duration = Duration::from_secs(2);
+/// How long the last upload may delay a shutdown. The supervisor waits 5 s for an actor.
+const FLUSH_MAX: Duration = Duration::from_secs(4);
 
 /// The pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);

@@ -23,6 +23,7 @@ pub mod s3;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -202,7 +203,11 @@ impl Archive {
         &self,
         name: Name,
     ) -> Result<(T, bool), ArchiveError> {
-        let (store, key, path) = (self.store, self.key.clone(), self.path(name));
+        self.decode(name, self.download(name).await?).await
+    }
+
+    async fn download(&self, name: Name) -> Result<Bytes, ArchiveError> {
+        let path = self.path(name);
         let bytes = match self.bucket.objects.get(&path).await {
             Err(object_store::Error::NotFound { .. }) => {
                 return Err(self.damaged(name, "it is missing"));
@@ -213,7 +218,15 @@ impl Archive {
             Ok(found) => found.bytes().await,
             Err(error) => Err(error),
         };
-        let bytes = bytes.map_err(self.bucket.failed(&path))?;
+        bytes.map_err(self.bucket.failed(&path))
+    }
+
+    async fn decode<T: DeserializeOwned + Send + 'static>(
+        &self,
+        name: Name,
+        bytes: Bytes,
+    ) -> Result<(T, bool), ArchiveError> {
+        let (store, key) = (self.store, self.key.clone());
         let decoded = blocking(move || object::decode(store, name, &bytes, key.as_deref())).await;
         decoded.map_err(|reason| self.damaged(name, reason))
     }

@@ -8,7 +8,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
 use openraft::storage::RaftStateMachine;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
@@ -25,7 +26,7 @@ use crate::types::entry_commands::commands_of;
 use crate::types::snapshot_stream::StreamPiece;
 use crate::types::{ClusterId, LogEntry, LogEntryPayload, LogId};
 
-/// Objects that are fetched at one time.
+/// Objects that are downloaded at one time.
 const FETCHED_AHEAD: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,9 +98,8 @@ impl Archive {
     /// Reads and verifies a snapshot's objects.
     pub async fn verify_snapshot(&self, point: Point) -> Result<(), ArchiveError> {
         let (manifest, is_sealed) = self.get::<Manifest>(Name::Snapshot(point)).await?;
-        for number in 0..manifest.parts {
-            self.fetch::<Vec<StreamPiece>>(Name::Part(point, number), is_sealed).await?;
-        }
+        let mut parts = self.fetch_parts(point, manifest.parts, is_sealed);
+        while parts.next().await.transpose()?.is_some() {}
         Ok(())
     }
 
@@ -115,9 +115,7 @@ impl Archive {
             done += 1;
             progress(done, all);
         }
-        let mut logs = stream::iter(&catalog.logs)
-            .map(|(log, _)| self.fetch_log(*log, false))
-            .buffered(FETCHED_AHEAD);
+        let mut logs = self.fetch_logs(catalog.logs.iter().map(|(log, _)| *log).collect(), false);
         while logs.next().await.transpose()?.is_some() {
             done += 1;
             progress(done, all);
@@ -172,30 +170,51 @@ impl Archive {
         }
     }
 
-    async fn fetch<T: DeserializeOwned + Send + 'static>(
+    /// Decodes one object at a time, because that takes several times its size in memory.
+    fn fetch<T: DeserializeOwned + Send + 'static>(
         &self,
-        name: Name,
+        names: BoxStream<'static, Name>,
         must_be_sealed: bool,
-    ) -> Result<T, ArchiveError> {
-        match self.get(name).await? {
-            (_, false) if must_be_sealed => {
-                Err(self.damaged(name, "it is not sealed, but its snapshot is"))
+    ) -> BoxStream<'_, Result<T, ArchiveError>> {
+        let downloads = names.map(move |name| async move { (name, self.download(name).await) });
+        let decode = move |(name, bytes): (Name, Result<_, ArchiveError>)| async move {
+            match self.decode(name, bytes?).await? {
+                (_, false) if must_be_sealed => {
+                    Err(self.damaged(name, "it is not sealed, but its snapshot is"))
+                }
+                (contents, _) => Ok(contents),
             }
-            (contents, _) => Ok(contents),
-        }
+        };
+        downloads.buffered(FETCHED_AHEAD).then(decode).boxed()
     }
 
-    async fn fetch_log(
+    fn fetch_parts(
         &self,
-        name: LogName,
+        point: Point,
+        parts: u64,
         must_be_sealed: bool,
-    ) -> Result<(LogName, LogObject), ArchiveError> {
-        let object: LogObject = self.fetch(Name::Log(name), must_be_sealed).await?;
-        let is_complete =
-            object.entries.iter().map(|entry| entry.log_id.index).eq(name.first..=name.last);
-        is_complete
-            .then_some((name, object))
-            .ok_or_else(|| self.damaged(Name::Log(name), "it lacks entries"))
+    ) -> BoxStream<'_, Result<Vec<StreamPiece>, ArchiveError>> {
+        self.fetch(
+            stream::iter(0..parts).map(move |it| Name::Part(point, it)).boxed(),
+            must_be_sealed,
+        )
+    }
+
+    fn fetch_logs(
+        &self,
+        logs: Vec<LogName>,
+        must_be_sealed: bool,
+    ) -> BoxStream<'_, Result<(LogName, LogObject), ArchiveError>> {
+        let objects = self.fetch(stream::iter(logs.clone()).map(Name::Log).boxed(), must_be_sealed);
+        let checked = stream::iter(logs).zip(objects).map(move |(name, object)| {
+            let object: LogObject = object?;
+            let is_complete =
+                object.entries.iter().map(|entry| entry.log_id.index).eq(name.first..=name.last);
+            is_complete
+                .then_some((name, object))
+                .ok_or_else(|| self.damaged(Name::Log(name), "it lacks entries"))
+        });
+        checked.boxed()
     }
 }
 
@@ -243,10 +262,7 @@ impl Recovered {
         let header = SnapshotHeader { cluster_id: ClusterId(archive.store.0), ..header };
         head.header = encode_head(&header).map_err(|error| archive.damaged(name, error))?.into();
         let mut load = self.state.loader().stream(&head).await?;
-        let fetch = move |number: u64| {
-            archive.fetch::<Vec<StreamPiece>>(Name::Part(base, number), is_sealed)
-        };
-        let mut fetched = stream::iter(0..parts).map(fetch).buffered(FETCHED_AHEAD).enumerate();
+        let mut fetched = archive.fetch_parts(base, parts, is_sealed).enumerate();
         while let Some((number, pieces)) = fetched.next().await {
             for piece in pieces? {
                 load = load.push(piece).await?;
@@ -266,10 +282,7 @@ impl Recovered {
         progress: Progress<'_>,
     ) -> Result<(), ArchiveError> {
         let (is_sealed, mut next) = (self.is_sealed, self.point.index + 1);
-        let mut fetched = stream::iter(logs.iter().copied())
-            .map(|log| archive.fetch_log(log, is_sealed))
-            .buffered(FETCHED_AHEAD)
-            .enumerate();
+        let mut fetched = archive.fetch_logs(logs.to_vec(), is_sealed).enumerate();
         // Entries are certain to precede the target up to the last point that does.
         let certain = logs
             .iter()
