@@ -470,6 +470,14 @@ impl FrontEnd {
         self.backend.raft.applied_revision()
     }
 
+    /// Returns when this node has applied `revision`, or the time is up.
+    pub async fn await_revision(&self, revision: u64, within: Duration) {
+        let _awaits = self.backend.raft.await_commits();
+        let mut applied = self.backend.raft.applied();
+        let _elapsed =
+            tokio::time::timeout(within, applied.wait_for(|it| it.revision >= revision)).await;
+    }
+
     /// Returns what the headers of responses contain.
     pub fn header(&self) -> NodeHeader {
         let node = self.backend.raft.node();

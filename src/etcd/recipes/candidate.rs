@@ -124,6 +124,7 @@ impl Candidate {
     }
 
     async fn wait_for_turn(&mut self) -> Result<u64, Failure> {
+        self.api.service.await_revision(self.entered_at, self.context.within).await;
         loop {
             let (before, seen_at) = self.one_before().await?;
             let Some(before) = before else { break };
