@@ -30,6 +30,7 @@ pub const URL: &str = "s3://simulated";
 /// Where the archive is restored.
 pub const SCRATCH: &str = "/mnt/restored";
 
+static IS_AWAY: AtomicBool = AtomicBool::new(false);
 static IS_HEALED: AtomicBool = AtomicBool::new(false);
 
 #[derive(Clone, Debug)]
@@ -45,7 +46,12 @@ pub fn start(seed: u64) {
         .expect("one run in a process");
 }
 
+pub fn go_away() {
+    IS_AWAY.store(true, Ordering::Relaxed);
+}
+
 pub fn heal() {
+    IS_AWAY.store(false, Ordering::Relaxed);
     IS_HEALED.store(true, Ordering::Relaxed);
 }
 
@@ -88,6 +94,7 @@ impl FaultyStore {
         let period = scheduler::now() / (5 * SECOND);
         sleep(Duration::from_millis(20)).await;
         match Rng::new(self.seed ^ period).below(6) {
+            _ if IS_AWAY.load(Ordering::Relaxed) => failure("away"),
             _ if IS_HEALED.load(Ordering::Relaxed) => request.await,
             _ if self.seed.is_multiple_of(3) && period > 2 => failure("away"),
             0 => failure("503"),

@@ -74,6 +74,9 @@ pub struct Case {
     /// Run three lightly loaded nodes without faults
     #[arg(long)]
     pub calm: bool,
+    /// After a calm run, keep writing while the archive's object store is away for this long
+    #[arg(long, conflicts_with = "calm", value_name = "HOURS")]
+    pub outage: Option<u8>,
 }
 
 #[derive(Args, Clone)]
@@ -88,13 +91,17 @@ pub struct Tuning {
 
 impl Case {
     pub fn of(seed: u64) -> Self {
-        Self { seed, without: Vec::new(), calm: false }
+        Self { seed, without: Vec::new(), calm: false, outage: None }
     }
 
     /// Returns the plan, and the generator for the other choices.
     pub fn plan(&self) -> (Plan, Rng) {
         let mut rng = Rng::new(Rng::new(self.seed).next());
-        let mut plan = if self.calm { Plan::calm() } else { Plan::draw(&mut rng) };
+        let mut plan = match self.outage {
+            Some(hours) => Plan::outage(hours),
+            None if self.calm => Plan::calm(),
+            None => Plan::draw(&mut rng),
+        };
         plan.faults.retain(|fault| !self.without.contains(&fault.number));
         (plan, rng)
     }
@@ -105,6 +112,7 @@ impl Case {
         let mut all = vec![self.seed.to_string()];
         all.extend((!without.is_empty()).then(|| format!("--without={}", without.join(","))));
         all.extend(self.calm.then(|| "--calm".to_owned()));
+        all.extend(self.outage.map(|hours| format!("--outage={hours}")));
         all.extend(tuning.plant.as_ref().map(|name| format!("--plant={name}")));
         all.extend((tuning.log != DEFAULT_LOG).then(|| format!("--log={}", tuning.log)));
         all

@@ -33,6 +33,8 @@ pub struct Plan {
     pub settings: String,
     /// In the order in which they begin.
     pub faults: Vec<Fault>,
+    /// How long the object store is away at the end.
+    pub outage: Nanos,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -164,6 +166,21 @@ impl Plan {
             drift_ppm: vec![0; 3],
             settings: String::new(),
             faults: Vec::new(),
+            outage: 0,
+        }
+    }
+
+    /// A calm run, and then an outage in which an hour's writes exceed a disk.
+    pub fn outage(hours: u8) -> Self {
+        let settings = format!(
+            "backup.archive = '{}'\nhistory.keep_s = 5\nhistory.keep_revisions = 20\n",
+            crate::archive::URL
+        );
+        Self {
+            settings,
+            compacts: true,
+            outage: Nanos::from(hours) * 3_600 * SECOND,
+            ..Self::calm()
         }
     }
 
@@ -196,6 +213,7 @@ impl Plan {
             drift_ppm: (0..slots).map(|_| rng.below(2 * drift + 1) as i64 - drift as i64).collect(),
             settings: String::new(),
             faults,
+            outage: 0,
         };
         let mut settings = settings(rng, &plan);
         if rng.chance(50) {

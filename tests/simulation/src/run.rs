@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use chainfire::auth::ClusterKey;
 use chainfire_torture::check::{Replay, check, check_watches};
@@ -72,6 +73,9 @@ pub fn run(plan: Plan, mut rng: Rng) -> ! {
     }
     run.judge(watchers);
     if run.cluster.plan.settings.contains(archive::URL) {
+        if run.cluster.plan.outage > 0 {
+            run.write_during_outage(&mut rng);
+        }
         run.restore_archive();
     }
     // The other plans have logs and transfer rates that are too small for so much data.
@@ -96,19 +100,40 @@ fn endpoints(plan: &Plan) -> Endpoints {
 }
 
 impl Run {
-    fn restore_archive(&mut self) {
+    fn client(&mut self) -> chainfire::Client {
+        let slots: Vec<_> = self.cluster.nodes.iter().map(|node| node.slot).collect();
+        let endpoints = self.cluster.endpoints.clone();
+        self.cluster.executor.enter(|| endpoints.client(&slots, 100_000, 10_000, true))
+    }
+
+    fn write_during_outage(&mut self, rng: &mut Rng) {
+        self.heal_archive();
+        archive::go_away();
+        let (client, end) = (self.client(), scheduler::now() + self.cluster.plan.outage);
+        while scheduler::now() < end {
+            let put = client.put("outage", rng.bytes(100_000)).timeout(Duration::from_secs(2));
+            if let Err(error) = self.complete("a write", put.into_future()) {
+                abort("outage", &error.to_string());
+            }
+            self.run_until(scheduler::now() + SECOND);
+        }
+    }
+
+    /// Returns the revision at which the archive has caught up.
+    fn heal_archive(&mut self) -> u64 {
         archive::heal();
-        let revision = self.until("an archive of every write", |cluster| {
+        self.until("an archive of every write", |cluster| {
             let leader =
                 cluster.nodes.iter().filter_map(Node::handles).find(|it| it.raft.leads())?;
             let archived = leader.health.archive()?.ranges.last()?.to.revision;
             (archived == leader.raft.applied_revision()).then_some(archived)
-        });
+        })
+    }
+
+    fn restore_archive(&mut self) {
+        let revision = self.heal_archive();
         crate::system::isolation::mount_disk(archive::SCRATCH.as_ref(), 1_024).expect("mounted");
-        let slots: Vec<_> = self.cluster.nodes.iter().map(|node| node.slot).collect();
-        let endpoints = self.cluster.endpoints.clone();
-        let client =
-            self.cluster.executor.enter(|| endpoints.client(&slots, 100_000, 10_000, true));
+        let client = self.client();
         if let Err(error) = self.complete("a restore", archive::check(client, revision)) {
             finding("archive", error);
         }
@@ -210,10 +235,7 @@ impl Run {
     }
 
     fn fill_and_empty(&mut self, rng: &mut Rng) {
-        let slots: Vec<_> = self.cluster.nodes.iter().map(|node| node.slot).collect();
-        let endpoints = self.cluster.endpoints.clone();
-        let client =
-            self.cluster.executor.enter(|| endpoints.client(&slots, 100_000, 10_000, true));
+        let client = self.client();
         while !self.complete("a write", space::add_keys(client.clone(), Rng::new(rng.next()))) {}
         self.complete("a write after the delete", space::delete_keys(client));
         self.cluster.compare_hashes();
