@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import os
 import statistics
+import subprocess
 import time
 import tomllib
 from collections.abc import Iterator
@@ -48,12 +49,14 @@ class EtcdAsByKubeadm(Etcd):
     """With the tuning flags that kubeadm gives it."""
 
     def command(self, node: Node) -> list[str]:
-        return [
-            *super().command(node),
-            "--snapshot-count=10000",
-            "--experimental-initial-corrupt-check=true",
-            "--experimental-watch-progress-notify-interval=5s",
-        ]
+        command = super().command(node)
+        usage = subprocess.run([command[0], "--help"], capture_output=True, text=True, check=False)
+        # etcd 3.7 has no experimental flags.
+        if "--feature-gates" in usage.stdout + usage.stderr:
+            flags = ["--feature-gates=InitialCorruptCheck=true", "--watch-progress-notify-interval=5s"]
+        else:
+            flags = ["--experimental-initial-corrupt-check=true", "--experimental-watch-progress-notify-interval=5s"]
+        return [*command, "--snapshot-count=10000", *flags]
 
 
 def written_bytes(cluster: Cluster) -> int:
