@@ -101,6 +101,12 @@ fn has_archive_scheme(text: &str) -> bool {
         .any(|scheme| text.trim_start_matches([' ', '"', '\'']).to_lowercase().starts_with(scheme))
 }
 
+fn is_flag(argument: &str) -> bool {
+    let name = argument.split_once('=').map_or(argument, |(name, _)| name);
+    name.starts_with("--")
+        || name.strip_prefix('-').is_some_and(|it| treatment(plain(it)).is_some())
+}
+
 fn plain(name: &str) -> &str {
     name.strip_prefix("experimental-").unwrap_or(name)
 }
@@ -133,10 +139,13 @@ impl Given {
             let value = match (value, treatment) {
                 (Some(value), _) => Some(value.to_owned()),
                 (None, Treatment::Value) if is_strict => arguments.next(),
+                (None, Treatment::Value) => {
+                    Some(arguments.next_if(|next| !is_flag(next)).unwrap_or_default())
+                }
                 (None, Treatment::Switch) if is_strict => Some("true".to_owned()),
                 (None, _) => arguments
                     .next_if(|next| !next.starts_with('-') || next.parse::<i64>().is_ok())
-                    .or(Some(if treatment == Treatment::Value { "" } else { "true" }.to_owned())),
+                    .or(Some("true".to_owned())),
             };
             let value = value.ok_or_else(|| FlagError::invalid(name, "a value is missing"))?;
             self.values.insert(plain(name).to_owned(), value);

@@ -139,3 +139,11 @@ fn what_release_0_3_ignored_does_not_stop_the_start() {
     assert!(archive("file:///backup").expect("valid").is_some());
     assert!(archive("s3:/bucket").is_err() && planned("--archive etcd.tar.gz", &[]).is_err());
 }
+
+#[test]
+fn a_token_may_start_with_a_dash() {
+    for (rest, token) in [("-abc", Some("-abc")), ("-name=a", None)] {
+        let given = read(&words(&format!("--initial-cluster-token {rest}")), std::iter::empty());
+        assert_eq!(given.expect("valid").text("initial-cluster-token"), token);
+    }
+}
