@@ -48,7 +48,7 @@ pub(crate) enum EnvelopeError {
 pub(crate) fn seal_into<T: Serialize + ?Sized>(buffer: &mut Vec<u8>, version: u8, value: &T) {
     let start = buffer.len();
     buffer.extend_from_slice(&[version, 0, 0, 0, 0]);
-    let mut whole = postcard::to_extend(value, std::mem::take(buffer))
+    let mut whole = postcard::to_io(value, std::mem::take(buffer))
         .expect("a vector takes every byte and no field refuses to be serialised");
     let checksum = checksum(version, &whole[start + ENVELOPE_BYTES..]);
     whole[start + 1..start + ENVELOPE_BYTES].copy_from_slice(&checksum.to_le_bytes());

@@ -9,8 +9,8 @@
 //! - heed refuses to open the same environment twice in one process.
 //! - LMDB's own lock file stays on (`NO_LOCK` cannot be asked for), and the map is read-only
 //!   (`WRITE_MAP` cannot be asked for), so a stray write faults and damages nothing.
-//! - `NO_SYNC` can be asked for only as [`Durability::OnDemand`], whose user discards the whole
-//!   environment after a crash.
+//! - `NO_SYNC` can be asked for only as [`Durability::OnDemand`], whose user verifies or discards
+//!   the whole environment after a crash.
 //!
 //! Read transactions do not use thread-local storage, so they may move between threads. A write
 //! transaction must end on the thread that began it: one OS thread writes each environment.
@@ -65,7 +65,7 @@ pub(crate) enum Durability {
     /// A commit returns when it is on the disk.
     EveryCommit,
     /// Only [`Environment::sync`] puts commits on the disk. A crash before it may leave an
-    /// environment that cannot be read: only for what is rebuilt from nothing after a crash.
+    /// environment that cannot be read: only for what can be rebuilt from nothing after a crash.
     OnDemand,
 }
 

@@ -183,7 +183,7 @@ pub(super) fn encode_versioned(
     };
     let mut buffer = Vec::with_capacity(ENCODED_BYTES + written);
     buffer.push(format);
-    let bytes = postcard::to_extend(command, buffer)
+    let bytes = postcard::to_io(command, buffer)
         .expect("a vector takes every byte and no field refuses to be serialised");
     bytes.into()
 }

@@ -120,7 +120,7 @@ pub struct KeyChange {
 impl Step {
     /// Encodes it, to be sent in pieces.
     pub fn encode(&self) -> Bytes {
-        postcard::to_extend(self, vec![STEP_VERSION]).expect("a step is plain data").into()
+        postcard::to_io(self, vec![STEP_VERSION]).expect("a step is plain data").into()
     }
 
     /// Returns the length of [`encode`](Self::encode)'s result.

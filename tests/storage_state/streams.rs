@@ -2,16 +2,21 @@
 
 use std::fs;
 
+use chainfire::consensus::{EncodedCommands, RaftEntry};
 use chainfire::machine::StateView as _;
 use chainfire::storage::state::{Export, StreamLoad};
 use chainfire::storage::{StateStore, StorageError};
+use chainfire::types::entry_commands::join_commands;
 use chainfire::types::snapshot_stream::{StreamCursor, StreamPiece};
 use chainfire::types::{KeyRange, Operation};
+use openraft::EntryPayload;
 use tempfile::TempDir;
 
 use crate::lmdb::lose_newest_meta_page;
 use crate::shared_support::requests::{compact, delete, put, put_request};
-use crate::support::{execute, noise, open, pairs, unhurried, until, value};
+use crate::support::{
+    apply, command, execute, log_id, noise, open, pairs, unhurried, until, value,
+};
 
 const KEYS: u64 = 1_200;
 
@@ -117,6 +122,60 @@ async fn a_damaged_or_foreign_prefix_is_not_resumed() {
         assert!(resumed < loaded, "{case}");
         transfer(export, &target).await;
         assert_same(&source, &target);
+    }
+}
+
+#[tokio::test]
+async fn a_power_cut_may_lose_any_page_of_an_unsynced_commit() {
+    const PAGE: usize = 4_096;
+    let ((_from, source, export), to) = (source().await, TempDir::new().unwrap());
+    let (target, staging) = (store(&to), to.path().join("state/0"));
+    let mut load = target.loader().stream(export.head()).await.unwrap();
+    let mut images = Vec::new();
+    while !load.is_complete() {
+        load = push_next(&export, load).await.flush().await.unwrap();
+        images.push(fs::read(staging.join("data.mdb")).unwrap());
+    }
+    drop(load);
+    let (mut resumed, mut restarted) = (0, 0);
+    // The last two commits can be unsynced.
+    let [.., synced, _, written] = &images[..] else { panic!("too few commits") };
+    let pages = synced.chunks(PAGE).zip(written.chunks(PAGE)).enumerate();
+    // Each overwritten page, and a sample of the new ones.
+    let lost = pages.filter(|(at, (old, new))| old != new && (*old != [0; PAGE] || at % 200 == 0));
+    for (at, (old, _)) in lost {
+        let mut torn = written.clone();
+        torn[at * PAGE..][..PAGE].copy_from_slice(old);
+        fs::create_dir(&staging).ok();
+        fs::write(staging.join("data.mdb"), torn).unwrap();
+        fs::write(staging.join("EXPORT"), export.head().id).unwrap();
+        match target.loader().stream(export.head()).await.unwrap().cursor().records {
+            0 => restarted += 1,
+            _ => resumed += 1,
+        }
+        transfer(&export, &target).await;
+        assert_same(&source, &target);
+    }
+    assert!(resumed > 0 && restarted > 0, "{resumed} and {restarted}");
+}
+
+#[tokio::test]
+async fn large_values_are_streamed_in_several_commits() {
+    let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let (source, target) = (store(&from), store(&to));
+    let large = |number: u32| {
+        let (noise, bytes) = (noise(number), if number == 9 { 10 << 20 } else { 1 << 20 });
+        noise.repeat(bytes / noise.len())
+    };
+    for number in 0..30 {
+        let put = command(Operation::Put(put_request(number.to_string(), large(number))));
+        // The first command format has a lower size limit.
+        let payload = EntryPayload::Normal(EncodedCommands(join_commands(&[put.encode_in(4)])));
+        apply(&source, [RaftEntry { log_id: log_id(1, number.into()), payload }]).await.unwrap();
+    }
+    transfer(&source.open_export().await.unwrap(), &target).await;
+    for number in 0..30 {
+        assert!(value(&target.view().unwrap(), &number.to_string()).unwrap() == large(number));
     }
 }
 

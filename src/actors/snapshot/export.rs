@@ -12,6 +12,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -20,10 +22,11 @@ use crate::actors::raft::RaftSnapshots;
 use crate::actors::transfer::{Source, read_piece};
 use crate::rpc::api::{SnapshotInfo, SnapshotOpenRequest, SnapshotOpened, SnapshotPiece};
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
-use crate::runtime::blocking;
+use crate::runtime::start_blocking;
+use crate::storage::StorageError;
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state::Export;
-use crate::types::snapshot_stream::{StreamHead, StreamPiece, StreamRead};
+use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece, StreamRead};
 use crate::types::{LogId, RequestError};
 
 /// Snapshots open for clients at one time.
@@ -32,7 +35,7 @@ const OPEN_MAX: usize = 8;
 pub(super) const UNREAD_MAX: Duration = Duration::from_secs(60);
 /// How long a call waits for a snapshot that is being written.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
-/// Pieces in memory at one time, for all clients.
+/// Pieces in memory at one time, for all clients, plus one for each stream.
 const PIECES_MAX: usize = 16;
 
 /// What clients have opened.
@@ -45,6 +48,8 @@ pub(super) struct Downloads {
 struct Download {
     source: Source,
     read: Instant,
+    /// The next piece of a stream, which is read while the client receives the previous one.
+    ahead: Option<(StreamCursor, BoxFuture<'static, Result<StreamPiece, StorageError>>)>,
 }
 
 impl Downloads {
@@ -78,7 +83,7 @@ impl Downloads {
             let retry_after_ms = u64::try_from(UNREAD_MAX.as_millis()).unwrap_or(u64::MAX);
             return Err(RequestError::Overloaded { retry_after_ms });
         }
-        open.insert(digest, Download { source, read: Instant::now() });
+        open.insert(digest, Download { source, read: Instant::now(), ahead: None });
         Ok(())
     }
 
@@ -164,10 +169,22 @@ impl Downloads {
             });
         };
         self.raft.outbox().rate_limiter().admit(SNAPSHOT_CHUNK_BYTES_MAX).await;
-        let (_admitted, read) = (self.pieces.acquire().await, Arc::clone(&export));
-        let piece = blocking(move || read.piece(&from)).await;
-        if piece.as_ref().ok().is_none_or(|piece| export.ends_at(&piece.next)) {
-            self.open.lock().remove(&id);
+        let _admitted = self.pieces.acquire().await;
+        let read = |from: StreamCursor| {
+            let export = Arc::clone(&export);
+            start_blocking(move || export.piece(&from)).boxed()
+        };
+        let ahead = self.open.lock().get_mut(&id).and_then(|it| it.ahead.take());
+        let piece = match ahead {
+            Some((cursor, piece)) if cursor == from => piece.await,
+            _ => read(from).await,
+        };
+        let mut open = self.open.lock();
+        match (&piece, open.get_mut(&id)) {
+            (Ok(StreamPiece { next, .. }), Some(download)) if !export.ends_at(next) => {
+                download.ahead = Some((next.clone(), read(next.clone())));
+            }
+            _ => drop(open.remove(&id)),
         }
         piece.map_err(|error| RequestError::Refused { reason: error.to_string() })
     }

@@ -1,5 +1,6 @@
 //! Saves a snapshot that a member streams from its database.
 
+use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::path::Path;
 
@@ -41,7 +42,8 @@ pub(super) async fn save(
     let ((pieces, mut queued), target) = (mpsc::channel(QUEUED_PIECES), path.to_owned());
     let mut bytes =
         StreamedFile::new(&head, std::iter::from_fn(move || queued.blocking_recv().map(Ok)));
-    let written = start_blocking(move || write(&mut bytes, &target).map(|()| bytes.digest()));
+    let written =
+        start_blocking(move || write(&mut bytes, &target).map(|output| (output, bytes.digest())));
     let received = async move {
         let mut progress = Progress::start("records received", Some(records));
         let mut request = StreamRead { id: head.id, from: StreamCursor::default() };
@@ -61,18 +63,21 @@ pub(super) async fn save(
     };
     let (received, written) = (received.await, written.await);
     received?;
-    let digest = written.map_err(|source| CommandError::File { path: path.to_owned(), source })?;
+    let failed = |source| CommandError::File { path: path.to_owned(), source };
+    let (output, digest) = written.map_err(failed)?;
     let file = SnapshotFile::open(path)?;
+    // The disk is still writing meanwhile.
     file.verify_written(digest)?;
+    output.sync_all().map_err(failed)?;
     Ok(file)
 }
 
-fn write(bytes: &mut impl Read, path: &Path) -> io::Result<()> {
+fn write(bytes: &mut impl Read, path: &Path) -> io::Result<File> {
     let (mut file, mut buffer, mut offset) = (open_collected(path)?, vec![0; WRITE_BYTES], 0);
     while let length @ 1.. = bytes.read(&mut buffer)? {
         file.write_all(&buffer[..length])?;
         writeback::after_append(&file, offset, length);
         offset += length as u64;
     }
-    file.sync_all()
+    Ok(file)
 }

@@ -237,7 +237,7 @@ fn put_bytes(buffer: &mut Vec<u8>, bytes: &[u8]) {
 /// With its length after it, which tells as well where it ends.
 fn put_postcard<T: Serialize + ?Sized>(buffer: &mut Vec<u8>, value: &T) {
     let start = buffer.len();
-    *buffer = postcard::to_extend(value, std::mem::take(buffer))
+    *buffer = postcard::to_io(value, std::mem::take(buffer))
         .expect("a vector takes every byte and no field refuses to be serialised");
     let length = buffer.len() - start;
     put_length(buffer, length);

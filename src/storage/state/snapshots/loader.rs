@@ -2,16 +2,18 @@
 //!
 //! # What must stay true
 //! - One load uses the directory at a time, from its start until it is installed or dropped.
-//! - Every commit of a stream is synced, so after a crash the directory holds a prefix of the export
-//!   that `EXPORT` names. That prefix is verified before the stream resumes.
+//! - A commit of a stream is synced while the next is made. A power cut can therefore tear the last
+//!   two, so the directory is verified before a stream resumes. It only ever held records of the export
+//!   that `EXPORT` names, and what passes is a prefix of it.
 //! - A [`Prepared`] state is complete, synced, and the one that its header describes.
 //!
 //! # On failure
 //! The directory is removed. The current state is never touched.
 
+use std::collections::VecDeque;
 use std::fs;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -33,6 +35,7 @@ use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 
 /// The pieces of one commit. As many are received while they are written.
 const BATCH_PIECES: usize = 8;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The staging directory of a node. Clones share it.
 #[derive(Clone)]
@@ -47,7 +50,11 @@ pub struct StreamLoad {
     staged: Arc<Staged>,
     cursor: StreamCursor,
     batch: Vec<Bytes>,
-    committing: Option<BoxFuture<'static, Result<(), StorageError>>>,
+    /// The commits that may not be synced yet, oldest first.
+    commits: VecDeque<BoxFuture<'static, Result<(), StorageError>>>,
+    /// Keeps the commits in order.
+    appending: Arc<Mutex<()>>,
+    logged: Instant,
 }
 
 /// A state that is ready to replace the current one.
@@ -96,10 +103,11 @@ impl Loader {
             if loader.resumable() != Some(id) || verify(&staging.path()).is_err() {
                 staging.remove()?;
             }
-            let staged = Arc::new(loader.open(header, Durability::EveryCommit, lock)?);
+            let staged = Arc::new(loader.open(header, lock)?);
             let cursor = durable_file::replace(&staging.export_path(), &id).and(staged.cursor());
             let cursor = staged.loader.removing_on_error(cursor)?;
-            Ok(StreamLoad { staged, cursor, batch: Vec::new(), committing: None })
+            let (batch, commits, appending) = Default::default();
+            Ok(StreamLoad { logged: staged.started, staged, cursor, batch, commits, appending })
         })
         .await
     }
@@ -113,7 +121,7 @@ impl Loader {
         let (loader, lock) = (self.clone(), Arc::clone(&self.lock).lock_owned().await);
         blocking(move || {
             loader.staging().remove()?;
-            let staged = loader.open(file.header().clone(), Durability::OnDemand, lock)?;
+            let staged = loader.open(file.header().clone(), lock)?;
             let filled = fill(&staged.tables, &file, |_, _| true);
             staged.prepare(filled)
         })
@@ -133,10 +141,9 @@ impl Loader {
     fn open(
         self,
         header: SnapshotHeader,
-        durability: Durability,
         _lock: OwnedMutexGuard<()>,
     ) -> Result<Staged, StorageError> {
-        let tables = Tables::open(&self.staging().path(), self.map_bytes, durability);
+        let tables = Tables::open(&self.staging().path(), self.map_bytes, Durability::OnDemand);
         let tables = Arc::new(self.removing_on_error(tables)?);
         Ok(Staged { tables, header, started: clock::monotonic(), loader: self, _lock })
     }
@@ -187,6 +194,11 @@ impl StreamLoad {
         }
         self.cursor = piece.next;
         self.batch.push(piece.chunks);
+        if self.logged.elapsed() >= PROGRESS_INTERVAL {
+            self.logged = clock::monotonic();
+            let (records, total) = (self.cursor.records, self.staged.header.record_count());
+            tracing::info!(records, total, "receiving a snapshot");
+        }
         if self.batch.len() == BATCH_PIECES {
             self.commit().await?;
         }
@@ -199,7 +211,7 @@ impl StreamLoad {
     /// One is damaged, or the disk is full.
     pub async fn flush(mut self) -> Result<Self, StorageError> {
         self.commit().await?;
-        self.committed().await.map(|()| self)
+        self.wait_for_commits(0).await.map(|()| self)
     }
 
     /// Ends the stream.
@@ -216,18 +228,24 @@ impl StreamLoad {
     }
 
     async fn commit(&mut self) -> Result<(), StorageError> {
-        self.committed().await?;
+        self.wait_for_commits(1).await?;
+        let appending = Arc::clone(&self.appending).lock_owned().await;
         let (staged, batch) = (Arc::clone(&self.staged), std::mem::take(&mut self.batch));
-        let commit = move || staged.loader.removing_on_error(staged.append(batch));
-        self.committing = Some(Box::pin(start_blocking(commit)));
+        self.commits.push_back(Box::pin(start_blocking(move || {
+            staged.loader.removing_on_error(staged.append(batch))?;
+            drop(appending);
+            staged.loader.removing_on_error(staged.tables.environment().sync())
+        })));
         Ok(())
     }
 
-    async fn committed(&mut self) -> Result<(), StorageError> {
-        match self.committing.take() {
-            Some(commit) => commit.await,
-            None => Ok(()),
+    async fn wait_for_commits(&mut self, left: usize) -> Result<(), StorageError> {
+        while self.commits.len() > left
+            && let Some(commit) = self.commits.pop_front()
+        {
+            commit.await?;
         }
+        Ok(())
     }
 }
 
