@@ -7,7 +7,7 @@ use crate::distances::behind_proxies;
 use crate::harness::{Cluster, Link, chainfire, eventually, free_address};
 
 /// Waits until one run of `doctor` has all these findings, each as `level: found`.
-async fn wait_found(endpoints: &str, expected: &[&str]) {
+pub(crate) async fn wait_found(endpoints: &str, expected: &[&str]) {
     eventually(&expected.join(", "), async || {
         let output = chainfire(&["--endpoints", endpoints, "--timeout=2s", "-o", "json", "doctor"]);
         let all: Vec<serde_json::Value> = serde_json::from_slice(&output.stdout).expect("JSON");

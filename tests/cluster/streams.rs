@@ -89,3 +89,35 @@ async fn a_pause_for_the_rate_limit_is_no_stall() {
     check_joined(&cluster, 0).await;
     assert_eq!(metric(&cluster.nodes[place], RECEIVED) as usize / MIB, 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_receives_a_snapshot_is_reported_and_resumes_after_a_kill() {
+    let mut cluster = Cluster::new(3);
+    for node in &mut cluster.nodes {
+        node.set_config("[raft]\nlog_bytes_max = 2097152\nsnapshot_every_entries = 10\n");
+    }
+    let holds = Holds::new(cluster.directory());
+    holds.govern(&mut cluster.nodes[2]);
+    cluster.start_all();
+    cluster.nodes[2].kill();
+    let client = cluster.client_of(0);
+    client.put("missed", "x").await.expect("acknowledged");
+    let missed = client.cluster().status().await.expect("answered").last_log_index as f64;
+    eventually("the log is purged", async || {
+        put_all(&client, 4, MIB).await;
+        let is_purged = |node| metric(node, "chainfire_raft_purged_log_index") > missed + 1.0;
+        cluster.nodes[..2].iter().all(is_purged).then_some(())
+    })
+    .await;
+    holds.hold("install.built");
+    cluster.nodes[2].start();
+    holds.wait_reached("install.built").await;
+    cluster.nodes[2].wait_logged("receiving a snapshot").await;
+    crate::doctor::wait_found(&cluster.endpoints(), &["warning: n3 is "]).await;
+    cluster.nodes[2].kill();
+    holds.release("install.built");
+    cluster.nodes[2].start();
+    cluster.nodes[2].wait_ready();
+    check_equal(&cluster).await;
+    assert_eq!(metric(&cluster.nodes[2], RECEIVED), 0.0);
+}

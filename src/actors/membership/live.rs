@@ -78,8 +78,11 @@ impl LiveJoins {
 
 impl Transfer {
     fn rate(&mut self, now: Instant, bytes: u64) -> u64 {
+        // A transfer that starts over has sent less.
+        self.readings.retain(|(_, before)| *before <= bytes);
         self.readings.push_back((now, bytes));
-        while self.readings.front().is_some_and(|(at, _)| now.duration_since(*at) > RATE_WINDOW) {
+        // One older reading stays, for callers that ask seldom.
+        while self.readings.get(1).is_some_and(|(at, _)| now.duration_since(*at) > RATE_WINDOW) {
             self.readings.pop_front();
         }
         let Some((since, before)) = self.readings.front().copied() else { return 0 };
@@ -112,5 +115,20 @@ pub(super) struct Following {
 impl Drop for Following {
     fn drop(&mut self) {
         self.live.lock().remove(&self.join_id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rate_survives_rare_readings_and_a_transfer_that_starts_over() {
+        let progress = watch::Sender::default().subscribe();
+        let (mut transfer, start) =
+            (Transfer { progress, readings: VecDeque::new() }, clock::monotonic());
+        let rates = [(0, 100), (10, 1_100), (11, 10), (12, 60)]
+            .map(|(seconds, bytes)| transfer.rate(start + Duration::from_secs(seconds), bytes));
+        assert_eq!(rates, [0, 100, 0, 50]);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::finding::Finding;
 use super::survey::Survey;
 use super::{health, members};
-use crate::types::{ActorFailure, ActorHealth, KeyRecord, Member, NodeStatus};
+use crate::types::{ActorFailure, ActorHealth, KeyRecord, Member, NodeId, NodeStatus};
 
 /// A member with more entries than this to apply is behind.
 const LAG_MAX: u64 = 2_000;
@@ -29,7 +29,7 @@ pub(super) fn examine(asked: &Survey) -> Vec<Finding> {
     findings.extend(asked.members.iter().filter_map(address));
     // Of members that say nothing, nothing is known.
     if !statuses.is_empty() {
-        findings.extend([versions(&statuses), lag(&statuses), space(&statuses)]);
+        findings.extend([versions(&statuses), lag(&statuses, &asked.lagging), space(&statuses)]);
         findings.push(clocks(&statuses, asked.now, asked.took));
     }
     findings.extend(actors(&asked.actors));
@@ -115,17 +115,22 @@ fn versions(statuses: &[&NodeStatus]) -> Finding {
     }
 }
 
-fn lag(statuses: &[&NodeStatus]) -> Finding {
+fn lag(statuses: &[&NodeStatus], lagging: &BTreeSet<NodeId>) -> Finding {
     let newest = statuses.iter().map(|status| status.last_log_index).max().unwrap_or(0);
     let behind = statuses.iter().filter_map(|status| {
         let entries = newest.saturating_sub(status.applied_index);
-        (entries > LAG_MAX).then(|| format!("{} is {entries} entries behind", status.name))
+        (entries > LAG_MAX || lagging.contains(&status.node_id))
+            .then(|| format!("{} is {entries} entries behind", status.name))
     });
     match Vec::from_iter(behind).join("; ") {
         none if none.is_empty() => {
             Finding::ok("lag", format!("no member is more than {LAG_MAX} entries behind"))
         }
-        found => Finding::warning("lag", found, "check its disk, CPU and network"),
+        found => Finding::warning(
+            "lag",
+            found,
+            "stop no other member until it has caught up; check its log, disk, CPU and network",
+        ),
     }
 }
 
@@ -256,6 +261,7 @@ mod tests {
             each,
             rejecting: BTreeSet::new(),
             unreached: BTreeSet::new(),
+            lagging: BTreeSet::new(),
             unserved: Default::default(),
             joins: Vec::new(),
             actors: Vec::new(),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
 
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
@@ -19,6 +20,10 @@ use crate::types::{
 const ROUNDS_MAX: usize = 3;
 /// How long a member may take to get an answer from the leader and its quorum.
 const LEADER_CALL_MAX: Duration = Duration::from_secs(5);
+
+/// How long a member may take to catch up, and how often it is asked.
+const CATCH_UP_MAX: Duration = Duration::from_secs(3);
+const CATCH_UP_POLL: Duration = Duration::from_millis(50);
 
 /// An address, and what the node there reports.
 pub(super) type Answer = (String, Result<NodeStatus, Error>);
@@ -37,6 +42,8 @@ pub(super) struct Survey {
     pub(super) unreached: BTreeSet<NodeId>,
     /// The members through which a call to the leader failed, and why.
     pub(super) unserved: BTreeMap<NodeId, String>,
+    /// The members that did not apply in time what another had already applied.
+    pub(super) lagging: BTreeSet<NodeId>,
     /// Empty without a leader.
     pub(super) joins: Vec<JoinStatus>,
     /// By name, of the members that report them.
@@ -81,9 +88,10 @@ impl Survey {
 /// Fails only when no endpoint answers.
 pub(super) async fn survey(global: &Global) -> Result<Survey, CommandError> {
     let mut survey = find_members(global).await.map_err(|it| it.explained(&global.rejections))?;
-    let (health, unreached, calls, actors, keys) = tokio::join!(
+    let (health, unreached, lagging, calls, actors, keys) = tokio::join!(
         health(global, &survey),
         unreached(global, &survey),
+        lagging(global, &survey),
         call_leader(global, &survey),
         actors(global, &survey),
         keys(global, &survey),
@@ -97,7 +105,7 @@ pub(super) async fn survey(global: &Global) -> Result<Survey, CommandError> {
             Err(_) => {}
         }
     }
-    Ok(Survey { health, unreached, actors, keys, ..survey })
+    Ok(Survey { health, unreached, lagging, actors, keys, ..survey })
 }
 
 /// Returns the survey with the members and all statuses, which are taken together to be comparable.
@@ -139,6 +147,7 @@ async fn find_members(global: &Global) -> Result<Survey, CommandError> {
         rejecting,
         unreached: BTreeSet::new(),
         unserved: BTreeMap::new(),
+        lagging: BTreeSet::new(),
         joins: Vec::new(),
         actors: Vec::new(),
         health: Ok(Vec::new()),
@@ -177,6 +186,25 @@ async fn call_leader(
         Some((status.node_id, joins.timeout(global.timeout.min(LEADER_CALL_MAX)).await))
     });
     join_all(calls).await.into_iter().flatten().collect()
+}
+
+/// A count of entries does not show this: a few large ones may need a snapshot.
+async fn lagging(global: &Global, survey: &Survey) -> BTreeSet<NodeId> {
+    let newest = survey.answers().map(|(_, status)| status.applied_index).max().unwrap_or(0);
+    let behind = survey.answers().filter(|(_, status)| status.applied_index < newest);
+    let waits = behind.map(async |(address, status)| {
+        let cluster = client(global, address).ok()?.cluster();
+        let caught_up = async {
+            while !cluster.status().await.is_ok_and(|it| it.applied_index >= newest) {
+                sleep(CATCH_UP_POLL).await;
+            }
+        };
+        timeout(global.timeout.min(CATCH_UP_MAX), caught_up)
+            .await
+            .is_err()
+            .then_some(status.node_id)
+    });
+    join_all(waits).await.into_iter().flatten().collect()
 }
 
 async fn unreached(global: &Global, survey: &Survey) -> BTreeSet<NodeId> {

@@ -102,7 +102,10 @@ fn describe(
         "pause       about {:.0} s, plus the restart of the process",
         (FIXED_PAUSE + elapsed + transfer).as_secs_f64().ceil()
     ))?;
-    terminal.line(format!("space       {} beside etcd's files", ByteSize(*state_bytes)))?;
+    terminal.line(format!(
+        "space       {} beside etcd's files, plus the log",
+        ByteSize(*state_bytes)
+    ))?;
     let Ok(disk) = disk_room(&config.data_dir) else { return Ok(Vec::new()) };
     let limit = source::limit_on(config, disk.total_bytes, disk.free_bytes);
     terminal.line(format!(

@@ -45,17 +45,17 @@ impl Reads {
     /// Refused while this node does not trust it.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<(), RequestError> {
         self.engine.trust().check_serves()?;
-        let late = || RequestError::Unavailable {
-            reason: "the deadline passed before a quorum confirmed the read".to_owned(),
-        };
+        let mut reason = "the deadline passed before a quorum confirmed the read";
         let fresh = async {
             let _awaits = self.replication.await_commits();
             let read_at = self.queue.join().await.map_err(|_| stopping())??;
+            reason = "the deadline passed before this member caught up with the leader";
             self.await_applied(read_at).await?;
             // It may have been found wanting meanwhile.
             self.engine.trust().check_serves()
         };
-        timeout_at(deadline, fresh).await.map_err(|_| late())?
+        let outcome = timeout_at(deadline, fresh).await;
+        outcome.map_err(|_| RequestError::Unavailable { reason: reason.to_owned() })?
     }
 
     /// Confirms leadership and answers what must be applied before a linearizable read: what a

@@ -54,7 +54,7 @@ pub struct StreamLoad {
     commits: VecDeque<BoxFuture<'static, Result<(), StorageError>>>,
     /// Keeps the commits in order.
     appending: Arc<Mutex<()>>,
-    logged: Instant,
+    logged: Option<Instant>,
 }
 
 /// A state that is ready to replace the current one.
@@ -107,7 +107,7 @@ impl Loader {
             let cursor = durable_file::replace(&staging.export_path(), &id).and(staged.cursor());
             let cursor = staged.loader.removing_on_error(cursor)?;
             let (batch, commits, appending) = Default::default();
-            Ok(StreamLoad { logged: staged.started, staged, cursor, batch, commits, appending })
+            Ok(StreamLoad { logged: None, staged, cursor, batch, commits, appending })
         })
         .await
     }
@@ -194,8 +194,8 @@ impl StreamLoad {
         }
         self.cursor = piece.next;
         self.batch.push(piece.chunks);
-        if self.logged.elapsed() >= PROGRESS_INTERVAL {
-            self.logged = clock::monotonic();
+        if self.logged.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL) {
+            self.logged = Some(clock::monotonic());
             let (records, total) = (self.cursor.records, self.staged.header.record_count());
             tracing::info!(records, total, "receiving a snapshot");
         }
