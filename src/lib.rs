@@ -69,7 +69,7 @@
 //! floor 2   storage, rpc       LMDB layouts and snapshot files; service traits, connections
 //! floor 1   access, machine, auth, consensus, config, telemetry, net, json
 //!                              who may do what; the pure state machine; signatures; sockets and TLS
-//! floor 0   types, clock, entropy, sha256, runtime, failpoint, input, bounded
+//! floor 0   types, clock, entropy, sha256, runtime, failpoint, input, bounded, budget
 //!                              plain data; the only doors to clocks, randomness, SHA-256 and new tasks;
 //!                              places at which a test makes the process fail
 //! side      client             sees only floor 0, auth, net and the rpc api and transport
@@ -107,6 +107,8 @@ pub mod access;
 #[doc(hidden)]
 pub mod actors;
 mod bounded;
+#[cfg(feature = "server")]
+mod budget;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod cli;

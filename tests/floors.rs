@@ -25,7 +25,20 @@ use source::{Token, heads, outward_paths, source_files, tokens};
 
 /// Rooms by floor. `rpc::server` is a room apart from the rest of `rpc`.
 const FLOORS: &[(u8, &[&str])] = &[
-    (0, &["types", "bounded", "clock", "entropy", "failpoint", "input", "runtime", "sha256"]),
+    (
+        0,
+        &[
+            "types",
+            "bounded",
+            "budget",
+            "clock",
+            "entropy",
+            "failpoint",
+            "input",
+            "runtime",
+            "sha256",
+        ],
+    ),
     (1, &["access", "machine", "auth", "consensus", "config", "telemetry", "net", "json"]),
     (2, &["storage", "rpc"]),
     (3, &["actors"]),

@@ -11,12 +11,12 @@
 //!   senders learn it from their dropped reply channels.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::RwLock;
 use ractor::{ActorCell, ActorRef, Message};
 use tokio::sync::oneshot;
 
+use crate::budget::{Budget, Reservation};
 use crate::types::RequestError;
 use crate::types::limits::SESSION_RETRY_AFTER_MS;
 
@@ -33,20 +33,13 @@ pub enum MailboxError {
 
 /// The place that one message takes in a mailbox until it is dropped.
 #[derive(Debug)]
-pub struct Slot(Arc<AtomicUsize>);
-
-impl Slot {
-    /// Takes a place, if fewer than `limit` are taken.
-    fn take(taken: &Arc<AtomicUsize>, limit: usize) -> Option<Self> {
-        let slot = Self(Arc::clone(taken));
-        let before = slot.0.fetch_add(1, Ordering::Relaxed);
-        (before < limit).then_some(slot)
-    }
+pub struct Slot {
+    _place: Reservation,
 }
 
-impl Drop for Slot {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+impl Slot {
+    fn take(places: &Budget) -> Option<Self> {
+        places.try_reserve(1).map(|_place| Self { _place })
     }
 }
 
@@ -59,7 +52,7 @@ pub struct Mailbox<M: Message> {
 /// The actor as it runs now.
 struct Running<M: Message> {
     actor: ActorRef<M>,
-    taken: Arc<AtomicUsize>,
+    taken: Budget,
 }
 
 impl<M: Message> Clone for Mailbox<M> {
@@ -82,7 +75,7 @@ impl<M: Message> Mailbox<M> {
     pub fn send(&self, message: impl FnOnce(Slot) -> M) -> Result<(), MailboxError> {
         let running = self.running.read();
         let running = running.as_ref().ok_or(MailboxError::Closed)?;
-        let slot = Slot::take(&running.taken, self.limit).ok_or(MailboxError::Full)?;
+        let slot = Slot::take(&running.taken).ok_or(MailboxError::Full)?;
         running.actor.send_message(message(slot)).map_err(|_| MailboxError::Closed)
     }
 
@@ -126,7 +119,8 @@ pub(super) trait ActorMailbox {
 
 impl<M: Message> ActorMailbox for Mailbox<M> {
     fn open(&self, actor: ActorCell) {
-        *self.running.write() = Some(Running { actor: actor.into(), taken: Arc::default() });
+        *self.running.write() =
+            Some(Running { actor: actor.into(), taken: Budget::new(self.limit) });
     }
 
     fn close(&self) {
@@ -135,7 +129,7 @@ impl<M: Message> ActorMailbox for Mailbox<M> {
 
     fn depth(&self) -> usize {
         let running = self.running.read();
-        running.as_ref().map_or(0, |running| running.taken.load(Ordering::Relaxed))
+        running.as_ref().map_or(0, |running| running.taken.used())
     }
 }
 
@@ -145,14 +139,14 @@ mod tests {
 
     #[test]
     fn a_slot_gives_its_place_back_however_its_message_ends() {
-        let taken = Arc::default();
-        let first = Slot::take(&taken, 2).expect("a free place");
-        let second = Slot::take(&taken, 2).expect("a free place");
-        assert!(Slot::take(&taken, 2).is_none());
-        assert_eq!(taken.load(Ordering::Relaxed), 2, "a refusal takes no place");
+        let taken = Budget::new(2);
+        let first = Slot::take(&taken).expect("a free place");
+        let second = Slot::take(&taken).expect("a free place");
+        assert!(Slot::take(&taken).is_none());
+        assert_eq!(taken.used(), 2, "a refusal takes no place");
         drop(first);
-        assert!(Slot::take(&taken, 2).is_some());
+        assert!(Slot::take(&taken).is_some());
         drop(second);
-        assert_eq!(taken.load(Ordering::Relaxed), 0);
+        assert_eq!(taken.used(), 0);
     }
 }

@@ -11,50 +11,17 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::limits::CONNECTION_LONG_READS_MAX;
 use super::pace::{NotAdmitted, Pace, Paced};
+use crate::budget::Budget;
 use crate::rpc::message::{Effect, ServiceRequest};
 
 /// From so many users on, those without anything under way are forgotten.
 const SHARES_KEPT: usize = 64;
-
-/// A limited amount of something.
-#[derive(Debug)]
-pub(super) struct Budget {
-    max: usize,
-    used: AtomicUsize,
-}
-
-impl Budget {
-    pub(super) fn new(max: usize) -> Self {
-        Self { max, used: AtomicUsize::new(0) }
-    }
-
-    /// Reserves an amount; returns none when less is left.
-    pub(super) fn reserve(self: &Arc<Self>, amount: usize) -> Option<Reservation> {
-        self.try_take(amount).then(|| Reservation { budget: Arc::clone(self), amount })
-    }
-
-    fn try_take(&self, amount: usize) -> bool {
-        let within = |used: usize| used.checked_add(amount).filter(|sum| *sum <= self.max);
-        self.used.fetch_update(Ordering::AcqRel, Ordering::Acquire, within).is_ok()
-    }
-
-    /// Takes an amount even when it exceeds the budget, for requests that may not be refused.
-    fn take(&self, amount: usize) {
-        self.used.fetch_add(amount, Ordering::AcqRel);
-    }
-
-    fn give_back(&self, amount: usize) {
-        let before = self.used.fetch_sub(amount, Ordering::AcqRel);
-        debug_assert!(before >= amount, "what is given back was taken");
-    }
-}
 
 /// The budgets of a node, or of one connection.
 #[derive(Debug)]
@@ -70,8 +37,8 @@ pub struct Admission {
 /// What one user has under way, on all of its connections.
 #[derive(Debug)]
 pub struct Share {
-    requests: AtomicUsize,
-    bytes: AtomicUsize,
+    requests: Budget,
+    bytes: Budget,
     paced: Paced,
     /// Limits how many reads over many keys it has under way in requests that stand alone.
     pub(super) long_reads: Arc<Semaphore>,
@@ -89,13 +56,13 @@ impl Default for Share {
 
 impl Share {
     fn take(&self, cost: Cost) {
-        self.requests.fetch_add(cost.requests, Ordering::AcqRel);
-        self.bytes.fetch_add(cost.bytes, Ordering::AcqRel);
+        self.requests.take(cost.requests);
+        self.bytes.take(cost.bytes);
     }
 
     fn give_back(&self, cost: Cost) {
-        self.requests.fetch_sub(cost.requests, Ordering::AcqRel);
-        self.bytes.fetch_sub(cost.bytes, Ordering::AcqRel);
+        self.requests.give_back(cost.requests);
+        self.bytes.give_back(cost.bytes);
     }
 }
 
@@ -127,10 +94,11 @@ impl Admission {
     /// Returns whether a user would leave as much free as it has. Its first request may take all
     /// that is free.
     fn leaves_room(&self, share: &Share, cost: Cost) -> bool {
-        let fits = |budget: &Budget, held: &AtomicUsize, more: usize| {
-            let used = budget.used.load(Ordering::Acquire).saturating_add(more);
-            let held = held.load(Ordering::Acquire);
-            more == 0 || held == 0 || held.saturating_add(more) <= budget.max.saturating_sub(used)
+        let fits = |budget: &Budget, held: &Budget, more: usize| {
+            let held = held.used();
+            more == 0
+                || held == 0
+                || held.saturating_add(more) <= budget.available().saturating_sub(more)
         };
         fits(&self.requests, &share.requests, cost.requests)
             && fits(&self.bytes, &share.bytes, cost.bytes)
@@ -138,12 +106,12 @@ impl Admission {
 
     /// Returns the number of requests in flight.
     pub fn requests(&self) -> usize {
-        self.requests.used.load(Ordering::Relaxed)
+        self.requests.used()
     }
 
     /// Returns the number of bytes in use.
     pub fn bytes(&self) -> usize {
-        self.bytes.used.load(Ordering::Relaxed)
+        self.bytes.used()
     }
 
     fn try_take(&self, cost: Cost) -> bool {
@@ -259,8 +227,8 @@ impl Permit {
             admission.bytes.give_back(self.cost.bytes);
         }
         if let Some(share) = &self.share {
-            share.bytes.fetch_add(bytes, Ordering::AcqRel);
-            share.bytes.fetch_sub(self.cost.bytes, Ordering::AcqRel);
+            share.bytes.take(bytes);
+            share.bytes.give_back(self.cost.bytes);
             share.paced.add_bytes(self.admission.node.pace, bytes.saturating_sub(self.cost.bytes));
         }
         self.cost.bytes = bytes;
@@ -274,19 +242,6 @@ impl Drop for Permit {
         if let Some(share) = &self.share {
             share.give_back(self.cost);
         }
-    }
-}
-
-/// An amount reserved in a budget. Dropping it returns the amount.
-#[derive(Debug)]
-pub(super) struct Reservation {
-    budget: Arc<Budget>,
-    amount: usize,
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        self.budget.give_back(self.amount);
     }
 }
 
@@ -348,7 +303,7 @@ mod tests {
         assert!(connection().admit(Some(&node.share_of("cleo")), cost(1)).is_ok());
         drop((anns, bobs));
         assert_eq!(take_all(&ann, 300).len(), 1, "bytes are shared too");
-        assert_eq!((node.requests(), ann.requests.load(Ordering::Relaxed)), (0, 0));
+        assert_eq!((node.requests(), ann.requests.used()), (0, 0));
     }
 
     #[test]
@@ -378,11 +333,11 @@ mod tests {
 
     #[test]
     fn what_was_set_aside_comes_back() {
-        let budget = Arc::new(Budget::new(100));
-        let reserved = budget.reserve(90).expect("room");
-        assert!(budget.reserve(11).is_none());
+        let budget = Budget::new(100);
+        let reserved = budget.try_reserve(90).expect("room");
+        assert!(budget.try_reserve(11).is_none());
         drop(reserved);
-        assert!(budget.reserve(100).is_some());
+        assert!(budget.try_reserve(100).is_some());
     }
 
     #[test]

@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use super::AuditLog;
-use super::admission::Budget;
 use super::limits::{LONG_READ_BYTES_MAX, LONG_READS_MAX};
 use crate::actors::watch::WatchHub;
 use crate::actors::{
     AuthHandle, Health, LeaseHandle, MembershipHandle, NodeHandles, RaftHandle, SnapshotHandle,
 };
+use crate::budget::Budget;
 use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
 use crate::types::RequestError;
@@ -37,7 +37,7 @@ pub struct Backend {
     /// Limits how many reads over many keys are computed at the same time.
     pub(super) long_reads: Arc<Semaphore>,
     /// The budget for the bytes of their responses.
-    pub(super) long_read_bytes: Arc<Budget>,
+    pub(super) long_read_bytes: Budget,
     /// How long a node may be without a leader and still answer serializable reads; none = forever.
     stale_max: Option<Duration>,
 }
@@ -68,7 +68,7 @@ impl Backend {
             follows_etcd: etcd_mode.is_some(),
             tasks: handles.tasks.root(),
             long_reads: Arc::new(Semaphore::new(LONG_READS_MAX)),
-            long_read_bytes: Arc::new(Budget::new(LONG_READ_BYTES_MAX)),
+            long_read_bytes: Budget::new(LONG_READ_BYTES_MAX),
             stale_max,
         })
     }

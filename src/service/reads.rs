@@ -23,11 +23,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::admission::Reservation;
 use super::asker::Reader;
 use super::backend::Backend;
 use super::limits::{RETRY_AFTER_MS, SHORT_READ_PAIRS_MAX};
 use crate::access::Action;
+use crate::budget::Reservation;
 use crate::machine::{
     self, FolderEntry, FolderRequest, FolderResponse, PairBytes, RangeSize, StateView as _, Visits,
 };
@@ -267,7 +267,7 @@ async fn compute_on_a_thread<R: Read>(
     read: R,
 ) -> Result<(R::Response, Reservation), RequestError> {
     let thread = backend.long_reads.clone().acquire_owned().await.map_err(|_| unavailable())?;
-    let reserved = backend.long_read_bytes.reserve(ANSWER_BYTES_MAX);
+    let reserved = backend.long_read_bytes.try_reserve(ANSWER_BYTES_MAX);
     let reserved = reserved.ok_or(RequestError::Overloaded { retry_after_ms: RETRY_AFTER_MS })?;
     // Dropped when this task ends, whether it finished or was cancelled.
     let waiting = Waiting::default();

@@ -8,10 +8,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::engine::{NodeDescription, ServerWatch};
-use super::replication::AwaitsCommits;
 use super::start::Parts;
 use super::write::Proposals;
 use crate::actors::trust::Trust;
+use crate::budget::Reservation;
 use crate::machine::StateView as _;
 use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::peer::Occupant;
@@ -84,7 +84,7 @@ impl RaftHandle {
 
     /// Says that somebody waits for what is applied, until the result is dropped. The leader tells
     /// this node of each commit at once meanwhile, and else within a few milliseconds.
-    pub fn await_commits(&self) -> AwaitsCommits {
+    pub fn await_commits(&self) -> Reservation {
         self.parts.replication.await_commits()
     }
 

@@ -48,5 +48,4 @@ pub use log::RaftSnapshots;
 pub use members::RaftMembers;
 pub(super) use members::{ChangeError, MembershipChange, MembershipView};
 pub use peers::RaftPeers;
-pub use replication::AwaitsCommits;
 pub use start::{Consensus, ConsensusParts, start};

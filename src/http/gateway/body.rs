@@ -7,9 +7,9 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::memory::Held;
 use super::problem::Problem;
 use crate::auth::AuthError;
+use crate::budget::Reservation;
 use crate::types::limits::REQUEST_BYTES_MAX;
 
 /// What of a body is not base64: names of fields, other numbers.
@@ -27,7 +27,7 @@ const DISCARD_BYTES_MAX: usize = 2 * BODY_BYTES_MAX;
 /// `body`.
 pub(super) async fn read(
     body: &mut Body,
-    held: &mut Held,
+    held: &mut Reservation,
     within: Duration,
 ) -> Result<Bytes, Problem> {
     let deadline = Instant::now() + within;

@@ -27,7 +27,6 @@ mod etcd;
 mod forwarded;
 mod keys;
 mod manage;
-mod memory;
 mod problem;
 mod request;
 mod response;
@@ -51,17 +50,18 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::response::Response;
 use tokio_util::task::TaskTracker;
 
-use memory::{BodyRoom, Memory};
 use problem::Problem;
 use request::{Origin, Request};
 use routes::Call;
 use shared::Shared;
 use streams::Streams;
+use verifier::BodyRoom;
 use verifier::Verifier;
 
 pub use routes::ROUTES;
 
 use crate::actors::Keyring;
+use crate::budget::Budget;
 use crate::config::HttpConfig;
 use crate::entropy;
 #[cfg(feature = "console")]
@@ -129,8 +129,8 @@ impl Gateway {
         let shared = Shared {
             service: Arc::new(parts.service),
             verifier: Verifier::new(parts.keyring, parts.authorities),
-            memory: Memory::new(bytes_max),
-            unproven: Memory::new(bytes_max / UNPROVEN_SHARE),
+            memory: Budget::new(bytes_max),
+            unproven: Budget::new(bytes_max / UNPROVEN_SHARE),
             timeout,
             in_flight: TaskTracker::new(),
             streams: Streams::new(streams_max),

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 
 use super::clause::Clauses;
-use super::memory::Held;
 use crate::auth::{Target, Verified};
+use crate::budget::Reservation;
 use crate::service::Caller;
 
 /// A request that may be dispatched. Only the verifier creates one.
@@ -18,7 +18,7 @@ pub(super) struct Request {
     clauses: Clauses,
     /// Whether its response is that of an earlier attempt.
     replayed: AtomicBool,
-    _held: Held,
+    _held: Reservation,
 }
 
 /// The address of a request's sender, and the id of the request.
@@ -41,7 +41,7 @@ impl Request {
         verified: Verified,
         caller: Caller,
         clauses: Clauses,
-        held: Held,
+        held: Reservation,
     ) -> Self {
         Self {
             content: Content::Verified(verified),
@@ -58,7 +58,7 @@ impl Request {
         body: Bytes,
         clauses: Clauses,
         origin: Origin,
-        held: Held,
+        held: Reservation,
     ) -> Self {
         let Origin { remote, request_id } = origin;
         Self {

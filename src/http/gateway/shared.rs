@@ -7,12 +7,12 @@ use axum::body::Body;
 use axum::response::Response;
 use tokio_util::task::TaskTracker;
 
-use super::memory::Memory;
 use super::problem::Problem;
 use super::request::Request;
 use super::response::ApiResponse;
 use super::streams::Streams;
 use super::verifier::Verifier;
+use crate::budget::Budget;
 use crate::rpc::api::{LeaseRequest, LeaseResponse};
 use crate::service::FrontEnd;
 use crate::types::{Operation, OperationResponse};
@@ -21,9 +21,10 @@ use crate::types::{Operation, OperationResponse};
 pub(super) struct Shared {
     pub(super) service: Arc<FrontEnd>,
     pub(super) verifier: Verifier,
-    pub(super) memory: Memory,
+    /// A body counts as it arrives. A response counts even beyond the limit, because its work is done.
+    pub(super) memory: Budget,
     /// For bodies that arrive before anything of their request is proven.
-    pub(super) unproven: Memory,
+    pub(super) unproven: Budget,
     pub(super) timeout: Duration,
     pub(super) in_flight: TaskTracker,
     /// One for each watch: some connections are left for everything else.

@@ -16,7 +16,6 @@ use bytes::Bytes;
 use super::body::{self, BODY_BYTES_MAX};
 use super::clause::{self, Clauses};
 use super::forwarded;
-use super::memory::{BodyRoom, Held, Memory};
 use super::problem::Problem;
 use super::request::{Origin, Request};
 use crate::actors::Keyring;
@@ -24,9 +23,20 @@ use crate::auth::canonical::Header;
 use crate::auth::verify::check_head;
 use crate::auth::web_page::is_foreign;
 use crate::auth::{AmzDate, AuthError, CLIENT_SERVICE, RequestHead, Target, Verified, VerifyRules};
+use crate::budget::{Budget, Reservation};
 use crate::clock;
 use crate::service::Caller;
 use crate::types::access::KEY_ID_BYTES_MAX;
+
+/// What a body may take.
+pub(super) struct BodyRoom<'a> {
+    /// Of requests whose head proves who sent them.
+    pub(super) proven: &'a Budget,
+    /// Of all others.
+    pub(super) unproven: &'a Budget,
+    /// How long a body may take to arrive.
+    pub(super) within: Duration,
+}
 
 /// See the module.
 pub(super) struct Verifier {
@@ -167,15 +177,15 @@ fn header_lines(headers: &HeaderMap) -> Vec<Header<'_>> {
 /// Reads the body within what is left of `memory`.
 async fn read(
     body: &mut Body,
-    memory: &Memory,
+    memory: &Budget,
     within: Duration,
-) -> Result<(Bytes, Held), Problem> {
+) -> Result<(Bytes, Reservation), Problem> {
     // The length is known when the request declared it. A chunked body may have any length.
     let declared = body.size_hint().exact();
     if declared.is_some_and(|bytes| bytes > BODY_BYTES_MAX as u64) {
         return Err(AuthError::EntityTooLarge { max: BODY_BYTES_MAX }.into());
     }
-    let mut held = memory.none();
+    let mut held = memory.reserve(0);
     Ok((body::read(body, &mut held, within).await?, held))
 }
 

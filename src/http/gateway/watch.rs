@@ -21,13 +21,13 @@ use futures_util::stream::unfold;
 use serde::Serialize;
 
 use super::etcd::{EventJson, Number};
-use super::memory::Memory;
 use super::problem::Problem;
 use super::request::Request;
 use super::shared::Shared;
 use super::streams::StreamPlace;
 use super::values::{flag, number};
 use crate::auth::Target;
+use crate::budget::Budget;
 use crate::rpc::api::WatchResponse;
 use crate::service::Watcher;
 use crate::types::{CreateWatch, KeyRange, WatchEvent, WatchUpdate};
@@ -135,7 +135,7 @@ pub(super) async fn follow(
 struct Stream {
     watcher: Watcher,
     format: Format,
-    memory: Memory,
+    memory: Budget,
     /// The revision up to which everything was told.
     told: u64,
     _place: StreamPlace,

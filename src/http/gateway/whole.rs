@@ -1,10 +1,10 @@
 //! Reads ranges to their end. The store answers in pages of at most 2 MiB, and whoever asks for a range
 //! without a limit expects all of it: a response that is cut short looks like a complete one.
 
-use super::memory::Held;
 use super::problem::Problem;
 use super::request::Request;
 use super::shared::Shared;
+use crate::budget::Reservation;
 use crate::rpc::sizes::WireSize as _;
 use crate::service::Pages;
 use crate::types::{RangeRequest, RangeResponse};
@@ -16,7 +16,7 @@ const WHOLE_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 pub(super) struct Whole {
     pub(super) response: RangeResponse,
     /// Dropped when the response has been encoded, which has a place of its own.
-    _held: Held,
+    _held: Reservation,
 }
 
 /// Reads a range up to its limit.
@@ -27,7 +27,7 @@ pub(super) async fn read(
 ) -> Result<Whole, Problem> {
     let mut pages = Pages::new(&gateway.service, request.caller(), gateway.timeout, read);
     let mut response = pages.next().await?.unwrap_or_default();
-    let mut held = gateway.memory.none();
+    let mut held = gateway.memory.reserve(0);
     let mut bytes = 0;
     let mut grow = |page: &RangeResponse| {
         bytes += page.wire_bytes();

@@ -6,6 +6,7 @@
 //! retired and the next call opens a new one. Large messages get time to cross a thin link first,
 //! because the trivial call would wait behind them.
 
+use crate::budget::{Budget, Reservation};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ pub(super) struct Life {
     asking: AtomicBool,
     retired: AtomicBool,
     /// The size of the large messages that are under way.
-    carried_bytes: AtomicU64,
+    carried_bytes: Budget,
 }
 
 impl Life {
@@ -37,7 +38,7 @@ impl Life {
             heard_us: AtomicU64::new(0),
             asking: AtomicBool::new(false),
             retired: AtomicBool::new(false),
-            carried_bytes: AtomicU64::new(0),
+            carried_bytes: Budget::default(),
         }
     }
 
@@ -54,15 +55,13 @@ impl Life {
     }
 
     /// Notes a message of `bytes` until the result is dropped.
-    pub(super) fn carry(&self, bytes: usize) -> Carried<'_> {
-        let bytes = if bytes < LARGE_BYTES { 0 } else { bytes as u64 };
-        self.carried_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Carried(self, bytes)
+    pub(super) fn carry(&self, bytes: usize) -> Reservation {
+        self.carried_bytes.reserve(if bytes < LARGE_BYTES { 0 } else { bytes })
     }
 
     /// Returns how long a thin link needs for the messages that are under way.
     pub(super) fn transfer_time(&self) -> Duration {
-        Duration::from_millis(self.carried_bytes.load(Ordering::Relaxed) / THIN_BYTES_PER_MS)
+        Duration::from_millis(self.carried_bytes.used() as u64 / THIN_BYTES_PER_MS)
     }
 
     /// Begins a test of the connection, unless one is under way.
@@ -78,15 +77,6 @@ impl Life {
     /// Returns whether the connection was retired.
     pub(super) fn is_retired(&self) -> bool {
         self.retired.load(Ordering::Relaxed)
-    }
-}
-
-/// A message that is under way.
-pub(super) struct Carried<'a>(&'a Life, u64);
-
-impl Drop for Carried<'_> {
-    fn drop(&mut self) {
-        self.0.carried_bytes.fetch_sub(self.1, Ordering::Relaxed);
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::changes::compaction::count_step;
@@ -15,7 +15,6 @@ use super::changes::flusher;
 use super::maintenance::defragment::{DefragmentError, defragment};
 use super::maintenance::scrub;
 use super::memory::deletes::StagedDeletes;
-use super::memory::sessions::SharedSessions;
 use super::options::StateOptions;
 use super::read::view::View;
 use super::shared::head::Applied;
@@ -24,7 +23,7 @@ use super::shared::space::{Space, make_space, measure};
 use super::shared::state_core::StateCore;
 use super::shared::stats::{StateStats, stats};
 use super::snapshots::export::{Export, Isolation};
-use super::snapshots::load::{Loaded, load_current};
+use super::snapshots::load::load_current;
 use super::snapshots::loader::Loader;
 use super::snapshots::save::save;
 use crate::machine::{StateView as _, Visits};
@@ -83,46 +82,14 @@ impl StateStore {
         pins: HistoryPins,
     ) -> Result<Self, StorageError> {
         // Before snapshots that are ahead of the state are deleted: they may be the only copy.
-        let Loaded { head, sessions, flush } = load_current(directory, &options, &hooks, purged)?;
+        let loaded = load_current(directory, &options, &hooks, purged)?;
         let snapshots = SnapshotStore::open(
             directory.snapshots_path(),
             directory.identity().cluster_id,
-            head.position.applied,
+            loaded.head.position.applied,
         )?;
-        let core = Arc::new(StateCore {
-            directory: directory.clone(),
-            options,
-            hooks,
-            sessions: Arc::new(SharedSessions::new(sessions)),
-            applied: watch::Sender::new(head.position.published()),
-            access: watch::Sender::new(Arc::clone(&head.access)),
-            durable: watch::Sender::new(head.position.applied),
-            node_registry: watch::Sender::new(Arc::clone(&head.node_registry)),
-            peer_addrs: watch::Sender::new(head.peer_addrs()),
-            deletes: watch::Sender::new(StagedDeletes::new(Arc::clone(&head.position.deletes))),
-            failed: watch::Sender::new(None),
-            fatal,
-            control: Default::default(),
-            unflushed_bytes: Default::default(),
-            measured: Default::default(),
-            slow_batches: Default::default(),
-            delete_step_us: Default::default(),
-            removed_revision: Default::default(),
-            pins,
-            snapshot_refused: Default::default(),
-            open_views: Default::default(),
-            keys_put: Default::default(),
-            keys_deleted: Default::default(),
-            scrub: Default::default(),
-            snapshots,
-            exporting: Default::default(),
-
-            applying: Default::default(),
-            whole_entries: Default::default(),
-            building: Default::default(),
-            flushing: Mutex::new(flush),
-            head: RwLock::new(head),
-        });
+        let core =
+            Arc::new(StateCore::new(directory, options, fatal, hooks, pins, snapshots, loaded));
         measure(&core)?;
         core.resume();
         let thread = Mutex::new(Some(flusher::spawn(Arc::clone(&core))?));
@@ -148,7 +115,7 @@ impl StateStore {
 
     /// How far the state is applied and visible.
     pub fn applied(&self) -> watch::Receiver<Applied> {
-        self.core.applied.subscribe()
+        self.core.applied()
     }
 
     /// The hash of the state after the entry `index`, for comparing it with other members'; none
@@ -159,7 +126,7 @@ impl StateStore {
 
     /// The last entry that is applied and on the disk: the log may be purged up to here.
     pub fn durable(&self) -> watch::Receiver<Option<LogId>> {
-        self.core.durable.subscribe()
+        self.core.durable()
     }
 
     /// The members that have published their addresses: node, name and peer address, client
@@ -174,12 +141,12 @@ impl StateStore {
 
     /// Users, roles and keys, as they are applied now.
     pub fn access_now(&self) -> Arc<AccessTables> {
-        Arc::clone(&self.core.access.borrow())
+        self.core.current_access()
     }
 
     /// Users, roles and keys, as they are applied.
     pub fn access(&self) -> watch::Receiver<Arc<AccessTables>> {
-        self.core.access.subscribe()
+        self.core.access()
     }
 
     /// What a member has published, as [`members`](Self::members) lists it.
@@ -201,33 +168,33 @@ impl StateStore {
 
     /// Where each member says that peers reach it.
     pub fn peer_addrs(&self) -> watch::Receiver<Arc<BTreeMap<NodeId, String>>> {
-        self.core.peer_addrs.subscribe()
+        self.core.peer_addrs()
     }
 
     /// What the cluster remembers of its nodes, as this node has applied it.
     pub fn node_registry(&self) -> watch::Receiver<Arc<StoreRegistry>> {
-        self.core.node_registry.subscribe()
+        self.core.node_registry()
     }
 
     /// Deletes that are visible and not written out yet, and those that were finished lately.
     pub fn staged_deletes(&self) -> watch::Receiver<StagedDeletes> {
-        self.core.deletes.subscribe()
+        self.core.deletes()
     }
 
     /// How many leases there are.
     pub fn leases(&self) -> usize {
-        self.core.sessions.read().leases.len()
+        self.core.sessions().leases.len()
     }
 
     /// Up to `limit` leases whose deadline is at or before this replicated time, each with its
     /// deadline; the earliest first.
     pub fn due_leases(&self, now_ms: u64, limit: usize) -> Vec<(LeaseId, u64)> {
-        self.core.sessions.read().leases.due(now_ms, limit)
+        self.core.sessions().leases.due(now_ms, limit)
     }
 
     /// Up to `limit` leases with a larger name than `after`, ascending.
     pub fn lease_ids(&self, after: LeaseId, limit: usize) -> Vec<LeaseId> {
-        self.core.sessions.read().leases.ids(after, limit)
+        self.core.sessions().leases.ids(after, limit)
     }
 
     /// How much room the state has, with `coming_bytes` more that are on their way. Cheap.
@@ -246,7 +213,7 @@ impl StateStore {
             reserve::tend(core.directory.path());
             let space = core.space(0);
             let limit = space.budget.limit.min(history_limit);
-            if space.used_bytes >= limit && core.unflushed_bytes.load(Relaxed) > 0 {
+            if space.used_bytes >= limit && core.unflushed_bytes() > 0 {
                 // A refusal must rest on pages, not on an estimate.
                 core.control.force();
             }
@@ -360,7 +327,7 @@ impl StateStore {
 
     /// Whether as many changes wait to be written as are written at once.
     pub fn is_flusher_behind(&self) -> bool {
-        let unflushed = self.core.unflushed_bytes.load(std::sync::atomic::Ordering::Acquire);
+        let unflushed = self.core.unflushed_bytes();
         unflushed >= self.core.options.flush_bytes
     }
 
@@ -454,7 +421,7 @@ impl StateStore {
     /// The store failed or was shut down.
     pub async fn flush(&self) -> Result<(), StorageError> {
         let applied = self.core.head().position.applied;
-        let is_durable = || *self.core.durable.borrow() >= applied;
+        let is_durable = || *self.core.durable().borrow() >= applied;
         if !is_durable() {
             self.core.control.force();
         }

@@ -23,9 +23,8 @@ use tokio::sync::{RwLock, RwLockWriteGuard};
 pub(super) use self::acknowledged::AllAcknowledged;
 pub use self::followers::{FollowerGauges, LiveFollower};
 pub(super) use self::network::Network;
-pub use self::pacing::AwaitsCommits;
-use self::pacing::CommitWaiters;
 use super::engine::{Engine, stopped};
+use crate::budget::{Budget, Reservation};
 use crate::consensus::{
     TypeConfig, entry_to_openraft, log_id_from_openraft, log_id_to_openraft, vote_from_openraft,
     vote_to_openraft,
@@ -39,7 +38,7 @@ pub struct Replication {
     /// What each follower acknowledged, and how soon it needs the next append.
     acknowledged: AllAcknowledged,
     /// Who waits on this node for what is committed.
-    commit_waiters: CommitWaiters,
+    commit_waiters: Budget,
     /// Since when this node leads, as far as it was looked at.
     leads_since: Mutex<Option<Instant>>,
     /// Held for reading by each append under way, for writing while a snapshot is installed.
@@ -54,8 +53,8 @@ impl Replication {
     }
 
     /// Has the leader tell this node of each commit at once, until the result is dropped.
-    pub fn await_commits(&self) -> AwaitsCommits {
-        self.commit_waiters.begin()
+    pub fn await_commits(&self) -> Reservation {
+        self.commit_waiters.reserve(1)
     }
 
     /// Waits for the appends under way, and refuses new ones until the result is dropped.
@@ -95,7 +94,7 @@ impl Replication {
         let reply = self.engine.raft().append_entries(request).await.map_err(stopped)?;
         Ok(match reply {
             raft::AppendEntriesResponse::Success => {
-                AppendResponse::Success { awaits_commits: self.commit_waiters.any() }
+                AppendResponse::Success { awaits_commits: self.commit_waiters.used() > 0 }
             }
             raft::AppendEntriesResponse::PartialSuccess(up_to) => {
                 AppendResponse::PartialSuccess(up_to.as_ref().map(log_id_from_openraft))

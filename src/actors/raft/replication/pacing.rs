@@ -15,8 +15,7 @@
 
 use std::ops::RangeInclusive;
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::stream::{Fuse, Stream, StreamExt, unfold};
@@ -63,33 +62,6 @@ impl Urgency {
             // Either ends the wait.
             let _ = timeout(delay, waiter_came).await;
         }
-    }
-}
-
-/// Counts who waits on this node for what is committed.
-#[derive(Clone, Debug, Default)]
-pub(super) struct CommitWaiters(Arc<AtomicUsize>);
-
-impl CommitWaiters {
-    /// Somebody waits from now on, until the result is dropped.
-    pub(super) fn begin(&self) -> AwaitsCommits {
-        self.0.fetch_add(1, Relaxed);
-        AwaitsCommits(self.clone())
-    }
-
-    /// Whether anybody does.
-    pub(super) fn any(&self) -> bool {
-        self.0.load(Relaxed) > 0
-    }
-}
-
-/// Somebody waits on this node for what is committed. While it exists, the leader sends word at once.
-#[derive(Debug)]
-pub struct AwaitsCommits(CommitWaiters);
-
-impl Drop for AwaitsCommits {
-    fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Relaxed);
     }
 }
 
@@ -186,13 +158,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_notice_that_somebody_waits_for_is_not_held() {
-        let waiters = CommitWaiters::default();
-        let (one, other) = (waiters.begin(), waiters.begin());
+        let waiters = crate::budget::Budget::default();
+        let (one, other) = (waiters.reserve(1), waiters.reserve(1));
         drop(one);
-        let (passed, _) = run(9, Duration::from_micros(100), waiters.any()).await;
+        let (passed, _) = run(9, Duration::from_micros(100), waiters.used() > 0).await;
         assert_eq!(passed.len(), 18);
         drop(other);
-        assert!(!waiters.any());
+        assert!(waiters.used() == 0);
     }
 
     #[tokio::test(start_paused = true)]

@@ -12,14 +12,12 @@
 //! their own, [`UNDER_WAY_BYTES_MAX`], from here until consensus tells what became of them. A command that
 //! is not taken is in no log.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 
 use super::long_writes::Attempt;
+use crate::budget::{Budget, Reservation};
 use crate::net::gather;
 use crate::types::entry_commands::LENGTH_BYTES;
 
@@ -38,7 +36,7 @@ const ENTRY_BYTES_MAX: usize = 64 * 1_024;
 pub(super) struct ProposalQueue {
     waiting: Mutex<Waiting>,
     arrived: Notify,
-    under_way_bytes: Arc<AtomicUsize>,
+    under_way_bytes: Budget,
 }
 
 #[derive(Default)]
@@ -53,20 +51,7 @@ struct Waiting {
 pub(super) struct ProposedEntry {
     pub(super) proposals: Vec<Proposal>,
     /// To be dropped when it is known what became of them.
-    pub(super) room: Room,
-}
-
-/// The room that commands take while they are under way.
-#[derive(Debug)]
-pub(super) struct Room {
-    bytes: usize,
-    under_way_bytes: Arc<AtomicUsize>,
-}
-
-impl Drop for Room {
-    fn drop(&mut self) {
-        self.under_way_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
+    pub(super) room: Reservation,
 }
 
 /// A command, and who is told what became of it.
@@ -87,12 +72,12 @@ impl ProposalQueue {
         may_take_long: bool,
     ) -> Option<oneshot::Receiver<Attempt>> {
         let mut waiting = self.lock();
-        let under_way_bytes = self.under_way_bytes.load(Ordering::Relaxed) + command.len();
+        let under_way_bytes = self.under_way_bytes.used() + command.len();
         if waiting.is_closed || under_way_bytes > UNDER_WAY_BYTES_MAX {
             return None;
         }
         // Others only take away from it meanwhile.
-        self.under_way_bytes.fetch_add(command.len(), Ordering::Relaxed);
+        self.under_way_bytes.take(command.len());
         let (told, outcome) = oneshot::channel();
         waiting.commands.push(Proposal { command, may_take_long, told });
         drop(waiting);
@@ -110,7 +95,7 @@ impl ProposalQueue {
         let commands = std::mem::take(&mut self.lock().commands);
         let with_room = |proposals: Vec<Proposal>| {
             let bytes = proposals.iter().map(|proposal| proposal.command.len()).sum();
-            let room = Room { bytes, under_way_bytes: Arc::clone(&self.under_way_bytes) };
+            let room = self.under_way_bytes.adopt(bytes);
             ProposedEntry { proposals, room }
         };
         entries(commands).into_iter().map(with_room).collect()

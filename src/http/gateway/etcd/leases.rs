@@ -168,7 +168,7 @@ pub(in crate::http::gateway) async fn lease_list(gateway: &Shared, request: &Req
             LeaseResponse::List(ids, more) => {
                 after = ids.last().copied().unwrap_or(after);
                 let is_last = !more || ids.is_empty();
-                let held = gateway.memory.take(ids.len() * LISTED_LEASE_BYTES);
+                let held = gateway.memory.try_reserve(ids.len() * LISTED_LEASE_BYTES);
                 reserved.push(held.ok_or_else(Problem::no_memory)?);
                 leases.extend(ids.into_iter().map(|id| LeaseNameJson { id: Number(id) }));
                 if is_last {

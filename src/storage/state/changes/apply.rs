@@ -31,18 +31,15 @@ use crate::failpoint::{crash_point, decides_otherwise};
 use crate::machine::{self, Change, StateView as _, StoredResponse};
 use crate::runtime::in_place;
 use crate::storage::StorageError;
-use crate::storage::layout::members::MemberRecord;
 use crate::storage::migrate::commands::OldCommand;
 use crate::storage::page_faults::pages_waited_for;
 use crate::storage::state::memory::change_hash::ChangeHasher;
-use crate::storage::state::memory::deletes;
 use crate::storage::state::memory::recent_keys::RecentKeys;
 use crate::storage::state::read::view::View;
-use crate::storage::state::shared::head::Head;
 use crate::storage::state::shared::state_core::{StateCore, exceeds};
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::entry_commands::commands_of;
-use crate::types::{KeyRange, LogCommand, LogId, MembershipConfig, Operation, StateHash};
+use crate::types::{LogCommand, LogId, MembershipConfig, Operation, StateHash};
 
 /// Commands applied before what is applied is announced, about.
 const ANNOUNCED_COMMANDS: usize = 64;
@@ -338,7 +335,7 @@ impl<'a> Applier<'a> {
         self.view.recent_keys.note(changes);
 
         let mut head = self.core.head_mut();
-        let bytes = take_changes(self.core, &mut head, effect.changes);
+        let bytes = self.core.take_changes(&mut head, effect.changes);
         head.active_bytes += bytes;
         if ends {
             head.hashes.push(log_id.index, self.hash);
@@ -366,7 +363,7 @@ impl<'a> Applier<'a> {
             self.view.node_registry = std::sync::Arc::clone(&head.node_registry);
         }
         let rearranged = head.arrangement != self.arrangement;
-        self.core.unflushed_bytes.fetch_add(bytes, Ordering::AcqRel);
+        self.core.add_unflushed(bytes);
         drop(head);
 
         if compact_revision > self.view.compact_revision {
@@ -386,96 +383,6 @@ impl<'a> Applier<'a> {
 
     /// Tells everybody how far the state is.
     fn announce(&self) {
-        let applied = self.core.head().position.published();
-        self.core.applied.send_replace(applied);
-    }
-}
-
-/// Puts changes where readers find them once the position says so. Returns the memory they take.
-fn take_changes(core: &StateCore, head: &mut Head, changes: Vec<Change>) -> usize {
-    let active = std::sync::Arc::clone(&head.active);
-    let mut contents = active.write();
-    let (mut bytes, mut deletes_changed, mut finished) = (0, false, None);
-    for change in changes {
-        update_caches(head, &change);
-        match &change {
-            Change::SetRevision(revision) => head.position.revision = *revision,
-            Change::Compact(revision) => head.position.compact_revision = *revision,
-            Change::RecordResponse { client, recorded } => {
-                core.sessions.write().record(*client, recorded.clone());
-            }
-            Change::RefuseBegun { before_ms } => {
-                head.position.forgotten.sessions_before_ms = *before_ms;
-            }
-            Change::RefuseDated { through_seconds } => {
-                head.position.forgotten.signatures_through_seconds = *through_seconds;
-            }
-            Change::RecordSignature { key, kept } => {
-                core.sessions.write().signatures.record(*key, kept);
-            }
-            Change::ForgetSignature(key) => core.sessions.write().signatures.forget(key),
-            Change::ExpireSession(client) => core.sessions.write().expire(*client),
-            Change::SetLease { .. }
-            | Change::RenewLeases { .. }
-            | Change::RemoveLease(_)
-            | Change::AttachKey { .. }
-            | Change::DetachKey { .. } => {
-                bytes += contents.push_leases(core.sessions.write().leases.take(&change));
-            }
-            Change::SetMember { node_id, address, client_addr } => {
-                let (address, client_addr) = (address.clone(), client_addr.clone());
-                head.members.insert(*node_id, MemberRecord { address, client_addr });
-                core.peer_addrs.send_replace(head.peer_addrs());
-            }
-            Change::SetAccess { revision, edits } => {
-                head.access = std::sync::Arc::new(head.access.edited(*revision, edits));
-                core.access.send_replace(std::sync::Arc::clone(&head.access));
-            }
-            Change::StageDelete(_)
-            | Change::WriteTombstone { .. }
-            | Change::AdvanceDelete { .. }
-            | Change::FinishDelete { .. } => {
-                deletes::change(&mut head.position.deletes, &change);
-                if let Change::FinishDelete { revision, deleted } = &change {
-                    finished = Some((*revision, *deleted));
-                    core.keys_deleted.fetch_add(*deleted, Ordering::Relaxed);
-                }
-                deletes_changed = true;
-            }
-            Change::SetNodeRegistry(node_registry) => {
-                head.node_registry = std::sync::Arc::clone(node_registry);
-                core.node_registry.send_replace(std::sync::Arc::clone(node_registry));
-            }
-            Change::Put { .. } => _ = core.keys_put.fetch_add(1, Ordering::Relaxed),
-            Change::Delete { .. } => _ = core.keys_deleted.fetch_add(1, Ordering::Relaxed),
-        }
-        bytes += contents.push(change);
-    }
-    if deletes_changed {
-        core.deletes.send_modify(|deletes| {
-            deletes.open = std::sync::Arc::clone(&head.position.deletes);
-            if let Some((revision, deleted)) = finished {
-                deletes.remember(revision, deleted);
-            }
-        });
-    }
-    bytes
-}
-
-/// Tells the caches of readers about a change that is not visible yet.
-fn update_caches(head: &Head, change: &Change) {
-    match change {
-        Change::Put { key, meta, .. } if meta.version == 1 || head.access.is_importing() => {
-            head.tables.deleted.put(key, meta.mod_revision.main);
-            head.counts.note(key, meta.mod_revision.main, 1);
-        }
-        Change::Delete { key, revision } => head.counts.note(key, revision.main, -1),
-        Change::StageDelete(delete) => head.counts.forget(&delete.range, delete.revision),
-        // Every step of an import ends with this change.
-        Change::SetAccess { .. } if head.access.is_importing() => {
-            head.tables.deleted.leave_open(head.position.revision);
-            head.counts.forget(&KeyRange::all(), head.position.revision);
-        }
-        _ => {}
+        self.core.announce();
     }
 }

@@ -12,7 +12,6 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
 use super::compaction::{compact_step, step_alone, step_beside_a_flush};
@@ -72,7 +71,7 @@ fn flush(core: &StateCore) -> Result<(), StorageError> {
     }
     // Before the memory is let go: what was written is never counted in neither place.
     measure(core)?;
-    release(core, &frozen, &overflowed);
+    core.release(&frozen, &overflowed);
     let changes = frozen.generation.read().changes();
     core.hooks.state_committed(changes, started.elapsed().as_secs_f64());
     core.note_compaction(compaction, frozen.position.removable_revision());
@@ -101,19 +100,6 @@ fn write(
     writer.commit()?;
     crash_point("state.after_commit");
     Ok((compaction, overflowed))
-}
-
-/// What was frozen is on the disk: lets the memory go and tells everybody.
-fn release(core: &StateCore, frozen: &Frozen, overflowed: &[Overflowed]) {
-    core.head_mut().release();
-    if !overflowed.is_empty() {
-        let mut sessions = core.sessions.write();
-        for (client, sequence) in overflowed {
-            sessions.release_response(*client, *sequence);
-        }
-    }
-    core.unflushed_bytes.fetch_sub(frozen.bytes, Ordering::AcqRel);
-    core.durable.send_replace(frozen.position.applied);
 }
 
 /// One step of compaction in a transaction of its own. The position in the tables stays.

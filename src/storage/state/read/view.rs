@@ -13,12 +13,12 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 
 use super::count::count;
 use super::scan::{Moment, scan};
+use crate::budget::Reservation;
 use crate::machine::{
     Forgotten, KeptResponse, KeptSignature, LeaseTotals, Session, SessionLookup, SessionTotals,
     SignatureTotals, StateView, StoredResponse, VersionVisitor, Visits, count_by_scan,
@@ -58,23 +58,7 @@ pub struct View {
     pub(crate) counts: Arc<KeyCounts>,
     /// In the view of the one who applies; empty in every other.
     pub(crate) recent_keys: RecentKeys,
-    pub(crate) _open: OpenView,
-}
-
-/// Counts the open views while it lives.
-pub(crate) struct OpenView(Arc<AtomicUsize>);
-
-impl OpenView {
-    pub(crate) fn new(count: &Arc<AtomicUsize>) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(Arc::clone(count))
-    }
-}
-
-impl Drop for OpenView {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
+    pub(crate) _open: Reservation,
 }
 
 impl View {

@@ -5,6 +5,8 @@
 //! a time), `whole_entries`, `head`, a generation's contents, `sessions`.
 //! `head` is held for microseconds: to publish the changes of one command, or to make a view.
 
+mod publish;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
@@ -17,15 +19,16 @@ use super::pins::HistoryPins;
 use super::scrub_control::ScrubControl;
 use super::space::{Measured, Space};
 use super::whole_entries::WholeEntries;
+use crate::budget::Budget;
 use crate::storage::budget::NEGLIGIBLE_PARTS;
 use crate::storage::layout::meta::CompactionProgress;
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
 use crate::storage::state::memory::deletes::StagedDeletes;
 use crate::storage::state::memory::memtable::Generation;
 use crate::storage::state::memory::recent_keys::RecentKeys;
-use crate::storage::state::memory::sessions::SharedSessions;
+use crate::storage::state::memory::sessions::{SessionTable, SharedSessions};
 use crate::storage::state::options::StateOptions;
-use crate::storage::state::read::view::{OpenView, View};
+use crate::storage::state::read::view::View;
 use crate::storage::state::records::epoch::EpochDirectory;
 
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
@@ -45,21 +48,21 @@ pub(crate) struct StateCore {
     pub(crate) directory: DataDir,
     pub(crate) options: StateOptions,
     pub(crate) hooks: Arc<dyn StorageHooks>,
-    pub(crate) sessions: Arc<SharedSessions>,
-    pub(crate) applied: watch::Sender<Applied>,
+    sessions: Arc<SharedSessions>,
+    applied: watch::Sender<Applied>,
     /// Users, roles and keys; sent under the lock of `head`.
-    pub(crate) access: watch::Sender<Arc<AccessTables>>,
-    pub(crate) durable: watch::Sender<Option<LogId>>,
-    pub(crate) node_registry: watch::Sender<Arc<StoreRegistry>>,
+    access: watch::Sender<Arc<AccessTables>>,
+    durable: watch::Sender<Option<LogId>>,
+    node_registry: watch::Sender<Arc<StoreRegistry>>,
     /// Where each member says that peers reach it; sent under the lock of `head`.
-    pub(crate) peer_addrs: watch::Sender<PeerAddrs>,
+    peer_addrs: watch::Sender<PeerAddrs>,
     /// Sent under the lock of `head`.
-    pub(crate) deletes: watch::Sender<StagedDeletes>,
-    pub(crate) failed: watch::Sender<Option<Arc<StorageError>>>,
+    deletes: watch::Sender<StagedDeletes>,
+    failed: watch::Sender<Option<Arc<StorageError>>>,
     pub(crate) fatal: FatalSink,
     pub(crate) control: FlushControl,
     /// The memory taken by changes that are not on the disk, in bytes.
-    pub(crate) unflushed_bytes: AtomicUsize,
+    unflushed_bytes: AtomicUsize,
     pub(crate) measured: Measured,
     /// Batches that are still to be applied off the runtime's workers.
     pub(crate) slow_batches: AtomicU32,
@@ -70,7 +73,7 @@ pub(crate) struct StateCore {
     pub(crate) pins: HistoryPins,
     /// When a follower last refused a snapshot for lack of space.
     pub(crate) snapshot_refused: Mutex<Option<std::time::Instant>>,
-    pub(crate) open_views: Arc<AtomicUsize>,
+    pub(crate) open_views: Budget,
     /// Keys put since the start.
     pub(crate) keys_put: AtomicU64,
     /// Keys deleted since the start.
@@ -83,9 +86,9 @@ pub(crate) struct StateCore {
     pub(crate) applying: tokio::sync::Mutex<RecentKeys>,
     /// Takes changes out of the way between two entries; none when there are none.
     pub(crate) whole_entries: WholeEntries<Option<Frozen>>,
-    pub(crate) building: Mutex<()>,
-    pub(crate) flushing: Mutex<FlushState>,
-    pub(crate) head: RwLock<Head>,
+    building: Mutex<()>,
+    flushing: Mutex<FlushState>,
+    head: RwLock<Head>,
 }
 
 /// What belongs to whoever flushes.
@@ -100,7 +103,95 @@ pub(crate) struct FlushState {
     pub(crate) missed: Option<Missed>,
 }
 
+/// What an epoch's tables hold, in memory.
+pub(crate) struct Loaded {
+    pub(crate) head: Head,
+    pub(crate) sessions: SessionTable,
+    pub(crate) flush: FlushState,
+}
+
 impl StateCore {
+    pub(crate) fn new(
+        directory: &DataDir,
+        options: StateOptions,
+        fatal: FatalSink,
+        hooks: Arc<dyn StorageHooks>,
+        pins: HistoryPins,
+        snapshots: SnapshotStore,
+        Loaded { head, sessions, flush }: Loaded,
+    ) -> Self {
+        Self {
+            directory: directory.clone(),
+            options,
+            hooks,
+            sessions: Arc::new(SharedSessions::new(sessions)),
+            applied: watch::Sender::new(head.position.published()),
+            access: watch::Sender::new(Arc::clone(&head.access)),
+            durable: watch::Sender::new(head.position.applied),
+            node_registry: watch::Sender::new(Arc::clone(&head.node_registry)),
+            peer_addrs: watch::Sender::new(head.peer_addrs()),
+            deletes: watch::Sender::new(StagedDeletes::new(Arc::clone(&head.position.deletes))),
+            failed: watch::Sender::new(None),
+            fatal,
+            control: Default::default(),
+            unflushed_bytes: Default::default(),
+            measured: Default::default(),
+            slow_batches: Default::default(),
+            delete_step_us: Default::default(),
+            removed_revision: Default::default(),
+            pins,
+            snapshot_refused: Default::default(),
+            open_views: Default::default(),
+            keys_put: Default::default(),
+            keys_deleted: Default::default(),
+            scrub: Default::default(),
+            snapshots,
+            exporting: Default::default(),
+
+            applying: Default::default(),
+            whole_entries: Default::default(),
+            building: Default::default(),
+            flushing: Mutex::new(flush),
+            head: RwLock::new(head),
+        }
+    }
+
+    pub(crate) fn applied(&self) -> watch::Receiver<Applied> {
+        self.applied.subscribe()
+    }
+
+    pub(crate) fn access(&self) -> watch::Receiver<Arc<AccessTables>> {
+        self.access.subscribe()
+    }
+
+    pub(crate) fn durable(&self) -> watch::Receiver<Option<LogId>> {
+        self.durable.subscribe()
+    }
+
+    pub(crate) fn node_registry(&self) -> watch::Receiver<Arc<StoreRegistry>> {
+        self.node_registry.subscribe()
+    }
+
+    pub(crate) fn peer_addrs(&self) -> watch::Receiver<PeerAddrs> {
+        self.peer_addrs.subscribe()
+    }
+
+    pub(crate) fn deletes(&self) -> watch::Receiver<StagedDeletes> {
+        self.deletes.subscribe()
+    }
+
+    pub(crate) fn current_access(&self) -> Arc<AccessTables> {
+        Arc::clone(&self.access.borrow())
+    }
+
+    pub(crate) fn sessions(&self) -> RwLockReadGuard<'_, SessionTable> {
+        self.sessions.read()
+    }
+
+    pub(crate) fn unflushed_bytes(&self) -> usize {
+        self.unflushed_bytes.load(Ordering::Acquire)
+    }
+
     pub(crate) fn head(&self) -> RwLockReadGuard<'_, Head> {
         self.head.read()
     }
@@ -141,7 +232,7 @@ impl StateCore {
             sessions: Arc::clone(&self.sessions),
             counts: Arc::clone(&head.counts),
             recent_keys: RecentKeys::default(),
-            _open: OpenView::new(&self.open_views),
+            _open: self.open_views.reserve(1),
         };
         Ok((view, head.arrangement))
     }

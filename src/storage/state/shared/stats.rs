@@ -59,7 +59,7 @@ pub(crate) fn stats(core: &StateCore) -> Result<StateStats, StorageError> {
     let current = core.snapshots.current();
 
     let (sessions, session_response_bytes, signatures) = {
-        let table = core.sessions.read();
+        let table = core.sessions();
         (table.len(), table.response_bytes(), table.signatures.len())
     };
 
@@ -72,8 +72,8 @@ pub(crate) fn stats(core: &StateCore) -> Result<StateStats, StorageError> {
         sessions,
         session_response_bytes,
         signatures,
-        unflushed_bytes: core.unflushed_bytes.load(Ordering::Relaxed),
-        open_views: core.open_views.load(Ordering::Relaxed),
+        unflushed_bytes: core.unflushed_bytes(),
+        open_views: core.open_views.used(),
         keys_put: core.keys_put.load(Ordering::Relaxed),
         keys_deleted: core.keys_deleted.load(Ordering::Relaxed),
         snapshots: core.snapshots.len(),

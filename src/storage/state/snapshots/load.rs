@@ -23,16 +23,9 @@ use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::verify::verify;
 use crate::storage::state::records::write::TableWriter;
 use crate::storage::state::shared::head::{Head, Position};
-use crate::storage::state::shared::state_core::FlushState;
+use crate::storage::state::shared::state_core::{FlushState, Loaded};
 use crate::storage::{DataDir, StorageError, StorageHooks};
 use crate::types::AccessTables;
-
-/// What an epoch's tables hold, in memory.
-pub(crate) struct Loaded {
-    pub(crate) head: Head,
-    pub(crate) sessions: SessionTable,
-    pub(crate) flush: FlushState,
-}
 
 /// Opens and loads the current epoch, which must have the entry `purged`.
 pub(crate) fn load_current(

@@ -1,0 +1,158 @@
+//! Publishes applied changes, flushes and installed snapshots to readers and subscribers.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::{Loaded, StateCore};
+use crate::failpoint::crash_point;
+use crate::machine::Change;
+use crate::storage::StorageError;
+use crate::storage::layout::members::MemberRecord;
+use crate::storage::state::memory::deletes;
+use crate::storage::state::records::epoch::EpochDirectory;
+use crate::storage::state::records::write::Overflowed;
+use crate::storage::state::shared::head::{Frozen, Head};
+use crate::types::KeyRange;
+
+impl StateCore {
+    /// Puts changes where readers find them once the position says so. Returns the memory they take.
+    pub(crate) fn take_changes(&self, head: &mut Head, changes: Vec<Change>) -> usize {
+        let active = Arc::clone(&head.active);
+        let mut contents = active.write();
+        let (mut bytes, mut deletes_changed, mut finished) = (0, false, None);
+        for change in changes {
+            update_caches(head, &change);
+            match &change {
+                Change::SetRevision(revision) => head.position.revision = *revision,
+                Change::Compact(revision) => head.position.compact_revision = *revision,
+                Change::RecordResponse { client, recorded } => {
+                    self.sessions.write().record(*client, recorded.clone());
+                }
+                Change::RefuseBegun { before_ms } => {
+                    head.position.forgotten.sessions_before_ms = *before_ms;
+                }
+                Change::RefuseDated { through_seconds } => {
+                    head.position.forgotten.signatures_through_seconds = *through_seconds;
+                }
+                Change::RecordSignature { key, kept } => {
+                    self.sessions.write().signatures.record(*key, kept);
+                }
+                Change::ForgetSignature(key) => self.sessions.write().signatures.forget(key),
+                Change::ExpireSession(client) => self.sessions.write().expire(*client),
+                Change::SetLease { .. }
+                | Change::RenewLeases { .. }
+                | Change::RemoveLease(_)
+                | Change::AttachKey { .. }
+                | Change::DetachKey { .. } => {
+                    bytes += contents.push_leases(self.sessions.write().leases.take(&change));
+                }
+                Change::SetMember { node_id, address, client_addr } => {
+                    let (address, client_addr) = (address.clone(), client_addr.clone());
+                    head.members.insert(*node_id, MemberRecord { address, client_addr });
+                    self.peer_addrs.send_replace(head.peer_addrs());
+                }
+                Change::SetAccess { revision, edits } => {
+                    head.access = Arc::new(head.access.edited(*revision, edits));
+                    self.access.send_replace(Arc::clone(&head.access));
+                }
+                Change::StageDelete(_)
+                | Change::WriteTombstone { .. }
+                | Change::AdvanceDelete { .. }
+                | Change::FinishDelete { .. } => {
+                    deletes::change(&mut head.position.deletes, &change);
+                    if let Change::FinishDelete { revision, deleted } = &change {
+                        finished = Some((*revision, *deleted));
+                        self.keys_deleted.fetch_add(*deleted, Ordering::Relaxed);
+                    }
+                    deletes_changed = true;
+                }
+                Change::SetNodeRegistry(node_registry) => {
+                    head.node_registry = Arc::clone(node_registry);
+                    self.node_registry.send_replace(Arc::clone(node_registry));
+                }
+                Change::Put { .. } => _ = self.keys_put.fetch_add(1, Ordering::Relaxed),
+                Change::Delete { .. } => _ = self.keys_deleted.fetch_add(1, Ordering::Relaxed),
+            }
+            bytes += contents.push(change);
+        }
+        if deletes_changed {
+            self.deletes.send_modify(|deletes| {
+                deletes.open = Arc::clone(&head.position.deletes);
+                if let Some((revision, deleted)) = finished {
+                    deletes.remember(revision, deleted);
+                }
+            });
+        }
+        bytes
+    }
+
+    /// The caller holds the lock of `head`.
+    pub(crate) fn add_unflushed(&self, bytes: usize) {
+        self.unflushed_bytes.fetch_add(bytes, Ordering::AcqRel);
+    }
+
+    /// Publishes the applied position.
+    pub(crate) fn announce(&self) {
+        let applied = self.head().position.published();
+        self.applied.send_replace(applied);
+    }
+
+    /// What was frozen is on the disk: lets the memory go and tells everybody.
+    pub(crate) fn release(&self, frozen: &Frozen, overflowed: &[Overflowed]) {
+        self.head_mut().release();
+        if !overflowed.is_empty() {
+            let mut sessions = self.sessions.write();
+            for (client, sequence) in overflowed {
+                sessions.release_response(*client, *sequence);
+            }
+        }
+        self.unflushed_bytes.fetch_sub(frozen.bytes, Ordering::AcqRel);
+        self.durable.send_replace(frozen.position.applied);
+    }
+
+    /// Makes a loaded epoch the state, on the disk and in memory. Returns the old one.
+    pub(crate) fn switch(&self, loaded: Loaded) -> Result<EpochDirectory, StorageError> {
+        let Loaded { head: mut next, sessions, flush } = loaded;
+        // From here on nothing is flushed to the old epoch.
+        let mut flushing = self.flushing();
+        self.check()?;
+        crash_point("install.before_switch");
+        // After a failure nobody knows which of them is current.
+        flush.epoch.make_current().map_err(|error| self.fail(error))?;
+        crash_point("install.after_switch");
+        let mut head = self.head_mut();
+        next.arrangement = head.arrangement + 1;
+        let old_head = std::mem::replace(&mut *head, next);
+        let old_sessions = std::mem::replace(&mut *self.sessions.write(), sessions);
+        self.unflushed_bytes.store(0, Ordering::Release);
+        self.applied.send_replace(head.position.published());
+        self.access.send_replace(Arc::clone(&head.access));
+        self.durable.send_replace(head.position.applied);
+        self.peer_addrs.send_replace(head.peer_addrs());
+        self.node_registry.send_replace(Arc::clone(&head.node_registry));
+        let deletes = Arc::clone(&head.position.deletes);
+        self.deletes.send_modify(|known| known.open = deletes);
+        drop(head);
+        // Outside the lock: the old environment may be closed by it, and the old tables are long.
+        drop((old_head, old_sessions));
+        Ok(std::mem::replace(&mut *flushing, flush).epoch)
+    }
+}
+
+/// Tells the caches of readers about a change that is not visible yet.
+fn update_caches(head: &Head, change: &Change) {
+    match change {
+        Change::Put { key, meta, .. } if meta.version == 1 || head.access.is_importing() => {
+            head.tables.deleted.put(key, meta.mod_revision.main);
+            head.counts.note(key, meta.mod_revision.main, 1);
+        }
+        Change::Delete { key, revision } => head.counts.note(key, revision.main, -1),
+        Change::StageDelete(delete) => head.counts.forget(&delete.range, delete.revision),
+        // Every step of an import ends with this change.
+        Change::SetAccess { .. } if head.access.is_importing() => {
+            head.tables.deleted.leave_open(head.position.revision);
+            head.counts.forget(&KeyRange::all(), head.position.revision);
+        }
+        _ => {}
+    }
+}
