@@ -59,18 +59,12 @@ class EtcdAsByKubeadm(Etcd):
         return [*command, "--snapshot-count=10000", *flags]
 
 
-def written_bytes(cluster: Cluster) -> int:
-    """What the servers have sent to the disk so far."""
-    lines = (line for node in cluster.nodes for line in Path(f"/proc/{node.process.pid}/io").read_text().splitlines())
-    return sum(int(line.split()[1]) for line in lines if line.startswith("write_bytes"))
-
-
 def settle(cluster: Cluster) -> None:
     """Wait until the servers have written what an earlier load left, such as a snapshot."""
     for _ in range(SETTLE_SECONDS_MAX):
-        before = written_bytes(cluster)
+        before = cluster.written_bytes()
         time.sleep(1)
-        if written_bytes(cluster) - before < MIB:
+        if cluster.written_bytes() - before < MIB:
             break
     os.sync()
 
@@ -91,13 +85,13 @@ def measure_one(cluster: Cluster, name: str, arguments: argparse.Namespace) -> F
         options += ["--key-space", arguments.key_space]
     settle(cluster)
     measure(cluster, workload, [*options, "--seconds", arguments.warmup])
-    before = written_bytes(cluster)
+    before = cluster.written_bytes()
     figures: Figures = measure(cluster, workload, [*options, "--seconds", arguments.seconds])
     nodes, operations = len(cluster.nodes), figures["ops"]
     return figures | {
         "cpu_us": figures["server_cpu_seconds"] * 1e6 / operations,
         "p99_ms": figures["p99_us"] / 1_000,
-        "written_kib": (written_bytes(cluster) - before) / 1_024 / nodes / operations,
+        "written_kib": (cluster.written_bytes() - before) / 1_024 / nodes / operations,
         "resident_mib": sum(figures["server_memory_bytes"]["resident"]) / MIB / nodes,
     }
 

@@ -2,13 +2,14 @@
 
 import json
 import os
+import pathlib
 import shutil
-import statistics
 import subprocess
 import time
 
-from measure import connections, measure, run_load, say, start_load
-from servers import SYSTEMS, CompareError, Node, die_with_parent, environment
+from etcd_api import settle
+from measure import attempt, connections, measure, run_load, say, start_load, tool
+from servers import Chainfire, CompareError, Etcd, Node, die_with_parent, environment
 
 JOIN_TIMEOUT_S = 600
 LEAVE_TIMEOUT_S = 60
@@ -19,46 +20,67 @@ BESIDE_SECONDS_MIN = 3
 
 
 def joins(arguments, directory, tools):
-    """One system after the other: the keys, `--rounds` backups, `--rounds` joins beside as much load
-    as the clients can make, and as many beside `--rate` puts a second."""
-    results = []
-    for system in SYSTEMS:
-        with system(directory, arguments.nodes, tools) as cluster:
-            say(f"{system.system}: storing {arguments.total} keys")
-            load = load_options(arguments, system)
-            loaded = measure(cluster, ["load"], [*load, "--total", arguments.total])
-            if loaded["errors"]:
-                raise CompareError(f"{system.system}: {loaded['errors']} keys were not stored")
-            backups = [backup(cluster, directory, load) for _ in range(arguments.rounds)]
-            full = join_rounds(arguments, cluster, load)
-            say(f"{system.system}: now beside {arguments.rate} puts a second")
-            paced = join_rounds(arguments, cluster, [*load, "--rate", arguments.rate])
-        results.append({
-            "system": system.system, "backups": backups, "joins": full, "paced": paced,
-            "backup_seconds": statistics.median(entry["seconds"] for entry in backups),
-        })
-    return results
+    """Loads one cluster of each system. Their rounds alternate, and the other cluster is idle."""
+    with Chainfire(directory, arguments.nodes, tools) as ours, \
+            Etcd(directory, arguments.nodes, tools) as theirs:
+        results = {cluster: fill(arguments, cluster) for cluster in (ours, theirs)}
+        # Writers add history, so they come last.
+        for kind, run in (("backups", backup), ("idle", idle_join), ("joins", join_under_load)):
+            for _ in range(arguments.rounds):
+                for cluster, result in results.items():
+                    settle(ours)
+                    settle(theirs)
+                    result[kind].append(run(arguments, cluster, result))
+    return list(results.values())
 
 
-def load_options(arguments, system):
+def fill(arguments, cluster):
+    say(f"{cluster.system}: storing {arguments.total} keys")
+    options = [*load_options(arguments, cluster, clients=256), "--total", arguments.total]
+    if errors := measure(cluster, ["load"], options)["errors"]:
+        raise CompareError(f"{cluster.system}: {errors} keys were not stored")
+    return {"system": cluster.system, "backups": [], "idle": [], "joins": []}
+
+
+def load_options(arguments, system, clients=None):
     return [
-        "--clients", arguments.clients[0], "--conns", connections(arguments, system),
+        "--clients", clients or arguments.clients[0], "--conns", connections(arguments, system),
         "--key-size", arguments.key_size, "--value-size", arguments.value_size,
     ]
 
 
-def join_rounds(arguments, cluster, load):
-    """The first join only tells how long the load beside the others has to last, so that its
-    figures are those of the join and of little else."""
-    lasts = join_under_load(arguments, cluster, load, BESIDE_SECONDS_MIN)["seconds"]
-    rounds = []
-    for _ in range(arguments.rounds):
-        rounds.append(join_under_load(arguments, cluster, load, lasts))
-        lasts = rounds[-1]["seconds"]
-    return rounds
+def idle_join(_arguments, cluster, _result):
+    """Also times `dd` with the size of the new member's database."""
+    newcomer = Newcomer(cluster)
+    try:
+        joined = newcomer.join()
+        files = pathlib.Path(newcomer.node.data).rglob("*")
+        size = max(file.stat().st_blocks * 512 for file in files if file.name in ("db", "data.mdb"))
+        newcomer.leave()
+    finally:
+        newcomer.end()
+    path = os.path.join(cluster.directory, "zeros")
+    dd = timed("dd", "if=/dev/zero", f"of={path}", "bs=1M", f"count={size >> 20}", "conv=fsync")
+    os.unlink(path)
+    say(f"{cluster.system}: joined after {joined['seconds']:.2f} s; dd took {dd:.2f} s")
+    return {**joined, "database_bytes": size, "dd_seconds": dd}
 
 
-def join_under_load(arguments, cluster, load, lasts):
+def timed(*command):
+    os.sync()
+    begun = time.monotonic()
+    done = subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
+        env=environment(), start_new_session=True, preexec_fn=die_with_parent)
+    if done.returncode != 0:
+        raise CompareError(f"{' '.join(command)} failed: {done.stderr.strip()}")
+    return time.monotonic() - begun
+
+
+def join_under_load(arguments, cluster, result):
+    """The load during the join lasts as long as the previous join took."""
+    lasts = (result["joins"] or result["idle"])[-1]["seconds"]
+    load = load_options(arguments, cluster) + (["--rate", arguments.rate] if arguments.rate else [])
     puts = ["put", *map(str, load), "--key-space", str(arguments.total)]
     before = run_load(cluster, puts[0], [*puts[1:], "--seconds", arguments.seconds])
     seconds = max(BESIDE_SECONDS_MIN, round(lasts))
@@ -93,41 +115,23 @@ def finish_load(generator):
     return figures
 
 
-def backup(cluster, directory, load):
-    """`snapshot save`, online, from one node to a file on the same disk, after a second of puts:
-    what was written before is not there to be sent again."""
-    run_load(cluster, "put", [*load, "--key-space", "1000", "--seconds", "1"])
-    path = os.path.join(directory, f"{cluster.system}.snapshot")
+def backup(_arguments, cluster, _result):
+    """Saves a snapshot of one node to the same disk, and restores it as a new cluster."""
+    path = os.path.join(cluster.directory, "snapshot")
     endpoint = cluster.nodes[0].client
     begun = time.monotonic()
     tool(cluster, endpoint, "snapshot", "save", path)
     seconds = time.monotonic() - begun
     size = os.stat(path).st_size
-    os.unlink(path)
-    say(f"{cluster.system}: saved {size / 1e6:.0f} MB in {seconds:.2f} s")
-    return {"seconds": seconds, "bytes": size}
-
-
-def tool(cluster, endpoints, *arguments):
-    """Runs the system's command line to its end. Answers its output."""
-    output, complaint = attempt(cluster, endpoints, *arguments)
-    if output is None:
-        raise CompareError(f"{' '.join(arguments)} failed: {complaint}")
-    return output
-
-
-def attempt(cluster, endpoints, *arguments):
-    """The same, but that it may fail: answers its output, none when it did, and its complaint."""
+    restore = ["snapshot", "restore", path, "--data-dir", f"{path}.restored"]
     if cluster.system == "chainfire":
-        command = [cluster.binary, "--timeout", "60s", "--endpoints", endpoints,
-                   "--credentials", cluster.credentials, *arguments]
+        restored = timed(cluster.binary, *restore, "--new-cluster")
     else:
-        command = [cluster.tools["etcdctl"], "--endpoints", endpoints, *arguments]
-    done = subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
-        env=environment() | {"ETCDCTL_API": "3"}, start_new_session=True,
-        preexec_fn=die_with_parent)
-    return done.stdout if done.returncode == 0 else None, done.stderr.strip()
+        restored = timed(cluster.tools["etcdutl"], *restore)
+    shutil.rmtree(restore[-1])
+    os.unlink(path)
+    say(f"{cluster.system}: saved {size / 1e6:.0f} MB in {seconds:.2f} s, restored in {restored:.2f} s")
+    return {"seconds": seconds, "bytes": size, "restore_seconds": restored}
 
 
 class Newcomer:
@@ -144,6 +148,7 @@ class Newcomer:
         and the private memory of the node that leads and of the new one: before, and at most."""
         leads = self.cluster.nodes[0]
         before = private_bytes(leads)
+        cpu, written = self.cluster.cpu_seconds(), self.cluster.written_bytes()
         begun = time.monotonic()
         if self.cluster.system == "chainfire":
             self.join_chainfire(begun + JOIN_TIMEOUT_S)
@@ -153,6 +158,8 @@ class Newcomer:
         self.look()
         return {
             "seconds": seconds, "member_before_bytes": before,
+            "cpu_seconds": self.cluster.cpu_seconds() + self.node.cpu_seconds() - cpu,
+            "written_bytes": self.cluster.written_bytes() + self.node.written_bytes() - written,
             "member_peak_bytes": self.peaks[leads.name],
             "newcomer_peak_bytes": self.peaks[self.node.name],
             "newcomer_after_bytes": private_bytes(self.node),

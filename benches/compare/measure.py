@@ -76,6 +76,28 @@ def measure(cluster, workload, options, generators=1):
     return figures
 
 
+def tool(cluster, endpoints, *arguments):
+    """Runs the system's command line to its end. Answers its output."""
+    output, complaint = attempt(cluster, endpoints, *arguments)
+    if output is None:
+        raise CompareError(f"{' '.join(arguments)} failed: {complaint}")
+    return output
+
+
+def attempt(cluster, endpoints, *arguments):
+    """The same, but that it may fail: answers its output, none when it did, and its complaint."""
+    if cluster.system == "chainfire":
+        command = [cluster.binary, "--timeout", "60s", "--endpoints", endpoints,
+                   "--credentials", cluster.credentials, *arguments]
+    else:
+        command = [cluster.tools["etcdctl"], "--endpoints", endpoints, *arguments]
+    done = subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
+        env=environment() | {"ETCDCTL_API": "3"}, start_new_session=True,
+        preexec_fn=die_with_parent)
+    return done.stdout if done.returncode == 0 else None, done.stderr.strip()
+
+
 def connections(arguments, system):
     return getattr(arguments, f"{system.system}_conns")
 
@@ -162,11 +184,26 @@ def large(arguments, directory, tools):
                 raise CompareError(f"{system.system}: {loaded['errors']} keys were not stored")
             disk = cluster.disk_bytes()
             restarts = [restart(arguments, cluster) for _ in range(arguments.rounds)]
+            churn(arguments, cluster)
+            churned = cluster.disk_bytes()
         results.append({
             "system": system.system, "load": loaded, "disk_bytes": disk, "restarts": restarts,
+            "churned_bytes": churned,
             "restart_seconds": statistics.median(entry["seconds"] for entry in restarts),
         })
     return results
+
+
+def churn(arguments, cluster):
+    """Overwrites `--total` random keys, and compacts after each tenth of them."""
+    for _ in range(10):
+        run_load(cluster, "put", [
+            "--total", max(1, arguments.total // 10), "--key-space", arguments.total,
+            "--key-size", arguments.key_size, "--value-size", arguments.value_size,
+            "--clients", max(arguments.clients)])
+        put = json.loads(tool(cluster, cluster.endpoints, "-w", "json", "put", "churn", "x"))
+        tool(cluster, cluster.endpoints, "compact" if cluster.system == "chainfire" else "compaction",
+             str(put.get("header", put)["revision"]))
 
 
 def restart(arguments, cluster):

@@ -70,6 +70,8 @@ def machine(directory):
     return {
         "date": datetime.date.today().isoformat(),
         "processors": len(os.sched_getaffinity(0)),
+        "SHA instructions": not {"sha_ni", "sha2"}.isdisjoint(
+            pathlib.Path("/proc/cpuinfo").read_text(encoding="utf-8").split()),
         "kernel": platform.release(),
         "file system": kind,
     }

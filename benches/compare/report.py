@@ -154,6 +154,7 @@ def large_report(conditions, results):
         ("resident MiB a node, loaded",
          lambda entry: by_node(entry["load"]["server_memory_bytes"], "resident")),
         ("disk MiB, all nodes", lambda entry: mebibytes(entry["disk_bytes"])),
+        ("disk MiB after overwrites and compaction", lambda entry: mebibytes(entry["churned_bytes"])),
         ("restart to ready, s", lambda entry: f"{entry['restart_seconds']:.2f}"),
         ("each restart, s",
          lambda entry: ", ".join(f"{again['seconds']:.2f}" for again in entry["restarts"])),
@@ -167,21 +168,28 @@ def large_report(conditions, results):
 
 
 def joins_report(conditions, results):
-    backups = [
-        ("snapshot save, s", lambda entry: entry["backup_seconds"], "{:.2f}"),
-        ("snapshot file, MiB", lambda entry: entry["backups"][-1]["bytes"] / MIB, "{:.0f}"),
+    def median(kind, figure, unit=1):
+        return lambda entry: statistics.median(one[figure] for one in entry[kind]) / unit
+
+    idle = [
+        ("snapshot save, s", median("backups", "seconds"), "{:.2f}"),
+        ("snapshot file, MiB", median("backups", "bytes", MIB), "{:.0f}"),
+        ("snapshot restore, s", median("backups", "restore_seconds"), "{:.2f}"),
+        ("add and promote, idle, s", median("idle", "seconds"), "{:.2f}"),
+        ("dd of the database's size, s", median("idle", "dd_seconds"), "{:.2f}"),
+        ("CPU s, all nodes", median("idle", "cpu_seconds"), "{:.2f}"),
+        ("MiB written, all nodes", median("idle", "written_bytes", MIB), "{:.0f}"),
+        ("MiB of the new database", median("idle", "database_bytes", MIB), "{:.0f}"),
+        ("anonymous MiB, the new node at most", median("idle", "newcomer_peak_bytes", MIB), "{:.0f}"),
     ]
     return "\n\n".join([
         conditions_line(conditions),
         "Medians of the rounds; a ratio is chainfire's figure over etcd's. \"Beside it\" is a load "
         "that begins with the join and lasts as long as the one before took; \"afterwards\" the "
         "same with the new member in the cluster.",
-        compared(results, backups),
-        "Beside as many puts as the clients can make, each after its last was answered:",
+        compared(results, idle),
+        "With writers:",
         compared(results, join_figures("joins")),
-        f"Beside {conditions['rate']} puts a second, due at fixed times; p99 counts from when each "
-        "was due:",
-        compared(results, join_figures("paced")),
     ])
 
 

@@ -34,6 +34,11 @@ class Node(launch.Node):
             fields = stat.read().rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / CLOCK_TICKS
 
+    def written_bytes(self):
+        """Bytes that the process has written to the disk so far."""
+        with open(f"/proc/{self.process.pid}/io", encoding="utf-8") as io:
+            return next(int(line.split()[1]) for line in io if line.startswith("write_bytes"))
+
     def switches(self):
         """How often a thread of the process gave up a processor, or was taken off it, so far."""
         total = 0
@@ -106,6 +111,9 @@ class Cluster:
 
     def cpu_seconds(self):
         return sum(node.cpu_seconds() for node in self.nodes)
+
+    def written_bytes(self):
+        return sum(node.written_bytes() for node in self.nodes)
 
     def switches(self):
         return sum(node.switches() for node in self.nodes)
