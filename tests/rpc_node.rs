@@ -266,6 +266,27 @@ async fn a_node_says_who_it_is_and_who_is_a_member() {
     store.node.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+async fn the_status_is_never_older_than_an_acknowledged_write() {
+    let store = Store::start().await;
+    let client = &store.connection.client;
+    let writers = (1..=32).map(async |writer| {
+        for sequence in 1..=60 {
+            let request_id =
+                RequestId { client: ClientId(writer), ..request_id(sequence, sequence) };
+            // Too large to share an entry, so that several entries are applied together.
+            let value = Bytes::from(vec![0; 40_000]);
+            let put = PutRequest { key: "a".into(), value, ..PutRequest::default() };
+            let request = WriteRequest { request_id, operation: Operation::Put(put) };
+            let written = client.write(call_context(PATIENCE), request).await.expect("an answer");
+            let status = client.status(call_context(PATIENCE)).await.expect("an answer");
+            assert!(status.expect("status").revision >= written.expect("written").revision());
+        }
+    });
+    futures_util::future::join_all(writers).await;
+    store.node.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_company_on_every_port_disturbs_nobody() {
     let mut store = Store::start().await;

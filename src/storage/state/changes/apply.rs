@@ -148,6 +148,7 @@ where
     let mut applier = Applier::new(core, std::mem::take(recent_keys))?;
     let mut next = Some(Ok(first));
     let mut left = ANNOUNCED_COMMANDS;
+    let mut responses = Vec::new();
     let outcome = loop {
         match next {
             None => break Ok(()),
@@ -156,9 +157,7 @@ where
                 Err(error) => break Err(core.fail(error).into()),
                 Ok(response) => {
                     left = left.saturating_sub(response.0.len().max(1));
-                    if let Some(responder) = responder {
-                        responder.send(response);
-                    }
+                    responses.extend(responder.map(|responder| (responder, response)));
                 }
             },
         }
@@ -167,7 +166,11 @@ where
         }
         next = entries.next().now_or_never().flatten();
     };
+    // Publish before responding: a client's next status or watch must not be older than its write.
     applier.announce();
+    for (responder, response) in responses {
+        responder.send(response);
+    }
     // After a failure nothing is applied any more.
     *recent_keys = applier.view.recent_keys;
     outcome
