@@ -369,6 +369,8 @@ mod tests {
         assert_eq!(leaderless, ["quorum", "member", "member", "member"].map(|it| (it, Failed)));
         let lagging = troubles(|asked| change(asked, 1, |status| status.applied_index = 1));
         assert_eq!(lagging, [("lag", Warning)]);
+        let stuck = troubles(|asked| _ = asked.lagging.insert(asked.members[1].id));
+        assert_eq!(stuck, [("quorum", Warning), ("lag", Warning)]);
         let nearly_full = troubles(|asked| change(asked, 1, |it| it.space.used_bytes = 90));
         assert_eq!(nearly_full, [("space", Warning)]);
         let full = troubles(|asked| change(asked, 1, |status| status.space.is_full = true));

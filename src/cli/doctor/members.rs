@@ -49,7 +49,12 @@ fn quorum(survey: &Survey) -> Finding {
         let advice = "check their logs, and that they reach each other's peer addresses";
         return Finding::failed("quorum", format!("{found}; no leader"), advice);
     }
-    match answering - needed {
+    let lagging = voters().filter(counts).filter(|it| survey.lagging.contains(&it.id)).count();
+    match (answering - needed).saturating_sub(lagging) {
+        0 if lagging > 0 => {
+            let advice = "wait until all voters have caught up: a failure now can pause writes";
+            Finding::warning("quorum", format!("{found}; {lagging} lagging"), advice)
+        }
         0 if all > 1 => {
             let advice = match answering == all {
                 true => "add a voter: one failure loses quorum",
