@@ -5,18 +5,18 @@ import os
 import pathlib
 import shutil
 import subprocess
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from etcd_api import settle
-from measure import attempt, connections, measure, run_load, say, start_load, tool
+from measure import attempt, connections, measure, run_load, say, together, tool
 from servers import Chainfire, CompareError, Etcd, Node, die_with_parent, environment
 
 JOIN_TIMEOUT_S = 600
 LEAVE_TIMEOUT_S = 60
 # How often memory is looked at, and etcd asked whether its learner can be promoted by now.
 LOOK_EVERY_S = 0.1
-# The shortest load that is run beside a join.
-BESIDE_SECONDS_MIN = 3
 
 
 def joins(arguments, directory, tools):
@@ -30,7 +30,7 @@ def joins(arguments, directory, tools):
                 for cluster, result in results.items():
                     settle(ours)
                     settle(theirs)
-                    result[kind].append(run(arguments, cluster, result))
+                    result[kind].append(run(arguments, cluster))
     return list(results.values())
 
 
@@ -49,7 +49,7 @@ def load_options(arguments, system, clients=None):
     ]
 
 
-def idle_join(_arguments, cluster, _result):
+def idle_join(_arguments, cluster):
     """Also times `dd` with the size of the new member's database."""
     newcomer = Newcomer(cluster)
     try:
@@ -77,32 +77,37 @@ def timed(*command):
     return time.monotonic() - begun
 
 
-def join_under_load(arguments, cluster, result):
-    """The load during the join lasts as long as the previous join took."""
-    lasts = (result["joins"] or result["idle"])[-1]["seconds"]
+def join_under_load(arguments, cluster):
     load = load_options(arguments, cluster) + (["--rate", arguments.rate] if arguments.rate else [])
-    puts = ["put", *map(str, load), "--key-space", str(arguments.total)]
-    before = run_load(cluster, puts[0], [*puts[1:], "--seconds", arguments.seconds])
-    seconds = max(BESIDE_SECONDS_MIN, round(lasts))
-    generator = start_load(cluster, puts[0], [*puts[1:], "--seconds", str(seconds)])
+    load += ["--key-space", arguments.total, "--seconds", arguments.seconds]
+    before = run_load(cluster, "put", load)
+    newcomer, ended = Newcomer(cluster), threading.Event()
     try:
-        newcomer = Newcomer(cluster)
-        try:
-            joined = newcomer.join()
-            beside = finish_load(generator)
-            after = run_load(cluster, puts[0], [*puts[1:], "--seconds", arguments.seconds])
-            newcomer.leave()
-        finally:
-            newcomer.end()
+        with ThreadPoolExecutor(1) as pool:
+            writers = pool.submit(put_until, cluster, load, ended)
+            try:
+                joined = newcomer.join()
+            finally:
+                ended.set()
+            beside = writers.result()
+        after = run_load(cluster, "put", load)
+        newcomer.leave()
     finally:
-        generator.kill()
-        generator.wait()
+        newcomer.end()
     say(f"{cluster.system}: joined after {joined['seconds']:.2f} s; writes before "
         f"{before['ops_per_second']:.0f}/s p99 {before['p99_us']} us, beside it "
         f"{beside['ops_per_second']:.0f}/s p99 {beside['p99_us']} us, {beside['errors']} failed; "
         f"after {after['ops_per_second']:.0f}/s p99 {after['p99_us']} us")
-    return {
-        **joined, "load_seconds": seconds, "before": before, "beside": beside, "after": after}
+    return {**joined, "before": before, "beside": beside, "after": after}
+
+
+def put_until(cluster, load, ended):
+    """Repeats the load until `ended` is set. Returns the mean rate and the worst latencies."""
+    runs = [run_load(cluster, "put", load)]
+    while not ended.is_set():
+        runs.append(run_load(cluster, "put", load))
+    total = together(runs)
+    return {**total, "ops_per_second": total["ops_per_second"] / len(runs)}
 
 
 def finish_load(generator):
@@ -115,7 +120,7 @@ def finish_load(generator):
     return figures
 
 
-def backup(_arguments, cluster, _result):
+def backup(_arguments, cluster):
     """Saves a snapshot of one node to the same disk, and restores it as a new cluster."""
     path = os.path.join(cluster.directory, "snapshot")
     endpoint = cluster.nodes[0].client
