@@ -185,7 +185,7 @@ def joins_report(conditions, results):
     return "\n\n".join([
         conditions_line(conditions),
         "Medians of the rounds; a ratio is chainfire's figure over etcd's. \"Beside it\" is a load "
-        "that begins with the join and lasts as long as the one before took; \"afterwards\" the "
+        "that runs from the start of the join to its end; \"afterwards\" the "
         "same with the new member in the cluster.",
         compared(results, idle),
         "With writers:",
