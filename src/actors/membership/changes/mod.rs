@@ -24,6 +24,7 @@ pub(super) use self::voters::check_quorum;
 use super::context::StepContext;
 use crate::actors::mailbox::{Reply, Slot};
 use crate::actors::myself::Myself;
+use crate::budget::Budget;
 use crate::types::{ClusterRequest, ClusterResponse};
 
 /// The change whose turn it was has ended.
@@ -36,11 +37,19 @@ pub(super) struct Changes {
     /// Bounded by the mailbox, whose slots the requests hold, and by one step for each open join.
     waiting: VecDeque<BoxFuture<'static, ()>>,
     is_running: bool,
+    /// Admits one completion of abandoned changes to the queue.
+    completions: Budget,
 }
 
 impl Changes {
     pub(super) fn new(context: StepContext, myself: Myself<ChangeEnded>) -> Self {
-        Self { context, myself, waiting: VecDeque::new(), is_running: false }
+        Self {
+            context,
+            myself,
+            waiting: VecDeque::new(),
+            is_running: false,
+            completions: Budget::new(1),
+        }
     }
 
     /// Executes a request: in its turn if it changes the membership, else at once. It is given up
@@ -72,11 +81,15 @@ impl Changes {
         }
     }
 
-    /// Completes what a dead leader left half done, unless a change is under way.
+    /// Completes what a dead leader left half done. This takes a turn like any change, so requests
+    /// that are retried until it is done cannot starve it.
     pub(super) fn complete_abandoned(&mut self) {
-        if !self.is_running {
+        if let Some(reservation) = self.completions.try_reserve(1) {
             let context = self.context.clone();
-            self.push(async move { removal::complete_changes(&context).await });
+            self.push(async move {
+                removal::complete_changes(&context).await;
+                drop(reservation);
+            });
         }
     }
 

@@ -74,6 +74,13 @@ impl MembershipView {
         self.voter_sets.len() > 1
     }
 
+    /// A joint configuration permits only its own completion. openraft would end it with any other
+    /// change too, and keep a replaced voter as a learner.
+    fn permits(&self, change: &MembershipChange) -> bool {
+        !self.is_joint()
+            || matches!(change, MembershipChange::SetVoters(voters) if *voters == self.voters())
+    }
+
     /// Returns the voters that are replaced if `voters` become the voters: those that lose their
     /// vote while another node gains one.
     pub(in crate::actors) fn replaced_by(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
@@ -155,6 +162,9 @@ impl RaftMembers {
         change: MembershipChange,
         deadline: Instant,
     ) -> Result<(), ChangeError> {
+        if !decided_on.permits(&change) {
+            return Err(ChangeError::Busy("a joint configuration is not complete".to_owned()));
+        }
         let mut retain = true;
         let change = match change {
             MembershipChange::AddLearner(node, address) => {
@@ -215,5 +225,27 @@ fn change_error(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> 
             | ClientWriteError::PreconditionFailed(_)),
         ) => ChangeError::Busy(error.to_string()),
         other => ChangeError::Unknown(other.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_joint_configuration_permits_only_its_completion() {
+        let view = |voter_sets| MembershipView { voter_sets, ..MembershipView::default() };
+        let (old, new) = (BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 4]));
+        let (uniform, joint) = (view(vec![old.clone()]), view(vec![old, new.clone()]));
+        assert!(joint.permits(&MembershipChange::SetVoters(new)));
+        let address = PeerAddress { name: "n5".to_owned(), peer_addr: "n5:4602".to_owned() };
+        for change in [
+            MembershipChange::AddLearner(5, address.clone()),
+            MembershipChange::SetAddress(5, address),
+            MembershipChange::RemoveLearner(5),
+            MembershipChange::SetVoters([1, 2, 4, 5].into()),
+        ] {
+            assert!(uniform.permits(&change) && !joint.permits(&change));
+        }
     }
 }
