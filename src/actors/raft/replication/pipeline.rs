@@ -23,6 +23,8 @@ use std::time::Duration;
 use futures_util::stream::{FuturesOrdered, Stream, StreamExt};
 use tokio::time::{Instant, sleep_until};
 
+use crate::failpoint::stretched;
+
 /// Most requests under way to one follower.
 const UNDER_WAY_MAX: usize = 16;
 
@@ -100,7 +102,7 @@ impl<R: Stream + Unpin, F: Future> Pipeline<R, F> {
         if self.under_way.is_empty() {
             return Turn::Now;
         }
-        let Some(distance) = distance.filter(|distance| *distance >= FAR) else {
+        let Some(distance) = distance.filter(|distance| *distance >= stretched(FAR)) else {
             return Turn::AfterAResponse;
         };
         let has_room = self.answered
