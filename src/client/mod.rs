@@ -57,7 +57,6 @@ mod error;
 mod follow;
 mod gathering;
 mod handle;
-mod hedge;
 #[cfg(feature = "cli")]
 mod import;
 mod lease;

@@ -192,8 +192,5 @@ async fn ask(
         let request = request.clone();
         async move { store.lease(context, request).await }
     };
-    match request {
-        LeaseRequest::KeepAlive { .. } => client.inner.hedged(timeout, send).await,
-        _ => client.inner.read(timeout, send).await,
-    }
+    client.inner.read(timeout, send).await
 }
