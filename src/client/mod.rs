@@ -57,6 +57,7 @@ mod error;
 mod follow;
 mod gathering;
 mod handle;
+mod hedge;
 #[cfg(feature = "cli")]
 mod import;
 mod lease;

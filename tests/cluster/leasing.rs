@@ -10,7 +10,9 @@ use chainfire::client::{Client, Error, Failure, Step, Txn};
 use chainfire::clock::monotonic;
 use chainfire::types::{KeyRange, OperationError, PutRequest, TxnOperation};
 
-use crate::harness::{Cluster, PATIENCE, chainfire, command, eventually};
+use crate::harness::{
+    Cluster, Link, PATIENCE, Proxy, chainfire, command, eventually, root_credentials,
+};
 
 /// The shortest time for which a lease is granted.
 const TTL: Duration = Duration::from_secs(2);
@@ -228,4 +230,23 @@ fn a_command_does_not_outlive_the_holder_of_its_lock() {
     holder.kill().expect("killed");
     let output = holder.wait_with_output().expect("it has ended");
     assert_eq!(output.stdout, b"", "it went on without the lock");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renewal_succeeds_when_every_member_takes_half_of_its_timeout() {
+    let cluster = Cluster::start(3);
+    let proxies = cluster.nodes.iter().map(|node| Proxy::before(node.client));
+    let proxies = futures_util::future::join_all(proxies).await;
+    let client = Client::builder()
+        .endpoints(proxies.iter().map(|proxy| proxy.address.to_string()))
+        .credentials(&root_credentials())
+        .follow_leader(false)
+        .timeout(PATIENCE)
+        .build()
+        .expect("a client");
+    let lease = client.leases().grant(Duration::from_secs(600)).await.expect("granted");
+    let one_way = Duration::from_millis(2_500);
+    proxies.iter().for_each(|proxy| proxy.set(Link::Far(one_way)));
+    let renewed = client.leases().keep_alive([lease.id]).timeout(4 * one_way).await;
+    assert_eq!(renewed.expect("renewed"), [600]);
 }

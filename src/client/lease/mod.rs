@@ -192,5 +192,8 @@ async fn ask(
         let request = request.clone();
         async move { store.lease(context, request).await }
     };
-    client.inner.read(timeout, send).await
+    match request {
+        LeaseRequest::KeepAlive { .. } => client.inner.hedged(timeout, send).await,
+        _ => client.inner.read(timeout, send).await,
+    }
 }
