@@ -16,8 +16,7 @@ const SUFFIX: &str = ".part";
 
 /// Where the pieces of a snapshot are collected.
 pub(crate) fn path(incoming: &Path, digest: &[u8; 32]) -> PathBuf {
-    let name: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-    incoming.join(name + SUFFIX)
+    incoming.join(crate::auth::hex::encode(digest) + SUFFIX)
 }
 
 /// Makes the file to collect pieces in and returns how much of it is there already.
@@ -70,14 +69,7 @@ fn remove_others(part: &Path) -> io::Result<()> {
 }
 
 fn parse(hex: &str) -> Option<[u8; 32]> {
-    let mut digest = [0; 32];
-    if hex.len() != 64 || !hex.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return None;
-    }
-    for (byte, place) in digest.iter_mut().zip((0..64).step_by(2)) {
-        *byte = u8::from_str_radix(&hex[place..place + 2], 16).ok()?;
-    }
-    Some(digest)
+    crate::auth::hex::decode(hex.as_bytes())
 }
 
 fn whole_pieces(length: u64, size_bytes: u64) -> u64 {

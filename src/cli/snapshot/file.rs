@@ -85,5 +85,5 @@ impl SnapshotJson {
 
 /// A digest as text.
 pub(super) fn hex(digest: &[u8; 32]) -> String {
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    crate::auth::hex::encode(digest)
 }

@@ -193,14 +193,7 @@ fn begun(output: &Output) -> Result<Option<([u8; 32], PathBuf)>, CommandError> {
 }
 
 fn parse(hex: &str) -> Option<[u8; 32]> {
-    let mut digest = [0; 32];
-    if hex.len() != 64 || !hex.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return None;
-    }
-    for (byte, place) in digest.iter_mut().zip((0..64).step_by(2)) {
-        *byte = u8::from_str_radix(&hex[place..place + 2], 16).ok()?;
-    }
-    Some(digest)
+    crate::auth::hex::decode(hex.as_bytes())
 }
 
 /// Removes an interrupted download, which would lack later writes.
