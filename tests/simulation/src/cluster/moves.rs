@@ -17,7 +17,7 @@ const RESTART_AFTER: Nanos = 3 * SECOND;
 
 /// How far the move of one node is.
 pub enum Move {
-    /// `member update` to an address that the node will never have.
+    /// `member update` to an address that the node will never have, or its correction.
     Mistake(oneshot::Receiver<Result<NodeId, Error>>),
     /// `member update` was sent. The node has been ready for its restart since `since`.
     Updated { port: u16, is_graceful: bool, since: Nanos },
@@ -64,13 +64,30 @@ impl Cluster {
         if kind == Kind::MoveUnannounced {
             return self.restart_at(place, port, is_graceful, false);
         }
-        let address = Some(peer_address_at(slot, port));
-        let request = self.client().cluster().update(&self.nodes[place].name, address, None);
-        let sent = self.executor.spawn(0, request.into_future());
+        let sent = self.update(place, port);
+        self.nodes[place].was_misaddressed |= kind == Kind::WrongAddress;
+
         self.nodes[place].moving = Some(match kind {
             Kind::WrongAddress => Move::Mistake(sent),
             _ => Move::Updated { port, is_graceful, since: scheduler::now() },
         });
+    }
+
+    fn update(&mut self, place: usize, port: u16) -> oneshot::Receiver<Result<NodeId, Error>> {
+        let node = &self.nodes[place];
+        let address = Some(peer_address_at(node.slot, port));
+        let request = self.client().cluster().update(&node.name, address, None);
+        self.executor.spawn(0, request.into_future())
+    }
+
+    /// Returns whether only the operator can reconnect `node`: the others have a wrong address for
+    /// it, and every member that it knows has left.
+    fn is_stranded(&self, node: &Node) -> bool {
+        let Some(handles) = node.handles().filter(|_| node.is_settled()) else { return false };
+        let known = handles.members.list();
+        let others = || self.nodes.iter().filter(|it| it.slot != node.slot && it.is_settled());
+        others().any(|other| other.is_serving() && !other.lists(node, node.peer_port))
+            && others().all(|other| known.iter().all(|member| Some(member.id) != other.id))
     }
 
     /// Returns whether the others have a quorum without `node`, and it knows where they are.
@@ -108,6 +125,10 @@ impl Cluster {
                     count(if was_updated { "move after an update" } else { "unannounced move" }, 1);
                     self.last_disturbed = now;
                     None
+                }
+                None if node.was_misaddressed && self.is_stranded(node) => {
+                    count("corrected address", 1);
+                    Some(Move::Mistake(self.update(place, node.peer_port)))
                 }
                 moving => moving,
             };

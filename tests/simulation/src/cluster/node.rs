@@ -47,6 +47,8 @@ pub struct Node {
     /// Where it listens for peers, from its next start on.
     pub peer_port: u16,
     pub moving: Option<Move>,
+    /// Whether the operator has given it a wrong address.
+    pub was_misaddressed: bool,
     /// Its own settings, in TOML.
     settings: String,
     /// Each start has the directory under a new name, which the threads of earlier ones do not know.
@@ -107,6 +109,7 @@ impl Node {
             is_seeded: role == Role::Voter,
             peer_port: PEER_PORT,
             moving: None,
+            was_misaddressed: false,
             settings,
             starts: 0,
             process: None,
