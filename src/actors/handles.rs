@@ -135,7 +135,7 @@ impl NodeHandles {
         if members.node_registry().format_of(members.node().node_id) != members.reads_format() {
             return not_yet("the node has not registered its release yet");
         }
-        if members.published(members.node().node_id).is_none() {
+        if !self.raft.is_published() {
             return not_yet("the node has not registered its addresses yet");
         }
         Ok(())

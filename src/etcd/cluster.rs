@@ -93,6 +93,9 @@ pub(super) async fn list(
     if request.linearizable {
         api.catch_up(context).await?;
     }
+    if api.service.has_leader() {
+        api.service.await_published(SEEN_MAX.min(context.within / 2)).await;
+    }
     let members = api.members(context).await?;
     Ok(MemberListResponse { header: api.cluster_header(), members })
 }

@@ -32,7 +32,12 @@ pub(super) async fn check(
     if !request.service.is_empty() {
         return Err(Failure::new(Code::NotFound, "unknown service"));
     }
-    Ok(response(status(api.service.has_leader() && api.service.catch_up(READ_MAX).await)))
+    Ok(response(status(api.service.has_leader() && is_serving(api).await)))
+}
+
+/// Returns whether a linearizable read succeeds and the member list has this node's URLs.
+pub(super) async fn is_serving(api: &Api) -> bool {
+    api.service.await_published(READ_MAX).await && api.service.catch_up(READ_MAX).await
 }
 
 /// Sends the present status and every change of it. The last one of a node that stops is

@@ -7,7 +7,7 @@ use tonic::body::Body;
 use super::Api;
 use super::api::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use super::gateway::respond;
-use super::health::READ_MAX;
+use super::health::is_serving;
 
 pub(super) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 pub(super) const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -24,7 +24,7 @@ pub(super) async fn get(api: &Api, path: &str, query: Option<&str>) -> Response<
             respond(StatusCode::OK, JSON, version)
         }
         "/health" => {
-            let can_read = api.service.catch_up(READ_MAX);
+            let can_read = is_serving(api);
             let (is_healthy, body) = api.service.condition().health(query, can_read).await;
             let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
             respond(status, TEXT, body)
@@ -44,7 +44,7 @@ pub(super) async fn get(api: &Api, path: &str, query: Option<&str>) -> Response<
         _ => {
             let mut condition = api.service.condition();
             condition.is_learner &= api.trusted.is_some();
-            match condition.probe(path, query, api.service.catch_up(READ_MAX)).await {
+            match condition.probe(path, query, is_serving(api)).await {
                 Some((true, body)) => respond(StatusCode::OK, TEXT, body),
                 Some((false, body)) => respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, body),
                 None => respond(StatusCode::NOT_FOUND, TEXT, "404 page not found\n"),

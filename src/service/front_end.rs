@@ -39,6 +39,7 @@ use crate::rpc::message::Method;
 use crate::rpc::sizes::WireSize;
 use crate::runtime::Tasks;
 use crate::storage::state::HistoryPin;
+use crate::types::conditions::Conditions;
 use crate::types::{
     ClusterId, CreateWatch, Defragmented, Member, NodeId, NodeStatus, Operation, OperationResponse,
     RateSample, RequestError, TxnRequest, TxnResponse, Written,
@@ -121,6 +122,68 @@ impl FrontEndCalls {
     /// The calls of etcd's API, whose clients expect such reads to be answered always, and do not
     /// retry a refused call.
     pub const ETCD: Self = calls!("etcd", true);
+}
+
+/// Defines methods that run one call of a [`Session`]. A row has the signature without the caller
+/// and the timeout, the field of [`FrontEndCalls`], the size of the request, and the call.
+macro_rules! session_calls {
+    ($(
+        $(#[$doc:meta])*
+        $name:ident($($argument:ident: $type:ty),*) -> $response:ty, $method:ident, $bytes:expr,
+            |$session:ident, $deadline:pat_param| $work:expr;
+    )*) => {
+        impl FrontEnd {$(
+            $(#[$doc])*
+            ///
+            /// # Errors
+            /// The call is not admitted, or the session's method fails.
+            pub async fn $name(
+                &self,
+                caller: Caller,
+                $($argument: $type,)*
+                within: Duration,
+            ) -> Result<$response, RequestError> {
+                let (bytes, $session) = ($bytes, self.session(caller));
+                self.run(&$session, self.calls.$method, bytes, within, async |$deadline| $work).await
+            }
+        )*}
+    };
+}
+
+session_calls! {
+    /// Runs a read-only transaction.
+    read_txn(request: TxnRequest) -> TxnResponse, read_txn, request.wire_bytes(),
+        |session, deadline| session.read_txn(request, false, deadline).await;
+    /// Keeps leases alive, or tells of them.
+    lease(request: LeaseRequest) -> LeaseResponse, lease, request.wire_bytes(),
+        |session, deadline| session.lease(request, deadline).await;
+    /// Returns the status of this node.
+    status() -> NodeStatus, status, 0,
+        |session, _| session.status();
+    /// Returns the members as this node knows them.
+    members() -> Vec<Member>, members, 0,
+        |session, _| session.members();
+    /// Returns the conditions of the store.
+    conditions() -> Conditions, members, 0,
+        |session, _| session.conditions();
+    /// Gives free room of this node's state back to its disk.
+    defragment() -> Defragmented, defragment, 0,
+        |session, _| session.defragment().await;
+    /// Returns every member with its status.
+    nodes() -> Vec<NodeReport>, members, 0,
+        |session, _| session.nodes().await;
+    /// Returns what a member did for clients in the last hour.
+    rates(node_id: NodeId) -> Vec<RateSample>, status, 0,
+        |session, _| session.rates_of(node_id).await;
+    /// Reads lines of this node's audit log.
+    audit(query: AuditQuery, kind: AuditKind, lines_max: usize) -> AuditLines, audit, 0,
+        |session, _| session.audit_lines(query, kind, lines_max).await;
+    /// Opens a snapshot that contains everything acknowledged until now.
+    snapshot_open(request: SnapshotOpenRequest) -> SnapshotOpened, snapshot, 0,
+        |session, deadline| session.snapshot_open(request, deadline).await;
+    /// Reads a piece of an open snapshot.
+    snapshot_read(request: SnapshotReadRequest) -> SnapshotPiece, snapshot, 0,
+        |session, _| session.snapshot_read(request).await;
 }
 
 impl FrontEnd {
@@ -217,119 +280,6 @@ impl FrontEnd {
         .await
     }
 
-    /// Runs a read-only transaction.
-    ///
-    /// # Errors
-    /// As for [`Session::read_txn`].
-    pub async fn read_txn(
-        &self,
-        caller: Caller,
-        request: TxnRequest,
-        within: Duration,
-    ) -> Result<TxnResponse, RequestError> {
-        let (bytes, session) = (request.wire_bytes(), self.session(caller));
-        let work = async |deadline| session.read_txn(request, false, deadline).await;
-        self.run(&session, self.calls.read_txn, bytes, within, work).await
-    }
-
-    /// Returns the status of this node.
-    ///
-    /// # Errors
-    /// As for [`Session::status`].
-    pub async fn status(
-        &self,
-        caller: Caller,
-        within: Duration,
-    ) -> Result<NodeStatus, RequestError> {
-        let session = self.session(caller);
-        self.run(&session, self.calls.status, 0, within, async |_| session.status()).await
-    }
-
-    /// Returns the members as this node knows them.
-    ///
-    /// # Errors
-    /// As for [`Session::members`].
-    pub async fn members(
-        &self,
-        caller: Caller,
-        within: Duration,
-    ) -> Result<Vec<Member>, RequestError> {
-        let session = self.session(caller);
-        self.run(&session, self.calls.members, 0, within, async |_| session.members()).await
-    }
-
-    /// Returns the conditions of the store.
-    ///
-    /// # Errors
-    /// The caller may not read the status.
-    pub async fn conditions(
-        &self,
-        caller: Caller,
-        within: Duration,
-    ) -> Result<crate::types::conditions::Conditions, RequestError> {
-        let session = self.session(caller);
-        self.run(&session, self.calls.members, 0, within, async |_| session.conditions()).await
-    }
-
-    /// Gives free room of this node's state back to its disk.
-    ///
-    /// # Errors
-    /// As for [`Session::defragment`].
-    pub async fn defragment(
-        &self,
-        caller: Caller,
-        within: Duration,
-    ) -> Result<Defragmented, RequestError> {
-        let session = self.session(caller);
-        self.run(&session, self.calls.defragment, 0, within, async |_| session.defragment().await)
-            .await
-    }
-
-    /// Returns every member with its status.
-    ///
-    /// # Errors
-    /// As for [`Session::nodes`].
-    pub async fn nodes(
-        &self,
-        caller: Caller,
-        within: Duration,
-    ) -> Result<Vec<NodeReport>, RequestError> {
-        let session = self.session(caller);
-        self.run(&session, self.calls.members, 0, within, async |_| session.nodes().await).await
-    }
-
-    /// Returns what a member did for clients in the last hour.
-    ///
-    /// # Errors
-    /// As for [`Session::rates_of`].
-    pub async fn rates(
-        &self,
-        caller: Caller,
-        node_id: NodeId,
-        within: Duration,
-    ) -> Result<Vec<RateSample>, RequestError> {
-        let session = self.session(caller);
-        let work = async |_| session.rates_of(node_id).await;
-        self.run(&session, self.calls.status, 0, within, work).await
-    }
-
-    /// Reads lines of this node's audit log.
-    ///
-    /// # Errors
-    /// As for [`Session::audit_lines`].
-    pub async fn audit(
-        &self,
-        caller: Caller,
-        query: AuditQuery,
-        kind: AuditKind,
-        lines_max: usize,
-        within: Duration,
-    ) -> Result<AuditLines, RequestError> {
-        let session = self.session(caller);
-        let work = async |_| session.audit_lines(query, kind, lines_max).await;
-        self.run(&session, self.calls.audit, 0, within, work).await
-    }
-
     /// Waits until this node has applied what was acknowledged before. Returns whether it has in time.
     pub async fn catch_up(&self, within: Duration) -> bool {
         let (raft, deadline) = (&self.backend.raft, Instant::now() + within);
@@ -338,55 +288,6 @@ impl FrontEnd {
             return is_current;
         };
         tokio::time::timeout_at(deadline, keyring.reached(raft.access().revision)).await.is_ok()
-    }
-
-    /// Opens a snapshot that contains everything acknowledged until now.
-    ///
-    /// # Errors
-    /// As for [`Session::snapshot_open`].
-    pub async fn snapshot_open(
-        &self,
-        caller: Caller,
-        request: SnapshotOpenRequest,
-        within: Duration,
-    ) -> Result<SnapshotOpened, RequestError> {
-        let session = self.session(caller);
-        let work = async |deadline| session.snapshot_open(request, deadline).await;
-        self.run(&session, self.calls.snapshot, 0, within, work).await
-    }
-
-    /// Reads a piece of an open snapshot.
-    ///
-    /// # Errors
-    /// As for [`Session::snapshot_read`].
-    pub async fn snapshot_read(
-        &self,
-        caller: Caller,
-        request: SnapshotReadRequest,
-        within: Duration,
-    ) -> Result<SnapshotPiece, RequestError> {
-        let session = self.session(caller);
-        self.run(&session, self.calls.snapshot, 0, within, async |_| {
-            session.snapshot_read(request).await
-        })
-        .await
-    }
-
-    /// Keeps leases alive, or tells of them.
-    ///
-    /// # Errors
-    /// As for [`Session::lease`].
-    pub async fn lease(
-        &self,
-        caller: Caller,
-        request: LeaseRequest,
-        within: Duration,
-    ) -> Result<LeaseResponse, RequestError> {
-        let (bytes, session) = (request.wire_bytes(), self.session(caller));
-        self.run(&session, self.calls.lease, bytes, within, async |deadline| {
-            session.lease(request, deadline).await
-        })
-        .await
     }
 
     /// Begins to watch keys. Returns the watcher, and the first thing that it tells: that the watch
@@ -428,6 +329,17 @@ impl FrontEnd {
     /// Returns the revision of users, roles and keys that this node has applied.
     pub fn auth_revision(&self) -> u64 {
         self.backend.auth.view().revision()
+    }
+
+    /// Waits until the member list has this node's addresses, which a new node publishes after the
+    /// first election. Returns whether it has them in time.
+    pub async fn await_published(&self, within: Duration) -> bool {
+        let published = async {
+            while !self.backend.raft.is_published() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(within, published).await.is_ok()
     }
 
     /// Returns whether this node knows a leader.

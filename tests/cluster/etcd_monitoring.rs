@@ -67,3 +67,21 @@ async fn a_full_node_is_unhealthy_unless_that_alarm_is_excluded() {
     assert_eq!(is_ok(node, "/health?serializable=true"), Some(false));
     assert_eq!(is_ok(node, "/health?exclude=NOSPACE&serializable=true"), Some(true));
 }
+
+#[cfg(debug_assertions)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_member_is_healthy_only_after_it_has_published_its_url() {
+    let mut cluster = crate::harness::Cluster::new(1);
+    let holds = crate::harness::Holds::new(cluster.directory());
+    let node = &mut cluster.nodes[0];
+    node.etcd = Some(crate::harness::free_address());
+    holds.govern(node);
+    holds.hold("publish.before_url");
+    node.start();
+    holds.wait_reached("publish.before_url").await;
+    for path in ["/health", "/readyz"] {
+        assert_eq!(is_ok(node, path), Some(false), "{path}");
+    }
+    holds.release("publish.before_url");
+    eventually("it is healthy", async || is_ok(node, "/health").filter(|is_ok| *is_ok)).await;
+}

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::changes::update_addresses;
 use super::context::{StepContext, propose_any};
+use crate::failpoint::crash_point;
 use crate::rpc::peer::{Lane, Occupant};
 use crate::types::{
     ClusterOperation, ClusterRequest, Operation, OperationError, PeerAddress, RequestError,
@@ -101,6 +102,7 @@ pub(super) async fn publish(
         propose_any(raft, Operation::Cluster(format), deadline).await?;
     }
     if members.node_registry().etcd_urls.get(&node_id).map_or("", |url| url) != etcd_url {
+        crash_point("publish.before_url");
         let url = ClusterOperation::SetEtcdUrl { node_id, url: etcd_url.clone() };
         propose_any(raft, Operation::Cluster(url), deadline).await?;
     }

@@ -133,6 +133,11 @@ impl RaftHandle {
         self.parts.members.has_joined()
     }
 
+    /// Whether the member list has this node's addresses.
+    pub fn is_published(&self) -> bool {
+        self.parts.members.published(self.node().node_id).is_some()
+    }
+
     /// Counts of the proposals that this node made as a leader.
     pub fn proposals(&self) -> Proposals {
         self.parts.writes.proposals()
