@@ -1,6 +1,7 @@
 //! Facts about whole nodes, several of them in this process.
 
 mod draining;
+mod leadership;
 mod preseeding;
 mod reads;
 mod strangers;

@@ -12,15 +12,15 @@ use crate::rpc::peer::PeerRefusal;
 use crate::types::Distrust;
 
 /// Far above what any wait here takes.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 
-async fn start(config: NodeConfig) -> Node {
+pub(super) async fn start(config: NodeConfig) -> Node {
     let node = Box::pin(Node::start(config)).await.expect("the node starts");
     timeout(WAIT_MAX, node.ready()).await.expect("ready in time").expect("ready");
     node
 }
 
-fn config(parent: &Path, name: &str) -> NodeConfig {
+pub(super) fn config(parent: &Path, name: &str) -> NodeConfig {
     NodeConfig { name: name.to_owned(), ..NodeConfig::for_test(parent.join(name)) }
 }
 

@@ -11,13 +11,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::VoteRequest;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use super::Election;
-use crate::types::NodeId;
+use crate::consensus::{log_id_to_openraft, vote_to_openraft};
+use crate::types::{LogId, NodeId, Vote};
 
 /// When a member that does not take over leadership is asked again.
 const TRANSFER_AGAIN: Duration = Duration::from_secs(2);
+
+/// A leadership transfer from this node.
+#[derive(Clone, Copy)]
+pub(super) struct Transfer {
+    term: u64,
+    to: NodeId,
+    began: Instant,
+}
 
 impl Election {
     /// Sends heartbeats while this node leads. Ends with consensus.
@@ -26,10 +36,33 @@ impl Election {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
+            self.end_failed_transfer().await;
             if self.engine.leads() && self.engine.raft().trigger().heartbeat().await.is_err() {
                 return;
             }
         }
+    }
+
+    /// Steps down if a transfer has brought no election.
+    ///
+    /// openraft cannot cancel a transfer: the leader refuses requests for the rest of its term. If
+    /// no other member can be elected, that term would never end.
+    async fn end_failed_transfer(&self) {
+        let limit = self.timings.limit_max() * 2;
+        let overdue = self.outgoing.lock().take_if(|transfer| transfer.began.elapsed() >= limit);
+        let Some(Transfer { term, to, .. }) = overdue else { return };
+        if self.engine.leading_vote().is_none_or(|vote| vote.term != term) {
+            return;
+        }
+        tracing::warn!(successor = to, "the leadership transfer timed out; stepping down");
+        // Only a higher vote makes openraft step down. Nobody counts this one: the successor must
+        // still request it, and its log is compared then.
+        let vote = vote_to_openraft(&Vote { term: term + 1, node_id: to, committed: false });
+        let end_of_term = log_id_to_openraft(&LogId { term, index: u64::MAX });
+        let mut request = VoteRequest::new(vote, Some(end_of_term));
+        request.leadership_transfer = true;
+        // An error means that consensus has stopped, which the supervisor reports.
+        let _ = self.engine.raft().vote(request).await;
     }
 
     /// Returns when this node knows of another leader.
@@ -42,12 +75,27 @@ impl Election {
         }
     }
 
+    /// Returns false if consensus has stopped.
+    async fn request_transfer(&self, term: u64, to: NodeId) -> bool {
+        {
+            let mut outgoing = self.outgoing.lock();
+            let earlier = outgoing.filter(|transfer| transfer.term == term);
+            let began = earlier.map_or_else(Instant::now, |transfer| transfer.began);
+            *outgoing = Some(Transfer { term, to, began });
+        }
+        self.engine.raft().trigger().transfer_leader(to).await.is_ok()
+    }
+
     /// Asks `to` to take over, and waits until another node leads.
     pub async fn hand_over_to(&self, to: NodeId, deadline: Instant) -> bool {
+        let term = self.engine.leading_vote().map(|vote| vote.term);
         // The message that asks the member to stand may get lost, and there is only one.
         while Instant::now() < deadline {
-            if self.engine.raft().trigger().transfer_leader(to).await.is_err() {
-                return false;
+            if let Some(vote) = self.engine.leading_vote() {
+                // A node that was elected again keeps serving.
+                if Some(vote.term) != term || !self.request_transfer(vote.term, to).await {
+                    return false;
+                }
             }
             let again = deadline.min(Instant::now() + TRANSFER_AGAIN);
             if timeout_at(again, self.another_leads()).await.is_ok() {

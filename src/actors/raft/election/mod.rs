@@ -33,6 +33,8 @@ pub struct Election {
     connection_ended: Notify,
     /// The term that the last leadership transfer asked this node to lead.
     transfer_term: Mutex<Option<u64>>,
+    /// The leadership transfer that this node began last.
+    outgoing: Mutex<Option<leading::Transfer>>,
 }
 
 impl Election {
@@ -40,8 +42,8 @@ impl Election {
     pub fn new(engine: Arc<Engine>, config: &RaftConfig) -> Self {
         let timings = Timings::new(config);
         let silence = Mutex::new(Silence::new(timings, monotonic()));
-        let (disconnected, connection_ended, transfer_term) = Default::default();
-        Self { engine, timings, silence, disconnected, connection_ended, transfer_term }
+        let (disconnected, connection_ended, transfer_term, outgoing) = Default::default();
+        Self { engine, timings, silence, disconnected, connection_ended, transfer_term, outgoing }
     }
 
     /// An append with this vote has arrived. One of a deposed leader is no sign of the current one.

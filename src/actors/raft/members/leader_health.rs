@@ -70,9 +70,16 @@ impl RaftMembers {
         // An entry that was appended at this time.
         let mut appended = mark;
         let (me, mut link) = (self.engine.node().node_id, SlowLink::default());
+        let mut followed_at = Instant::now();
         loop {
             sleep(LOOK_EVERY).await;
             let (committed, view) = (self.engine.log().committed_index(), self.view());
+            if !view.leads {
+                followed_at = Instant::now();
+            }
+            // A new leader has not heard from a quorum yet.
+            let is_new = followed_at.elapsed() < self.round_trip_max() * 4;
+            self.replication.set_lacks_quorum(!is_new && !self.is_led());
             let written = view.matched.get(&me).filter(|_| view.leads);
             let applied = self.engine.applied_log_id().map(|log_id| log_id.index);
             if written.copied().min(applied).is_none_or(|done| done >= mark.1) {
@@ -118,10 +125,15 @@ impl RaftMembers {
         needed_bytes: u64,
     ) -> Option<NodeId> {
         let matched = self.view().matched;
-        let able = self.statuses().await.into_iter().filter(|status| {
+        let statuses = self.statuses().await;
+        // A member that is being removed would hand leadership back.
+        let (voters, registry) = (self.view().voters(), self.node_registry());
+        let stays = |node| voters.contains(&node) && !registry.leaving.contains_key(&node);
+        let able = statuses.into_iter().filter(|status| {
             let has_space = !status.space.is_short() && status.space.limit_bytes > needed_bytes;
             let is_healthy = status.untrusted.is_empty() && has_space;
             is_healthy
+                && stays(status.node_id)
                 && status.role == NodeRole::Follower
                 && status.applied_index >= least
                 && matched.get(&status.node_id).copied() >= unwritten

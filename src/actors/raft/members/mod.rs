@@ -77,7 +77,7 @@ impl RaftMembers {
     }
 
     /// Asks `to` to take over leadership, and waits until another node leads.
-    pub(in crate::actors) async fn hand_over_to(&self, to: NodeId, deadline: Instant) -> bool {
+    pub(crate) async fn hand_over_to(&self, to: NodeId, deadline: Instant) -> bool {
         self.election.hand_over_to(to, deadline).await
     }
 
@@ -92,7 +92,7 @@ impl RaftMembers {
     }
 
     /// How long no leader was heard. Of no meaning on the leader.
-    pub(in crate::actors) fn unheard(&self) -> Duration {
+    pub(crate) fn unheard(&self) -> Duration {
         self.election.unheard()
     }
 

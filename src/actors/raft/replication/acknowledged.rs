@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use parking_lot::Mutex;
@@ -23,6 +23,8 @@ use crate::types::NodeId;
 #[derive(Clone, Debug, Default)]
 pub struct AllAcknowledged {
     followers: Arc<Mutex<BTreeMap<NodeId, Arc<Acknowledged>>>>,
+    /// Whether this leader has lost its quorum.
+    pub(super) lacks_quorum: Arc<AtomicBool>,
 }
 
 impl AllAcknowledged {

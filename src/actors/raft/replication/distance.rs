@@ -42,6 +42,11 @@ impl Replication {
         self.acknowledged.by(peer).open_heartbeats.load(Relaxed) > 1
     }
 
+    /// Sets whether this leader has lost its quorum. It then sends probes in place of heartbeats.
+    pub fn set_lacks_quorum(&self, lacks_quorum: bool) {
+        self.acknowledged.lacks_quorum.store(lacks_quorum, Relaxed);
+    }
+
     /// Warns of each member whose round trip comes near the limit, once each time.
     pub async fn warn_of_distances(self: Arc<Self>) {
         let allowed = self.round_trip_max();

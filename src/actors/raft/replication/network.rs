@@ -9,7 +9,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::stream::{Stream, unfold};
@@ -85,6 +85,8 @@ impl Network {
             peers: self.peers.clone(),
             outbox: self.outbox.clone(),
             acknowledged: self.acknowledged.by(target),
+            lacks_quorum: Arc::clone(&self.acknowledged.lacks_quorum),
+            skips_probe: false,
             log: self.log.clone(),
             state: self.state.clone(),
         }
@@ -112,6 +114,9 @@ pub struct PeerNetwork {
     peers: PeerConnections,
     outbox: Outbox,
     acknowledged: Arc<Acknowledged>,
+    lacks_quorum: Arc<AtomicBool>,
+    /// Set for one heartbeat after a probe that did not suffice: two round trips may not fit the limit.
+    skips_probe: bool,
     log: LogStore,
     state: StateStore,
 }
@@ -119,6 +124,41 @@ pub struct PeerNetwork {
 impl PeerNetwork {
     fn lane(&self, lane: Lane) -> PeerConnection {
         self.peers.peer(self.target, &self.address, lane)
+    }
+
+    /// Sends a heartbeat. The follower's vote can stand in for its response, from which openraft
+    /// takes no position in the log.
+    async fn heartbeat(
+        &mut self,
+        lane: &PeerConnection,
+        rpc: &raft::AppendEntriesRequest<TypeConfig>,
+        limit: Duration,
+    ) -> Result<raft::AppendEntriesResponse<TypeConfig>, PeerCallError> {
+        let (ours, is_heartbeat) = (vote_from_openraft(&rpc.vote), self.entries == Lane::Control);
+        let is_ours = |vote: Vote| (vote.term, vote.node_id) == (ours.term, ours.node_id);
+        // A leader without a quorum only probes. A heartbeat would keep the follower from voting
+        // for a member that can reach one.
+        let skips_probe = std::mem::take(&mut self.skips_probe);
+        if is_heartbeat && self.lacks_quorum.load(Relaxed) && !skips_probe {
+            match lane.last_vote(lane.round_trip_max()).await {
+                Ok(Some(vote)) if is_ours(vote) => return Ok(raft::AppendEntriesResponse::Success),
+                Err(error @ (PeerCallError::Lost { .. } | PeerCallError::Unreachable { .. })) => {
+                    return Err(error);
+                }
+                // The peer has another vote or cannot vote, so a heartbeat delays no election.
+                _ => self.skips_probe = true,
+            }
+        }
+        // A follower responds after its pending writes. Its vote shows sooner that it follows.
+        let follows = async {
+            sleep(lane.distance().unwrap_or_default() * 2 + HEARTBEAT_PATIENCE).await;
+            lane.last_vote(limit).await.is_ok_and(|vote| vote.is_some_and(is_ours))
+        };
+        tokio::select! {
+            biased;
+            response = self.exchange(lane, rpc, limit) => response,
+            true = follows, if is_heartbeat => Ok(raft::AppendEntriesResponse::Success),
+        }
     }
 
     /// Sends an append. Logs a warning when the peer holds less than it had acknowledged; openraft
@@ -158,20 +198,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let lane = self.lane(self.entries);
         // openraft does not wait longer for the response to a heartbeat.
         let limit = lane.append_limit().min(option.hard_ttl());
-        // A follower responds after its pending writes. Its vote shows sooner that it follows.
-        let follows = async {
-            sleep(lane.distance().unwrap_or_default() * 2 + HEARTBEAT_PATIENCE).await;
-            let ours = vote_from_openraft(&rpc.vote);
-            let theirs = lane.last_vote(limit).await.ok()??;
-            ((theirs.term, theirs.node_id) == (ours.term, ours.node_id)).then_some(())
-        };
         self.acknowledged.open_heartbeats.fetch_add(1, Relaxed);
-        let response = tokio::select! {
-            biased;
-            response = self.exchange(&lane, &rpc, limit) => response.map_err(failed),
-            // openraft takes no position in the log from the response to a heartbeat.
-            Some(()) = follows, if self.entries == Lane::Control => Ok(raft::AppendEntriesResponse::Success),
-        }?;
+        let response = self.heartbeat(&lane, &rpc, limit).await.map_err(failed)?;
         self.acknowledged.open_heartbeats.store(0, Relaxed);
         Ok(response)
     }

@@ -1,0 +1,57 @@
+//! A leader that cannot serve does not block an election.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use super::reads::{WAIT_MAX, config, start};
+use crate::auth::cluster_key::CLUSTER_KEY_FILE;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sole_voter_serves_again_after_a_transfer_to_a_member_that_has_left() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = start(config(directory.path(), "leader")).await;
+    let (raft, members) = (node.handles().raft.clone(), node.handles().members.clone());
+    let term = raft.status().term;
+    assert!(!members.hand_over_to(2, Instant::now() + Duration::from_millis(100)).await);
+    let is_elected = async {
+        while raft.status().term == term
+            || raft.read_barrier(Instant::now() + WAIT_MAX).await.is_err()
+        {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(WAIT_MAX, is_elected).await.expect("it serves in a new term");
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_a_quorum_sends_no_heartbeats() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut nodes = vec![start(config(directory.path(), "n1")).await];
+    for name in ["n2", "n3", "n4"] {
+        let mut joining = config(directory.path(), name);
+        joining.auth.cluster_key = Some(directory.path().join("n1").join(CLUSTER_KEY_FILE));
+        joining.join = vec![nodes[0].client_addr().to_string()];
+        nodes.push(start(joining).await);
+    }
+    assert_eq!(nodes[0].handles().members.voters().await.expect("it runs").len(), 4);
+    nodes.sort_by_cached_key(|node| {
+        let status = node.handles().raft.status();
+        status.leader_id != Some(status.node_id)
+    });
+    for node in nodes.split_off(2) {
+        node.shutdown().await;
+    }
+    // openraft pauses its heartbeats for only one such interval at a time.
+    let interval_ms = config(directory.path(), "n1").raft.quorum_loss_probe_interval_ms;
+    let silence = async {
+        while nodes[1].handles().members.unheard() < Duration::from_millis(2 * interval_ms) {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(WAIT_MAX, silence).await.expect("the follower is free to vote");
+    for node in nodes {
+        node.shutdown().await;
+    }
+}
