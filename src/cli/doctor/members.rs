@@ -107,8 +107,8 @@ fn at_client_address<'a>(
 
 fn silent(survey: &Survey, member: &Member) -> Finding {
     let Member { name, client_addr, peer_addr, .. } = member;
-    let start = "start the node, or remove it with 'chainfire member remove'. If its process runs, \
-                 it may be repairing its data: see its log or /readyz";
+    let start = "start the node, or remove it with 'chainfire member remove' if the others have a \
+                 quorum. If its process runs, it may be repairing its data: see its log or /readyz";
     let mut health = survey.health.iter().flatten();
     let has_peers = health.any(|it| it.member.id == member.id && it.is_reachable);
     let (found, advice) = match at_client_address(survey, member) {
