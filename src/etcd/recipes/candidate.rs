@@ -57,7 +57,12 @@ impl Candidate {
         // A client may go while its key is written. The task goes on until the key is known, and drops
         // it then.
         let context = Context { within: api.timeout, ..context.clone() };
-        let entering = Self::write(Arc::clone(api), context, name, lease, value);
+        let owned = Arc::clone(api);
+        let entering = async move {
+            let write = Box::pin(Self::write(Arc::clone(&owned), context, name, lease, value));
+            // An interrupted write may leave the key, which only a client with a lease finds again.
+            if lease == 0 { write.await } else { interruptible(&owned, write).await }
+        };
         api.service
             .tasks()
             .run_request("etcd-campaign", entering)
@@ -112,12 +117,8 @@ impl Candidate {
     /// A wait that this node cannot continue leaves the key in the queue. The client asks another
     /// member and finds its place again; a removal from here might then take the key of a holder.
     pub(super) async fn wait(&mut self) -> Result<u64, Failure> {
-        let trouble = self.api.service.trouble(EndsOn::AnyTrouble);
-        let waited = tokio::select! {
-            biased;
-            waited = self.wait_for_turn() => waited,
-            trouble = trouble => Err(Failure::of_watcher(trouble.into(), Some(trouble))),
-        };
+        let waited = interruptible(&Arc::clone(&self.api), self.wait_for_turn()).await;
+
         let is_interrupted = waited.as_ref().is_err_and(|it| it.code() == Code::Unavailable);
         self.keeps_key |= is_interrupted && self.can_resume;
         waited
@@ -195,6 +196,20 @@ impl Drop for Candidate {
                 tracing::debug!(%error, "a waiting key stays until its lease ends");
             }
         });
+    }
+}
+
+/// Runs a step of a blocking call, until this node loses its quorum, falls behind or stops.
+pub(super) async fn interruptible<T>(
+    api: &Api,
+    step: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    tokio::select! {
+        biased;
+        result = step => result,
+        trouble = api.service.trouble(EndsOn::AnyTrouble) => {
+            Err(Failure::of_watcher(trouble.into(), Some(trouble)))
+        }
     }
 }
 

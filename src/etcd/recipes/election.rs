@@ -10,7 +10,9 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Code;
 
-use super::candidate::{Candidate, as_recipe, candidates, created_at, lease_or_new, remove};
+use super::candidate::{
+    Candidate, as_recipe, candidates, created_at, interruptible, lease_or_new, remove,
+};
 use crate::etcd::Api;
 use crate::etcd::api::to_i64;
 use crate::etcd::context::Context;
@@ -48,7 +50,7 @@ pub(in crate::etcd) async fn campaign(
     let (key, rev) = (candidate.key.clone(), to_i64(candidate.revision));
     let leader = LeaderKey { name, key, rev, lease: candidate.lease };
     if candidate.value_before.as_ref().is_some_and(|before| *before != value) {
-        proclaim_as(api, context, &leader, value).await?;
+        interruptible(api, Box::pin(proclaim_as(api, context, &leader, value))).await?;
     }
     candidate.wait().await?;
     Ok(CampaignResponse { header: api.header(candidate.entered_at), leader: Some(leader) })

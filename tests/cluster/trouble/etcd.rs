@@ -133,6 +133,21 @@ async fn a_lock_waiter_that_is_sent_to_another_member_keeps_its_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lock_call_that_cannot_write_its_key_is_sent_to_another_member() {
+    let mut scene = Scene::start().await;
+    let lease = scene.cluster.client().leases().grant(LONG).await.expect("granted").id;
+    let etcd = Etcd::connect(&scene.cluster.nodes[scene.leader]).await;
+    for follower in [1, 2] {
+        scene.cluster.nodes[(scene.leader + follower) % 3].kill();
+    }
+    let request = LockRequest { name: "lock".into(), lease };
+    let locked = etcd.call::<_, LockResponse>("/v3lockpb.Lock/Lock", request).await;
+    let status = locked.expect_err("there is no quorum");
+    assert_eq!(status.code(), Code::Unavailable);
+    assert!(status.message().contains("use another node"), "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_stops_ends_every_stream_and_waits_for_none() {
     let mut cluster = Cluster::new(1);
     cluster.nodes[0].etcd = Some(free_address());
