@@ -12,6 +12,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ const CALL_MAX: Duration = Duration::from_secs(10);
 const ANNOUNCEMENT_WAIT: Duration = Duration::from_secs(3);
 /// The pause between two rounds of asking.
 const PAUSE: Duration = Duration::from_millis(500);
+/// How often a joining node checks its own state for the end of the join.
+const JOINED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the identity of a node that joins or continues to join; none for any other node.
 pub(super) async fn identity(
@@ -323,21 +326,37 @@ pub(super) async fn watch(
     exit: Exit,
 ) {
     let Ok(Some(joining)) = Joining::read(&data_dir) else { return };
-    let node = raft.node().clone();
-    let cluster_id = Some(node.cluster_id);
-    let options = ConnectOptions { cluster_id, ..introduction };
+    let options = ConnectOptions { cluster_id: Some(raft.node().cluster_id), ..introduction };
+    match outcome(|| raft.has_joined(), failure(&joining, &options, &raft)).await {
+        Ok(()) => complete(data_dir).await,
+        Err(reason) => exit.report(ExitReason::JoinFailed(reason)),
+    }
+}
+
+/// Waits until the node has joined or `failure` completes. A status query can outlast the join, and
+/// its response then describes a later removal.
+async fn outcome(
+    has_joined: impl Fn() -> bool,
+    failure: impl Future<Output = String>,
+) -> Result<(), String> {
+    let mut failure = pin!(failure);
+    while !has_joined() {
+        if let Ok(reason) = timeout(JOINED_POLL_INTERVAL, &mut failure).await {
+            return if has_joined() { Ok(()) } else { Err(reason) };
+        }
+    }
+    Ok(())
+}
+
+/// Queries the cluster until it reports that the join has failed, and returns the reason.
+async fn failure(joining: &Joining, options: &ConnectOptions, raft: &RaftHandle) -> String {
+    let node = raft.node();
     let mut told = false;
     loop {
-        if raft.has_joined() {
-            return complete(data_dir).await;
-        }
-        match membership_status(&joining.contacts, &options, node.node_id).await {
-            Some(MembershipStatus::JoinFailed { reason }) => {
-                return exit.report(ExitReason::JoinFailed(reason));
-            }
+        match membership_status(&joining.contacts, options, node.node_id).await {
+            Some(MembershipStatus::JoinFailed { reason }) => return reason,
             Some(MembershipStatus::Removed) => {
-                let reason = "the cluster does not know of it any more".to_owned();
-                return exit.report(ExitReason::JoinFailed(reason));
+                return "the cluster does not know of it any more".to_owned();
             }
             Some(MembershipStatus::Joining | MembershipStatus::Member) | None => {
                 let holds = raft.progress().applied_index > 0;
@@ -385,5 +404,29 @@ pub(super) fn discard(data_dir: &Path) -> Result<(), StorageError> {
     match Joining::read(data_dir)? {
         Some(joining) => joining.discard(data_dir),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use super::*;
+
+    /// The outcome for a node that is a member during `member_ms`, if a query fails after 5,010 ms.
+    async fn outcome_of_member(member_ms: Range<u128>) -> Result<(), String> {
+        let start = Instant::now();
+        let slow_query = async {
+            sleep(Duration::from_millis(5_010)).await;
+            "removed".to_owned()
+        };
+        outcome(|| member_ms.contains(&start.elapsed().as_millis()), slow_query).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_removal_during_a_slow_query_fails_only_an_unfinished_join() {
+        assert_eq!(outcome_of_member(1_000..2_000).await, Ok(()));
+        assert_eq!(outcome_of_member(5_005..9_000).await, Ok(()));
+        assert_eq!(outcome_of_member(6_000..9_000).await, Err("removed".to_owned()));
     }
 }
