@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use crate::budget::Budget;
+
 /// Proposals this node made as a leader.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ProposalCounts(Arc<Counts>);
@@ -11,8 +13,8 @@ pub(super) struct ProposalCounts(Arc<Counts>);
 struct Counts {
     committed: AtomicU64,
     failed: AtomicU64,
-    pending: AtomicU64,
-    pending_bytes: AtomicU64,
+    pending: Budget,
+    pending_bytes: Budget,
 }
 
 /// A reading of [`RaftHandle::proposals`](crate::actors::RaftHandle::proposals).
@@ -30,10 +32,9 @@ impl ProposalCounts {
     /// Counts a command of `bytes` as pending until the result is dropped, however that comes about:
     /// whoever waits for a write may give up at any time.
     pub(super) fn begin(&self, bytes: usize) -> Pending {
-        let (counts, bytes) = (Arc::clone(&self.0), bytes as u64);
-        counts.pending.fetch_add(1, Relaxed);
-        counts.pending_bytes.fetch_add(bytes, Relaxed);
-        Pending { counts, bytes, is_committed: false }
+        self.0.pending.take(1);
+        self.0.pending_bytes.take(bytes);
+        Pending { counts: Arc::clone(&self.0), bytes, is_committed: false }
     }
 
     /// The counts at this moment.
@@ -41,13 +42,13 @@ impl ProposalCounts {
         Proposals {
             committed_total: self.0.committed.load(Relaxed),
             failed_total: self.0.failed.load(Relaxed),
-            pending: self.0.pending.load(Relaxed),
+            pending: self.0.pending.used() as u64,
         }
     }
 
     /// Bytes of the commands that are pending.
     pub(super) fn pending_bytes(&self) -> u64 {
-        self.0.pending_bytes.load(Relaxed)
+        self.0.pending_bytes.used() as u64
     }
 }
 
@@ -55,7 +56,7 @@ impl ProposalCounts {
 #[derive(Debug)]
 pub(super) struct Pending {
     counts: Arc<Counts>,
-    bytes: u64,
+    bytes: usize,
     is_committed: bool,
 }
 
@@ -68,8 +69,8 @@ impl Pending {
 
 impl Drop for Pending {
     fn drop(&mut self) {
-        self.counts.pending.fetch_sub(1, Relaxed);
-        self.counts.pending_bytes.fetch_sub(self.bytes, Relaxed);
+        self.counts.pending.give_back(1);
+        self.counts.pending_bytes.give_back(self.bytes);
         let count = if self.is_committed { &self.counts.committed } else { &self.counts.failed };
         count.fetch_add(1, Relaxed);
     }
