@@ -77,6 +77,7 @@ impl Actor for RaftActor {
         tasks.run_loop("failover", election.clone().stand_when_leaderless());
         tasks.run_loop("heartbeats", election.clone().send_heartbeats());
         tasks.run_loop("leader-health", members.clone().lead_while_healthy());
+        tasks.run_loop("quorum", members.clone().track_quorum());
         tasks.run_loop("early-votes", election.clone().request_votes_early());
         tasks.run_loop("log-purge", snapshots.clone().purge_log(config.clone()));
         tasks.run_job("log-format", snapshots.clone().convert_log());
@@ -110,8 +111,8 @@ impl Actor for RaftActor {
 
 /// Gives leadership to the live voter with the longest log, and waits until it has it.
 async fn hand_over(parts: &Parts) {
-    let live = parts.replication.live_followers();
-    let Some(successor) = live.first().map(|follower| follower.node_id) else { return };
+    let successors = parts.members.view().successors(parts.engine.node().node_id);
+    let Some(&successor) = successors.first() else { return };
     tracing::info!(successor, "handing over leadership");
     if !parts.election.hand_over_to(successor, Instant::now() + HAND_OVER_MAX).await {
         tracing::warn!(successor, "leadership transfer timed out");

@@ -155,12 +155,7 @@ pub(super) async fn hand_over_if_leader(
 /// The voter with the longest log besides `node` that answers: one that does not take over would
 /// leave the cluster without a leader that takes writes until the next election.
 pub(super) async fn successor(context: &StepContext, node: NodeId) -> Result<NodeId, RequestError> {
-    let view = context.members.view();
-    let mut candidates: Vec<NodeId> = view.voters().intersection(&view.alive).copied().collect();
-    let registry = context.members.node_registry();
-    candidates.retain(|id| *id != node && !registry.leaving.contains_key(id));
-    candidates.sort_by_key(|id| std::cmp::Reverse(view.matched.get(id).copied()));
-    for candidate in candidates {
+    for candidate in context.members.view().successors(node) {
         if is_alive(context, candidate).await {
             return Ok(candidate);
         }

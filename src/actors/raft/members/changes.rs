@@ -40,6 +40,8 @@ pub(in crate::actors) struct MembershipView {
     pub(in crate::actors) matched: BTreeMap<NodeId, u64>,
     /// Who answered lately, this node included. On the leader only.
     pub(in crate::actors) alive: BTreeSet<NodeId>,
+    /// The members that are being removed.
+    pub(in crate::actors) leaving: BTreeSet<NodeId>,
     /// The last entry in this node's log.
     pub(in crate::actors) last_log_index: u64,
     /// The last entry this node's log no longer has.
@@ -67,6 +69,15 @@ impl MembershipView {
         let is_heard =
             |voters: &BTreeSet<_>| 2 * voters.intersection(&self.alive).count() > voters.len();
         self.leads && self.voter_sets.iter().all(is_heard)
+    }
+
+    /// Returns the voters that can take over from `leader`, the one with the longest log first.
+    /// A member that is being removed would hand leadership back, or leave before it takes over.
+    pub(in crate::actors) fn successors(&self, leader: NodeId) -> Vec<NodeId> {
+        let mut voters = Vec::from_iter(&self.voters() & &self.alive);
+        voters.retain(|id| *id != leader && !self.leaving.contains(id));
+        voters.sort_by_key(|id| std::cmp::Reverse(self.matched.get(id)));
+        voters
     }
 
     /// Whether a change is under way.
@@ -150,6 +161,7 @@ impl RaftMembers {
             nodes: config.nodes().map(|(id, node)| (*id, node.clone())).collect(),
             matched,
             alive,
+            leaving: self.node_registry().leaving.keys().copied().collect(),
             last_log_index: metrics.last_log_index.unwrap_or(0),
             purged_index: metrics.purged.map(|log_id| log_id.index),
         }
@@ -231,6 +243,18 @@ fn change_error(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_successor_is_a_live_voter_that_stays() {
+        let view = MembershipView {
+            voter_sets: vec![(1..=6).collect(), (1..=5).collect()],
+            alive: [1, 2, 3, 4, 6, 7].into(),
+            leaving: [4].into(),
+            matched: (1..=7).map(|id| (id, 10 + id)).collect(),
+            ..MembershipView::default()
+        };
+        assert_eq!(view.successors(1), [3, 2]);
+    }
 
     #[test]
     fn a_joint_configuration_permits_only_its_completion() {

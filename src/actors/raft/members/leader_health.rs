@@ -57,12 +57,25 @@ impl SlowLink {
             return None;
         }
         self.handed_over = Some(now);
-        let others = voters.intersection(&view.alive).copied().filter(|id| *id != me);
-        others.max_by_key(|id| view.matched.get(id))
+        view.successors(me).first().copied()
     }
 }
 
 impl RaftMembers {
+    /// Tells replication whether this node leads without a quorum.
+    pub(in crate::actors::raft) async fn track_quorum(self) {
+        let mut followed_at = Instant::now();
+        loop {
+            sleep(LOOK_EVERY).await;
+            if self.engine.leading_vote().is_none() {
+                followed_at = Instant::now();
+            }
+            // A new leader has not heard from a quorum yet.
+            let is_new = followed_at.elapsed() < self.round_trip_max() * 4;
+            self.replication.set_lacks_quorum(!is_new && !self.is_led());
+        }
+    }
+
     /// Hands over whenever that is due.
     pub(in crate::actors::raft) async fn lead_while_healthy(self) {
         // An entry that was committed at this time.
@@ -70,16 +83,9 @@ impl RaftMembers {
         // An entry that was appended at this time.
         let mut appended = mark;
         let (me, mut link) = (self.engine.node().node_id, SlowLink::default());
-        let mut followed_at = Instant::now();
         loop {
             sleep(LOOK_EVERY).await;
             let (committed, view) = (self.engine.log().committed_index(), self.view());
-            if !view.leads {
-                followed_at = Instant::now();
-            }
-            // A new leader has not heard from a quorum yet.
-            let is_new = followed_at.elapsed() < self.round_trip_max() * 4;
-            self.replication.set_lacks_quorum(!is_new && !self.is_led());
             let written = view.matched.get(&me).filter(|_| view.leads);
             let applied = self.engine.applied_log_id().map(|log_id| log_id.index);
             if written.copied().min(applied).is_none_or(|done| done >= mark.1) {
@@ -126,14 +132,12 @@ impl RaftMembers {
     ) -> Option<NodeId> {
         let matched = self.view().matched;
         let statuses = self.statuses().await;
-        // A member that is being removed would hand leadership back.
-        let (voters, registry) = (self.view().voters(), self.node_registry());
-        let stays = |node| voters.contains(&node) && !registry.leaving.contains_key(&node);
+        let successors = self.view().successors(self.engine.node().node_id);
         let able = statuses.into_iter().filter(|status| {
             let has_space = !status.space.is_short() && status.space.limit_bytes > needed_bytes;
             let is_healthy = status.untrusted.is_empty() && has_space;
             is_healthy
-                && stays(status.node_id)
+                && successors.contains(&status.node_id)
                 && status.role == NodeRole::Follower
                 && status.applied_index >= least
                 && matched.get(&status.node_id).copied() >= unwritten
