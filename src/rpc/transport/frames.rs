@@ -40,7 +40,7 @@ use crate::clock;
 
 const LENGTH_BYTES: usize = 4;
 
-/// Most bytes that are reserved in advance while a long frame arrives.
+/// The most bytes that are reserved for a frame whose length alone has arrived.
 const RESERVED_BYTES_MAX: usize = 128 * 1_024;
 
 /// Why no more frames can be sent or received.
@@ -238,11 +238,21 @@ impl<S> AuthenticatedFrames<S> {
         if let Some(room) = &mut self.room {
             room.give_back();
         }
-        if self.received.is_empty() && self.received.capacity() > RECEIVED_KEPT_BYTES {
+        // The capacity excludes what was consumed.
+        if self.received.is_empty() && self.received.capacity().max(length) > RECEIVED_KEPT_BYTES {
             self.received = BytesMut::new();
         }
         message
     }
+}
+
+/// Returns the space to add to a buffer that has `received` bytes of a frame and lacks `wanted`.
+/// Each step copies the buffer, so there are few. Only bytes that have arrived justify a large one.
+fn growth(received: usize, wanted: usize) -> usize {
+    if wanted <= READ_BYTES {
+        return READ_BYTES;
+    }
+    (wanted + READ_BYTES).min(RESERVED_BYTES_MAX.max(8 * received))
 }
 
 /// Writes `bytes` where a frame or a message begins.
@@ -277,7 +287,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AuthenticatedFrames<S> {
                 }
                 Ok(None) => LENGTH_BYTES,
             };
-            self.received.reserve(wanted.clamp(READ_BYTES, RESERVED_BYTES_MAX));
+            if self.received.capacity() - self.received.len() < READ_BYTES {
+                self.received.reserve(growth(self.received.len(), wanted));
+            }
             match ready!(poll_read_buf(Pin::new(&mut self.socket), cx, &mut self.received)) {
                 Err(error) => return Poll::Ready(Some(Err(error.into()))),
                 Ok(0) if self.received.is_empty() => return Poll::Ready(None),
@@ -408,6 +420,21 @@ mod tests {
         long.next().await.expect("there is room now");
         assert!(long.0.received.capacity() <= RECEIVED_KEPT_BYTES);
         assert_eq!(room.free_units(), FrameRoom::exactly(100_000).free_units());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_receive_buffer_is_bounded_by_what_arrived_and_freed_when_idle() {
+        let room = FrameRoom::exactly(1 << 20);
+        for bytes in [8, 20_000, 100_000] {
+            let (mut server, _far) = received(&room, 1 << 20, bytes).await;
+            assert!(timeout(SOON, server.next()).await.is_err(), "it is incomplete");
+            assert!(server.0.received.capacity() <= 2 * RESERVED_BYTES_MAX, "{bytes}");
+        }
+        for length in (40_000..1_000_000).step_by(7_919) {
+            let (mut server, _far) = received(&room, length, length as usize).await;
+            server.next().await.expect("it is complete");
+            assert!(!server.0.received.try_reclaim(RECEIVED_KEPT_BYTES + 1), "{length}");
+        }
     }
 
     /// Sends messages of these lengths, all at once, and returns how long each frame was.

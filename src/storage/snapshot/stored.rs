@@ -1,6 +1,7 @@
 //! One chunk as it is stored in a file. It is always checked, and unpacked only on request.
 
 use std::io::{self, Read};
+use std::ops::Deref;
 
 use bytes::{Buf as _, Bytes};
 
@@ -11,16 +12,45 @@ use crate::storage::layout::Table;
 
 /// A chunk of a file, with the buffer for the next one.
 #[derive(Debug)]
-pub(crate) struct StoredChunk {
+pub(crate) struct StoredChunk<B = Vec<u8>> {
     number: u64,
 
     head: [u8; CHUNK_HEADER_BYTES],
     header: ChunkHeader,
     expected: u32,
-    bytes: Vec<u8>,
+    bytes: B,
 }
 
 impl StoredChunk {
+    /// Reads chunk `number`, the next of `input`, in place of this one, and checks it.
+    pub(super) fn read(&mut self, input: &mut impl Read, number: u64) -> Result<(), SnapshotError> {
+        self.read_head(input, number)?;
+        self.read_bytes(input)
+    }
+
+    /// Reads the stored bytes and checks the chunk.
+    pub(super) fn read_bytes(&mut self, input: &mut impl Read) -> Result<(), SnapshotError> {
+        self.bytes.resize(self.header.stored_bytes as usize, 0);
+        read_exact(input, &mut self.bytes, || place(self.number))?;
+        self.check()
+    }
+}
+
+impl StoredChunk<Bytes> {
+    /// Splits chunk `number` off the front of `input` without copying it, and checks it.
+    fn split_from(input: &mut Bytes, number: u64) -> Result<Self, SnapshotError> {
+        let mut chunk = Self::empty();
+        chunk.read_head(&mut input.reader(), number)?;
+        let length = chunk.header.stored_bytes as usize;
+        if length > input.len() {
+            return Err(SnapshotError::Truncated { place: place(number) });
+        }
+        chunk.bytes = input.split_to(length);
+        chunk.check().map(|()| chunk)
+    }
+}
+
+impl<B: Default + Deref<Target = [u8]>> StoredChunk<B> {
     /// Nothing yet.
     pub(super) fn empty() -> Self {
         Self {
@@ -29,14 +59,8 @@ impl StoredChunk {
             head: [0; CHUNK_HEADER_BYTES],
             header: ChunkHeader::END,
             expected: 0,
-            bytes: Vec::new(),
+            bytes: B::default(),
         }
-    }
-
-    /// Reads chunk `number`, the next of `input`, in place of this one, and checks it.
-    pub(super) fn read(&mut self, input: &mut impl Read, number: u64) -> Result<(), SnapshotError> {
-        self.read_head(input, number)?;
-        self.read_bytes(input)
     }
 
     /// Reads what stands before the stored bytes. Nothing is checked before they are read as well.
@@ -53,10 +77,7 @@ impl StoredChunk {
         Ok(())
     }
 
-    /// Reads the stored bytes and checks the chunk.
-    pub(super) fn read_bytes(&mut self, input: &mut impl Read) -> Result<(), SnapshotError> {
-        self.bytes.resize(self.header.stored_bytes as usize, 0);
-        read_exact(input, &mut self.bytes, || place(self.number))?;
+    fn check(&self) -> Result<(), SnapshotError> {
         if checksum(&self.head, &self.bytes) != self.expected {
             return Err(self.corrupt("its checksum does not match"));
         }
@@ -115,14 +136,13 @@ impl StoredChunk {
 pub(crate) struct PieceReader {
     pieces: std::iter::Peekable<std::vec::IntoIter<Bytes>>,
     number: u64,
-    stored: StoredChunk,
     raw: Vec<u8>,
 }
 
 impl PieceReader {
     pub(crate) fn new(pieces: Vec<Bytes>) -> Self {
         let pieces = pieces.into_iter().peekable();
-        Self { pieces, number: 0, stored: StoredChunk::empty(), raw: Vec::new() }
+        Self { pieces, number: 0, raw: Vec::new() }
     }
 }
 
@@ -130,9 +150,9 @@ impl Chunks for PieceReader {
     fn next_chunk(&mut self) -> Result<Option<Chunk<'_>>, SnapshotError> {
         self.pieces.next_if(Bytes::is_empty);
         let Some(piece) = self.pieces.peek_mut() else { return Ok(None) };
-        self.stored.read(&mut piece.reader(), self.number)?;
+        let stored = StoredChunk::split_from(piece, self.number)?;
         self.number += 1;
-        self.stored.records_in(&mut self.raw).map(Some)
+        stored.records_in(&mut self.raw).map(Some)
     }
 }
 
@@ -150,4 +170,29 @@ pub(super) fn read_exact(
         io::ErrorKind::UnexpectedEof => SnapshotError::Truncated { place: place() },
         _ => SnapshotError::Io { action: "read", source },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::snapshot::ChunkWriter;
+
+    #[test]
+    fn a_piece_that_is_cut_or_has_a_flipped_bit_is_rejected() {
+        let mut writer = ChunkWriter::new(Vec::new());
+        writer.record(Table::Keys, b"key", b"value").expect("it is in memory");
+        let piece = writer.finish().expect("it is in memory");
+        let read = |bytes: &[u8]| {
+            PieceReader::new(vec![bytes.to_vec().into()]).next_chunk().map(|it| it.is_some())
+        };
+        assert!(read(&piece).expect("it is intact"));
+        for length in 1..piece.len() {
+            assert!(matches!(read(&piece[..length]), Err(SnapshotError::Truncated { .. })));
+        }
+        for bit in 0..8 * piece.len() {
+            let mut flipped = piece.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert!(read(&flipped).is_err(), "bit {bit}");
+        }
+    }
 }

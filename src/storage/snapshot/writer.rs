@@ -78,7 +78,9 @@ pub(crate) struct ChunkWriter<W> {
 
 impl<W: Write> ChunkWriter<W> {
     pub(crate) fn new(output: W) -> Self {
-        Self { output, table: Table::Keys, raw: Vec::new(), records: 0, stored: Vec::new() }
+        // The last record of a chunk ends beyond `CHUNK_BYTES`.
+        let raw = Vec::with_capacity(2 * CHUNK_BYTES);
+        Self { output, table: Table::Keys, raw, records: 0, stored: Vec::new() }
     }
 
     /// Adds a record. They come by table, and by key within a table.
