@@ -61,9 +61,11 @@ fn changes(api: Arc<Api>, is_known: bool) -> Responses<HealthCheckResponse> {
     let start = (api.service.troubles(), api, None);
     let changes = stream::unfold(start, move |(troubles, api, sent)| async move {
         loop {
+            let is_ready =
+                api.service.has_leader() && api.service.await_published(LOOK_EVERY).await;
             let trouble = *troubles.borrow();
             let present = match is_known {
-                true => status(trouble.is_none() && api.service.has_leader()),
+                true => status(trouble.is_none() && is_ready),
                 false => ServingStatus::ServiceUnknown,
             };
             if sent != Some(present) {
