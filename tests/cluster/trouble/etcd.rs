@@ -7,7 +7,9 @@ use chainfire::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use chainfire::etcd::wire::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use chainfire::etcd::wire::v3electionpb::{LeaderRequest, LeaderResponse};
+use chainfire::etcd::wire::v3electionpb::{
+    CampaignRequest, CampaignResponse, LeaderRequest, LeaderResponse,
+};
 use chainfire::etcd::wire::v3lockpb::{LockRequest, LockResponse};
 use tonic::{Code, Streaming};
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -133,7 +135,7 @@ async fn a_lock_waiter_that_is_sent_to_another_member_keeps_its_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_call_that_cannot_write_its_key_is_sent_to_another_member() {
+async fn a_lock_or_campaign_that_cannot_write_its_key_is_sent_to_another_member() {
     let mut scene = Scene::start().await;
     let lease = scene.cluster.client().leases().grant(LONG).await.expect("granted").id;
     let etcd = Etcd::connect(&scene.cluster.nodes[scene.leader]).await;
@@ -141,10 +143,15 @@ async fn a_lock_call_that_cannot_write_its_key_is_sent_to_another_member() {
         scene.cluster.nodes[(scene.leader + follower) % 3].kill();
     }
     let request = LockRequest { name: "lock".into(), lease };
-    let locked = etcd.call::<_, LockResponse>("/v3lockpb.Lock/Lock", request).await;
-    let status = locked.expect_err("there is no quorum");
-    assert_eq!(status.code(), Code::Unavailable);
-    assert!(status.message().contains("use another node"), "{status}");
+    let campaign = CampaignRequest { name: "election".into(), lease, value: "me".into() };
+    let (locked, elected) = tokio::join!(
+        etcd.call::<_, LockResponse>("/v3lockpb.Lock/Lock", request),
+        etcd.call::<_, CampaignResponse>("/v3electionpb.Election/Campaign", campaign),
+    );
+    for status in [locked.expect_err("no quorum"), elected.expect_err("no quorum")] {
+        assert_eq!(status.code(), Code::Unavailable);
+        assert!(status.message().contains("use another node"), "{status}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
