@@ -13,7 +13,7 @@ use super::global::Global;
 use super::terminal::Terminal;
 use crate::client::{Error, Failure};
 use crate::json::{StatusJson, node_role};
-use crate::types::{MemberRole, NodeStatus};
+use crate::types::{MemberRole, NodeRole, NodeStatus};
 
 /// How often it is asked while somebody watches.
 const WATCH_EVERY: Duration = Duration::from_secs(2);
@@ -83,20 +83,29 @@ pub(super) async fn diagnose(
     if matches!(outcome, Err(CommandError::Unreachable { .. } | CommandError::NoQuorum { .. })) {
         return Box::pin(check_one_cluster(&global)).await.and(outcome);
     }
-    if !matches!(outcome, Err(CommandError::Client(Error::Failed(Failure::Unavailable { .. })))) {
-        return outcome;
-    }
-    let quorum = async {
-        let each = global.client_for_one()?.build()?.cluster().status_of_each().await;
-        check_quorum(&global, &each).await
-    };
-    let (one_cluster, quorum) =
-        tokio::join!(Box::pin(check_one_cluster(&global)), Box::pin(quorum));
-    one_cluster?;
-    match quorum {
-        Err(lost @ CommandError::NoQuorum { answering, all }) if answering <= all / 2 => Err(lost),
+    match outcome {
+        Err(CommandError::Client(Error::Failed(Failure::Unavailable { .. }))) => {
+            let (one_cluster, lost) =
+                tokio::join!(Box::pin(check_one_cluster(&global)), Box::pin(lost_quorum(&global)));
+            one_cluster.and(lost.map_or(outcome, Err))
+        }
+        // The write can still commit when the quorum returns, so it stays unknown.
+        Err(CommandError::Client(Error::Unknown { mut reason })) => {
+            if let Some(lost) = Box::pin(lost_quorum(&global)).await {
+                reason = format!("{reason}; {lost}");
+            }
+            Err(Error::Unknown { reason }.into())
+        }
         _ => outcome,
     }
+}
+
+/// Returns the error for a lost quorum, if there is no leader and no majority of voters responds.
+async fn lost_quorum(global: &Global) -> Option<CommandError> {
+    let each = global.client_for_one().ok()?.build().ok()?.cluster().status_of_each().await;
+    check_quorum(global, &each).await.err().filter(
+        |error| matches!(error, CommandError::NoQuorum { answering, all } if *answering <= all / 2),
+    )
 }
 
 /// An error when the endpoints belong to several clusters. Each gets its own client, because a
@@ -186,20 +195,22 @@ fn progress_row(status: &NodeStatus) -> [String; 8] {
     ]
 }
 
-/// A full node, untrusted data, and large deletes in progress.
+/// A leader without a quorum, a full node, untrusted data, and large deletes in progress.
 fn conditions(status: &NodeStatus) -> impl Iterator<Item = String> {
     let full = status.space.is_full.then(|| "FULL: writes that add data are refused".to_owned());
     let untrusted = status.untrusted.iter().map(|reason| format!("untrusted: {}", reason.name()));
     let deletes = status.deletes.iter().map(|delete| {
         format!("deleting at revision {}: {} keys so far", delete.revision, delete.deleted)
     });
-    full.into_iter().chain(untrusted).chain(deletes)
+    let is_isolated = status.role == NodeRole::Leader && status.leader_id.is_none();
+    let isolated = is_isolated.then(|| "leader without a quorum: it cannot commit".to_owned());
+    isolated.into_iter().chain(full).chain(untrusted).chain(deletes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{ClusterId, DeleteProgress, Distrust, NodeRole, SpaceUse};
+    use crate::types::{ClusterId, DeleteProgress, Distrust, SpaceUse};
 
     #[test]
     fn a_large_cluster_fits_80_columns() {

@@ -83,17 +83,26 @@ async fn without_a_majority_nothing_is_acknowledged_and_local_reads_go_on() {
     cluster.nodes[(leader + 1) % 3].kill();
     cluster.nodes[(leader + 2) % 3].kill();
 
+    let endpoints = cluster.endpoints();
+    // Depending on when the leader notices, the write is refused or its outcome is unknown.
+    let put = chainfire(&["--endpoints", &endpoints, "put", "after", "1"]);
+    assert!(String::from_utf8_lossy(&put.stderr).contains("no quorum: 1 of 3 voters"), "{put:?}");
     let alone = cluster.client_of(leader);
     let short = std::time::Duration::from_secs(3);
     assert!(alone.put("after", "2").timeout(short).await.is_err());
     assert!(alone.get("before").timeout(short).await.is_err(), "not linearizable");
     let local = alone.get("before").serializable().await.expect("a local read needs nobody");
     assert_eq!(local.expect("it was put").value, "1");
-    let endpoints = cluster.endpoints();
     eventually("the command line says so", async || {
         let status = chainfire(&["--endpoints", &endpoints, "status"]);
         let said = String::from_utf8_lossy(&status.stderr).contains("no quorum: 1 of 3 voters");
-        (said && status.status.code() == Some(1)).then_some(())
+        let is_marked = String::from_utf8_lossy(&status.stdout).contains("leader without a quorum");
+        (said && is_marked && status.status.code() == Some(1)).then_some(())
+    })
+    .await;
+    eventually("doctor does not blame the network", async || {
+        let doctor = chainfire(&["--endpoints", &endpoints, "--timeout", "1s", "doctor"]);
+        String::from_utf8_lossy(&doctor.stdout).contains("it needs a quorum").then_some(())
     })
     .await;
     eventually("a read names the lost quorum, not one endpoint", async || {

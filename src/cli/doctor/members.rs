@@ -79,7 +79,6 @@ fn state(survey: &Survey, member: &Member) -> Option<Finding> {
             "it repairs itself from its peers; if this persists, see docs/operations/repair.md";
         return Some(Finding::failed("data", format!("{name} is untrusted: {reasons}"), advice));
     }
-    let network = "check the network between the members, their peer addresses and their logs";
     let cut_off = if survey.unreached.contains(id) {
         Some(format!("{name} is running, but the leader does not reach it at {peer_addr}"))
     } else if status.leader_id.is_none() {
@@ -88,7 +87,13 @@ fn state(survey: &Survey, member: &Member) -> Option<Finding> {
         survey.unserved.get(id).map(|error| format!("{name} cannot serve requests: {error}"))
     };
     if let Some(found) = cut_off {
-        return Some(Finding::failed("member", found, network));
+        let voters = || survey.members.iter().filter(|it| it.role == MemberRole::Voter);
+        let running = voters().filter(|it| survey.answer_of(it).is_some()).count();
+        let advice = match 2 * running > voters().count() {
+            true => "check the network between the members, their peer addresses and their logs",
+            false => "it needs a quorum: start the unreachable voters, or reconnect them",
+        };
+        return Some(Finding::failed("member", found, advice));
     }
     if let Some(Err(error)) = at_client_address(survey, member) {
         let found = format!("{name} is unreachable at its client address: {error}");
