@@ -107,9 +107,12 @@ fn check_identity(
     if found.node_id == NO_NODE {
         return Err(StartError::Detached { path: path(), cluster_id });
     }
-    if found.name != config.name && config.etcd_mode.is_none() {
+    if found.name != config.name {
         let (found, given) = (found.name.clone(), config.name.clone());
-        return Err(StartError::OtherName { path: path(), found, given });
+        if config.etcd_mode.is_none() {
+            return Err(StartError::OtherName { path: path(), found, given });
+        }
+        tracing::warn!(?found, ?given, "--name differs from the name in the data directory");
     }
     let given = initial_members.cluster_id();
     // etcd ignores the initial cluster once there is data.
