@@ -144,7 +144,11 @@ async fn a_damaged_backup_is_refused_by_name_and_no_directory_is_made_of_it() {
     newer[11] = 2;
     let mut longer = good.clone();
     longer.push(0);
-    let cases: [(&str, &[u8], &str); 5] = [
+    // Every chunk loads, and only the verification fails.
+    let mut digest = good.clone();
+    digest[good.len() - 1] ^= 1;
+    let cases: [(&str, &[u8], &str); 6] = [
+        ("last-byte", &digest, "digest does not match"),
         ("flipped", &flipped, "corrupt"),
         ("cut", &good[..good.len() - 33], "truncated"),
         ("other", b"not a snapshot, but long enough to be read as one", "not a snapshot"),

@@ -16,7 +16,7 @@ pub(super) fn verified(path: &Path) -> Result<SnapshotFile, CommandError> {
 }
 
 /// Reads every byte of the file.
-pub(super) fn verify(file: &SnapshotFile) -> Result<(), CommandError> {
+fn verify(file: &SnapshotFile) -> Result<(), CommandError> {
     let mut progress = Progress::start("bytes verified", Some(file.file_bytes()));
     file.verify(|bytes| progress.set(bytes))?;
     progress.finish();

@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::file::verify;
 use crate::auth::sealed_file::{OpenSealedError, is_sealed};
 use crate::auth::{ClusterKey, stored_secrets};
 use crate::cli::failure::CommandError;
 use crate::cli::seekable::open_seekable;
 use crate::cli::shell::quoted;
-use crate::cli::terminal::Terminal;
+use crate::cli::terminal::{Progress, Terminal};
 use crate::config::ArchiveUrl;
 use crate::storage::contents::access_tables;
 use crate::storage::directory::holds_data;
@@ -50,8 +49,35 @@ pub(super) fn url_of(source: &Path) -> Result<Option<ArchiveUrl>, CommandError> 
     text.map(str::parse).transpose().map_err(|reason: &str| CommandError::Usage(reason.to_owned()))
 }
 
-/// Opens a file or a point of an archive.
+/// Opens a file or a point of an archive, verifies it and checks `key` against it.
 pub(super) async fn open_at(
+    source: &Path,
+    point: &PointArguments,
+    key: Option<&ClusterKey>,
+    scratch: &Path,
+    terminal: &Terminal,
+) -> Result<SnapshotFile, CommandError> {
+    let file = open_unverified(source, point, key, scratch, terminal).await?;
+    verify_during(&file, key, terminal, || Ok(())).map(|()| file)
+}
+
+/// Checks `key` and runs `load` while the file is verified. Damage is reported before their errors.
+pub(super) fn verify_during<T>(
+    file: &SnapshotFile,
+    key: Option<&ClusterKey>,
+    terminal: &Terminal,
+    load: impl FnOnce() -> Result<T, CommandError>,
+) -> Result<T, CommandError> {
+    let mut progress = Progress::start("bytes verified", Some(file.file_bytes()));
+    let load = || key.map_or(Ok(()), |key| check_key(file, key, terminal)).and_then(|()| load());
+    let loaded = file.verify_during(|bytes| progress.set(bytes), load)?;
+    progress.finish();
+    loaded
+}
+
+/// Opens a file or a point of an archive, for [`verify_during`].
+#[cfg_attr(not(feature = "archive"), expect(unused_variables, reason = "only archives warn"))]
+pub(super) async fn open_unverified(
     source: &Path,
     point: &PointArguments,
     key: Option<&ClusterKey>,
@@ -60,25 +86,20 @@ pub(super) async fn open_at(
 ) -> Result<SnapshotFile, CommandError> {
     match url_of(source)? {
         #[cfg(feature = "archive")]
-        Some(url) => {
-            let file =
-                Box::pin(super::archive::snapshot(&url, point, key, scratch, terminal)).await?;
-            key.map_or(Ok(()), |key| check_key(&file, key, terminal)).map(|()| file)
-        }
-        _ if point.to_time.or(point.to_revision).is_none() => open(source, key, scratch, terminal),
+        Some(url) => Box::pin(super::archive::snapshot(&url, point, key, scratch, terminal)).await,
+        _ if point.to_time.or(point.to_revision).is_none() => open(source, key, scratch),
         _ => Err(CommandError::Usage(
             "--to-time and --to-revision require an archive URL".to_owned(),
         )),
     }
 }
 
-/// Opens a file, reads every byte of it and checks `key` against it. A sealed backup is decrypted
-/// into a file in `scratch` that has no name, so that nothing outlasts the process.
+/// A sealed backup is decrypted into a file in `scratch` that has no name, so that nothing outlasts
+/// the process.
 fn open(
     path: &Path,
     key: Option<&ClusterKey>,
     scratch: &Path,
-    terminal: &Terminal,
 ) -> Result<SnapshotFile, CommandError> {
     let failed = |source| {
         let source = SnapshotError::Io { action: "open", source };
@@ -98,15 +119,12 @@ fn open(
     if is_sealed(&file) {
         file = unseal(file, path, key, scratch)?;
     }
-    let file = SnapshotFile::of(file, path).map_err(|error| match error {
+    SnapshotFile::of(file, path).map_err(|error| match error {
         StorageError::Snapshot { source: SnapshotError::EtcdDatabase, .. } => {
             of_etcd(path, "was written by etcd")
         }
         other => other.into(),
-    })?;
-    verify(&file)?;
-    key.map_or(Ok(()), |key| check_key(&file, key, terminal))?;
-    Ok(file)
+    })
 }
 
 fn of_etcd(path: &Path, what: &str) -> CommandError {

@@ -74,33 +74,41 @@ pub(super) async fn restore(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let RestoreArguments { file, data_dir, name, new_cluster, key, .. } = arguments;
+    let is_archive = input::url_of(file)?.is_some();
     // The old cluster's log does not continue a point of its archive.
-    let new_cluster = &(*new_cluster || input::url_of(file)?.is_some());
-    if input::url_of(file)?.is_some() && data_dir.exists() {
+    let new_cluster = *new_cluster || is_archive;
+    if is_archive && data_dir.exists() {
         check_empty(data_dir)?;
     }
     // The disk that is to hold the data has space for it.
     let scratch = data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
+    let cluster_key = key.load()?;
+    let cluster_key = cluster_key.as_ref();
     let file =
-        &input::open_at(file, &arguments.point, key.load()?.as_ref(), scratch, terminal).await?;
-    let made = if *new_cluster {
+        &input::open_unverified(file, &arguments.point, cluster_key, scratch, terminal).await?;
+    let made = input::verify_during(file, cluster_key, terminal, || {
+        if !new_cluster {
+            return Ok(new_member_from(file, data_dir, name)?);
+        }
         let step = if arguments.keep_revisions { 0 } else { arguments.bump_revision };
-        new_cluster_from(file, data_dir, name, arguments.initial_cluster.as_ref(), step)?
-    } else {
-        new_member_from(file, data_dir, name)?
-    };
+        Ok(new_cluster_from(file, data_dir, name, arguments.initial_cluster.as_ref(), step)?)
+    })?;
+    let is_etcd = cluster_key.is_some_and(ClusterKey::is_shared);
     // `chainfire etcd` would generate another key, and the saved one would not open the next archive.
-    if input::url_of(&arguments.file)?.is_some()
-        && let Some(key) = key.load()?.filter(ClusterKey::is_shared)
+    if is_archive
+        && is_etcd
+        && let Some(key) = cluster_key
     {
         key.create(&data_dir.join(CLUSTER_KEY_FILE))?;
         key.root_credentials().create(&data_dir.join(ROOT_CREDENTIALS_FILE))?;
     }
-    let next = next_command(&made, data_dir, !*new_cluster, key.cluster_key.as_deref());
+    let next = next_command(&made, data_dir, !new_cluster, key.cluster_key.as_deref());
     if let Some(peer) = arguments.initial_cluster.as_ref().and_then(|list| list.peer_addr(name)) {
         let flags = "add the --config or the flags that set its addresses and TLS. Under 'chainfire etcd', \
             start it with its usual flags instead";
         terminal.warn(&format!("the other members must reach this node at {peer}; {flags}"));
+    } else if is_etcd && new_cluster {
+        terminal.warn("under 'chainfire etcd', start it with its usual flags, not with 'serve'");
     }
     tell(global, &made, data_dir, &next, terminal)
 }

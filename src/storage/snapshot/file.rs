@@ -10,8 +10,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Receiver;
 
-use super::chunk::{Chunk, Record};
+use parking_lot::Mutex;
+
+use super::chunk::{Chunk, Chunks, Record};
 use super::embedded;
 use super::format::DIGEST_BYTES;
 use super::header::SnapshotHeader;
@@ -45,6 +48,8 @@ struct OpenFile {
     given_up: AtomicBool,
     /// Whether this process has computed the digest. Later reads rely on the checksums of the chunks.
     is_hashed: AtomicBool,
+    /// Receives a message if the verification on another thread succeeds.
+    verification: Mutex<Option<Receiver<()>>>,
 }
 
 /// The bytes of a file.
@@ -103,6 +108,7 @@ impl SnapshotFile {
                 digest,
                 given_up,
                 is_hashed,
+                verification: Mutex::default(),
             }),
         })
     }
@@ -136,6 +142,40 @@ impl SnapshotFile {
         read(*file_bytes);
         self.set_hashed();
         Ok(())
+    }
+
+    /// Verifies the file on a second thread, unless this process has done so, while `load` runs.
+    #[cfg(feature = "cli")]
+    pub(crate) fn verify_during<T>(
+        &self,
+        mut read: impl FnMut(u64) + Send,
+        load: impl FnOnce() -> T,
+    ) -> Result<T, StorageError> {
+        if self.open.is_hashed.load(Ordering::Relaxed) {
+            read(self.file_bytes());
+            return Ok(load());
+        }
+        let (succeeded, verification) = std::sync::mpsc::sync_channel(1);
+        *self.open.verification.lock() = Some(verification);
+        // The receiver is gone if the load has failed.
+        let verify = move || self.verify(read).map(|()| succeeded.send(()));
+        let name = "snapshot-verify";
+        let (loaded, verified) = crate::runtime::side_by_side(name, load, verify)
+            .map_err(|source| StorageError::Thread { name, source })?;
+        verified.map(|_sent| loaded)
+    }
+
+    /// Calls `read` until it returns false, which it must do after the last chunk. Succeeds only if the
+    /// digest matches: it is computed meanwhile, or awaited from another thread.
+    pub(crate) fn read_verified(
+        &self,
+        mut read: impl FnMut(&mut dyn Chunks) -> Result<bool, StorageError>,
+    ) -> Result<(), StorageError> {
+        let (reader, verification) = (self.reader()?, self.open.verification.lock().take());
+        let mut reader = if verification.is_some() { reader.without_digest() } else { reader };
+        while read(&mut reader)? {}
+        let verified = verification.map_or(Ok(()), |succeeded| succeeded.recv());
+        verified.map_err(|_| self.error(SnapshotError::DigestMismatch))
     }
 
     /// Like [`verify`](Self::verify) for a file whose digest this process computed while writing it.

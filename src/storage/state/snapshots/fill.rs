@@ -30,11 +30,13 @@ pub(crate) fn fill(
     // One that waits is enough: a sync covers whatever was committed before it began.
     let (committed, commits) = sync_channel(1);
     let append_all = move || {
-        let mut reader = file.reader()?;
-        while append(tables, file.header(), file.path(), &mut reader, takes)? {
-            let _ = committed.try_send(());
-        }
-        Ok(())
+        file.read_verified(|chunks| {
+            let has_more = append(tables, file.header(), file.path(), chunks, takes)?;
+            if has_more {
+                let _ = committed.try_send(());
+            }
+            Ok(has_more)
+        })
     };
     let sync = move || commits.iter().try_for_each(|()| tables.environment().sync());
     let (filled, synced) = side_by_side(THREAD_NAME, append_all, sync)
