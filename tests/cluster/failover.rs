@@ -85,12 +85,18 @@ async fn without_a_majority_nothing_is_acknowledged_and_local_reads_go_on() {
 
     let endpoints = cluster.endpoints();
     // Depending on when the leader notices, the write is refused or its outcome is unknown.
-    let put = chainfire(&["--endpoints", &endpoints, "put", "after", "1"]);
-    assert!(String::from_utf8_lossy(&put.stderr).contains("no quorum: 1 of 3 voters"), "{put:?}");
+    let put = chainfire::runtime::start_blocking({
+        let endpoints = endpoints.clone();
+        move || chainfire(&["--endpoints", &endpoints, "put", "after", "1"])
+    });
     let alone = cluster.client_of(leader);
     let short = std::time::Duration::from_secs(3);
-    assert!(alone.put("after", "2").timeout(short).await.is_err());
-    assert!(alone.get("before").timeout(short).await.is_err(), "not linearizable");
+    let (written, read) =
+        tokio::join!(alone.put("after", "2").timeout(short), alone.get("before").timeout(short));
+    assert!(written.is_err());
+    assert!(read.is_err(), "not linearizable");
+    let put = put.await;
+    assert!(String::from_utf8_lossy(&put.stderr).contains("no quorum: 1 of 3 voters"), "{put:?}");
     let local = alone.get("before").serializable().await.expect("a local read needs nobody");
     assert_eq!(local.expect("it was put").value, "1");
     eventually("the command line says so", async || {

@@ -430,6 +430,12 @@ mod tests {
             assert!(timeout(SOON, server.next()).await.is_err(), "it is incomplete");
             assert!(server.0.received.capacity() <= 2 * RESERVED_BYTES_MAX, "{bytes}");
         }
+        for bytes in (100_000..1 << 20).step_by(79_193) {
+            let (mut server, _far) = received(&room, 1 << 20, bytes).await;
+            assert!(timeout(SOON, server.next()).await.is_err(), "it is incomplete");
+            let limit = (9 * bytes).min(LENGTH_BYTES + (1 << 20) + READ_BYTES);
+            assert!(server.0.received.capacity() <= limit, "{bytes}");
+        }
         for length in (40_000..1_000_000).step_by(7_919) {
             let (mut server, _far) = received(&room, length, length as usize).await;
             server.next().await.expect("it is complete");
