@@ -17,6 +17,7 @@ mod injection;
 mod tasks;
 mod tree;
 
+use std::any::Any;
 use std::future::{Future, pending};
 use std::panic::resume_unwind;
 use std::{io, thread};
@@ -39,6 +40,14 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 pub fn start_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = T> {
+    let outcome = spawn_blocking(Box::new(|| Box::new(work())));
+    async { *outcome.await.downcast().expect("it is the result of the work") }
+}
+
+/// Not generic, because tokio's task code is compiled again for each type of task.
+fn spawn_blocking(
+    work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
+) -> impl Future<Output = Box<dyn Any + Send>> {
     let task = tokio::task::spawn_blocking(work);
     async {
         match task.await.map_err(|error| error.try_into_panic()) {

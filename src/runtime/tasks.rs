@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::{fmt, io, thread};
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -76,7 +77,7 @@ enum Failure {
 impl Tasks {
     /// Starts work that never ends by itself.
     pub fn run_loop(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
-        drop(self.spawn(name, TaskKind::Loop, work));
+        drop(self.spawn(name, TaskKind::Loop, work.boxed()));
     }
 
     /// Starts work that ends. The handle may be dropped; it yields none when the work was cancelled
@@ -86,7 +87,7 @@ impl Tasks {
         name: &'static str,
         work: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<Option<T>> {
-        self.spawn(name, TaskKind::Job, work)
+        self.spawn(name, TaskKind::Job, work.boxed())
     }
 
     /// As [`run_job`](Self::run_job), for work on behalf of one caller.
@@ -95,7 +96,7 @@ impl Tasks {
         name: &'static str,
         work: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<Option<T>> {
-        self.spawn(name, TaskKind::Request, work)
+        self.spawn(name, TaskKind::Request, work.boxed())
     }
 
     /// Starts a thread. The caller tells it when to end, and joins it.
@@ -163,15 +164,15 @@ impl Tasks {
         self.injection.arm(name);
     }
 
+    /// Takes a trait object, because tokio's task code is compiled again for each type of task.
     fn spawn<T: Send + 'static>(
         &self,
         name: &'static str,
         kind: TaskKind,
-        work: impl Future<Output = T> + Send + 'static,
+        work: BoxFuture<'static, T>,
     ) -> JoinHandle<Option<T>> {
         let running = self.register(name, kind);
-        // Boxed, because each layer around a future would hold another copy of it.
-        let work = AssertUnwindSafe(self.injection.around(name, Box::pin(work))).catch_unwind();
+        let work = AssertUnwindSafe(self.injection.around(name, work)).catch_unwind();
         self.tracker.spawn(async move {
             let outcome = running.generation.run_until_cancelled(work).await?;
             running.ended(outcome)
