@@ -6,6 +6,8 @@
 use std::io;
 use std::time::Duration;
 
+use procfs::FromRead as _;
+use procfs::process::Stat;
 use rustix::process::{Pid, Signal, getpid, kill_process, set_child_subreaper};
 use tokio::time::{sleep, timeout};
 
@@ -34,27 +36,17 @@ impl Process {
     }
 
     pub(super) fn read(id: impl std::fmt::Display) -> Option<Self> {
-        Self::parse(&String::from_utf8_lossy(&std::fs::read(format!("/proc/{id}/stat")).ok()?))
+        Self::parse(&std::fs::read(format!("/proc/{id}/stat")).ok()?)
     }
 
     pub(super) fn is_stopped(&self) -> bool {
         self.state == 'T'
     }
 
-    fn parse(stat: &str) -> Option<Self> {
-        // The name between the parentheses may contain anything.
-        let (id, fields) = (stat.split_once(' ')?.0, stat.rsplit_once(") ")?.1);
-        let fields: Vec<_> = fields.splitn(7, ' ').collect();
-        let [state, parent, group, _session, _terminal, foreground, _] = fields[..] else {
-            return None;
-        };
-        Some(Self {
-            id: id.parse().ok()?,
-            state: state.parse().ok()?,
-            parent: parent.parse().ok()?,
-            group: group.parse().ok()?,
-            foreground: foreground.parse().ok().filter(|group| *group >= 0),
-        })
+    fn parse(stat: &[u8]) -> Option<Self> {
+        let Stat { pid, state, ppid, pgrp, tpgid, .. } = Stat::from_read(stat).ok()?;
+        let foreground = (tpgid >= 0).then_some(tpgid);
+        Some(Self { id: pid, state, parent: ppid, group: pgrp, foreground })
     }
 
     /// Returns whether the process is alive and may be signalled.
@@ -121,7 +113,8 @@ mod tests {
 
     #[test]
     fn a_name_does_not_shift_the_fields_after_it() {
-        let process = Process::parse("7 (a) S 1 (b) T 5 6 4 0 -1 4194304 81");
+        let process =
+            Process::parse(&[b"7 (a\xff) S 1 (b) T 5 6 4 0 -1", &b" 0".repeat(44)[..]].concat());
         let expected = Process { id: 7, state: 'T', parent: 5, group: 6, foreground: None };
         assert_eq!(process, Some(expected));
     }
