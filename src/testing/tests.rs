@@ -10,11 +10,12 @@ use futures_util::{StreamExt as _, stream};
 use tokio::time::{sleep, timeout};
 
 use super::{Cluster, ClusterError};
+use crate::client::{Error, Failure};
 use crate::config::{NodeConfig, OptionalListener, TlsSection};
 use crate::node::{ExitReason, Node};
 use crate::runtime::{PANIC_AT_START, TaskKind, TaskTree};
 use crate::storage::DataDir;
-use crate::types::{Distrust, KeyRange};
+use crate::types::{Distrust, KeyRange, OperationError};
 
 /// Far above what any wait here takes.
 const WAIT_MAX: Duration = Duration::from_secs(120);
@@ -64,9 +65,21 @@ fn trees(cluster: &Cluster) -> Vec<TaskTree> {
 async fn use_everything(cluster: &Cluster, directory: &Path) {
     let client = cluster.client().await.unwrap();
     let mut watch = client.watch(KeyRange::single("leased")).await.unwrap();
-    let lease = client.leases().grant(Duration::from_secs(3)).await.unwrap().id;
-    eventually("a renewal", async || client.leases().keep_alive([lease]).await.ok()).await;
-    client.put("leased", "value").lease(lease).await.unwrap();
+    eventually("a put with a lease", async || {
+        let (ttl, start) = (Duration::from_secs(3), tokio::time::Instant::now());
+        let lease = client.leases().grant(ttl).await.unwrap().id;
+        eventually("a renewal", async || client.leases().keep_alive([lease]).await.ok()).await;
+        match client.put("leased", "value").lease(lease).await {
+            // On a busy machine the lease can expire first.
+            Err(Error::Failed(Failure::Operation(OperationError::LeaseNotFound { .. })))
+                if start.elapsed() >= ttl =>
+            {
+                None
+            }
+            put => Some(put.unwrap()),
+        }
+    })
+    .await;
     client.access().add_user("ann").await.unwrap();
     let mut events = 0;
     while events < 2 {
