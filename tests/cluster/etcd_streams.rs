@@ -88,9 +88,10 @@ async fn a_snapshot_saved_through_the_etcd_api_restores_unless_it_is_damaged() {
         for damaged in [&flipped[..], &bytes[..at]] {
             fs::write(&file, damaged).expect("written");
             refused(&["snapshot", "status", text(&file)]);
-            let data_dir = cluster.directory().join("damaged");
+            let parent = cluster.directory().join("damaged");
+            let data_dir = parent.join("a/b");
             refused(&["snapshot", "restore", text(&file), "--data-dir", text(&data_dir)]);
-            assert!(!data_dir.exists(), "byte {at}");
+            assert!(!parent.exists(), "byte {at}");
         }
     }
 }
