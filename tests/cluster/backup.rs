@@ -7,6 +7,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use chainfire::client::SnapshotOpened;
 use chainfire::types::KeyValue;
 
 use crate::harness::{Cluster, Load, Node, chainfire, cluster_key_file, dump, eventually};
@@ -125,6 +126,29 @@ async fn a_backup_saved_under_load_becomes_a_new_cluster_whose_revision_is_moved
     let nobody =
         refused(&["snapshot", "restore", text(&backup), "--data-dir", text(cluster.directory())]);
     assert!(nobody.contains("is not empty"), "{nobody}");
+}
+
+#[tokio::test]
+async fn a_save_after_an_interrupted_one_has_the_writes_between_them() {
+    let cluster = Cluster::start(3);
+    let (leader, client) = (cluster.leader().await, cluster.client());
+    client.put("early", "1").await.expect("put");
+    let follower = cluster.client_of((leader + 1) % 3).snapshot();
+    let digest = eventually("a snapshot", async || match follower.open().await.ok()? {
+        SnapshotOpened::Ready(info) => Some(info.digest),
+        SnapshotOpened::Writing { .. } => None,
+    })
+    .await;
+    let hex = digest.map(|byte| format!("{byte:02x}")).concat();
+    let part = cluster.directory().join(format!("backup.snap.{hex}.part"));
+    fs::write(&part, &follower.read(digest, 0).await.expect("read").bytes[..100]).expect("written");
+    client.put("late", "2").await.expect("put");
+
+    let (backup, endpoints) = (cluster.directory().join("backup.snap"), cluster.endpoints());
+    let endpoint = endpoints.split(',').nth((leader + 1) % 3).expect("there are three");
+    let summary = done(&["--endpoints", endpoint, "snapshot", "save", text(&backup)]);
+    assert!(summary.contains("keys        2\n"), "{summary}");
+    assert!(!part.exists());
 }
 
 #[tokio::test]

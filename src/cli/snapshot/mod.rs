@@ -93,7 +93,7 @@ pub(super) enum SnapshotCommand {
 #[derive(Debug, Args)]
 pub(super) struct SaveArguments {
     /// The output file, created once it is complete; - for standard output. An interrupted save to
-    /// a file resumes
+    /// a file resumes if nothing was written since
     file: PathBuf,
     /// Read the state and the whole log from this stopped node's data directory, to recover
     /// from permanent quorum loss. Needs as much disk space as the node uses; the directory is
@@ -197,16 +197,13 @@ async fn save(
         }
         Format::Chainfire => None,
     };
-    if arguments.read_only {
-        save::forget_partial(&output)?;
-    }
     let file = match &arguments.from_data_dir {
         None => save::download(global, &output, terminal).await?,
         Some(data_dir) => save::from_data_dir(data_dir, &output, terminal).await?,
     };
     #[cfg(feature = "etcd")]
     if let Some(options) = options {
-        // It stays open. Under its name, a later save would resume it and miss later writes.
+        // It stays open, and a failed conversion leaves nothing behind.
         save::remove(file.path())?;
         options.cluster_key.iter().try_for_each(|key| input::check_key(&file, key, terminal))?;
         return convert::write(global, &file, &options, &output, terminal);

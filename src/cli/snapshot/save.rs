@@ -1,8 +1,8 @@
 //! `snapshot save`: pulls a snapshot from a member, piece by piece, and verifies all of it.
 //!
 //! The pieces are collected in `FILE.ID.part`, which is renamed when it is complete, verified and on the
-//! disk. The first attempt is a stream. After an interruption the node writes a file, whose download
-//! resumes even in a later run of the command.
+//! disk. The first attempt is a stream. After an interruption the node writes a file. Each run asks for
+//! every write acknowledged so far, so it resumes a download only if that file is still current.
 
 use std::fs;
 use std::io::Write as _;
@@ -47,7 +47,7 @@ pub(super) async fn download(
             saved => return saved,
         }
     }
-    let info = open(&client, begun.as_ref().map(|(digest, _)| *digest)).await?;
+    let info = open(&client).await?;
     let part = part_of(output, &info.digest);
     if let Some((_, other)) = begun.filter(|(digest, _)| *digest != info.digest) {
         remove(&other)?;
@@ -108,12 +108,9 @@ pub(super) async fn from_data_dir(
 }
 
 /// Waits until there is a snapshot to read.
-async fn open(client: &Client, resume: Option<[u8; 32]>) -> Result<SnapshotInfo, CommandError> {
+async fn open(client: &Client) -> Result<SnapshotInfo, CommandError> {
     let snapshot = client.snapshot();
     let mut call = snapshot.open();
-    if let Some(digest) = resume {
-        call = call.resume(digest);
-    }
     let mut progress = Progress::start("snapshots written by the node", Some(1));
     loop {
         match call.await? {
@@ -194,11 +191,6 @@ fn begun(output: &Output) -> Result<Option<([u8; 32], PathBuf)>, CommandError> {
 
 fn parse(hex: &str) -> Option<[u8; 32]> {
     crate::auth::hex::decode(hex.as_bytes())
-}
-
-/// Removes an interrupted download, which would lack later writes.
-pub(super) fn forget_partial(output: &Output) -> Result<(), CommandError> {
-    begun(output)?.map_or(Ok(()), |(_, part)| remove(&part))
 }
 
 #[cfg(test)]
