@@ -123,7 +123,7 @@ pub fn snapshot_seeds() -> Vec<Vec<u8>> {
         raw_bytes: raw.len() as u32,
         stored_bytes: stored.len() as u32,
     };
-    let mut bytes = chunk.encode(&stored).to_vec();
+    let mut bytes = chunk.encode(&[&stored]).to_vec();
     bytes.extend_from_slice(&stored);
     vec![bytes]
 }

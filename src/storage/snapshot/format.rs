@@ -58,8 +58,8 @@ impl ChunkHeader {
     /// The end of the chunks.
     pub(crate) const END: Self = Self { table: None, records: 0, raw_bytes: 0, stored_bytes: 0 };
 
-    /// The header's bytes, with the checksum over it and `stored`.
-    pub(crate) fn encode(&self, stored: &[u8]) -> [u8; CHUNK_HEADER_BYTES] {
+    /// The header's bytes, with the checksum over it and the parts of `stored`.
+    pub(crate) fn encode(&self, stored: &[&[u8]]) -> [u8; CHUNK_HEADER_BYTES] {
         let mut bytes = [0; CHUNK_HEADER_BYTES];
         CHUNK_TABLE.put(&mut bytes, [self.table.map_or(END, |table| table as u8)]);
         CHUNK_RECORDS.put(&mut bytes, self.records.to_be_bytes());
@@ -88,10 +88,10 @@ impl ChunkHeader {
 }
 
 /// The checksum of a chunk: over its header up to the checksum, and its stored bytes.
-pub(crate) fn checksum(header: &[u8; CHUNK_HEADER_BYTES], stored: &[u8]) -> u32 {
+pub(crate) fn checksum(header: &[u8; CHUNK_HEADER_BYTES], stored: &[&[u8]]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&header[..CHUNK_CHECKSUM.start()]);
-    hasher.update(stored);
+    stored.iter().for_each(|part| hasher.update(part));
     hasher.finalize()
 }
 
@@ -141,23 +141,23 @@ mod tests {
             raw_bytes: 0x0304,
             stored_bytes: 0x0102,
         };
-        let bytes = header.encode(b"stored");
+        let bytes = header.encode(&[b"sto", b"red"]);
         assert_eq!(bytes[..13], [1, 0, 0, 0, 2, 0, 0, 3, 4, 0, 0, 1, 2]);
-        let expected = checksum(&bytes, b"stored");
+        let expected = checksum(&bytes, &[b"stored"]);
         assert_eq!(ChunkHeader::decode(&bytes), Some((header, expected)));
-        let end = ChunkHeader::END.encode(b"");
+        let end = ChunkHeader::END.encode(&[]);
         assert_eq!(ChunkHeader::decode(&end).map(|(header, _)| header), Some(ChunkHeader::END));
     }
 
     #[test]
     fn impossible_chunk_headers_are_refused() {
-        let mut table = ChunkHeader::END.encode(b"");
+        let mut table = ChunkHeader::END.encode(&[]);
         table[0] = Table::ALL.len() as u8;
         assert_eq!(ChunkHeader::decode(&table), None);
-        let mut length = ChunkHeader::END.encode(b"");
+        let mut length = ChunkHeader::END.encode(&[]);
         length[5] = 0xff;
         assert_eq!(ChunkHeader::decode(&length), None);
-        let mut length = ChunkHeader::END.encode(b"");
+        let mut length = ChunkHeader::END.encode(&[]);
         length[9] = 0xff;
         assert_eq!(ChunkHeader::decode(&length), None);
     }

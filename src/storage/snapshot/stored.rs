@@ -78,7 +78,7 @@ impl<B: Default + Deref<Target = [u8]>> StoredChunk<B> {
     }
 
     fn check(&self) -> Result<(), SnapshotError> {
-        if checksum(&self.head, &self.bytes) != self.expected {
+        if checksum(&self.head, &[&self.bytes]) != self.expected {
             return Err(self.corrupt("its checksum does not match"));
         }
         Ok(())

@@ -11,6 +11,9 @@ use super::header::{SnapshotHeader, encode_header};
 use crate::sha256::Sha256;
 use crate::storage::layout::{Table, VALUE_BYTES_MAX};
 
+/// After a chunk that shrinks by less than an eighth, so many of its table are not compressed.
+const UNCOMPRESSED_CHUNKS: u8 = 3;
+
 /// Returns what stands before the first chunk.
 pub(crate) fn encode_head(header: &SnapshotHeader) -> io::Result<Vec<u8>> {
     let header = encode_header(header);
@@ -74,13 +77,21 @@ pub(crate) struct ChunkWriter<W> {
     raw: Vec<u8>,
     records: u32,
     stored: Vec<u8>,
+    uncompressed_chunks: u8,
 }
 
 impl<W: Write> ChunkWriter<W> {
     pub(crate) fn new(output: W) -> Self {
         // The last record of a chunk ends beyond `CHUNK_BYTES`.
         let raw = Vec::with_capacity(2 * CHUNK_BYTES);
-        Self { output, table: Table::Keys, raw, records: 0, stored: Vec::new() }
+        Self {
+            output,
+            table: Table::Keys,
+            raw,
+            records: 0,
+            stored: Vec::new(),
+            uncompressed_chunks: 0,
+        }
     }
 
     /// Adds a record. They come by table, and by key within a table.
@@ -96,6 +107,7 @@ impl<W: Write> ChunkWriter<W> {
         if table != self.table {
             self.close_chunk()?;
             self.table = table;
+            self.uncompressed_chunks = 0;
         }
         self.raw.reserve(RECORD_HEADER_BYTES + key.len() + value.len());
         self.raw.extend_from_slice(&key_bytes.to_be_bytes());
@@ -116,21 +128,79 @@ impl<W: Write> ChunkWriter<W> {
         if self.records == 0 {
             return Ok(());
         }
-        self.stored.resize(lz4_flex::block::get_maximum_output_size(self.raw.len()), 0);
-        let stored_bytes = lz4_flex::block::compress_into(&self.raw, &mut self.stored)
-            .expect("the buffer has the longest length there can be");
-        self.stored.truncate(stored_bytes);
+        let stored: [&[u8]; 2] = if self.uncompressed_chunks > 0 {
+            self.uncompressed_chunks -= 1;
+            [&literals_prefix(self.raw.len()), &self.raw]
+        } else {
+            self.stored.resize(lz4_flex::block::get_maximum_output_size(self.raw.len()), 0);
+            let bytes = lz4_flex::block::compress_into(&self.raw, &mut self.stored)
+                .expect("the buffer has the longest length there can be");
+            if bytes > self.raw.len() / 8 * 7 {
+                self.uncompressed_chunks = UNCOMPRESSED_CHUNKS;
+            }
+            [&[], &self.stored[..bytes]]
+        };
         let length = |bytes: usize| u32::try_from(bytes).expect("chunks are bounded");
         let header = ChunkHeader {
             table: Some(self.table),
             records: self.records,
             raw_bytes: length(self.raw.len()),
-            stored_bytes: length(stored_bytes),
+            stored_bytes: length(stored[0].len() + stored[1].len()),
         };
-        self.output.write_all(&header.encode(&self.stored))?;
-        self.output.write_all(&self.stored)?;
+        self.output.write_all(&header.encode(&stored))?;
+        stored.iter().try_for_each(|part| self.output.write_all(part))?;
         self.raw.clear();
         self.records = 0;
         Ok(())
+    }
+}
+
+/// Returns the prefix that makes an LZ4 block of `length` uncompressed bytes.
+fn literals_prefix(length: usize) -> Vec<u8> {
+    let mut prefix = vec![(length.min(15) as u8) << 4];
+    if let Some(rest) = length.checked_sub(15) {
+        prefix.resize(1 + rest / 255, 255);
+        prefix.push((rest % 255) as u8);
+    }
+    prefix
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{Rng as _, SeedableRng as _};
+
+    use super::*;
+    use crate::storage::snapshot::format::{RAW_BYTES_MAX, STORED_BYTES_MAX};
+    use crate::storage::snapshot::{Chunks as _, PieceReader};
+
+    #[test]
+    fn uncompressed_blocks_of_any_length_are_valid_lz4() {
+        for length in (1..1_100).chain([CHUNK_BYTES, RAW_BYTES_MAX]) {
+            let raw = vec![7; length];
+            let block = [literals_prefix(length), raw.clone()].concat();
+            assert!(block.len() <= STORED_BYTES_MAX);
+            assert!(lz4_flex::decompress(&block, length).unwrap() == raw, "{length}");
+        }
+    }
+
+    #[test]
+    fn compression_pauses_after_random_values_and_resumes() {
+        for (next_table, uncompressed) in [(Table::History, 4), (Table::Tombstones, 1)] {
+            let mut records = vec![(next_table, vec![0; CHUNK_BYTES]); 10];
+            records[0].0 = Table::History;
+            StdRng::seed_from_u64(1).fill_bytes(&mut records[0].1);
+            let mut writer = ChunkWriter::new(Vec::new());
+            for (table, value) in &records {
+                writer.record(*table, b"key", value).unwrap();
+            }
+            let piece = writer.finish().unwrap();
+            assert_eq!(piece.len() / CHUNK_BYTES, uncompressed);
+            let mut reader = PieceReader::new(vec![piece.into()]);
+            for (_, value) in &records {
+                let mut chunk = reader.next_chunk().unwrap().unwrap();
+                assert!(chunk.next_record().unwrap().unwrap().1 == value);
+            }
+        }
     }
 }
