@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// Lets bytes through at a rate. Clones share it.
@@ -20,46 +20,57 @@ impl RateLimiter {
         Self { bytes_per_second, next: Arc::default() }
     }
 
-    /// Waits until `bytes` more may be sent.
+    /// Waits until `bytes` more may be sent. Callers take turns, and a cancelled one is not charged.
     pub async fn admit(&self, bytes: usize) {
-        if let Some(at) = self.reserve(bytes, Instant::now()) {
-            sleep_until(at).await;
-        }
-    }
-
-    /// Reserves the next time for `bytes`. Returns when it begins; none = at once.
-    fn reserve(&self, bytes: usize, now: Instant) -> Option<Instant> {
         if self.bytes_per_second == 0 {
-            return None;
+            return;
         }
-        let mut next = self.next.lock();
+        let now = Instant::now();
+        let mut next = self.next.lock().await;
         let begins = next.map_or(now, |next| next.max(now));
-        let takes = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
-        *next = Some(begins + takes);
-        (begins > now).then_some(begins)
+        if begins > now {
+            sleep_until(begins).await;
+        }
+        *next = Some(begins + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::{sleep, timeout};
+
     use super::*;
 
-    #[test]
-    fn bytes_follow_each_other_at_the_rate_and_pauses_are_not_saved_up() {
-        let rate_limiter = RateLimiter::new(1_000);
+    async fn waited_ms(rate_limiter: &RateLimiter, bytes: usize) -> u128 {
         let start = Instant::now();
-        assert_eq!(rate_limiter.reserve(500, start), None);
-        assert_eq!(rate_limiter.reserve(500, start), Some(start + Duration::from_millis(500)));
-        assert_eq!(rate_limiter.clone().reserve(1, start), Some(start + Duration::from_secs(1)));
-        let later = start + Duration::from_secs(60);
-        assert_eq!(rate_limiter.reserve(1_000, later), None);
-        assert_eq!(rate_limiter.reserve(1, later), Some(later + Duration::from_secs(1)));
+        rate_limiter.clone().admit(bytes).await;
+        start.elapsed().as_millis()
     }
 
-    #[test]
-    fn without_a_rate_nothing_waits() {
-        let now = Instant::now();
+    #[tokio::test(start_paused = true)]
+    async fn bytes_follow_each_other_at_the_rate_and_pauses_are_not_saved_up() {
+        let rate_limiter = RateLimiter::new(1_000);
+        let admit = |bytes| waited_ms(&rate_limiter, bytes);
+        assert_eq!(tokio::join!(admit(500), admit(500), admit(1)), (0, 500, 1_000));
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(tokio::join!(admit(1_000), admit(1)), (0, 1_000));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_that_timed_out_do_not_delay_their_retry() {
+        let rate_limiter = RateLimiter::new(1_000);
+        rate_limiter.admit(4_000).await;
+        for _ in 0..3 {
+            assert!(timeout(Duration::from_secs(1), rate_limiter.admit(4_000)).await.is_err());
+        }
+        assert_eq!(waited_ms(&rate_limiter, 4_000).await, 1_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn without_a_rate_nothing_waits() {
         let rate_limiter = RateLimiter::new(0);
-        assert!((0..100).all(|_| rate_limiter.reserve(usize::MAX, now).is_none()));
+        for _ in 0..100 {
+            assert_eq!(waited_ms(&rate_limiter, usize::MAX).await, 0);
+        }
     }
 }
