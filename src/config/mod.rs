@@ -90,7 +90,8 @@ pub struct NodeConfig {
     /// The `HOST:PORT` that etcd clients connect to. Defaults to `listen_etcd`.
     pub advertise_etcd: Option<String>,
     /// The members of a new cluster, as `NAME=HOST:PORT,...` with peer addresses. Defaults to this
-    /// node alone. Together with `join`, the node bootstraps only if no node in `join` has data.
+    /// node alone, but a new node that is given a cluster key needs this or `join`.
+    /// Together with `join`, the node bootstraps only if no node in `join` has data.
     pub initial_cluster: Option<InitialCluster>,
     /// The log filter, such as `info,openraft=warn`. `CHAINFIRE_LOG` overrides it. It is reloaded
     /// on SIGHUP.

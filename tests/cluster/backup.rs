@@ -185,18 +185,13 @@ async fn a_damaged_backup_is_refused_by_name_and_no_directory_is_made_of_it() {
         let line = refused(&["snapshot", "status", text(&path)]);
         assert!(line.contains(reason) && line.contains(name), "{name}: {line}");
 
-        let node = Node::new(&format!("from-{name}"), cluster.directory());
-        let restore = [
-            "snapshot",
-            "restore",
-            text(&path),
-            "--data-dir",
-            text(&node.data_dir),
-            "--new-cluster",
-        ];
+        let parent = cluster.directory().join("missing");
+        let data_dir = parent.join("parents/data");
+        let restore =
+            ["snapshot", "restore", text(&path), "--data-dir", text(&data_dir), "--new-cluster"];
         let line = refused(&restore);
         assert!(line.contains(reason), "{name}: {line}");
-        assert!(!node.data_dir.exists(), "{name}");
+        assert!(!parent.exists(), "{name}");
     }
 }
 
@@ -532,4 +527,34 @@ async fn a_save_whose_stream_is_lost_starts_again_from_a_file() {
     assert!(saved.status.success() && errors.contains("starting again from a file"), "{errors}");
     assert_eq!(parts(&cluster), 0);
     assert!(done(&["snapshot", "rehearse", text(&file)]).contains("keys        16"));
+}
+
+#[tokio::test]
+async fn a_save_succeeds_when_the_rate_limit_delays_each_piece_beyond_one_attempt() {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes[0].set_config("[snapshot]\ntransfer_bytes_per_second = 300000\n");
+    cluster.start_all();
+    crate::etcd_streams::fill(&cluster.client(), 3, 500_000).await;
+    let file = cluster.directory().join("backup.snap");
+    let summary = done(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
+    assert!(summary.contains("keys        3\n"), "{summary}");
+}
+
+#[tokio::test]
+async fn the_join_command_after_a_restore_omits_removed_members() {
+    let cluster = Cluster::start(3);
+    let leader = cluster.leader().await;
+    let [leader, follower, removed] = [0, 1, 2].map(|offset| &cluster.nodes[(leader + offset) % 3]);
+    let [file, data_dir] = ["backup.snap", "restored"].map(|name| cluster.directory().join(name));
+    let endpoint = leader.client.to_string();
+    eventually("every member has published its address", async || {
+        let list = done(&["--endpoints", &endpoint, "member", "list"]);
+        cluster.nodes.iter().all(|node| list.contains(&node.client.to_string())).then_some(())
+    })
+    .await;
+    done(&["--endpoints", &endpoint, "member", "remove", &removed.name]);
+    done(&["--endpoints", &endpoint, "snapshot", "save", text(&file)]);
+    let command = done(&["snapshot", "restore", text(&file), "--data-dir", text(&data_dir)]);
+    let listed = [leader, follower, removed].map(|node| command.contains(&node.client.to_string()));
+    assert_eq!(listed, [true, true, false], "{command}");
 }

@@ -12,15 +12,18 @@ use crate::storage::SnapshotFile;
 /// Opens the file and reads every byte of it.
 pub(super) fn verified(path: &Path) -> Result<SnapshotFile, CommandError> {
     let file = SnapshotFile::open(path)?;
-    verify(&file).map(|()| file)
+    verify_during(&file, || ()).map(|()| file)
 }
 
-/// Reads every byte of the file.
-fn verify(file: &SnapshotFile) -> Result<(), CommandError> {
+/// Reads every byte of the file while `load` runs.
+pub(super) fn verify_during<T>(
+    file: &SnapshotFile,
+    load: impl FnOnce() -> T,
+) -> Result<T, CommandError> {
     let mut progress = Progress::start("bytes verified", Some(file.file_bytes()));
-    file.verify(|bytes| progress.set(bytes))?;
+    let loaded = file.verify_during(|bytes| progress.set(bytes), load)?;
     progress.finish();
-    Ok(())
+    Ok(loaded)
 }
 
 /// Writes what a verified file is, which lies at `path` by now.

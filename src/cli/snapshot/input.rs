@@ -11,7 +11,7 @@ use crate::auth::{ClusterKey, stored_secrets};
 use crate::cli::failure::CommandError;
 use crate::cli::seekable::open_seekable;
 use crate::cli::shell::quoted;
-use crate::cli::terminal::{Progress, Terminal};
+use crate::cli::terminal::Terminal;
 use crate::config::ArchiveUrl;
 use crate::storage::contents::access_tables;
 use crate::storage::directory::holds_data;
@@ -68,11 +68,8 @@ pub(super) fn verify_during<T>(
     terminal: &Terminal,
     load: impl FnOnce() -> Result<T, CommandError>,
 ) -> Result<T, CommandError> {
-    let mut progress = Progress::start("bytes verified", Some(file.file_bytes()));
     let load = || key.map_or(Ok(()), |key| check_key(file, key, terminal)).and_then(|()| load());
-    let loaded = file.verify_during(|bytes| progress.set(bytes), load)?;
-    progress.finish();
-    loaded
+    super::file::verify_during(file, load)?
 }
 
 /// Opens a file or a point of an archive, for [`verify_during`].

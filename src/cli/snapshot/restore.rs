@@ -82,7 +82,6 @@ pub(super) async fn restore(
     }
     // The disk that is to hold the data has space for it.
     let scratch = data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
-    let missing: Vec<_> = data_dir.ancestors().skip(1).take_while(|path| !path.exists()).collect();
     let cluster_key = key.load()?;
     let cluster_key = cluster_key.as_ref();
     let file =
@@ -93,10 +92,7 @@ pub(super) async fn restore(
         }
         let step = if arguments.keep_revisions { 0 } else { arguments.bump_revision };
         Ok(new_cluster_from(file, data_dir, name, arguments.initial_cluster.as_ref(), step)?)
-    });
-    // Only the parents that this restore created, and only while they are empty.
-    let made =
-        made.inspect_err(|_| missing.iter().for_each(|path| drop(std::fs::remove_dir(path))))?;
+    })?;
     let is_etcd = cluster_key.is_some_and(ClusterKey::is_shared);
     // `chainfire etcd` would generate another key, and the saved one would not open the next archive.
     if is_archive

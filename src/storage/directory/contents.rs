@@ -74,11 +74,17 @@ pub fn create_directories(path: &Path) -> Result<(), StorageError> {
     if path.is_dir() {
         return Ok(());
     }
+    let missing = missing_directories(path);
     match fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(path) {
-        Ok(()) => durable_file::sync_parent(path),
+        Ok(()) => missing.into_iter().try_for_each(durable_file::sync_parent),
         Err(_) if path.exists() => Err(StorageError::NotADirectory { path: path.to_owned() }),
         Err(source) => Err(StorageError::io("create data directory", path, source)),
     }
+}
+
+/// Returns those of `path` and its ancestors that do not exist, deepest first.
+pub(super) fn missing_directories(path: &Path) -> Vec<&Path> {
+    path.ancestors().take_while(|path| !path.as_os_str().is_empty() && !path.exists()).collect()
 }
 
 /// Makes the subdirectories.

@@ -98,7 +98,7 @@ impl DataDir {
         identity: Identity,
         fill: impl FnOnce(&Path) -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
-        let is_new = !path.exists();
+        let created = contents::missing_directories(path);
         contents::create_directories(path)?;
         contents::check_empty(path)?;
         let _lock = lock(path)?;
@@ -106,8 +106,8 @@ impl DataDir {
         let filled = contents::create_subdirectories(path).and_then(|()| fill(path));
         filled.and_then(|filled| finish(path, &identity).map(|()| filled)).inspect_err(|_| {
             // The first error is the one to report. What cannot be removed is no data directory.
-            if contents::remove_contents(path).is_ok() && is_new {
-                let _ = fs::remove_dir(path);
+            if contents::remove_contents(path).is_ok() {
+                let _ = created.iter().try_for_each(fs::remove_dir);
             }
         })
     }

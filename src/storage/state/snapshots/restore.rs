@@ -6,7 +6,7 @@ use super::fill::fill;
 use crate::storage::StorageError;
 use crate::storage::environment::Durability;
 use crate::storage::layout::Table;
-use crate::storage::layout::members::decode_member;
+use crate::storage::layout::members::{decode_member, decode_node};
 
 use crate::storage::layout::node_registry::{ROSTER_KEY, encode_node_registry};
 use crate::storage::names::DATABASE;
@@ -108,14 +108,15 @@ pub(crate) fn summary_of(state: &Path, map_bytes: u64) -> Result<StateSummary, S
     let tables =
         std::sync::Arc::new(Tables::open(&epoch.path(), map_bytes, Durability::EveryCommit)?);
     let reader = tables.read()?;
-    let applied = tables.meta(reader.txn())?.applied;
+    let meta = tables.meta(reader.txn())?;
     let mut client_addrs = Vec::new();
     for record in tables.table(Table::Members).iter(reader.txn())? {
-        let (_, member) = record?;
-        let member =
-            decode_member(member).map_err(|error| tables.corrupt(Table::Members, &error))?;
-        client_addrs.push(member.client_addr);
+        let (node, member) = record?;
+        let corrupt = |error| tables.corrupt(Table::Members, &error);
+        if meta.membership.nodes.contains_key(&decode_node(node).map_err(corrupt)?) {
+            client_addrs.push(decode_member(member).map_err(corrupt)?.client_addr);
+        }
     }
     client_addrs.retain(|addr| !addr.is_empty());
-    Ok(StateSummary { applied, client_addrs })
+    Ok(StateSummary { applied: meta.applied, client_addrs })
 }
