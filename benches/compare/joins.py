@@ -10,7 +10,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from etcd_api import settle
-from measure import attempt, connections, measure, run_load, say, together, tool
+from measure import attempt, compact, connections, measure, run_load, say, together, tool
 from servers import Chainfire, CompareError, Etcd, Node, die_with_parent, environment
 
 JOIN_TIMEOUT_S = 600
@@ -24,7 +24,7 @@ def joins(arguments, directory, tools):
     with Chainfire(directory, arguments.nodes, tools) as ours, \
             Etcd(directory, arguments.nodes, tools) as theirs:
         results = {cluster: fill(arguments, cluster) for cluster in (ours, theirs)}
-        # Writers add history, so they come last.
+        # Writers grow the database files, so they come last.
         for kind, run in (("backups", backup), ("idle", idle_join), ("joins", join_under_load)):
             for _ in range(arguments.rounds):
                 for cluster, result in results.items():
@@ -94,6 +94,8 @@ def join_under_load(arguments, cluster):
         newcomer.leave()
     finally:
         newcomer.end()
+    # Otherwise the faster system has more history to transfer in the next round.
+    compact(cluster)
     say(f"{cluster.system}: joined after {joined['seconds']:.2f} s; writes before "
         f"{before['ops_per_second']:.0f}/s p99 {before['p99_us']} us, beside it "
         f"{beside['ops_per_second']:.0f}/s p99 {beside['p99_us']} us, {beside['errors']} failed; "
@@ -149,7 +151,7 @@ class Newcomer:
         self.peaks = {}
 
     def join(self):
-        """Starts the node and waits until it votes. Answers the seconds from the first command,
+        """Starts the node and waits until it votes and serves. Answers the seconds to each,
         and the private memory of the node that leads and of the new one: before, and at most."""
         leads = self.cluster.nodes[0]
         before = private_bytes(leads)
@@ -160,10 +162,17 @@ class Newcomer:
         else:
             self.join_etcd(begun + JOIN_TIMEOUT_S)
         seconds = time.monotonic() - begun
+        cpu_to_vote = self.cluster.cpu_seconds() + self.node.cpu_seconds() - cpu
+        while attempt(self.cluster, self.node.client, "get", "--prefix", "absent/")[0] is None:
+            if time.monotonic() > begun + JOIN_TIMEOUT_S:
+                raise CompareError(f"{self.cluster.system}: the new member serves no read")
+            self.look()
+            time.sleep(LOOK_EVERY_S)
         self.look()
         return {
             "seconds": seconds, "member_before_bytes": before,
-            "cpu_seconds": self.cluster.cpu_seconds() + self.node.cpu_seconds() - cpu,
+            "serving_seconds": time.monotonic() - begun, "cpu_seconds": cpu_to_vote,
+            "serving_cpu_seconds": self.cluster.cpu_seconds() + self.node.cpu_seconds() - cpu,
             "written_bytes": self.cluster.written_bytes() + self.node.written_bytes() - written,
             "member_peak_bytes": self.peaks[leads.name],
             "newcomer_peak_bytes": self.peaks[self.node.name],

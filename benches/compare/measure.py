@@ -201,9 +201,14 @@ def churn(arguments, cluster):
             "--total", max(1, arguments.total // 10), "--key-space", arguments.total,
             "--key-size", arguments.key_size, "--value-size", arguments.value_size,
             "--clients", max(arguments.clients)])
-        put = json.loads(tool(cluster, cluster.endpoints, "-w", "json", "put", "churn", "x"))
-        tool(cluster, cluster.endpoints, "compact" if cluster.system == "chainfire" else "compaction",
-             str(put.get("header", put)["revision"]))
+        compact(cluster)
+
+
+def compact(cluster):
+    """Compacts all history. The servers remove it in the background."""
+    put = json.loads(tool(cluster, cluster.endpoints, "-w", "json", "put", "churn", "x"))
+    tool(cluster, cluster.endpoints, "compact" if cluster.system == "chainfire" else "compaction",
+         str(put.get("header", put)["revision"]))
 
 
 def restart(arguments, cluster):

@@ -176,8 +176,10 @@ def joins_report(conditions, results):
         ("snapshot file, MiB", median("backups", "bytes", MIB), "{:.0f}"),
         ("snapshot restore, s", median("backups", "restore_seconds"), "{:.2f}"),
         ("add and promote, idle, s", median("idle", "seconds"), "{:.2f}"),
+        ("until it serves a read, s", median("idle", "serving_seconds"), "{:.2f}"),
         ("dd of the database's size, s", median("idle", "dd_seconds"), "{:.2f}"),
         ("CPU s, all nodes", median("idle", "cpu_seconds"), "{:.2f}"),
+        ("CPU s until it serves a read", median("idle", "serving_cpu_seconds"), "{:.2f}"),
         ("MiB written, all nodes", median("idle", "written_bytes", MIB), "{:.0f}"),
         ("MiB of the new database", median("idle", "database_bytes", MIB), "{:.0f}"),
         ("anonymous MiB, the new node at most", median("idle", "newcomer_peak_bytes", MIB), "{:.0f}"),
@@ -212,6 +214,7 @@ def join_figures(kind):
 
     return [
         ("add and promote, s", median(lambda joined: joined["seconds"]), "{:.2f}"),
+        ("until it serves a read, s", median(lambda joined: joined["serving_seconds"]), "{:.2f}"),
         ("failed puts beside it",
          lambda entry: sum(joined["beside"]["errors"] for joined in entry[kind]), "{}"),
         ("puts/s before", puts("before"), "{:.0f}"),
