@@ -63,6 +63,8 @@ run_tier() {
     require_listed "${steps[@]}" "${scripts[@]##*/}"
     # Incremental compilation slows down a first build, and one that is not repeated.
     [[ -z ${CI:-} && -d ${CARGO_TARGET_DIR:-$ci/../target} ]] || export CARGO_INCREMENTAL=0
+    # Line tables are a quarter of the time to compile the tests. A panic names its line without them.
+    [[ -z ${CI:-} ]] || export CARGO_PROFILE_DEV_DEBUG="${CARGO_PROFILE_DEV_DEBUG:-0}"
     local later=" ${steps[*]:1} "
     if [[ $later == *" clippy "* && $later == *" seeds "* ]]; then build_ahead; fi
     run_steps "${steps[@]}"
