@@ -74,6 +74,9 @@ const CLOCKED: Machines = THREE.with_clocks();
 /// Snapshots are taken and logs cut often.
 const SNAPSHOTS_OFTEN: &str = "[raft]\nsnapshot_every_entries = 200\nlog_kept_entries = 100\n\
                                log_bytes_max = 262144\n";
+/// The log must hold the writes made while an earlier release sends 80 MB, which can take 8 s.
+const LOG_ONE_MIB: &str = "[raft]\nsnapshot_every_entries = 200\nlog_kept_entries = 100\n\
+                           log_bytes_max = 1048576\n";
 const LOG_SHORT: &str = "[raft]\nsnapshot_every_entries = 1000\nlog_kept_entries = 300\n";
 
 const UPGRADE: Nemesis = Nemesis {
@@ -99,7 +102,13 @@ pub const ALL: &[Nemesis] = &[
     nemesis("kill-storm", "hardly ever a quorum", THREE, |c, r| Box::pin(kills::storm(c, r))),
     nemesis("terminate", "an orderly stop", THREE, |c, r| Box::pin(kills::terminate(c, r))),
     UPGRADE,
-    Nemesis { name: "upgrade-big", about: "the same with 80 MB", preloads: true, ..UPGRADE },
+    Nemesis {
+        name: "upgrade-big",
+        about: "the same with 80 MB",
+        preloads: true,
+        machines: SPARE.configured(LOG_ONE_MIB),
+        ..UPGRADE
+    },
     nemesis("freeze-leader", "SIGSTOP of the leader", THREE, |c, r| {
         Box::pin(freezes::leader(c, r))
     }),
