@@ -106,7 +106,7 @@ pub fn snapshot(bytes: &[u8]) {
         let Some((mut chunk, _)) = ChunkHeader::decode(chunk) else { break };
         let (stored, after) = after.split_at(after.len().min(chunk.stored_bytes as usize));
         chunk.stored_bytes = stored.len() as u32;
-        file.extend_from_slice(&chunk.encode(stored));
+        file.extend_from_slice(&chunk.encode(&[stored]));
         file.extend_from_slice(stored);
         rest = after;
     }
