@@ -39,6 +39,8 @@ impl ReadAhead {
 
 /// Asks for the window that begins at this address, as far as a file is mapped there.
 fn will_need(address: usize) {
+    #[cfg(test)]
+    tests::REQUESTS.set(tests::REQUESTS.get() + 1);
     let start = std::ptr::without_provenance_mut(address);
     // SAFETY: this advice changes neither what is mapped nor what is in it, whatever the address is.
     // It is no more than advice, so a refusal does not matter.
@@ -48,6 +50,21 @@ fn will_need(address: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::state::damage_tests::{make, open};
+
+    thread_local!(pub(super) static REQUESTS: std::cell::Cell<usize> = Default::default());
+
+    #[tokio::test]
+    async fn an_export_does_not_request_a_window_again_for_a_later_piece() {
+        let directory = tempfile::tempdir().unwrap();
+        make(directory.path()).await;
+        let store = open(directory.path()).unwrap();
+        let export = store.open_export().await.unwrap();
+        let requests = || export.piece(&Default::default()).map(|_| REQUESTS.take()).unwrap();
+        assert!(requests() > 0);
+        assert_eq!(requests(), 0);
+        store.shutdown();
+    }
 
     #[test]
     fn each_part_is_asked_for_once_and_before_the_walk_comes_to_it() {

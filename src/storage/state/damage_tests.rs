@@ -41,7 +41,7 @@ const DAMAGED: &str = "CHAINFIRE_TEST_DAMAGED";
 const RIGHT: &str = "CHAINFIRE_TEST_RIGHT";
 const CHILD: &str = "storage::state::damage_tests::a_damaged_state_reads_as_the_right_one";
 
-fn open(path: &Path) -> Result<StateStore, StorageError> {
+pub(crate) fn open(path: &Path) -> Result<StateStore, StorageError> {
     let identity =
         || Identity { cluster_id: ClusterId(1), node_id: 1, incarnation: 1, name: "n".into() };
     let directory = DataDir::create_or_open(path, identity)?.0;
@@ -88,7 +88,7 @@ fn command(index: u64) -> Command {
 }
 
 /// A state with a history, deletions, a compaction, long values and sessions, in a few hundred pages.
-async fn make(path: &Path) {
+pub(crate) async fn make(path: &Path) {
     let store = open(path).expect("a new state");
     for index in 0..ENTRIES {
         let payload = EntryPayload::Normal(EncodedCommands(command(index).encode()));

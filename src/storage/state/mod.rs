@@ -31,7 +31,7 @@
 
 mod changes;
 #[cfg(test)]
-mod damage_tests;
+pub(super) mod damage_tests;
 mod maintenance;
 mod memory;
 mod options;

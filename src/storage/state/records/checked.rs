@@ -30,7 +30,6 @@ use crate::storage::environment::Environment;
 use crate::storage::layout::meta::{TABLES_KEY, decode_tables};
 use crate::storage::layout::sealed_record::{self, NO_LINK, RecordError, link_to, seal};
 use crate::storage::layout::{Place, Table};
-use crate::storage::read_ahead::ReadAhead;
 
 /// A record's key, link (0 when the table has none) and body.
 pub(crate) type LinkedRecord<'txn> = (&'txn [u8], u32, &'txn [u8]);
@@ -115,7 +114,7 @@ impl CheckedTable {
             true => Some(Links { txn, end, before: self.link_before(txn, start)? }),
             false => None,
         };
-        Ok(Records { table: self, records, last: None, links, left: None, ahead: None })
+        Ok(Records { table: self, records, last: None, links, left: None })
     }
 
     /// Every record, ascending.
@@ -255,8 +254,6 @@ pub(crate) struct Records<'txn> {
     links: Option<Links<'txn>>,
     /// In a walk over all of the table: how many records are still to come.
     left: Option<u64>,
-    /// Has the system read what comes next.
-    ahead: Option<ReadAhead>,
 }
 
 /// What a walk over a linked table knows.
@@ -269,11 +266,6 @@ struct Links<'txn> {
 }
 
 impl<'txn> Records<'txn> {
-    /// For a long walk through what may not be in memory.
-    pub(crate) fn reading_ahead(self) -> Self {
-        Self { ahead: Some(ReadAhead::default()), ..self }
-    }
-
     /// Checks a record of a linked table; none when it lies beyond what is asked for.
     fn linked(
         &mut self,
@@ -320,9 +312,6 @@ impl<'txn> Iterator for Records<'txn> {
             return Some(Err(self.table.damaged(self.table.place, RecordError::Order)));
         }
         self.last = Some(key);
-        if let Some(ahead) = &mut self.ahead {
-            ahead.reached(stored);
-        }
         if let Some(left) = &mut self.left {
             *left = left.saturating_sub(1);
         }

@@ -25,6 +25,7 @@ use crate::storage::layout::Table;
 use crate::storage::layout::keys::{KeyRecord, encode_key_record};
 use crate::storage::layout::meta::{StateMeta, is_local};
 use crate::storage::layout::version::decode_revision;
+use crate::storage::read_ahead::ReadAhead;
 use crate::storage::snapshot::{
     ChunkWriter, RecordCounts, SnapshotHeader, StreamedFile, data_format, encode_head,
 };
@@ -79,6 +80,8 @@ struct Part {
     copied: Vec<u8>,
     /// For each of its records, where the key and the value begin and where the value ends.
     offsets: Vec<[usize; 3]>,
+    /// Shared by all pieces: in a fragmented file, each of them touches hundreds of windows.
+    read_ahead: Mutex<ReadAhead>,
 }
 
 fn is_versioned(table: Table) -> bool {
@@ -273,8 +276,9 @@ impl Export {
         let start = if skipped > 0 { Bound::Excluded(&from.key[..]) } else { Bound::Unbounded };
         let records = self.tables.table(table).range(reader.txn(), (start, Bound::Unbounded))?;
         let mut buffer = Vec::new();
-        for record in records.reading_ahead() {
+        for record in records {
             let (key, value) = record?;
+            part.read_ahead.lock().reached(value);
             let value = if table == Table::Keys {
                 self.key_record(reader, value, &mut buffer)?
             } else {
