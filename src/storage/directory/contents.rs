@@ -5,6 +5,7 @@
 //! or is what remains of a damaged data directory, and a node refuses to touch it.
 
 use std::fs;
+use std::io::ErrorKind::PermissionDenied;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
@@ -76,7 +77,13 @@ pub fn create_directories(path: &Path) -> Result<(), StorageError> {
     }
     let missing = missing_directories(path);
     match fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(path) {
-        Ok(()) => missing.into_iter().try_for_each(durable_file::sync_parent),
+        Ok(()) => missing.into_iter().try_for_each(|new| match durable_file::sync_parent(new) {
+            // A write-only parent cannot be opened. Syncing its new child is all that is possible.
+            Err(StorageError::Io { source, .. }) if source.kind() == PermissionDenied => {
+                durable_file::sync_directory(new)
+            }
+            synced => synced,
+        }),
         Err(_) if path.exists() => Err(StorageError::NotADirectory { path: path.to_owned() }),
         Err(source) => Err(StorageError::io("create data directory", path, source)),
     }
@@ -195,6 +202,20 @@ mod tests {
         assert!(matches!(check_ours(directory.path()), Err(StorageError::ForeignDirectory { .. })));
         remove_contents(directory.path()).unwrap();
         assert!(wal.is_dir());
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn directories_are_created_in_a_write_only_parent() {
+        // Root must obey the mode too. Capabilities belong to a thread.
+        let mut sets = rustix::thread::capabilities(None).unwrap();
+        sets.effective = rustix::thread::CapabilitySet::empty();
+        rustix::thread::set_capabilities(None, sets).unwrap();
+        let parent = tempfile::tempdir().unwrap();
+        rustix::fs::chmod(parent.path(), 0o300.into()).unwrap();
+        assert!(fs::read_dir(parent.path()).is_err());
+        create_directories(&parent.path().join("deep/data")).unwrap();
+        rustix::fs::chmod(parent.path(), 0o700.into()).unwrap();
     }
 
     #[test]
