@@ -48,23 +48,10 @@ fn will_need(address: usize) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
-    use crate::storage::state::damage_tests::{make, open};
 
-    thread_local!(pub(super) static REQUESTS: std::cell::Cell<usize> = Default::default());
-
-    #[tokio::test]
-    async fn an_export_does_not_request_a_window_again_for_a_later_piece() {
-        let directory = tempfile::tempdir().unwrap();
-        make(directory.path()).await;
-        let store = open(directory.path()).unwrap();
-        let export = store.open_export().await.unwrap();
-        let requests = || export.piece(&Default::default()).map(|_| REQUESTS.take()).unwrap();
-        assert!(requests() > 0);
-        assert_eq!(requests(), 0);
-        store.shutdown();
-    }
+    thread_local!(pub(crate) static REQUESTS: std::cell::Cell<usize> = Default::default());
 
     #[test]
     fn each_part_is_asked_for_once_and_before_the_walk_comes_to_it() {

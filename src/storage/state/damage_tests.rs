@@ -25,6 +25,7 @@ use super::{StateOptions, StateStore};
 use crate::consensus::{EncodedCommands, RaftEntry, RaftLogId};
 use crate::machine::{StateView as _, Visits};
 use crate::storage::pages::{PageCursor, PageError, PageFile};
+use crate::storage::read_ahead::tests::REQUESTS;
 use crate::storage::{DataDir, FatalSink, Identity, NoHooks, StorageError};
 use crate::types::{
     ClientId, ClusterId, Command, CompactRequest, DeleteRangeRequest, KeyRange, Operation,
@@ -41,7 +42,7 @@ const DAMAGED: &str = "CHAINFIRE_TEST_DAMAGED";
 const RIGHT: &str = "CHAINFIRE_TEST_RIGHT";
 const CHILD: &str = "storage::state::damage_tests::a_damaged_state_reads_as_the_right_one";
 
-pub(crate) fn open(path: &Path) -> Result<StateStore, StorageError> {
+fn open(path: &Path) -> Result<StateStore, StorageError> {
     let identity =
         || Identity { cluster_id: ClusterId(1), node_id: 1, incarnation: 1, name: "n".into() };
     let directory = DataDir::create_or_open(path, identity)?.0;
@@ -88,7 +89,7 @@ fn command(index: u64) -> Command {
 }
 
 /// A state with a history, deletions, a compaction, long values and sessions, in a few hundred pages.
-pub(crate) async fn make(path: &Path) {
+async fn make(path: &Path) {
     let store = open(path).expect("a new state");
     for index in 0..ENTRIES {
         let payload = EntryPayload::Normal(EncodedCommands(command(index).encode()));
@@ -318,4 +319,16 @@ async fn a_part_of_the_pages_at_a_time_shows_branches_that_lead_elsewhere() {
     }
     assert!(found > 40 && found > 3 * left_to_records, "{found} found, {left_to_records} left");
     check_in_parts(&data).expect("all is as before");
+}
+
+#[tokio::test]
+async fn an_export_does_not_request_a_window_again_for_a_later_piece() {
+    let directory = tempfile::tempdir().unwrap();
+    make(directory.path()).await;
+    let store = open(directory.path()).unwrap();
+    let export = store.open_export().await.unwrap();
+    let requests = || export.piece(&Default::default()).map(|_| REQUESTS.take()).unwrap();
+    assert!(requests() > 0);
+    assert_eq!(requests(), 0);
+    store.shutdown();
 }

@@ -31,7 +31,7 @@
 
 mod changes;
 #[cfg(test)]
-pub(super) mod damage_tests;
+mod damage_tests;
 mod maintenance;
 mod memory;
 mod options;
