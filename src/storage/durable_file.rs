@@ -77,9 +77,22 @@ pub(crate) fn sync_directory(directory: &Path) -> Result<(), StorageError> {
 
 /// [`sync_directory`] of the one that holds `path`.
 pub(crate) fn sync_parent(path: &Path) -> Result<(), StorageError> {
-    match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => sync_directory(parent),
-        _ => sync_directory(Path::new(".")),
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    match sync_directory(parent.unwrap_or(Path::new("."))) {
+        // A write-only directory cannot be opened, so its whole file system is synced.
+        Err(StorageError::Io { source, .. })
+            if source.kind() == io::ErrorKind::PermissionDenied =>
+        {
+            #[cfg(target_os = "linux")]
+            let sync = |file: File| Ok(rustix::fs::syncfs(file)?);
+            #[cfg(not(target_os = "linux"))]
+            let sync = |file: File| {
+                rustix::fs::sync();
+                file.sync_all()
+            };
+            File::open(path).and_then(sync).map_err(|source| StorageError::io("sync", path, source))
+        }
+        synced => synced,
     }
 }
 

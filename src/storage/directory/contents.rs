@@ -5,7 +5,6 @@
 //! or is what remains of a damaged data directory, and a node refuses to touch it.
 
 use std::fs;
-use std::io::ErrorKind::PermissionDenied;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
@@ -77,13 +76,7 @@ pub fn create_directories(path: &Path) -> Result<(), StorageError> {
     }
     let missing = missing_directories(path);
     match fs::DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(path) {
-        Ok(()) => missing.into_iter().try_for_each(|new| match durable_file::sync_parent(new) {
-            // A write-only parent cannot be opened. Syncing its new child is all that is possible.
-            Err(StorageError::Io { source, .. }) if source.kind() == PermissionDenied => {
-                durable_file::sync_directory(new)
-            }
-            synced => synced,
-        }),
+        Ok(()) => missing.into_iter().try_for_each(durable_file::sync_parent),
         Err(_) if path.exists() => Err(StorageError::NotADirectory { path: path.to_owned() }),
         Err(source) => Err(StorageError::io("create data directory", path, source)),
     }
