@@ -95,6 +95,16 @@ pub(crate) fn checksum(header: &[u8; CHUNK_HEADER_BYTES], stored: &[&[u8]]) -> u
     hasher.finalize()
 }
 
+/// Returns the prefix that makes an LZ4 block of `length` uncompressed bytes.
+pub(super) fn literals_prefix(length: usize) -> Vec<u8> {
+    let mut prefix = vec![(length.min(15) as u8) << 4];
+    if let Some(rest) = length.checked_sub(15) {
+        prefix.resize(1 + rest / 255, 255);
+        prefix.push((rest % 255) as u8);
+    }
+    prefix
+}
+
 /// The bytes before the header.
 pub(crate) fn encode_prefix(format: u32, header_bytes: u32) -> [u8; PREFIX_BYTES] {
     let mut prefix = [0; PREFIX_BYTES];

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use bytes::{Buf as _, Bytes};
 
 use super::chunk::{Chunk, Chunks};
-use super::format::{CHUNK_HEADER_BYTES, ChunkHeader, checksum};
+use super::format::{CHUNK_HEADER_BYTES, ChunkHeader, checksum, literals_prefix};
 use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
 
@@ -109,21 +109,24 @@ impl<B: Default + Deref<Target = [u8]>> StoredChunk<B> {
         [&self.head, &self.bytes]
     }
 
-    /// Its records, unpacked into `raw`.
-    pub(crate) fn records_in<'a>(&self, raw: &'a mut Vec<u8>) -> Result<Chunk<'a>, SnapshotError> {
+    /// Returns its records. If they are compressed, they are decompressed into `buffer`.
+    pub(crate) fn records_in<'a>(
+        &'a self,
+        buffer: &'a mut Vec<u8>,
+    ) -> Result<Chunk<'a>, SnapshotError> {
         let table = self.table().ok_or_else(|| self.corrupt("it holds no records"))?;
-        self.unpack(raw)?;
-        Ok(Chunk::new(table, self.number, raw))
-    }
-
-    fn unpack(&self, raw: &mut Vec<u8>) -> Result<(), SnapshotError> {
-        raw.resize(self.raw_bytes(), 0);
-        let raw_bytes = lz4_flex::block::decompress_into(&self.bytes, raw)
-            .map_err(|_| self.corrupt("it does not decompress"))?;
-        if raw_bytes != raw.len() {
+        let raw = match self.bytes.strip_prefix(&literals_prefix(self.raw_bytes())[..]) {
+            Some(literals) => literals,
+            None => {
+                buffer.resize(self.raw_bytes(), 0);
+                let length = lz4_flex::block::decompress_into(&self.bytes, buffer);
+                &buffer[..length.map_err(|_| self.corrupt("it does not decompress"))?]
+            }
+        };
+        if raw.len() != self.raw_bytes() {
             return Err(self.corrupt("it decompresses to another length"));
         }
-        Ok(())
+        Ok(Chunk::new(table, self.number, raw))
     }
 
     /// That it is damaged.
@@ -136,13 +139,14 @@ impl<B: Default + Deref<Target = [u8]>> StoredChunk<B> {
 pub(crate) struct PieceReader {
     pieces: std::iter::Peekable<std::vec::IntoIter<Bytes>>,
     number: u64,
+    stored: StoredChunk<Bytes>,
     raw: Vec<u8>,
 }
 
 impl PieceReader {
     pub(crate) fn new(pieces: Vec<Bytes>) -> Self {
         let pieces = pieces.into_iter().peekable();
-        Self { pieces, number: 0, raw: Vec::new() }
+        Self { pieces, number: 0, stored: StoredChunk::empty(), raw: Vec::new() }
     }
 }
 
@@ -150,9 +154,9 @@ impl Chunks for PieceReader {
     fn next_chunk(&mut self) -> Result<Option<Chunk<'_>>, SnapshotError> {
         self.pieces.next_if(Bytes::is_empty);
         let Some(piece) = self.pieces.peek_mut() else { return Ok(None) };
-        let stored = StoredChunk::split_from(piece, self.number)?;
+        self.stored = StoredChunk::split_from(piece, self.number)?;
         self.number += 1;
-        stored.records_in(&mut self.raw).map(Some)
+        self.stored.records_in(&mut self.raw).map(Some)
     }
 }
 
@@ -176,6 +180,18 @@ pub(super) fn read_exact(
 mod tests {
     use super::*;
     use crate::storage::snapshot::ChunkWriter;
+
+    #[test]
+    fn uncompressed_records_are_read_in_place_and_must_have_the_announced_length() {
+        for length in [299, 300, 301] {
+            let mut chunk = StoredChunk::<Vec<u8>>::empty();
+            (chunk.header.table, chunk.header.raw_bytes) = (Some(Table::Keys), 300);
+            chunk.bytes = [literals_prefix(300), vec![0; length]].concat();
+            let mut buffer = Vec::new();
+            assert_eq!(chunk.records_in(&mut buffer).is_ok(), length == 300);
+            assert!(buffer.is_empty());
+        }
+    }
 
     #[test]
     fn a_piece_that_is_cut_or_has_a_flipped_bit_is_rejected() {

@@ -4,15 +4,15 @@ use std::io::{self, Write};
 
 use super::format::{
     CHUNK_BYTES, ChunkHeader, DIGEST_BYTES, FORMAT_VERSION, HEADER_BYTES_MAX, RECORD_HEADER_BYTES,
-    encode_prefix,
+    encode_prefix, literals_prefix,
 };
 use super::header::{SnapshotHeader, encode_header};
 
 use crate::sha256::Sha256;
 use crate::storage::layout::{Table, VALUE_BYTES_MAX};
 
-/// After a chunk that shrinks by less than an eighth, so many of its table are not compressed.
-const UNCOMPRESSED_CHUNKS: u8 = 3;
+/// A chunk is compressed only if this many of its first bytes shrink by an eighth.
+const SAMPLE_BYTES: usize = 16 << 10;
 
 /// Returns what stands before the first chunk.
 pub(crate) fn encode_head(header: &SnapshotHeader) -> io::Result<Vec<u8>> {
@@ -77,21 +77,13 @@ pub(crate) struct ChunkWriter<W> {
     raw: Vec<u8>,
     records: u32,
     stored: Vec<u8>,
-    uncompressed_chunks: u8,
 }
 
 impl<W: Write> ChunkWriter<W> {
     pub(crate) fn new(output: W) -> Self {
         // The last record of a chunk ends beyond `CHUNK_BYTES`.
         let raw = Vec::with_capacity(2 * CHUNK_BYTES);
-        Self {
-            output,
-            table: Table::Keys,
-            raw,
-            records: 0,
-            stored: Vec::new(),
-            uncompressed_chunks: 0,
-        }
+        Self { output, table: Table::Keys, raw, records: 0, stored: Vec::new() }
     }
 
     /// Adds a record. They come by table, and by key within a table.
@@ -107,7 +99,6 @@ impl<W: Write> ChunkWriter<W> {
         if table != self.table {
             self.close_chunk()?;
             self.table = table;
-            self.uncompressed_chunks = 0;
         }
         self.raw.reserve(RECORD_HEADER_BYTES + key.len() + value.len());
         self.raw.extend_from_slice(&key_bytes.to_be_bytes());
@@ -128,17 +119,14 @@ impl<W: Write> ChunkWriter<W> {
         if self.records == 0 {
             return Ok(());
         }
-        let stored: [&[u8]; 2] = if self.uncompressed_chunks > 0 {
-            self.uncompressed_chunks -= 1;
+        let is_incompressible = self
+            .raw
+            .get(..SAMPLE_BYTES)
+            .is_some_and(|sample| compress(sample, &mut self.stored).len() > SAMPLE_BYTES / 8 * 7);
+        let stored: [&[u8]; 2] = if is_incompressible {
             [&literals_prefix(self.raw.len()), &self.raw]
         } else {
-            self.stored.resize(lz4_flex::block::get_maximum_output_size(self.raw.len()), 0);
-            let bytes = lz4_flex::block::compress_into(&self.raw, &mut self.stored)
-                .expect("the buffer has the longest length there can be");
-            if bytes > self.raw.len() / 8 * 7 {
-                self.uncompressed_chunks = UNCOMPRESSED_CHUNKS;
-            }
-            [&[], &self.stored[..bytes]]
+            [&[], compress(&self.raw, &mut self.stored)]
         };
         let length = |bytes: usize| u32::try_from(bytes).expect("chunks are bounded");
         let header = ChunkHeader {
@@ -155,14 +143,10 @@ impl<W: Write> ChunkWriter<W> {
     }
 }
 
-/// Returns the prefix that makes an LZ4 block of `length` uncompressed bytes.
-fn literals_prefix(length: usize) -> Vec<u8> {
-    let mut prefix = vec![(length.min(15) as u8) << 4];
-    if let Some(rest) = length.checked_sub(15) {
-        prefix.resize(1 + rest / 255, 255);
-        prefix.push((rest % 255) as u8);
-    }
-    prefix
+fn compress<'a>(raw: &[u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
+    buffer.resize(lz4_flex::block::get_maximum_output_size(raw.len()).max(buffer.len()), 0);
+    let length = lz4_flex::block::compress_into(raw, buffer).expect("the buffer fits any output");
+    &buffer[..length]
 }
 
 #[cfg(test)]
@@ -185,11 +169,12 @@ mod tests {
     }
 
     #[test]
-    fn compression_pauses_after_random_values_and_resumes() {
-        for (next_table, uncompressed) in [(Table::History, 4), (Table::Tombstones, 1)] {
-            let mut records = vec![(next_table, vec![0; CHUNK_BYTES]); 10];
-            records[0].0 = Table::History;
-            StdRng::seed_from_u64(1).fill_bytes(&mut records[0].1);
+    fn only_chunks_of_random_values_stay_uncompressed() {
+        for uncompressed in [0, 1, 5] {
+            let mut records = vec![(Table::History, vec![0; CHUNK_BYTES]); 10];
+            for (_, value) in records.iter_mut().step_by(2).take(uncompressed) {
+                StdRng::seed_from_u64(1).fill_bytes(value);
+            }
             let mut writer = ChunkWriter::new(Vec::new());
             for (table, value) in &records {
                 writer.record(*table, b"key", value).unwrap();
