@@ -541,6 +541,22 @@ async fn a_save_succeeds_when_the_rate_limit_delays_each_piece_beyond_one_attemp
 }
 
 #[tokio::test]
+async fn the_rate_limit_counts_the_compressed_size_of_a_save() {
+    let mut cluster = Cluster::new(1);
+    // Uncompressed, one piece would outlast the command's timeout.
+    cluster.nodes[0].set_config("[snapshot]\ntransfer_bytes_per_second = 65536\n");
+    cluster.start_all();
+    for number in 0..5 {
+        cluster.client().put(format!("key/{number}"), vec![b'v'; 900_000]).await.expect("put");
+    }
+    let file = cluster.directory().join("backup.snap");
+    let saved = chainfire(&["--endpoints", &cluster.endpoints(), "snapshot", "save", text(&file)]);
+    let errors = String::from_utf8_lossy(&saved.stderr);
+    assert!(saved.status.success() && !errors.contains("starting again"), "{errors}");
+    assert!(done(&["snapshot", "status", text(&file)]).contains("keys        5\n"));
+}
+
+#[tokio::test]
 async fn the_join_command_after_a_restore_omits_removed_members() {
     let cluster = Cluster::start(3);
     let leader = cluster.leader().await;

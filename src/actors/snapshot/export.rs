@@ -12,8 +12,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Shared};
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
@@ -23,7 +23,6 @@ use crate::actors::transfer::{Source, read_piece};
 use crate::rpc::api::{SnapshotInfo, SnapshotOpenRequest, SnapshotOpened, SnapshotPiece};
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::runtime::start_blocking;
-use crate::storage::StorageError;
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state::Export;
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece, StreamRead};
@@ -49,8 +48,10 @@ struct Download {
     source: Source,
     read: Instant,
     /// The next piece of a stream, which is read while the client receives the previous one.
-    ahead: Option<(StreamCursor, BoxFuture<'static, Result<StreamPiece, StorageError>>)>,
+    ahead: Option<(StreamCursor, PendingPiece)>,
 }
+
+type PendingPiece = Shared<BoxFuture<'static, Result<StreamPiece, RequestError>>>;
 
 impl Downloads {
     pub(super) fn new(raft: RaftSnapshots) -> Self {
@@ -131,7 +132,8 @@ impl Downloads {
         if offset_bytes >= file.size_bytes() {
             return Ok(SnapshotPiece { checksum: crc32fast::hash(&[]), bytes: Default::default() });
         }
-        self.raft.outbox().rate_limiter().admit(SNAPSHOT_CHUNK_BYTES_MAX).await;
+        let length = (file.size_bytes() - offset_bytes).min(SNAPSHOT_CHUNK_BYTES_MAX as u64);
+        self.raft.outbox().rate_limiter().admit(length as usize).await;
         let admitted = self.pieces.acquire().await;
         let _admitted = admitted.map_err(|_closed| unavailable("the node stops"))?;
         let bytes = read_piece(&file, offset_bytes).await;
@@ -168,17 +170,23 @@ impl Downloads {
                 reason: "the stream is no longer open".to_owned(),
             });
         };
-        self.raft.outbox().rate_limiter().admit(SNAPSHOT_CHUNK_BYTES_MAX).await;
         let _admitted = self.pieces.acquire().await;
         let read = |from: StreamCursor| {
             let export = Arc::clone(&export);
-            start_blocking(move || export.piece(&from)).boxed()
+            start_blocking(move || export.piece(&from))
+                .map_err(|error| RequestError::Refused { reason: error.to_string() })
+                .boxed()
+                .shared()
         };
-        let ahead = self.open.lock().get_mut(&id).and_then(|it| it.ahead.take());
+        // It stays for the retry of a call that times out at the rate limit.
+        let ahead = self.open.lock().get(&id).and_then(|it| it.ahead.clone());
         let piece = match ahead {
             Some((cursor, piece)) if cursor == from => piece.await,
             _ => read(from).await,
         };
+        if let Ok(piece) = &piece {
+            self.raft.outbox().rate_limiter().admit(piece.chunks.len()).await;
+        }
         let mut open = self.open.lock();
         match (&piece, open.get_mut(&id)) {
             (Ok(StreamPiece { next, .. }), Some(download)) if !export.ends_at(next) => {
@@ -186,7 +194,7 @@ impl Downloads {
             }
             _ => drop(open.remove(&id)),
         }
-        piece.map_err(|error| RequestError::Refused { reason: error.to_string() })
+        piece
     }
 
     fn ready(&self, file: SnapshotFile) -> Result<SnapshotOpened, RequestError> {
