@@ -8,7 +8,7 @@
 mod publish;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
@@ -62,7 +62,7 @@ pub(crate) struct StateCore {
     pub(crate) fatal: FatalSink,
     pub(crate) control: FlushControl,
     /// The memory taken by changes that are not on the disk, in bytes.
-    unflushed_bytes: AtomicUsize,
+    unflushed_bytes: Budget,
     pub(crate) measured: Measured,
     /// Batches that are still to be applied off the runtime's workers.
     pub(crate) slow_batches: AtomicU32,
@@ -189,7 +189,7 @@ impl StateCore {
     }
 
     pub(crate) fn unflushed_bytes(&self) -> usize {
-        self.unflushed_bytes.load(Ordering::Acquire)
+        self.unflushed_bytes.used()
     }
 
     pub(crate) fn head(&self) -> RwLockReadGuard<'_, Head> {
@@ -242,7 +242,7 @@ impl StateCore {
     /// Unflushed changes may take several times their estimate on the disk, so near the limit this
     /// has them written early.
     pub(crate) fn space(&self, coming_bytes: u64) -> Space {
-        let unflushed_bytes = self.unflushed_bytes.load(Ordering::Relaxed) as u64;
+        let unflushed_bytes = self.unflushed_bytes() as u64;
         let space = self.measured.space(unflushed_bytes + coming_bytes);
         let left_bytes = space.budget.limit.saturating_sub(space.used_bytes);
         if unflushed_bytes > (left_bytes / 4).max(space.used_bytes / NEGLIGIBLE_PARTS) {
@@ -297,7 +297,7 @@ impl StateCore {
 
     /// Whether changes that are not on the disk take as much memory as they may.
     pub(crate) fn is_full(&self) -> bool {
-        let bytes = self.unflushed_bytes.load(Ordering::Acquire);
+        let bytes = self.unflushed_bytes();
         exceeds(bytes, self.options.unflushed_bytes_max, || self.access.borrow().is_importing())
     }
 

@@ -88,7 +88,7 @@ impl StateCore {
 
     /// The caller holds the lock of `head`.
     pub(crate) fn add_unflushed(&self, bytes: usize) {
-        self.unflushed_bytes.fetch_add(bytes, Ordering::AcqRel);
+        self.unflushed_bytes.take(bytes);
     }
 
     /// Publishes the applied position.
@@ -106,7 +106,7 @@ impl StateCore {
                 sessions.release_response(*client, *sequence);
             }
         }
-        self.unflushed_bytes.fetch_sub(frozen.bytes, Ordering::AcqRel);
+        self.unflushed_bytes.give_back(frozen.bytes);
         self.durable.send_replace(frozen.position.applied);
     }
 
@@ -124,7 +124,7 @@ impl StateCore {
         next.arrangement = head.arrangement + 1;
         let old_head = std::mem::replace(&mut *head, next);
         let old_sessions = std::mem::replace(&mut *self.sessions.write(), sessions);
-        self.unflushed_bytes.store(0, Ordering::Release);
+        self.unflushed_bytes.give_back(self.unflushed_bytes());
         self.applied.send_replace(head.position.published());
         self.access.send_replace(Arc::clone(&head.access));
         self.durable.send_replace(head.position.applied);
