@@ -322,7 +322,7 @@ async fn a_part_of_the_pages_at_a_time_shows_branches_that_lead_elsewhere() {
 }
 
 #[tokio::test]
-async fn an_export_does_not_request_a_window_again_for_a_later_piece() {
+async fn an_export_does_not_request_a_window_twice() {
     let directory = tempfile::tempdir().unwrap();
     make(directory.path()).await;
     let store = open(directory.path()).unwrap();
