@@ -92,6 +92,31 @@ def any_point(cluster):
     return f"{len(expected)} points"
 
 
+def second_restore(cluster):
+    client = cluster.begin("abc")
+    early = client.call("Put", key=b"k")["header"]["revision"]
+    client.call("Put", key=b"k")
+    url = cluster.wait_archived()["url"]
+
+    def restore_all(*options):
+        cluster.kill()
+        for member in cluster.members:
+            shutil.rmtree(member.data)
+            flags = [f"--data-dir={member.data}", f"--name={member.name}", f"--initial-cluster={cluster.initial()}"]
+            printed = cluster.command("snapshot", "restore", url, KEY, "--new-cluster", *flags, *options)
+        return re.search(r"revisions will repeat: .*--bump-revision (\d+)", printed)
+
+    expect(not restore_all(), "the first restore warns")
+    cluster.start()
+    cluster.wait_archived()
+    used = revision_of(client)
+    warning = restore_all(f"--to-revision={early}")
+    expect(warning, "the second restore does not warn")
+    expect(not restore_all(f"--to-revision={early}", f"--bump-revision={warning[1]}"), "the suggested bump warns")
+    cluster.start()
+    expect(revision_of(client) > used, "revisions repeat")
+
+
 def sudden_loss(cluster):
     """The leader is lost under writes, and soon all the others."""
     cluster.begin("abc")

@@ -12,8 +12,10 @@ use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::config::ArchiveUrl;
+use crate::node::REVISION_STEP;
 use crate::storage::SnapshotFile;
 use crate::storage::archive::{Archive, ArchiveError, Bucket, Catalog, Recovered, Target};
+use crate::types::StoreId;
 
 impl From<ArchiveError> for CommandError {
     fn from(error: ArchiveError) -> Self {
@@ -82,6 +84,35 @@ pub(super) async fn snapshot(
     let target = point.to_time.map(Target::Time).or(point.to_revision.map(Target::Revision));
     let recovered = recover(url, target.unwrap_or(Target::End), key, scratch, terminal).await?;
     Ok(recovered.state.export(|_| false).await?)
+}
+
+/// Warns if a cluster beside the one at `url` has passed the revision of a restore. The bump is not
+/// raised instead, because members restore at different times and must agree on it.
+pub(super) async fn warn_of_reused_revisions(
+    url: &ArchiveUrl,
+    revision: u64,
+    bump: u64,
+    terminal: &Terminal,
+) {
+    let url = url.to_string();
+    let parent = url.rsplit_once('/');
+    let parent = parent.filter(|(_, id)| id.len() == 32 && id.parse::<StoreId>().is_ok());
+    let Some(Ok(parent)) = parent.map(|(parent, _)| parent.parse()) else { return };
+    let found = match find_all(&parent, None).await {
+        Ok(found) => found,
+        Err(error) => return terminal.warn(&format!("cannot check for earlier restores: {error}")),
+    };
+    let points = found.iter().flat_map(|(_, catalog)| {
+        catalog.snapshots.iter().chain(catalog.logs.iter().map(|(log, _)| &log.point))
+    });
+    let highest = points.map(|point| point.revision).max().unwrap_or(0);
+    if highest > revision.saturating_add(bump) {
+        let needed = (highest - revision).saturating_add(REVISION_STEP);
+        terminal.warn(&format!(
+            "a cluster in {parent} has reached revision {highest}. If this restore replaces it, \
+             revisions will repeat: restore every member with --new-cluster --bump-revision {needed} instead"
+        ));
+    }
 }
 
 /// Reads every object, and warns of gaps.

@@ -49,8 +49,8 @@ pub(in crate::cli) struct RestoreArguments {
     /// revisions are marked compacted, so that no revision of the old cluster is reused
     #[arg(long)]
     new_cluster: bool,
-    /// Amount to bump the revision by; must be the same on every initial member. Use a different
-    /// amount to restore the same backup again
+    /// Amount to bump the revision by; must be the same on every initial member. Add a billion
+    /// for each earlier restore of the same cluster
     #[arg(long, value_name = "N", default_value_t = REVISION_STEP, requires = "new_cluster")]
     bump_revision: u64,
     /// Keep the revision and the history; safe only if nothing was read or written after the
@@ -74,7 +74,8 @@ pub(super) async fn restore(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let RestoreArguments { file, data_dir, name, new_cluster, key, .. } = arguments;
-    let is_archive = input::url_of(file)?.is_some();
+    let url = input::url_of(file)?;
+    let is_archive = url.is_some();
     // The old cluster's log does not continue a point of its archive.
     let new_cluster = *new_cluster || is_archive;
     if is_archive && data_dir.exists() {
@@ -86,6 +87,11 @@ pub(super) async fn restore(
     let cluster_key = cluster_key.as_ref();
     let file =
         &input::open_unverified(file, &arguments.point, cluster_key, scratch, terminal).await?;
+    #[cfg(feature = "archive")]
+    if let Some(url) = url.filter(|_| !arguments.keep_revisions) {
+        let (revision, bump) = (file.header().revision, arguments.bump_revision);
+        super::archive::warn_of_reused_revisions(&url, revision, bump, terminal).await;
+    }
     let made = input::verify_during(file, cluster_key, terminal, || {
         if !new_cluster {
             return Ok(new_member_from(file, data_dir, name)?);
