@@ -49,8 +49,8 @@ pub(in crate::cli) struct RestoreArguments {
     /// revisions are marked compacted, so that no revision of the old cluster is reused
     #[arg(long)]
     new_cluster: bool,
-    /// Amount to bump the revision by; must be the same on every initial member. Add a billion
-    /// for each earlier restore of the same cluster
+    /// Amount to bump the revision by; must be the same on every initial member. Double it
+    /// for each further restore
     #[arg(long, value_name = "N", default_value_t = REVISION_STEP, requires = "new_cluster")]
     bump_revision: u64,
     /// Keep the revision and the history; safe only if nothing was read or written after the
