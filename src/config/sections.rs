@@ -206,7 +206,7 @@ pub struct StorageConfig {
     /// The size of applied changes held in memory before applying waits for the disk. An exact
     /// import from etcd may hold four times as much.
     pub memory_table_bytes_max: u64,
-    /// The read rate of the scrub, which verifies the state and snapshots; 0 disables it.
+    /// The read rate of the scrub, which verifies the state and the log; 0 disables it.
     pub scrub_bytes_per_second: u64,
     /// The pause before each pass of the scrub.
     pub scrub_rest_s: u64,

@@ -37,8 +37,6 @@ pub(crate) struct Usage {
     pub(crate) state_file: u64,
     /// That file, all snapshot files, and the copies that are being built.
     pub(crate) state_files: u64,
-    /// The finished snapshot files, which are deleted when their space is needed.
-    pub(crate) snapshot_files: u64,
     /// The log's files.
     pub(crate) log_file: u64,
     /// What they take beside the entries.
@@ -91,13 +89,12 @@ pub(crate) fn divide(usage: &Usage) -> Budget {
     let available = free.saturating_add(state_files + log_file);
     let (log_max, share) =
         split(available.saturating_sub(margin + audit(usage.audit_files)), log_file);
-    let unused = free.saturating_add(usage.snapshot_files);
     let free_pages = usage.state_file.saturating_sub(state_used);
-    let growable = unused.saturating_add(free_pages).saturating_sub(reserve / 4 * 3);
+    let growable = free.saturating_add(free_pages).saturating_sub(reserve / 4 * 3);
     Budget {
         capacity,
         // Free pages of the state do not help the log.
-        limit: if unused < margin / 2 { 0 } else { capacity.min(limit_of(share)) },
+        limit: if free < margin / 2 { 0 } else { capacity.min(limit_of(share)) },
         log_max,
 
         growable: growable.min(usage.map.saturating_sub(state_used)),

@@ -15,7 +15,7 @@
 //!   PEERS         where the other members were last reached    repair
 //!   log/          segments: log entries; the vote              log
 //!   state/        LMDB, one environment an epoch; CURRENT      state
-//!   snapshots/    finished snapshot files                      snapshot
+//!   snapshots/    temporary snapshot files                     snapshot
 //!   incoming/     snapshot files that are still arriving       snapshot
 //! ```
 //!

@@ -58,7 +58,7 @@ pub enum SnapshotKind {
 pub enum DamageKind {
     /// The state.
     State,
-    /// A finished snapshot file.
+    /// A snapshot file.
     Snapshot,
 }
 

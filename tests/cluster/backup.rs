@@ -1,5 +1,6 @@
 //! Backups: saved online, looked at, restored as a new cluster, and refused when they are damaged.
 
+mod downloads;
 mod formats;
 mod retention;
 

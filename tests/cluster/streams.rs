@@ -30,7 +30,8 @@ async fn check_joined(cluster: &Cluster, files_written: usize) {
     let count = |place: usize, name| {
         fs::read_dir(cluster.nodes[place].data_dir.join(name)).expect("listed").count()
     };
-    assert_eq!(count(0, "snapshots"), files_written);
+    assert_eq!(cluster.nodes[0].log().matches("wrote a snapshot").count(), files_written);
+    eventually("no file on the source", async || (count(0, "snapshots") == 0).then_some(())).await;
     assert_eq!([count(1, "snapshots"), count(1, "incoming"), count(1, "state")], [0, 0, 2]);
 }
 

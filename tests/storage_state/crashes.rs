@@ -13,9 +13,7 @@ use chainfire::consensus::RaftEntry;
 use chainfire::failpoint;
 use chainfire::machine::StateView;
 use chainfire::storage::{FatalWatch, SnapshotFile, StateOptions, StateStore, StorageError};
-use chainfire::types::{
-    ClientId, ClusterId, Command as LogCommand, KeyRange, LogId, Operation, RequestId,
-};
+use chainfire::types::{ClientId, Command as LogCommand, KeyRange, LogId, Operation, RequestId};
 use openraft::storage::RaftStateMachine;
 
 use crate::shared_support::memory_view::MemoryView;
@@ -340,29 +338,21 @@ async fn killed_while_it_compacts_the_rest_is_removed_later() {
 }
 
 #[tokio::test]
-async fn killed_in_an_export_the_last_snapshot_is_the_one_before() {
+async fn killed_in_an_export_no_file_is_left() {
     let points = [
-        ("snapshot.in_export:1", None),
-        ("snapshot.in_export:3", None),
-        ("snapshot.before_rename", None),
-        ("snapshot.in_export:13", Some(199)),
-        ("snapshot.before_rename:2", Some(199)),
-        ("snapshot.after_rename:2", Some(399)),
+        "snapshot.in_export:1",
+        "snapshot.in_export:3",
+        "snapshot.before_sync",
+        "snapshot.in_export:13",
+        "snapshot.before_sync:2",
+        "snapshot.written:2",
     ];
-    for (point, expected) in points {
+    for point in points {
         let directory = tempfile::tempdir().unwrap();
         crash("export", point, directory.path(), None);
         let (store, _watch) = open(directory.path(), unhurried()).unwrap();
         whole(&store);
-        let current = store.current_snapshot();
-        assert_eq!(current.as_ref().and_then(last_index), expected, "{point}");
-        if let Some(current) = current {
-            SnapshotFile::open_verified(current.path(), ClusterId(1)).unwrap();
-        }
         let unfinished = std::fs::read_dir(directory.path().join("snapshots")).unwrap();
-        let unfinished = unfinished
-            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-            .filter(|name| !name.ends_with(".snap"));
         assert_eq!(unfinished.count(), 0, "{point}");
         build_snapshot(&store).await.unwrap();
         goes_on(store, directory.path()).await;

@@ -115,7 +115,7 @@ async fn a_snapshot_passes_on_no_damage() {
     damage(&data(path.path()), MARK.as_bytes());
     let error = build_snapshot(&store).await.unwrap_err().to_string();
     assert!(error.contains("history in") && error.contains("checksum"), "{error}");
-    assert!(store.current_snapshot().is_none());
+    assert_eq!(fs::read_dir(path.path().join("snapshots")).unwrap().count(), 0);
     assert_eq!(told.damage.load(Ordering::SeqCst), 1);
     let view = store.view().unwrap();
     let meta = view.current(b"marked").unwrap().expect("its record is right");
@@ -189,8 +189,8 @@ async fn the_scrub_finds_what_nobody_reads() {
     let snapshot = build_snapshot(&store).await.unwrap();
     let digest = snapshot.digest();
     damage(snapshot.path(), &digest);
-    until(|| told.snapshot_damage.load(Ordering::SeqCst) > 0);
-    until(|| store.current_snapshot().is_none());
+    assert_ne!(build_snapshot(&store).await.unwrap().path(), snapshot.path());
+    assert_eq!(told.snapshot_damage.load(Ordering::SeqCst), 1);
     assert_eq!(told.damage.load(Ordering::SeqCst), 0, "the state is right");
 
     damage(&data(path.path()), MARK.as_bytes());

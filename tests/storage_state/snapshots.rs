@@ -56,7 +56,6 @@ fn refusal(path: &Path) -> String {
 async fn a_snapshot_holds_the_state_and_says_what_it_is() {
     let path = TempDir::new().unwrap();
     let store = with_some_data(path.path()).await;
-    assert!(store.current_snapshot().is_none());
     let file = build_snapshot(&store).await.unwrap();
     let header = file.header();
     assert_eq!(header.cluster_id, CLUSTER);
@@ -70,7 +69,7 @@ async fn a_snapshot_holds_the_state_and_says_what_it_is() {
     assert_eq!(bytes[bytes.len() - 9 - 32..bytes.len() - 9], file.digest());
     let current = store.clone().get_current_snapshot().await.unwrap().unwrap();
     assert_eq!(current.snapshot.path(), file.path());
-    assert_eq!(store.stats().unwrap().snapshots, 1);
+    assert_eq!(names(&path.path().join("snapshots")).len(), 1);
 }
 
 #[tokio::test]
@@ -97,7 +96,7 @@ async fn an_installed_snapshot_is_the_state_now_and_after_a_restart() {
     assert_eq!(value(&before, "other").unwrap(), "2", "a view from before stays what it was");
     assert_eq!(before.revision(), 3);
 
-    let current = receiver.current_snapshot().unwrap();
+    let current = build_snapshot(&receiver).await.unwrap();
     assert_eq!(last_index(&current), last_index(&file));
     assert_eq!(names(&to.path().join("state")), ["2", "CURRENT"]);
     drop(before);
@@ -114,31 +113,28 @@ async fn an_installed_snapshot_is_the_state_now_and_after_a_restart() {
     assert_eq!(value(&receiver.view().unwrap(), "key/000").unwrap(), "new");
     let view = receiver.view().unwrap();
     assert!(pairs(&view, &KeyRange::all(), 302) == expected[102]);
-    assert_eq!(last_index(&receiver.current_snapshot().unwrap()), last_index(&file));
     assert!(watch.current().is_none());
 }
 
 #[tokio::test]
-async fn the_newest_two_snapshots_are_kept_and_older_ones_while_they_are_read() {
+async fn a_snapshot_file_is_shared_while_it_is_in_use_and_then_removed() {
     let path = TempDir::new().unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
-    let snapshots = path.path().join("snapshots");
-    let mut first = None;
-    for index in 0..4 {
-        execute(&store, put("key", "value")).await;
-        let file = build_snapshot(&store).await.unwrap();
-        assert_eq!(last_index(&file), Some(index));
-        first.get_or_insert(file);
-    }
-    assert_eq!(names(&snapshots), ["1-0.snap", "1-2.snap", "1-3.snap"]);
-    drop(first);
-    assert_eq!(names(&snapshots), ["1-2.snap", "1-3.snap"]);
-
+    let store = with_some_data(path.path()).await;
+    let files = || names(&path.path().join("snapshots")).len();
+    let first = build_snapshot(&store).await.unwrap();
     let again = build_snapshot(&store).await.unwrap();
-    assert_eq!(last_index(&again), Some(3), "nothing changed: the same snapshot");
-    drop((store, again));
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
-    assert_eq!(last_index(&store.current_snapshot().unwrap()), Some(3));
+    assert_eq!(again.path(), first.path());
+    execute(&store, put("key", "value")).await;
+    let newer = build_snapshot(&store).await.unwrap();
+    assert!(last_index(&newer) > last_index(&first));
+    drop(first);
+    assert_eq!(files(), 2);
+    drop(newer);
+    assert_eq!(files(), 1);
+    let digest = again.digest();
+    assert_eq!(SnapshotFile::open_verified(again.path(), CLUSTER).unwrap().digest(), digest);
+    drop(again);
+    assert_eq!(files(), 0);
 }
 
 #[tokio::test]
@@ -191,42 +187,41 @@ async fn a_snapshot_damaged_after_it_was_verified_changes_nothing() {
     assert!(error.to_string().contains("is corrupt"), "{error}");
     assert_eq!(value(&receiver.view().unwrap(), "mine").unwrap(), "1");
     assert_eq!(names(&to.path().join("state")), ["1", "CURRENT"]);
-    assert!(receiver.current_snapshot().is_none());
+    assert_eq!(names(&to.path().join("snapshots")), [""; 0]);
     assert!(watch.current().is_none());
     execute(&receiver, put("mine", "2")).await;
     receiver.flush().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_received_snapshot_that_was_not_installed_is_forgotten_at_the_next_start() {
-    let (from, to) = (TempDir::new().unwrap(), TempDir::new().unwrap());
-    let store = with_some_data(from.path()).await;
-    let file = build_snapshot(&store).await.unwrap();
-    drop(open(to.path(), unhurried()).unwrap());
-    let name = file.path().file_name().unwrap();
-    fs::copy(file.path(), to.path().join("snapshots").join(name)).unwrap();
-    fs::write(to.path().join("snapshots/1-9.snap.unfinished"), b"half").unwrap();
-    let (receiver, _watch) = open(to.path(), unhurried()).unwrap();
-    assert!(receiver.current_snapshot().is_none());
-    assert_eq!(names(&to.path().join("snapshots")), [""; 0]);
+async fn leftover_snapshots_are_removed_only_if_the_state_opens() {
+    let path = TempDir::new().unwrap();
+    drop(with_some_data(path.path()).await);
+    let (snapshots, data) = (path.path().join("snapshots"), path.path().join("state/1/data.mdb"));
+    let all = ["1-9.snap", "1-9.snap.unfinished", "2026-12-30.snap", "my-backup.snap"];
+    all.iter().for_each(|name| fs::write(snapshots.join(name), b"half").unwrap());
+    let state = fs::read(&data).unwrap();
+    fs::write(&data, &state[..4_000]).unwrap();
+    assert!(open(path.path(), unhurried()).is_err());
+    assert_eq!(names(&snapshots), all);
+    fs::write(&data, state).unwrap();
+    drop(open(path.path(), unhurried()).unwrap());
+    assert_eq!(names(&snapshots), all[2..]);
 }
 
 #[tokio::test]
-async fn when_the_newest_snapshot_is_damaged_no_older_one_is_served() {
+async fn a_snapshot_file_with_a_flipped_bit_is_not_shared() {
     let path = TempDir::new().unwrap();
     let (store, _watch) = open(path.path(), unhurried()).unwrap();
-    for _ in 0..2 {
-        execute(&store, put("key", "value")).await;
-        build_snapshot(&store).await.unwrap();
+    execute(&store, put("key", "value")).await;
+    let mut file = build_snapshot(&store).await.unwrap();
+    let intact = fs::read(file.path()).unwrap();
+    for (at, byte) in (0..).zip(&intact) {
+        let raw = fs::File::options().write(true).open(file.path()).unwrap();
+        raw.write_all_at(&[byte ^ (1 << (at % 8))], at).unwrap();
+        file = build_snapshot(&store).await.unwrap();
+        assert!(fs::read(file.path()).unwrap() == intact, "byte {at}");
     }
-    drop(store);
-    fs::write(path.path().join("snapshots/1-1.snap"), b"nothing").unwrap();
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
-    assert!(store.current_snapshot().is_none());
-    assert_eq!(last_index(&build_snapshot(&store).await.unwrap()), Some(1));
-    drop(store);
-    let (store, _watch) = open(path.path(), unhurried()).unwrap();
-    assert_eq!(last_index(&store.current_snapshot().unwrap()), Some(1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

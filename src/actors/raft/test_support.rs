@@ -39,10 +39,9 @@ impl RaftHandle {
 
     /// Has the log purged up to the snapshot that is written now.
     pub(crate) async fn purge_behind_a_snapshot(&self) -> u64 {
-        self.parts.engine.state().export(|_| false).await.expect("written");
+        let file = self.parts.engine.state().export(|_| false).await.expect("written");
         self.parts.engine.raft().trigger().snapshot().await.expect("running");
         let mut metrics = self.parts.engine.raft().metrics();
-        let file = self.parts.engine.state().current_snapshot().expect("it was just written");
         let last = file.header().last_log_id.expect("entries").index;
         let reached = |of: Option<RaftLogId>| of.is_some_and(|it| it.index >= last);
         while !reached(metrics.borrow_and_update().snapshot) {

@@ -159,7 +159,7 @@ impl Inbox {
                 let (incoming, load) =
                     (self.incoming.clone(), loader.stream(&head).await.map_err(refusal)?);
                 blocking(move || parts::remove_all(&incoming)).await.map_err(unwritable)?;
-                self.make_space(head.size_bytes.saturating_sub(load.loaded_bytes())).await?;
+                self.check_space(head.size_bytes.saturating_sub(load.loaded_bytes())).await?;
                 load
             }
         };
@@ -196,7 +196,7 @@ impl Inbox {
         let prepared = blocking(move || parts::prepare(&incoming, &path, size_bytes)).await;
         let received_bytes = prepared.map_err(unwritable)?;
         // The state takes at least as much as its file.
-        self.make_space(size_bytes.saturating_mul(2) - received_bytes).await?;
+        self.check_space(size_bytes.saturating_mul(2) - received_bytes).await?;
         let body = Body::File(Part { last_log_id, size_bytes, received_bytes });
         self.transfer = Some(Transfer { id, vote, body });
         Ok(SnapshotProgress { offset_bytes: received_bytes })
@@ -204,7 +204,7 @@ impl Inbox {
 
     async fn chunk(&mut self, chunk: SnapshotChunk) -> Outcome<SnapshotProgress> {
         let SnapshotChunk { digest, offset_bytes, checksum, bytes } = chunk;
-        self.make_space(bytes.len() as u64).await?;
+        self.check_space(bytes.len() as u64).await?;
         let transfer = self.transfer.as_mut().filter(|it| it.id == digest);
         let Some(Transfer { body: Body::File(part), .. }) = transfer else {
             return Err(PeerRefusal::NoSuchTransfer);
@@ -264,9 +264,9 @@ impl Inbox {
         }
     }
 
-    async fn make_space(&mut self, bytes: u64) -> Outcome<()> {
+    async fn check_space(&mut self, bytes: u64) -> Outcome<()> {
         let state = self.raft.state().clone();
-        blocking(move || state.make_space(bytes)).await.map_err(refusal)
+        blocking(move || state.check_space(bytes)).await.map_err(refusal)
     }
 
     /// Ends a call. Deletes the snapshot if a refusal has ended its transfer.

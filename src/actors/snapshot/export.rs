@@ -6,9 +6,9 @@
 //!
 //! # On failure
 //! When a snapshot cannot be written, the client gets the error. A client that pauses for too long
-//! opens the snapshot again, and reads on where it was if the file is still there.
+//! opens a new snapshot.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,13 +23,15 @@ use crate::actors::transfer::{Source, read_piece};
 use crate::rpc::api::{SnapshotInfo, SnapshotOpenRequest, SnapshotOpened, SnapshotPiece};
 use crate::rpc::transport::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use crate::runtime::start_blocking;
-use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state::Export;
+use crate::storage::{SnapshotFile, StorageError};
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece, StreamRead};
 use crate::types::{LogId, RequestError};
 
 /// Snapshots open for clients at one time.
 const OPEN_MAX: usize = 8;
+/// Exports that clients wait for at one time. Further clients ask again.
+const EXPORTS_MAX: usize = 64;
 /// One that nobody reads for this long is closed.
 pub(super) const UNREAD_MAX: Duration = Duration::from_secs(60);
 /// How long a call waits for a snapshot that is being written.
@@ -41,6 +43,8 @@ const PIECES_MAX: usize = 16;
 pub(super) struct Downloads {
     raft: RaftSnapshots,
     open: Mutex<HashMap<[u8; 32], Download>>,
+    /// By the log index that each must contain, with the time of its client's last call.
+    exports: Mutex<BTreeMap<u64, (Pending<SnapshotFile>, Instant)>>,
     pieces: Semaphore,
 }
 
@@ -48,14 +52,19 @@ struct Download {
     source: Source,
     read: Instant,
     /// The next piece of a stream, which is read while the client receives the previous one.
-    ahead: Option<(StreamCursor, PendingPiece)>,
+    ahead: Option<(StreamCursor, Pending<StreamPiece>)>,
 }
 
-type PendingPiece = Shared<BoxFuture<'static, Result<StreamPiece, RequestError>>>;
+type Pending<T> = Shared<BoxFuture<'static, Result<T, RequestError>>>;
 
 impl Downloads {
     pub(super) fn new(raft: RaftSnapshots) -> Self {
-        Self { raft, open: Mutex::default(), pieces: Semaphore::new(PIECES_MAX) }
+        Self {
+            raft,
+            open: Mutex::default(),
+            exports: Mutex::default(),
+            pieces: Semaphore::new(PIECES_MAX),
+        }
     }
 
     fn get(&self, digest: &[u8; 32]) -> Option<SnapshotFile> {
@@ -90,8 +99,8 @@ impl Downloads {
 
     /// Closes what nobody reads.
     pub(super) fn sweep(&self) {
-        let mut open = self.open.lock();
-        open.retain(|_, download| download.read.elapsed() < UNREAD_MAX);
+        self.open.lock().retain(|_, download| download.read.elapsed() < UNREAD_MAX);
+        self.exports.lock().retain(|_, (_, asked)| asked.elapsed() < UNREAD_MAX);
     }
 }
 
@@ -100,14 +109,11 @@ impl Downloads {
     pub(super) async fn open(
         &self,
         request: SnapshotOpenRequest,
-        export: impl AsyncFnOnce(u64) -> Result<SnapshotFile, RequestError>,
+        export: impl FnOnce(u64) -> BoxFuture<'static, Result<SnapshotFile, RequestError>>,
     ) -> Result<SnapshotOpened, RequestError> {
         self.raft.trust().check_gives()?;
-        if let Some(digest) = request.resume {
-            let kept = self.get(&digest).or_else(|| self.raft.state().snapshot(&digest));
-            if let Some(file) = kept {
-                return self.ready(file);
-            }
+        if let Some(file) = request.resume.and_then(|digest| self.get(&digest)) {
+            return self.ready(file);
         }
         let applied = self.raft.applied_log_id();
         let applied = applied.ok_or_else(|| unavailable("the node holds no data yet"))?;
@@ -115,11 +121,21 @@ impl Downloads {
         if least > applied.index {
             return Err(unavailable("this node is behind the one that was asked first"));
         }
-        // The export goes on when this call ends, and the next call finds it.
-        match timeout(WRITTEN_WITHIN, export(least)).await {
-            Err(_elapsed) => Ok(SnapshotOpened::Writing { least_index: least }),
-            Ok(exported) => self.ready(exported?),
-        }
+        let writing = Ok(SnapshotOpened::Writing { least_index: least });
+        // An export can outlast any call, so the next call waits for the same one.
+        let pending = {
+            let mut exports = self.exports.lock();
+            let pending = match exports.get(&least) {
+                Some((pending, _)) => pending.clone(),
+                None if exports.len() >= EXPORTS_MAX => return writing,
+                None => export(least).shared(),
+            };
+            exports.insert(least, (pending.clone(), Instant::now()));
+            pending
+        };
+        let Ok(exported) = timeout(WRITTEN_WITHIN, pending).await else { return writing };
+        self.exports.lock().remove(&least);
+        self.ready(exported?)
     }
 
     /// A client reads a piece of a snapshot that it opened.
@@ -216,7 +232,14 @@ impl Downloads {
 pub(super) async fn export(raft: RaftSnapshots, least: u64) -> Result<SnapshotFile, RequestError> {
     let holds = |last: Option<LogId>| last.is_some_and(|last| last.index >= least);
     let exported = raft.state().export(|file| holds(file.header().last_log_id)).await;
-    let file = exported.map_err(|error| raft.unreadable(&error))?;
+    let file = exported.map_err(|error| match error {
+        // Not retryable: each retry would write the file again, and the client would never give up.
+        StorageError::DiskFull { .. } | StorageError::Io { .. } | StorageError::Snapshot { .. } => {
+            tracing::warn!(%error, "cannot write a snapshot");
+            RequestError::Refused { reason: format!("cannot write a snapshot: {error}") }
+        }
+        error => raft.unreadable(&error),
+    })?;
     // After it was written: so the others confirm everything that is in it.
     raft.check_not_contradicted().await?;
     Ok(file)

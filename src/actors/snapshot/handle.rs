@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::actor::SnapshotMessage;
@@ -197,7 +198,7 @@ impl SnapshotHandle {
         &self,
         request: SnapshotOpenRequest,
     ) -> Result<SnapshotOpened, RequestError> {
-        self.shared.downloads.open(request, async |least| self.export_from(least).await).await
+        self.shared.downloads.open(request, |least| self.export_from(least)).await
     }
 
     /// A client reads a piece of a snapshot that it opened.
@@ -225,10 +226,10 @@ impl SnapshotHandle {
         self.shared.raft.outbox().rate_limiter().admit(bytes).await;
     }
 
-    async fn export_from(&self, least: u64) -> Result<SnapshotFile, RequestError> {
-        self.mailbox
-            .ask("snapshot", |reply, slot| SnapshotMessage::Export(least, reply, slot))
-            .await
+    fn export_from(&self, least: u64) -> BoxFuture<'static, Result<SnapshotFile, RequestError>> {
+        let mailbox = self.mailbox.clone();
+        let message = move |reply, slot| SnapshotMessage::Export(least, reply, slot);
+        Box::pin(async move { mailbox.ask("snapshot", message).await })
     }
 
     async fn apply<T>(

@@ -353,10 +353,8 @@ async fn bad_snapshots_are_refused_by_name_and_the_state_stays_as_it_was() {
     let leader = leader(&directory.path().join("1")).await;
     fill(&leader, 100, 100).await;
     leader.handles().raft.purge_behind_a_snapshot().await;
-    let snapshots = directory.path().join("1").join("snapshots");
-    let newest = std::fs::read_dir(&snapshots).expect("there").next().expect("one").expect("one");
-    let file = SnapshotFile::open(&newest.path()).expect("a snapshot");
-    let good = std::fs::read(newest.path()).expect("readable");
+    let file = leader.handles().snapshot.export().await.expect("a snapshot");
+    let good = std::fs::read(file.path()).expect("readable");
     let node = joiner(&directory.path().join("2"), &leader, 2).await;
     let to = lane(&leader, &node);
     let vote = leader.handles().raft.leading_vote_of_test().expect("it leads");
@@ -403,9 +401,8 @@ async fn a_file_resumes_after_a_restart_of_its_receiver() {
     leader.handles().raft.purge_behind_a_snapshot().await;
     let node_dir = directory.path().join("2");
     let node = joiner(&node_dir, &leader, 2).await;
-    let snapshots = std::fs::read_dir(leader_dir.join("snapshots")).expect("there");
-    let path = snapshots.last().expect("one").expect("one").path();
-    let file = SnapshotFile::open(&path).expect("a snapshot");
+    let file = leader.handles().snapshot.export().await.expect("a snapshot");
+    let path = file.path().to_owned();
     assert!(file.size_bytes() > 2 * SNAPSHOT_CHUNK_BYTES_MAX as u64, "{}", file.size_bytes());
     let vote = leader.handles().raft.leading_vote_of_test().expect("it leads");
     let bytes = std::fs::read(&path).expect("readable");

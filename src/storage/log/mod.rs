@@ -76,7 +76,6 @@ pub use store::LogStore;
 pub(super) use vote::FILES as VOTE_FILES;
 
 use super::StorageError;
-use crate::consensus::RaftEntry;
 
 /// Returns the most space that the log in `directory` needs beside its entries: the journal of format 2,
 /// or the segments that are partly used or created in advance.
@@ -93,10 +92,4 @@ pub(super) fn overhead_bytes(directory: &Path, disk_bytes: u64) -> u64 {
 pub(super) fn check_formats(directory: &Path) -> Result<(), StorageError> {
     segments::check_format(directory)?;
     database::check_formats(directory)
-}
-
-/// Reads the bytes of the entry `index` as they lie on the disk: for tools, and for the fuzzer.
-pub fn decode_entry(index: u64, bytes: &[u8]) -> Result<RaftEntry, StorageError> {
-    entry_layout::decode(index, bytes)
-        .map_err(|error| entry_layout::storage_error(index, Path::new("the input"), error))
 }

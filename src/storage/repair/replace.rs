@@ -15,7 +15,7 @@ use crate::runtime::blocking;
 use crate::storage::directory::{Joining, is_made};
 use crate::storage::log::{LogOptions, LogStore};
 
-use crate::storage::snapshot::SnapshotStore;
+use crate::storage::state::remove_leftovers;
 use crate::storage::state::{EpochDirectory, Prepared, summary_of};
 use crate::storage::{DataDir, FatalSink, NoHooks, StorageError};
 use crate::types::LogId;
@@ -98,7 +98,7 @@ pub async fn replace_state(
     let directory = directory.clone();
     blocking(move || {
         // They were written from the state that is not trusted.
-        SnapshotStore::clear(&directory.snapshots_path())?;
+        remove_leftovers(&directory.snapshots_path())?;
         prepared.into_epoch()?.make_current()?;
         DistrustMark::remove(directory.path())
     })

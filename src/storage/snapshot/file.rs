@@ -1,16 +1,15 @@
 //! One snapshot file on the disk, open for reading.
 //!
 //! The file stays open while anybody holds a handle, so a transfer always ends on the bytes it
-//! began with, whatever happens to the name. When the snapshot store gives a file up, the file is
-//! removed with its last handle.
+//! began with, whatever happens to the name. A temporary file is removed with its last handle.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufReader};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 
@@ -21,7 +20,7 @@ use super::header::SnapshotHeader;
 use super::reader::SnapshotReader;
 use super::stored::StoredChunk;
 
-use crate::storage::StorageError;
+use crate::storage::{StorageError, durable_file};
 
 use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
@@ -36,6 +35,16 @@ pub struct SnapshotFile {
     open: Arc<OpenFile>,
 }
 
+/// A handle that does not keep the file.
+#[derive(Default)]
+pub(crate) struct WeakSnapshotFile(Weak<OpenFile>);
+
+impl WeakSnapshotFile {
+    pub(crate) fn upgrade(&self) -> Option<SnapshotFile> {
+        self.0.upgrade().map(|open| SnapshotFile { open })
+    }
+}
+
 /// What the handles of one file share.
 #[derive(Debug)]
 struct OpenFile {
@@ -45,7 +54,8 @@ struct OpenFile {
     /// Bytes before the first chunk.
     head_bytes: u64,
     digest: [u8; DIGEST_BYTES],
-    given_up: AtomicBool,
+    /// Dropped after `source` is closed.
+    removal: OnceLock<Removal>,
     /// Whether this process has computed the digest. Later reads rely on the checksums of the chunks.
     is_hashed: AtomicBool,
     /// Receives a message if the verification on another thread succeeds.
@@ -63,12 +73,15 @@ struct Source {
     file_bytes: u64,
 }
 
-impl Drop for OpenFile {
+/// Removes a file when it is dropped.
+#[derive(Debug)]
+struct Removal(PathBuf);
+
+impl Drop for Removal {
     fn drop(&mut self) {
-        if *self.given_up.get_mut()
-            && let Err(error) = fs::remove_file(&self.path)
-        {
-            tracing::warn!(path = %self.path.display(), %error, "cannot remove an old snapshot");
+        // Freeing gigabytes can take longer than an election timeout.
+        if let Err(error) = crate::runtime::in_place(|| durable_file::remove(&self.0)) {
+            tracing::warn!(%error, "cannot remove a temporary snapshot");
         }
     }
 }
@@ -98,7 +111,7 @@ impl SnapshotFile {
             .checked_sub(DIGEST_BYTES as u64)
             .ok_or_else(|| failed(SnapshotError::Truncated { place: "its digest".into() }))?;
         source.file.read_exact_at(&mut digest, end).map_err(io)?;
-        let (path, given_up, is_hashed) = (path.to_owned(), false.into(), false.into());
+        let (path, removal, is_hashed) = (path.to_owned(), OnceLock::new(), false.into());
         Ok(Self {
             open: Arc::new(OpenFile {
                 path,
@@ -106,7 +119,7 @@ impl SnapshotFile {
                 header,
                 head_bytes,
                 digest,
-                given_up,
+                removal,
                 is_hashed,
                 verification: Mutex::default(),
             }),
@@ -179,7 +192,6 @@ impl SnapshotFile {
     }
 
     /// Like [`verify`](Self::verify) for a file whose digest this process computed while writing it.
-    #[cfg(feature = "cli")]
     pub(crate) fn verify_written(&self, digest: [u8; DIGEST_BYTES]) -> Result<(), StorageError> {
         self.set_hashed();
         let mut reader = self.reader()?.expecting(digest);
@@ -241,7 +253,7 @@ impl SnapshotFile {
     }
 
     /// A reader that always verifies the digest.
-    pub(crate) fn hashing_reader(&self) -> Result<SnapshotReader<impl io::Read>, StorageError> {
+    fn hashing_reader(&self) -> Result<SnapshotReader<impl io::Read>, StorageError> {
         let input = BufReader::with_capacity(READ_BUFFER_BYTES, self.open.source.from(0));
         let reader = SnapshotReader::open(input).map_err(|source| self.error(source))?;
         Ok(reader.expecting(self.digest()))
@@ -271,9 +283,13 @@ impl SnapshotFile {
         StorageError::Snapshot { path: self.open.path.clone(), source }
     }
 
-    /// Has the file removed when the last handle is gone.
-    pub(crate) fn give_up(&self) {
-        self.open.given_up.store(true, Ordering::Release);
+    /// Removes the file when its last handle is dropped.
+    pub(crate) fn set_temporary(&self) {
+        self.open.removal.get_or_init(|| Removal(self.open.path.clone()));
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakSnapshotFile {
+        WeakSnapshotFile(Arc::downgrade(&self.open))
     }
 }
 

@@ -111,11 +111,6 @@ impl SnapshotHeader {
         self.records.0[Table::Keys as usize]
     }
 
-    /// How many versions of keys are in it.
-    pub(crate) fn version_count(&self) -> u64 {
-        self.records.0[Table::History as usize]
-    }
-
     /// Returns the `format_in_use` of the cluster's node registry: 0 until an upgrade was finished.
     pub(crate) fn format_in_use(&self) -> u8 {
         match self.layout_version {

@@ -21,8 +21,7 @@
 //! memory than one chunk, whatever the file says.
 //!
 //! `header`, `format` (limits and chunk headers), `chunk`, `stored`, `writer` and `reader` are pure over bytes;
-//! `file` is one file on the disk, which may be `embedded` in one of etcd's format;
-//! `snapshot_store` is the directory that keeps the newest ones. A stream has the same header and chunks,
+//! `file` is one file on the disk, which may be `embedded` in one of etcd's format. A stream has the same header and chunks,
 //! without the end marker and the digest.
 
 mod chunk;
@@ -32,7 +31,6 @@ mod file;
 pub(crate) mod format;
 mod header;
 mod reader;
-mod snapshot_store;
 mod stored;
 mod streamed;
 pub(crate) mod trailer;
@@ -45,10 +43,10 @@ pub(crate) use streamed::StreamedFile;
 #[cfg(feature = "etcd")]
 pub(crate) use embedded::BOLT_MAGIC;
 pub use file::SnapshotFile;
+pub(crate) use file::WeakSnapshotFile;
 
 pub(crate) use header::RecordCounts;
 pub use header::SnapshotHeader;
 pub(crate) use header::data_format;
 pub(crate) use reader::SnapshotReader;
-pub(crate) use snapshot_store::SnapshotStore;
 pub(crate) use writer::{ChunkWriter, SnapshotWriter, encode_head};

@@ -58,4 +58,5 @@ pub use snapshots::export::Export;
 pub use snapshots::loader::{Loader, Prepared, StreamLoad};
 pub use snapshots::restore::{Founding, StateSummary};
 pub(super) use snapshots::restore::{current_database, restore, summary_of};
+pub(crate) use snapshots::save::remove_leftovers;
 pub use store::StateStore;

@@ -52,16 +52,16 @@ impl RaftStateMachine<TypeConfig> for StateStore {
         _meta: &SnapshotMetaOf<TypeConfig>,
         snapshot: SnapshotFile,
     ) -> Result<(), io::Error> {
-        self.install(self.loader().file(snapshot).await?).await?;
-        // The trait demands a current snapshot from now on.
-        self.export(|_| false).await?;
-        Ok(())
+        Ok(self.install(self.loader().file(snapshot).await?).await?)
     }
 
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotFile>>, io::Error> {
-        self.core.snapshots.current().map(describe).transpose()
+        if self.applied().borrow().log_id.is_none() {
+            return Ok(None);
+        }
+        describe(self.export(|_| false).await?).map(Some)
     }
 }
 

@@ -19,18 +19,18 @@ use super::options::StateOptions;
 use super::read::view::View;
 use super::shared::head::Applied;
 use super::shared::pins::HistoryPins;
-use super::shared::space::{Space, make_space, measure};
+use super::shared::space::{Space, check_fits, measure};
 use super::shared::state_core::StateCore;
 use super::shared::stats::{StateStats, stats};
 use super::snapshots::export::{Export, Isolation};
 use super::snapshots::load::load_current;
 use super::snapshots::loader::Loader;
-use super::snapshots::save::save;
+use super::snapshots::save::{remove_leftovers, save};
 use crate::machine::{StateView as _, Visits};
 use crate::runtime::blocking;
 use crate::storage::layout::meta::removable_revision;
 use crate::storage::log::LogReader;
-use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
+use crate::storage::snapshot::SnapshotFile;
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks, budget, reserve};
 use crate::types::{
     AccessTables, Defragmented, KeyRange, LeaseId, LogId, NodeId, PeerAddress, StateHash,
@@ -81,15 +81,10 @@ impl StateStore {
         purged: Option<u64>,
         pins: HistoryPins,
     ) -> Result<Self, StorageError> {
-        // Before snapshots that are ahead of the state are deleted: they may be the only copy.
         let loaded = load_current(directory, &options, &hooks, purged)?;
-        let snapshots = SnapshotStore::open(
-            directory.snapshots_path(),
-            directory.identity().cluster_id,
-            loaded.head.position.applied,
-        )?;
-        let core =
-            Arc::new(StateCore::new(directory, options, fatal, hooks, pins, snapshots, loaded));
+        // Only now: beside a state that does not open, they may be the only copy.
+        remove_leftovers(&directory.snapshots_path())?;
+        let core = Arc::new(StateCore::new(directory, options, fatal, hooks, pins, loaded));
         measure(&core)?;
         core.resume();
         let thread = Mutex::new(Some(flusher::spawn(Arc::clone(&core))?));
@@ -264,13 +259,12 @@ impl StateStore {
         .await
     }
 
-    /// Makes sure that `bytes` of a snapshot fit on the disk, at the cost of this node's own snapshot
-    /// files. Blocks.
+    /// Checks that `bytes` of a snapshot fit on the disk. Blocks.
     ///
     /// # Errors
     /// They do not fit.
-    pub fn make_space(&self, bytes: u64) -> Result<(), StorageError> {
-        make_space(&self.core, bytes, u64::MAX)
+    pub fn check_space(&self, bytes: u64) -> Result<(), StorageError> {
+        check_fits(self.core.directory.path(), bytes, u64::MAX)
     }
 
     /// How long the last step of a staged delete took to be applied.
@@ -279,21 +273,9 @@ impl StateStore {
         Duration::from_micros(micros)
     }
 
-    /// Notes that a follower has no space for a snapshot. If the state has shrunk since, its `file` is
-    /// discarded, so that a smaller one is sent next.
-    pub async fn note_snapshot_refused(&self, file: Option<SnapshotFile>) {
+    /// Notes that a follower has no space for a snapshot.
+    pub fn note_snapshot_refused(&self) {
         *self.core.snapshot_refused.lock() = Some(crate::clock::monotonic());
-        let Some(file) = file else { return };
-        let core = self.core.clone();
-        blocking(move || {
-            let has_shrunk = |now: StateStats| {
-                now.versions < file.header().version_count() || now.used_bytes < file.size_bytes()
-            };
-            if stats(&core).is_ok_and(has_shrunk) {
-                core.snapshots.discard(&file);
-            }
-        })
-        .await;
     }
 
     /// Whether that was noted in the last seconds.
@@ -341,23 +323,8 @@ impl StateStore {
         stats(&self.core)
     }
 
-    /// The newest snapshot; none before the first was built or installed.
-    pub fn current_snapshot(&self) -> Option<SnapshotFile> {
-        self.core.snapshots.current()
-    }
-
-    /// The finished snapshot with this digest, if it is still kept.
-    pub fn snapshot(&self, digest: &[u8; 32]) -> Option<SnapshotFile> {
-        self.core.snapshots.files().into_iter().find(|file| file.digest() == *digest)
-    }
-
-    /// The finished snapshots, the newest first.
-    pub fn snapshots(&self) -> Vec<SnapshotFile> {
-        self.core.snapshots.files()
-    }
-
-    /// A snapshot that is `good_enough`: the current one if it is intact, or one written now. Those who ask
-    /// meanwhile wait for the one who writes, and share what was written.
+    /// Returns a temporary snapshot file. The last one is shared if it is still in use, is intact, and
+    /// either is `good_enough` or has everything that is applied.
     ///
     /// # Errors
     /// It could not be written; nothing of it stays, and nothing else has changed.
@@ -365,15 +332,17 @@ impl StateStore {
         &self,
         good_enough: impl Fn(&SnapshotFile) -> bool,
     ) -> Result<SnapshotFile, StorageError> {
-        let _exporting = self.core.exporting.lock().await;
-        if let Some(current) = self.current_snapshot()
-            && self.may_serve(&current, good_enough(&current)).await
+        let mut last = self.core.last_export.lock().await;
+        let applied = self.core.head().position.applied;
+        if let Some(file) = last.upgrade()
+            && (good_enough(&file) || file.header().last_log_id >= applied)
+            && self.check_snapshot(&file).await
         {
-            return Ok(current);
+            return Ok(file);
         }
         self.flush().await?;
         let core = self.core.clone();
-        blocking(move || save(&core)).await
+        blocking(move || save(&core)).await.inspect(|file| *last = file.downgrade())
     }
 
     /// Opens an export of everything that is applied.
@@ -386,19 +355,15 @@ impl StateStore {
         blocking(move || Export::open(&core, Isolation::Pause)).await
     }
 
-    /// Whether a snapshot is wanted and intact. One of the newest state is checked anyway, because
-    /// writing a snapshot would return it.
-    async fn may_serve(&self, file: &SnapshotFile, is_wanted: bool) -> bool {
-        let is_newest = file.header().last_log_id >= self.core.head().position.applied;
-        (is_wanted || is_newest) && self.check_snapshot(file).await
-    }
-
-    /// Reads a snapshot through, and returns whether it is intact. A damaged one is discarded.
+    /// Returns whether a file from [`export`](Self::export) is still intact.
     pub async fn check_snapshot(&self, file: &SnapshotFile) -> bool {
-        let (core, file) = (self.core.clone(), file.clone());
-        let verify =
-            move || file.verify(|_| {}).map_err(|error| core.discard_damaged(&file, &error));
-        blocking(verify).await.is_ok()
+        let file = file.clone();
+        let Err(error) = blocking(move || file.verify_written(file.digest())).await else {
+            return true;
+        };
+        tracing::error!(%error, "a snapshot is damaged; writing another");
+        self.core.hooks.snapshot_damaged(&error);
+        false
     }
 
     /// Loads received snapshots.

@@ -27,7 +27,7 @@ use super::acknowledged::{Acknowledged, AllAcknowledged};
 use super::pacing::paced;
 use super::pipeline::{FAR, Pipeline};
 use crate::actors::raft::machine::Snapshot;
-use crate::actors::transfer::{self, Outbox, SendError, Source};
+use crate::actors::transfer::{self, Outbox, SendError};
 use crate::consensus::{
     RaftEntry, RaftVote, TypeConfig, entry_from_openraft, log_id_from_openraft, log_id_to_openraft,
     vote_from_openraft, vote_to_openraft,
@@ -53,6 +53,7 @@ const BACKOFF_MAX: Duration = Duration::from_millis(250);
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The further pause when the follower has no space. Each attempt opens a new export.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(2);
+const NO_SPACE_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How much longer than the round trip a heartbeat may take before the peer's disk is suspected.
 const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(100);
 
@@ -365,8 +366,8 @@ impl PeerNetwork {
         snapshot: Snapshot,
     ) -> Rpc<raft::SnapshotResponse<TypeConfig>> {
         let least = snapshot.meta.last_log_id.map_or(0, |last| last.index);
+        let started = Instant::now();
         let installed = Box::pin(self.transfer(vote_from_openraft(&vote), least)).await;
-        let source = self.outbox.source_of(self.target);
         self.outbox.settle(self.target, &installed);
         match installed {
             Ok(vote)
@@ -375,10 +376,9 @@ impl PeerNetwork {
             }))) => Ok(raft::SnapshotResponse::new(vote_to_openraft(&vote))),
             Err(SendError::Call(error)) => {
                 if matches!(error, PeerCallError::Refused(PeerRefusal::Storage { .. })) {
-                    self.state
-                        .note_snapshot_refused(source.as_ref().and_then(Source::file).cloned())
-                        .await;
-                    sleep(NO_SPACE_PAUSE).await;
+                    self.state.note_snapshot_refused();
+                    // The attempt may have written a whole file.
+                    sleep((4 * started.elapsed()).clamp(NO_SPACE_PAUSE, NO_SPACE_PAUSE_MAX)).await;
                 }
                 Err(failed(error))
             }

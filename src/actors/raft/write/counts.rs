@@ -11,7 +11,6 @@ pub(super) struct ProposalCounts(Arc<Counts>);
 
 #[derive(Debug, Default)]
 struct Counts {
-    committed: AtomicU64,
     failed: AtomicU64,
     pending: Budget,
     pending_bytes: Budget,
@@ -20,8 +19,6 @@ struct Counts {
 /// A reading of [`RaftHandle::proposals`](crate::actors::RaftHandle::proposals).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Proposals {
-    /// Committed and answered since start.
-    pub committed_total: u64,
     /// Not answered, or answered with an unknown outcome, since start.
     pub failed_total: u64,
     /// In flight now.
@@ -40,7 +37,6 @@ impl ProposalCounts {
     /// The counts at this moment.
     pub(super) fn read(&self) -> Proposals {
         Proposals {
-            committed_total: self.0.committed.load(Relaxed),
             failed_total: self.0.failed.load(Relaxed),
             pending: self.0.pending.used() as u64,
         }
@@ -71,8 +67,9 @@ impl Drop for Pending {
     fn drop(&mut self) {
         self.counts.pending.give_back(1);
         self.counts.pending_bytes.give_back(self.bytes);
-        let count = if self.is_committed { &self.counts.committed } else { &self.counts.failed };
-        count.fetch_add(1, Relaxed);
+        if !self.is_committed {
+            self.counts.failed.fetch_add(1, Relaxed);
+        }
     }
 }
 
@@ -87,7 +84,7 @@ mod tests {
         assert_eq!((counts.read().pending, counts.pending_bytes()), (2, 12));
         answered.committed();
         drop(given_up);
-        let read = Proposals { committed_total: 1, failed_total: 1, pending: 0 };
+        let read = Proposals { failed_total: 1, pending: 0 };
         assert_eq!((counts.read(), counts.pending_bytes()), (read, 0));
     }
 }

@@ -24,7 +24,7 @@ use crate::storage::state::records::epoch::EpochDirectory;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::verify::{verify, verify_pages};
 use crate::storage::state::records::write::TableWriter;
-use crate::storage::state::shared::space::{make_space, measure};
+use crate::storage::state::shared::space::{check_fits, measure};
 use crate::storage::state::shared::state_core::{FlushState, StateCore};
 use crate::storage::state::shared::state_core::{MISSED_BYTES_MAX, Missed};
 use crate::types::Defragmented;
@@ -102,7 +102,7 @@ pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentErr
 fn begin(core: &StateCore) -> Result<(Arc<Tables>, EpochDirectory), DefragmentError> {
     core.check()?;
     let needed_bytes = core.measured.space(0).stored_bytes;
-    if make_space(core, needed_bytes, needed_bytes).is_err() {
+    if check_fits(core.directory.path(), needed_bytes, needed_bytes).is_err() {
         let free_bytes = disk_room(core.directory.path())?.free_bytes;
         return Err(DefragmentError::NoRoom { needed_bytes, free_bytes });
     }

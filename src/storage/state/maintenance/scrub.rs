@@ -1,10 +1,9 @@
 //! The scrub: a slow pass over everything that is stored, so that damage is found before somebody
 //! needs what it is in, and before a second member has some.
 //!
-//! Soon after a start a thread of its own checks the state's pages, the finished snapshots and the
-//! log's tables, whose damage no read would show.
+//! Soon after a start a thread of its own checks the state's pages and the log, whose damage no read would show.
 //! After a rest it begins a pass: the pages of LMDB's file, every record of
-//! every table,  the snapshots and the log. Then it rests, and begins anew. It
+//! every table, and the log. Then it rests, and begins anew. It
 //! reads the tables a slice at a time, and no transaction is open between two slices, so no page is
 //! kept from being used again. Its rate leaves the disk and the processor to others.
 //!
@@ -14,8 +13,7 @@
 //! - the newest version of every key must be in the history;
 //! - every table must have as many records as were written.
 //!
-//! Failure: damage in the state is told to the hooks, as a read tells it, and ends the pass. A
-//! snapshot that is damaged is given up. A log that is damaged says so
+//! Failure: damage in the state is told to the hooks, as a read tells it, and ends the pass. A log that is damaged says so
 //! itself, as to whoever reads it. Whatever the system refuses is logged, and tried again by the next
 //! pass.
 
@@ -28,12 +26,11 @@ use crate::clock;
 use crate::runtime::panic_point;
 use crate::storage::StorageError;
 use crate::storage::layout::{Place, Table};
-use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::shared::state_core::StateCore;
 
 const NAME: &str = "state-scrub";
-/// The rest before snapshots and log are looked at for the first time.
+/// The rest before the pages and the log are looked at for the first time.
 const FIRST_REST: Duration = Duration::from_millis(500);
 /// Bytes read in one transaction, about.
 const SLICE_BYTES: usize = 256 << 10;
@@ -53,7 +50,7 @@ fn run(core: &StateCore) {
         return;
     }
     panic_point();
-    match pages(core).and_then(|pass| if pass == Pass::Complete { files(core) } else { Ok(pass) }) {
+    match pages(core).and_then(|pass| if pass == Pass::Complete { log(core) } else { Ok(pass) }) {
         Ok(Pass::Complete) => {}
         Ok(Pass::Stopped) => return,
         Err(error) => {
@@ -85,7 +82,7 @@ fn pass(core: &StateCore) -> Result<Pass, StorageError> {
     let reader = core.head().tables.read()?;
     reader.tables().check_counts(reader.txn())?;
     drop(reader);
-    files(core)
+    log(core)
 }
 
 fn pages(core: &StateCore) -> Result<Pass, StorageError> {
@@ -143,16 +140,7 @@ fn records(tables: &Arc<Tables>, cursor: &mut RecordCursor) -> Result<Option<usi
     Ok(Some(bytes))
 }
 
-/// Reads the finished snapshots and the log's tables through.
-fn files(core: &StateCore) -> Result<Pass, StorageError> {
-    for file in core.snapshots.files() {
-        match read_through(core, &file) {
-            Ok(true) => {}
-            Ok(false) => return Ok(Pass::Stopped),
-            Err(error) if error.is_damage() => core.discard_damaged(&file, &error),
-            Err(error) => return Err(error),
-        }
-    }
+fn log(core: &StateCore) -> Result<Pass, StorageError> {
     let Some(log) = core.scrub.log() else { return Ok(Pass::Complete) };
     match log.read_through(&|bytes| rate_limiter(core, bytes)) {
         Ok(true) => Ok(Pass::Complete),
@@ -160,20 +148,6 @@ fn files(core: &StateCore) -> Result<Pass, StorageError> {
         // A damaged log has told the node so, which stops.
         Err(error) => error.downcast::<StorageError>().map_or(Ok(Pass::Stopped), Err),
     }
-}
-
-/// Reads a file through; returns false when the scrub is to end.
-fn read_through(core: &StateCore, file: &SnapshotFile) -> Result<bool, StorageError> {
-    let mut reader = file.hashing_reader()?;
-    let mut before = 0;
-    while reader.next_chunk().map_err(|source| file.error(source))?.is_some() {
-        let bytes = reader.position_bytes().saturating_sub(before);
-        before = reader.position_bytes();
-        if !rate_limiter(core, usize::try_from(bytes).unwrap_or(usize::MAX)) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 /// Tells of what was read, and rests for as long as it should have taken; returns false when the

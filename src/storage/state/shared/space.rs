@@ -14,7 +14,7 @@ use super::history_count::HistoryCount;
 use super::state_core::StateCore;
 use super::stats::stats;
 use crate::storage::StorageError;
-use crate::storage::budget::{self, Budget, Usage, margin};
+use crate::storage::budget::{self, Budget, Usage};
 use crate::storage::environment::disk_room;
 use crate::storage::log::overhead_bytes;
 use crate::storage::names::{
@@ -58,7 +58,7 @@ impl Measured {
     }
 }
 
-/// Measures what is used and what there may be, and deletes snapshots from a disk that is filling up.
+/// Measures what is used and what there may be.
 pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
     let (directory, options) = (core.directory.path(), &core.options);
     let mut history = core.measured.history.lock();
@@ -78,7 +78,6 @@ pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
         state_used: stats.used_bytes,
         state_file: stats.file_bytes.max(allocated_bytes),
         state_files: on_disk(&[STATE, SNAPSHOTS, INCOMING]),
-        snapshot_files: snapshot_bytes(core),
         log_file: on_disk(&[LOG]),
         log_overhead: overhead_bytes(&directory.join(LOG), room.total_bytes),
         fixed_files: on_disk(&[RESERVE]),
@@ -97,10 +96,6 @@ pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
         history_bytes,
         used_bytes: usage.state_used.saturating_sub(tombstone_bytes),
     };
-    drop(history);
-    if room.free_bytes < 2 * margin(room.total_bytes) {
-        drop_snapshots(core);
-    }
     Ok(())
 }
 
@@ -116,15 +111,6 @@ fn bytes_on_disk(path: &Path, seen: &mut HashSet<u64>) -> u64 {
     }
 }
 
-fn snapshot_bytes(core: &StateCore) -> u64 {
-    core.snapshots.files().iter().map(|file| file.size_bytes()).sum()
-}
-
-/// Each file is deleted when nobody reads it any more.
-fn drop_snapshots(core: &StateCore) {
-    core.snapshots.files().iter().for_each(|file| core.snapshots.discard(file));
-}
-
 /// Fails with [`StorageError::DiskFull`] unless `bytes` more of a copy of `copy_bytes` fit on the disk
 /// of `path`. A copy must fail before the disk is full, because a flush that fails stops the node.
 pub(crate) fn check_fits(path: &Path, bytes: u64, copy_bytes: u64) -> Result<(), StorageError> {
@@ -135,19 +121,4 @@ pub(crate) fn check_fits(path: &Path, bytes: u64, copy_bytes: u64) -> Result<(),
     let reason = format!("{bytes} more bytes are needed, and {} are free", room.free_bytes);
     let source = io::Error::new(io::ErrorKind::StorageFull, reason);
     Err(StorageError::DiskFull { path: path.to_owned(), source })
-}
-
-/// Like [`check_fits`], but deletes the finished snapshots if that is enough.
-pub(crate) fn make_space(
-    core: &StateCore,
-    bytes: u64,
-    copy_bytes: u64,
-) -> Result<(), StorageError> {
-    let check = |bytes| check_fits(core.directory.path(), bytes, copy_bytes);
-    check(bytes).or_else(|_| {
-        if check(bytes.saturating_sub(snapshot_bytes(core))).is_ok() {
-            drop_snapshots(core);
-        }
-        check(bytes)
-    })
 }

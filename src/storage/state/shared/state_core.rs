@@ -22,7 +22,7 @@ use super::whole_entries::WholeEntries;
 use crate::budget::Budget;
 use crate::storage::budget::NEGLIGIBLE_PARTS;
 use crate::storage::layout::meta::CompactionProgress;
-use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
+use crate::storage::snapshot::WeakSnapshotFile;
 use crate::storage::state::memory::deletes::StagedDeletes;
 use crate::storage::state::memory::memtable::Generation;
 use crate::storage::state::memory::recent_keys::RecentKeys;
@@ -79,9 +79,8 @@ pub(crate) struct StateCore {
     /// Keys deleted since the start.
     pub(crate) keys_deleted: AtomicU64,
     pub(crate) scrub: ScrubControl,
-    pub(crate) snapshots: SnapshotStore,
-    /// Held by whoever writes a snapshot file: one at a time, and those who wait share it.
-    pub(crate) exporting: tokio::sync::Mutex<()>,
+    /// The last snapshot file. Locked while the next is written.
+    pub(crate) last_export: tokio::sync::Mutex<WeakSnapshotFile>,
 
     pub(crate) applying: tokio::sync::Mutex<RecentKeys>,
     /// Takes changes out of the way between two entries; none when there are none.
@@ -117,7 +116,6 @@ impl StateCore {
         fatal: FatalSink,
         hooks: Arc<dyn StorageHooks>,
         pins: HistoryPins,
-        snapshots: SnapshotStore,
         Loaded { head, sessions, flush }: Loaded,
     ) -> Self {
         Self {
@@ -145,8 +143,7 @@ impl StateCore {
             keys_put: Default::default(),
             keys_deleted: Default::default(),
             scrub: Default::default(),
-            snapshots,
-            exporting: Default::default(),
+            last_export: Default::default(),
 
             applying: Default::default(),
             whole_entries: Default::default(),
@@ -256,13 +253,6 @@ impl StateCore {
         if error.is_damaged_state(self.directory.path()) {
             self.hooks.state_damaged(error);
         }
-    }
-
-    /// Gives up a snapshot that cannot be read. The state has everything that it held.
-    pub(crate) fn discard_damaged(&self, file: &SnapshotFile, error: &StorageError) {
-        tracing::error!(%error, "a snapshot is damaged; it is given up");
-        self.hooks.snapshot_damaged(error);
-        self.snapshots.discard(file);
     }
 
     /// Takes the changes since the last flush out of the way of new ones; none when there are none. Between

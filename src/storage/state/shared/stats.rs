@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use super::state_core::StateCore;
 use crate::storage::StorageError;
 use crate::storage::layout::Table;
-use crate::types::LogId;
 
 /// The state's size and load at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,12 +35,6 @@ pub struct StateStats {
     pub keys_put: u64,
     /// Keys deleted since the start.
     pub keys_deleted: u64,
-    /// Finished snapshot files.
-    pub snapshots: usize,
-    /// The last entry in the newest snapshot; none without one.
-    pub snapshot_log_id: Option<LogId>,
-    /// Its size in bytes; 0 without one.
-    pub snapshot_bytes: u64,
 }
 
 /// Reads the figures.
@@ -55,8 +48,6 @@ pub(crate) fn stats(core: &StateCore) -> Result<StateStats, StorageError> {
         used_bytes += pages_bytes(&stat);
         records[table as usize] = stat.entries as u64;
     }
-
-    let current = core.snapshots.current();
 
     let (sessions, session_response_bytes, signatures) = {
         let table = core.sessions();
@@ -76,9 +67,6 @@ pub(crate) fn stats(core: &StateCore) -> Result<StateStats, StorageError> {
         open_views: core.open_views.used(),
         keys_put: core.keys_put.load(Ordering::Relaxed),
         keys_deleted: core.keys_deleted.load(Ordering::Relaxed),
-        snapshots: core.snapshots.len(),
-        snapshot_log_id: current.as_ref().and_then(|file| file.header().last_log_id),
-        snapshot_bytes: current.map_or(0, |file| file.size_bytes()),
     })
 }
 

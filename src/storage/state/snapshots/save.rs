@@ -1,23 +1,38 @@
-//! Writes an export to a snapshot file: for clients, for backups, and for members that cannot take a
-//! stream.
+//! Writes an export to a temporary file, for clients and members that cannot take a stream.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use super::export::{Export, Isolation};
-use crate::clock;
 use crate::failpoint::crash_point;
+use crate::storage::durable_file::{self, UNFINISHED_SUFFIX};
 use crate::storage::snapshot::{SnapshotFile, SnapshotWriter};
 use crate::storage::state::shared::space::check_fits;
 use crate::storage::state::shared::state_core::StateCore;
 use crate::storage::{StorageError, writeback};
 use crate::types::snapshot_stream::StreamCursor;
+use crate::{clock, entropy};
 
 const WRITE_BUFFER_BYTES: usize = 1 << 20;
 
-/// Writes the state on the disk to a file, unless the newest file has that state. Blocks.
+/// Removes the files that a crash has left, and the `TERM-INDEX.snap` files of earlier releases.
+pub(crate) fn remove_leftovers(directory: &Path) -> Result<(), StorageError> {
+    let failed = |source| StorageError::io("list", directory, source);
+    let is_log_id =
+        |(term, index): (&str, &str)| term.parse::<u64>().and(index.parse::<u64>()).is_ok();
+    for entry in fs::read_dir(directory).map_err(failed)? {
+        let Ok(name) = entry.map_err(failed)?.file_name().into_string() else { continue };
+        let log_id = name.strip_suffix(".snap").and_then(|stem| stem.split_once('-'));
+        if name.ends_with(UNFINISHED_SUFFIX) || log_id.is_some_and(is_log_id) {
+            durable_file::remove(&directory.join(name))?;
+        }
+    }
+    durable_file::sync_directory(directory)
+}
+
+/// Writes the state on the disk to a file, which is removed with its last handle. Blocks.
 pub(crate) fn save(core: &StateCore) -> Result<SnapshotFile, StorageError> {
     match save_export(core, Isolation::Pause) {
         Err(StorageError::ExportOutdated) => save_export(core, Isolation::Transaction),
@@ -27,26 +42,21 @@ pub(crate) fn save(core: &StateCore) -> Result<SnapshotFile, StorageError> {
 
 fn save_export(core: &StateCore, isolation: Isolation) -> Result<SnapshotFile, StorageError> {
     let (started, export) = (clock::monotonic(), Export::open(core, isolation)?);
-    let last = export.header().last_log_id;
-    if let Some(current) = core.snapshots.current().filter(|it| it.header().last_log_id >= last) {
-        return Ok(current);
-    }
-    let path = core.snapshots.unfinished_path(last);
-    let size_bytes = write(export, &path).inspect_err(|_| {
-        // What cannot be removed now is removed at the next start.
-        let _removed = std::fs::remove_file(&path);
-    })?;
-    crash_point("snapshot.before_rename");
-    let file = core.snapshots.put(&path)?;
+    // Every release removes files with this suffix when it starts.
+    let name = format!("{:016x}{UNFINISHED_SUFFIX}", entropy::draw::<u64>());
+    let path = core.directory.snapshots_path().join(name);
+    let file = write(export, &path).and_then(|()| SnapshotFile::open(&path));
+    let file = file.inspect_err(|_| drop(fs::remove_file(&path)))?;
+    file.set_temporary();
     file.set_hashed();
-    crash_point("snapshot.after_rename");
-    let elapsed = started.elapsed();
+    crash_point("snapshot.written");
+    let (size_bytes, elapsed) = (file.size_bytes(), started.elapsed());
     tracing::info!(bytes = size_bytes, ?elapsed, "wrote a snapshot");
     core.hooks.snapshot_built(size_bytes, elapsed.as_secs_f64());
     Ok(file)
 }
 
-fn write(export: Export, path: &Path) -> Result<u64, StorageError> {
+fn write(export: Export, path: &Path) -> Result<(), StorageError> {
     let failed = |source: io::Error| StorageError::io("write", path, source);
     let output =
         BufWriter::with_capacity(WRITE_BUFFER_BYTES, Output::create(path).map_err(failed)?);
@@ -58,11 +68,10 @@ fn write(export: Export, path: &Path) -> Result<u64, StorageError> {
         })?;
     }
     drop(export);
-    let (output, size_bytes, _) = writer.finish().map_err(failed)?;
+    let (output, ..) = writer.finish().map_err(failed)?;
     let output = output.into_inner().map_err(|error| failed(error.into_error()))?;
     crash_point("snapshot.before_sync");
-    output.file.sync_all().map_err(failed)?;
-    Ok(size_bytes)
+    output.file.sync_all().map_err(failed)
 }
 
 /// The file. It is full before the disk is: a flush that finds no room stops the node.

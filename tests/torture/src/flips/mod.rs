@@ -20,7 +20,7 @@ use chainfire::types::KeyRange;
 
 use crate::arguments::Arguments;
 use crate::cluster::{Cluster, Machines};
-use crate::nemesis::{FileKind, flip_bit, save_snapshot};
+use crate::nemesis::{FileKind, flip_bit};
 use crate::random::{Rng, Stream};
 use crate::run;
 use crate::system::shell;
@@ -39,8 +39,7 @@ const REVISIONS_IN_JOURNAL: u64 = 40;
 const PATIENCE: Duration = Duration::from_secs(25);
 /// A node that served everything has this long to name what it found.
 const NAMING: Duration = Duration::from_secs(2);
-const KINDS: [FileKind; 4] =
-    [FileKind::State, FileKind::Log, FileKind::Journal, FileKind::Snapshot];
+const KINDS: [FileKind; 3] = [FileKind::State, FileKind::Log, FileKind::Journal];
 const CONFIG: &str =
     "[raft]\nsnapshot_every_entries = 60\nlog_kept_entries = 30\nlog_bytes_max = 131072\n";
 /// Words with which a node names damage, in lower case.
@@ -106,11 +105,6 @@ async fn prepare(c: &mut Cluster, seed: u64) -> Result<Prepared, String> {
     await_writes(&client).await?;
     model.write(&client, &mut rng, REVISIONS).await?;
     settled(c).await?;
-    for slot in 0..NODES {
-        if !save_snapshot(c, slot).await {
-            return Err(format!("slot {slot} wrote no snapshot"));
-        }
-    }
     // An orderly restart: the state holds everything so far.
     stop_all(c).await;
     start_all(c);

@@ -62,9 +62,9 @@ pub fn files(dir: &Path, kind: FileKind) -> Vec<PathBuf> {
     found.into_iter().filter(|path| path.is_file()).collect()
 }
 
-/// Has a node write a snapshot file, which it does only on request. Returns whether it did.
-pub async fn save_snapshot(c: &Cluster, slot: usize) -> bool {
-    c.client(&[slot], 10_000, 5_000, false).snapshot().open().await.is_ok()
+/// Has a node write a snapshot file, which it does only on request.
+async fn save_snapshot(c: &Cluster, slot: usize) {
+    let _may_be_down = c.client(&[slot], 10_000, 5_000, false).snapshot().open().await;
 }
 
 /// Flips one bit of a byte.
@@ -184,15 +184,11 @@ fn damage_journal(dir: &Path, how: &str, which: u64, place: u64) -> io::Result<(
     }
 }
 
-/// A database or a snapshot that is shorter than it says.
+/// A database or a log file that is shorter than it says.
 pub async fn short_file(c: &mut Cluster, rng: &mut Rng) {
     c.rest_between(rng, 800, 2_500).await;
     let slot = rng.index(c.initial_members);
-    let kind =
-        *rng.one_of(&[FileKind::State, FileKind::Log, FileKind::Journal, FileKind::Snapshot]);
-    if kind == FileKind::Snapshot {
-        save_snapshot(c, slot).await;
-    }
+    let kind = *rng.one_of(&[FileKind::State, FileKind::Log, FileKind::Journal]);
     let end = c.stop(slot).await;
     if end != End::Code(0) {
         c.surprise(format!("slot {slot} ended with {end:?}"));

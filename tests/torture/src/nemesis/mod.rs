@@ -29,7 +29,7 @@ use std::time::Instant;
 use crate::cluster::{Cluster, Disk, Machines};
 use crate::random::{Rng, Stream};
 
-pub use damage::{BLOCK_BYTES, FileKind, files, flip_bit, save_snapshot};
+pub use damage::{BLOCK_BYTES, FileKind, files, flip_bit};
 pub use members::{Upset, await_join, leave};
 pub use operator::join_anew;
 
