@@ -12,15 +12,15 @@ use std::process::{Child, Command, Stdio};
 use chainfire::consensus::RaftEntry;
 use chainfire::failpoint;
 use chainfire::machine::StateView;
-use chainfire::storage::{FatalWatch, SnapshotFile, StateOptions, StateStore, StorageError};
+use chainfire::storage::{FatalWatch, StateOptions, StateStore, StorageError};
 use chainfire::types::{ClientId, Command as LogCommand, KeyRange, LogId, Operation, RequestId};
 use openraft::storage::RaftStateMachine;
 
 use crate::shared_support::memory_view::MemoryView;
 use crate::shared_support::requests::{all_of, compact, delete, put_request, txn_put};
 use crate::support::{
-    apply, build_snapshot, command, entry_of, hasty, install_snapshot, last_index, log_id,
-    next_index, open, pairs, receive, unhurried, until,
+    apply, build_snapshot, command, entry_of, hasty, install_snapshot, log_id, next_index, open,
+    pairs, receive, unhurried, until,
 };
 
 const SCENARIO: &str = "CHAINFIRE_TEST_SCENARIO";

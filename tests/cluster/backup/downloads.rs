@@ -6,11 +6,20 @@ use chainfire::client::{Client, Error, SnapshotOpened};
 
 use crate::harness::{Cluster, Holds, eventually};
 
-async fn begin(client: &Client) -> u64 {
-    match client.snapshot().open().await.expect("opened") {
-        SnapshotOpened::Writing { least_index } => least_index,
-        SnapshotOpened::Ready(_) => panic!("the export was not delayed"),
-    }
+const POINT: &str = "snapshot.before_sync";
+
+/// Opens a snapshot whose export is held at [`POINT`]. Also returns the index that it must contain.
+async fn begin() -> (Cluster, Holds, u64) {
+    let mut cluster = Cluster::new(3);
+    let holds = Holds::new(cluster.directory());
+    holds.govern(&mut cluster.nodes[0]);
+    cluster.start_all();
+    cluster.client().put("key", "value").await.expect("put");
+    holds.hold(POINT);
+    let opened = cluster.client_of(0).snapshot().open().await.expect("opened");
+    let SnapshotOpened::Writing { least_index } = opened else { panic!("{opened:?}") };
+    holds.wait_reached(POINT).await;
+    (cluster, holds, least_index)
 }
 
 /// Returns the number of keys in the snapshot.
@@ -25,30 +34,18 @@ async fn finish(client: &Client, index: u64) -> Result<u64, Error> {
 
 #[tokio::test]
 async fn a_snapshot_opens_although_each_export_outlasts_a_call() {
-    let mut cluster = Cluster::new(3);
-    let config = "[raft]\nround_trip_max_ms = 2000\nquorum_loss_probe_interval_ms = 8000\n";
-    cluster.nodes.iter_mut().for_each(|node| node.set_config(config));
-    cluster.start_all();
-    let leader = cluster.leader().await;
-    let client = cluster.client_of(leader);
-    client.put("key", "value").await.expect("put");
-    // Each export waits for this member's state hash.
-    cluster.nodes[(leader + 1) % 3].pause();
-    assert_eq!(finish(&client, begin(&client).await).await.expect("opened"), 1);
+    let (cluster, holds, index) = begin().await;
+    holds.release(POINT);
+    cluster.nodes[0].wait_logged("wrote a snapshot").await;
+    // A second export would never end.
+    holds.hold(POINT);
+    assert_eq!(finish(&cluster.client_of(0), index).await.expect("opened"), 1);
 }
 
 #[tokio::test]
 async fn an_export_that_fails_between_two_calls_is_reported() {
-    const POINT: &str = "snapshot.before_sync";
-    let mut cluster = Cluster::new(1);
-    let holds = Holds::new(cluster.directory());
-    holds.govern(&mut cluster.nodes[0]);
-    cluster.start_all();
-    let client = cluster.client();
-    client.put("key", "value").await.expect("put");
-    holds.hold(POINT);
-    let index = begin(&client).await;
-    holds.wait_reached(POINT).await;
+    let (cluster, holds, index) = begin().await;
+    let client = cluster.client_of(0);
     for file in fs::read_dir(cluster.nodes[0].data_dir.join("snapshots")).expect("listed") {
         fs::remove_file(file.expect("listed").path()).expect("removed");
     }
