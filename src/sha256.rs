@@ -3,6 +3,8 @@
 //! Frames, snapshots and the audit log are hashed by the library that TLS brings: on a processor without
 //! instructions for SHA-256 it takes half as long as `sha2`. A client without TLS has `sha2` alone.
 
+use std::io::{self, Write};
+
 #[cfg(feature = "tls")]
 use ring::digest::{Context, SHA256};
 #[cfg(not(feature = "tls"))]
@@ -40,6 +42,24 @@ impl Sha256 {
         #[cfg(not(feature = "tls"))]
         let hash = self.context.finalize().into();
         hash
+    }
+}
+
+/// A writer that hashes what passes through it.
+pub struct Hashed<W> {
+    /// Where the bytes go.
+    pub output: W,
+    /// The hash of what `output` has accepted.
+    pub hash: Sha256,
+}
+
+impl<W: Write> Write for Hashed<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.output.write(bytes).inspect(|written| self.hash.update(&bytes[..*written]))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.output.flush()
     }
 }
 

@@ -36,7 +36,7 @@ pub use access::{AccessOptions, AccessReport, Authentication, Omitted};
 use bolt::{BoltWriter, Layout};
 
 use super::wire::mvccpb::KeyValue;
-use crate::sha256::Sha256;
+use crate::sha256::{Hashed, Sha256};
 use crate::storage::contents::{CurrentPairs, Pair, access_tables, visit_leases};
 use crate::storage::snapshot::trailer::padding_bytes;
 use crate::storage::{SnapshotFile, StorageError};
@@ -208,23 +208,5 @@ fn key_value(pair: &Pair<'_>) -> KeyValue {
         version: meta.version.cast_signed(),
         value: Bytes::copy_from_slice(pair.value),
         lease: meta.lease,
-    }
-}
-
-/// Hashes what it writes.
-struct Hashed<W> {
-    output: W,
-    hash: Sha256,
-}
-
-impl<W: Write> Write for Hashed<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.output.write(bytes)?;
-        self.hash.update(&bytes[..written]);
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.output.flush()
     }
 }

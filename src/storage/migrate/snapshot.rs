@@ -30,5 +30,5 @@ pub fn converted_digest(file: &SnapshotFile) -> Result<[u8; 32], StorageError> {
             }
         }
     }
-    Ok(writer.finish().map_err(failed)?.2)
+    Ok(writer.finish().map_err(failed)?.1)
 }

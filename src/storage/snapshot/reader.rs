@@ -186,8 +186,7 @@ mod tests {
         for (table, key, value) in records {
             writer.record(*table, key, value).unwrap();
         }
-        let (bytes, size, digest) = writer.finish().unwrap();
-        assert_eq!(bytes.len() as u64, size);
+        let (bytes, digest) = writer.finish().unwrap();
         assert_eq!(bytes[bytes.len() - DIGEST_BYTES..], digest);
         bytes
     }

@@ -8,7 +8,7 @@ use super::format::{
 };
 use super::header::{SnapshotHeader, encode_header};
 
-use crate::sha256::Sha256;
+use crate::sha256::{Hashed, Sha256};
 use crate::storage::layout::{Table, VALUE_BYTES_MAX};
 
 /// A chunk is compressed only if this many of its first bytes shrink by an eighth.
@@ -30,7 +30,7 @@ pub(crate) struct SnapshotWriter<W>(ChunkWriter<Hashed<W>>);
 impl<W: Write> SnapshotWriter<W> {
     /// Begins with the header, whose counts must be those of the records to come.
     pub(crate) fn new(output: W, header: &SnapshotHeader) -> io::Result<Self> {
-        let mut output = Hashed { output, digest: Sha256::new(), size_bytes: 0 };
+        let mut output = Hashed { output, hash: Sha256::new() };
         output.write_all(&encode_head(header)?)?;
         Ok(Self(ChunkWriter::new(output)))
     }
@@ -40,33 +40,14 @@ impl<W: Write> SnapshotWriter<W> {
         self.0.record(table, key, value)
     }
 
-    /// Ends the file. Returns the output, the size in bytes and the digest.
-    pub(crate) fn finish(self) -> io::Result<(W, u64, [u8; DIGEST_BYTES])> {
+    /// Ends the file. Returns the output and the digest.
+    pub(crate) fn finish(self) -> io::Result<(W, [u8; DIGEST_BYTES])> {
         let mut hashed = self.0.finish()?;
         hashed.write_all(&ChunkHeader::END.encode(&[]))?;
-        let digest: [u8; DIGEST_BYTES] = hashed.digest.clone().finish();
+        let digest: [u8; DIGEST_BYTES] = hashed.hash.clone().finish();
         hashed.write_all(&digest)?;
         hashed.flush()?;
-        Ok((hashed.output, hashed.size_bytes, digest))
-    }
-}
-
-struct Hashed<W> {
-    output: W,
-    digest: Sha256,
-    size_bytes: u64,
-}
-
-impl<W: Write> Write for Hashed<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.output.write(bytes)?;
-        self.digest.update(&bytes[..written]);
-        self.size_bytes += written as u64;
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.output.flush()
+        Ok((hashed.output, digest))
     }
 }
 

@@ -3,13 +3,12 @@
 //! A batch is answered as a whole. So it has no write that may take long or have a large response,
 //! and a delete never shares one with a put, which may wait for space.
 
-use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::batch_queue::BatchQueue;
 use super::long_writes::Attempt;
 use super::space::adds;
-use crate::net::gather;
 use crate::rpc::peer::ForwardedWrite;
 use crate::rpc::sizes::WireSize as _;
 use crate::types::limits::SHARING_MAX;
@@ -33,19 +32,11 @@ pub(super) struct Queued {
 }
 
 /// The writes that wait for a batch.
-pub(super) struct ForwardQueue {
-    /// None once consensus has stopped.
-    queued: Mutex<Option<Vec<Queued>>>,
-    arrived: Notify,
-}
+pub(super) type ForwardQueue = BatchQueue<Queued>;
 
 impl ForwardQueue {
-    pub(super) fn new() -> Self {
-        Self { queued: Mutex::new(Some(Vec::new())), arrived: Notify::new() }
-    }
-
     /// Returns none when the queue is full or closed.
-    pub(super) fn push(
+    pub(super) fn push_write(
         &self,
         leader: &Leader,
         write: &ForwardedWrite,
@@ -53,24 +44,7 @@ impl ForwardQueue {
     ) -> Option<oneshot::Receiver<Attempt>> {
         let (outcome, receiver) = oneshot::channel();
         let queued = Queued { leader: leader.clone(), write: write.clone(), deadline, outcome };
-        self.queued.lock().as_mut().filter(|all| all.len() < QUEUED_MAX)?.push(queued);
-        self.arrived.notify_one();
-        Some(receiver)
-    }
-
-    /// Waits for writes, and returns the batches of all that arrive together.
-    pub(super) async fn next(&self) -> Vec<Vec<Queued>> {
-        let count = || self.queued.lock().as_ref().map_or(0, Vec::len);
-        while count() == 0 {
-            self.arrived.notified().await;
-        }
-        gather(count).await;
-        let queued = self.queued.lock().as_mut().map(std::mem::take);
-        batches(queued.unwrap_or_default())
-    }
-
-    pub(super) fn close(&self) {
-        *self.queued.lock() = None;
+        self.push(queued, |length| length < QUEUED_MAX).map(|()| receiver)
     }
 }
 
@@ -88,7 +62,7 @@ pub(super) fn may_batch(write: &ForwardedWrite) -> bool {
     is_brief && !write.operation.may_take_long() && write.wire_bytes() <= WRITE_BYTES_MAX
 }
 
-fn batches(queued: Vec<Queued>) -> Vec<Vec<Queued>> {
+pub(super) fn batches(queued: Vec<Queued>) -> Vec<Vec<Queued>> {
     let kind = |it: &Queued| (it.leader.0, adds(&it.write.operation));
     let mut batches: Vec<Vec<Queued>> = Vec::new();
     for next in queued.into_iter().filter(|it| !it.outcome.is_closed()) {
@@ -138,15 +112,19 @@ mod tests {
 
     #[tokio::test]
     async fn batches_are_bounded_and_have_one_leader_and_one_kind_of_write() {
-        let queue = ForwardQueue::new();
+        let queue = ForwardQueue::default();
         let put = ForwardedWrite::of_cluster(Operation::Put(put(1, false)));
         let delete =
             ForwardedWrite::of_cluster(Operation::DeleteRange(delete(KeyRange::single("k"))));
-        let push = |leader, write| queue.push(&(leader, String::new()), write, Instant::now());
+        let push =
+            |leader, write| queue.push_write(&(leader, String::new()), write, Instant::now());
         let mut waiting = vec![push(1, &put), push(1, &delete), push(2, &put), push(1, &delete)];
         drop(push(3, &put));
         waiting.extend((0..SHARING_MAX).map(|_| push(1, &put)));
-        assert_eq!(Vec::from_iter(queue.next().await.iter().map(Vec::len)), [SHARING_MAX, 2, 1, 1]);
+        assert_eq!(
+            Vec::from_iter(super::batches(queue.next().await).iter().map(Vec::len)),
+            [SHARING_MAX, 2, 1, 1]
+        );
 
         waiting = (0..=QUEUED_MAX).map(|_| push(1, &put)).collect();
         assert_eq!(waiting.iter().flatten().count(), QUEUED_MAX);

@@ -16,7 +16,7 @@ use futures_util::stream;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Writes;
-use super::batches::{Leader, Queued, may_batch};
+use super::batches::{Leader, Queued, batches, may_batch};
 use super::long_writes::Attempt;
 use super::propose::{late, unknown};
 use crate::rpc::peer::{
@@ -43,15 +43,17 @@ impl Writes {
         let format = self.engine.node_registry().written_format();
         let is_batched = format >= COMMAND_FORMAT_4 && may_batch(write);
         let _awaits = self.replication.await_commits();
-        let attempt =
-            match is_batched.then(|| self.forwards.push(&leader, write, deadline)).flatten() {
-                Some(outcome) => match timeout_at(deadline, outcome).await {
-                    Ok(outcome) => outcome.unwrap_or_else(|_dropped| unknown("forwarding stopped")),
-                    Err(_elapsed) => late(),
-                },
-                // Boxed: a call to a peer is large, and every write would have its size.
-                None => forwarded(Box::pin(self.send_one(&leader, write.clone(), deadline)).await),
-            };
+        let attempt = match is_batched
+            .then(|| self.forwards.push_write(&leader, write, deadline))
+            .flatten()
+        {
+            Some(outcome) => match timeout_at(deadline, outcome).await {
+                Ok(outcome) => outcome.unwrap_or_else(|_dropped| unknown("forwarding stopped")),
+                Err(_elapsed) => late(),
+            },
+            // Boxed: a call to a peer is large, and every write would have its size.
+            None => forwarded(Box::pin(self.send_one(&leader, write.clone(), deadline)).await),
+        };
         if let Attempt::Done(Ok(applied)) = &attempt {
             self.follow(applied.index, deadline).await;
         }
@@ -61,7 +63,8 @@ impl Writes {
     /// Sends batches as they form, without waiting for earlier ones. Each has a caller that waits, so
     /// admission bounds their number.
     pub async fn forward_queued(self: Arc<Self>) {
-        let formed = stream::repeat(()).then(|()| self.forwards.next()).flat_map(stream::iter);
+        let formed =
+            stream::repeat(()).then(|()| self.forwards.next()).map(batches).flat_map(stream::iter);
         formed.for_each_concurrent(None, |batch| self.forward_batch(batch)).await;
     }
 

@@ -5,6 +5,7 @@
 //! drives large `deletes` in steps. It does the long `scans` of a transaction before proposing it.
 //! A follower will `forward` them, in `batches` where it can.
 
+mod batch_queue;
 mod batches;
 mod counts;
 mod deletes;
@@ -69,7 +70,7 @@ impl Writes {
             slow,
             proposals,
             queue,
-            forwards: ForwardQueue::new(),
+            forwards: ForwardQueue::default(),
             long_writes,
             limits,
             scans,

@@ -13,12 +13,11 @@
 //! is not taken is in no log.
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 
+use super::batch_queue::BatchQueue;
 use super::long_writes::Attempt;
 use crate::budget::{Budget, Reservation};
-use crate::net::gather;
 use crate::types::entry_commands::LENGTH_BYTES;
 
 /// Bytes of commands that may be under way: as much as a node takes from its clients at a time. It is
@@ -32,18 +31,15 @@ const ENTRY_COMMANDS_MAX: usize = 64;
 const ENTRY_BYTES_MAX: usize = 64 * 1_024;
 
 /// The commands that were not handed over yet.
-#[derive(Default)]
 pub(super) struct ProposalQueue {
-    waiting: Mutex<Waiting>,
-    arrived: Notify,
+    waiting: BatchQueue<Proposal>,
     under_way_bytes: Budget,
 }
 
-#[derive(Default)]
-struct Waiting {
-    commands: Vec<Proposal>,
-    /// Consensus has stopped.
-    is_closed: bool,
+impl Default for ProposalQueue {
+    fn default() -> Self {
+        Self { waiting: BatchQueue::default(), under_way_bytes: Budget::new(UNDER_WAY_BYTES_MAX) }
+    }
 }
 
 /// What shares an entry of the log.
@@ -71,28 +67,14 @@ impl ProposalQueue {
         command: Bytes,
         may_take_long: bool,
     ) -> Option<oneshot::Receiver<Attempt>> {
-        let mut waiting = self.lock();
-        let under_way_bytes = self.under_way_bytes.used() + command.len();
-        if waiting.is_closed || under_way_bytes > UNDER_WAY_BYTES_MAX {
-            return None;
-        }
-        // Others only take away from it meanwhile.
-        self.under_way_bytes.take(command.len());
-        let (told, outcome) = oneshot::channel();
-        waiting.commands.push(Proposal { command, may_take_long, told });
-        drop(waiting);
-        self.arrived.notify_one();
-        Some(outcome)
+        let (bytes, (told, outcome)) = (command.len(), oneshot::channel());
+        let proposal = Proposal { command, may_take_long, told };
+        self.waiting.push(proposal, |_| self.under_way_bytes.try_take(bytes)).map(|()| outcome)
     }
 
     /// Waits for commands, and takes all that come together: those of each entry.
     pub(super) async fn next(&self) -> Vec<ProposedEntry> {
-        // A predecessor that was cancelled may have taken the notification of those who wait.
-        if self.lock().commands.is_empty() {
-            self.arrived.notified().await;
-        }
-        gather(|| self.lock().commands.len()).await;
-        let commands = std::mem::take(&mut self.lock().commands);
+        let commands = self.waiting.next().await;
         let with_room = |proposals: Vec<Proposal>| {
             let bytes = proposals.iter().map(|proposal| proposal.command.len()).sum();
             let room = self.under_way_bytes.adopt(bytes);
@@ -103,11 +85,7 @@ impl ProposalQueue {
 
     /// Takes no more commands, and lets go of those that wait.
     pub(super) fn close(&self) {
-        *self.lock() = Waiting { is_closed: true, ..Waiting::default() };
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock()
+        self.waiting.close();
     }
 }
 
