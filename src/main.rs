@@ -16,7 +16,21 @@ const COMMIT: Option<Commit> = match option_env!("CHAINFIRE_BUILD_COMMIT") {
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// LMDB allocates its dirty pages with the C allocator. By default, glibc returns those of large values
+/// to the kernel at each commit, and faulting them in again is a tenth of the cost of a large put.
+#[cfg(all(feature = "server", target_os = "linux", target_env = "gnu"))]
+#[expect(unsafe_code, reason = "mallopt")]
+fn retain_freed_pages() {
+    const RETAINED_BYTES_MAX: i32 = 32 << 20;
+    for option in [libc::M_TRIM_THRESHOLD, libc::M_MMAP_THRESHOLD] {
+        // SAFETY: it takes no pointer, and no other thread exists yet.
+        unsafe { libc::mallopt(option, RETAINED_BYTES_MAX) };
+    }
+}
+
 fn main() -> ExitCode {
+    #[cfg(all(feature = "server", target_os = "linux", target_env = "gnu"))]
+    retain_freed_pages();
     if let Some(commit) = COMMIT {
         commit.report();
     }

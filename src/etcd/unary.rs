@@ -85,6 +85,10 @@ async fn read(body: &mut Received, bytes_max: usize, is_gzip: bool) -> Result<By
         if frame.len() > FRAME_HEAD_BYTES + length {
             return Err(broken("more than one request message"));
         }
+        // Each growth copies the message. Only bytes that have arrived justify a large step.
+        if frame.capacity() < frame.len() + data.len() {
+            frame.reserve_exact((FRAME_HEAD_BYTES + length - frame.len()).min(8 * frame.len()));
+        }
     }
     let mut message = Bytes::from(frame);
     if message.len() < FRAME_HEAD_BYTES {

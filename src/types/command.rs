@@ -179,6 +179,7 @@ pub(super) fn encode_versioned(
 ) -> bytes::Bytes {
     let written = match operation {
         Some(Operation::Put(put)) => put.key.len() + put.value.len(),
+        Some(Operation::Txn(txn)) => postcard::experimental::serialized_size(txn).unwrap_or(0),
         _ => 0,
     };
     let mut buffer = Vec::with_capacity(ENCODED_BYTES + written);

@@ -12,6 +12,9 @@ use postcard::ser_flavors::Flavor;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+/// Space for the fields after a large value, so that they do not make the buffer move again.
+const SPARE_BYTES: usize = 1_024;
+
 /// Why a message could not be decoded or encoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
@@ -77,6 +80,9 @@ impl Flavor for Appender<'_> {
     type Output = ();
 
     fn try_extend(&mut self, data: &[u8]) -> postcard::Result<()> {
+        if data.len() > self.0.capacity() - self.0.len() {
+            self.0.reserve(data.len() + SPARE_BYTES);
+        }
         self.0.extend_from_slice(data);
         Ok(())
     }

@@ -316,7 +316,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AuthenticatedFrames<S> {
         while !self.outgoing.is_empty() {
             ready!(self.poll_write_some(cx))?;
         }
-        if self.outgoing.capacity() > BUFFER_KEPT_BYTES {
+        // The capacity excludes what was sent.
+        if self.outgoing.try_reclaim(BUFFER_KEPT_BYTES + 1) {
             self.outgoing = BytesMut::new();
         }
         // TLS may still buffer bytes that it has accepted.
@@ -440,6 +441,20 @@ mod tests {
             let (mut server, _far) = received(&room, length, length as usize).await;
             server.next().await.expect("it is complete");
             assert!(!server.0.received.try_reclaim(RECEIVED_KEPT_BYTES + 1), "{length}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_large_send_buffer_is_freed_when_idle() {
+        for length in (BUFFER_KEPT_BYTES..1_000_000).step_by(79_193) {
+            let (near, _far) = duplex(1 << 20);
+            let limits = FrameLimits { incoming_bytes_max: 1, outgoing_bytes_max: 1 << 20 };
+            let mut sender = AuthenticatedFrames::new(near, PassThrough::new(), limits);
+            let message = (bytes::Bytes::from(vec![0; length]), "a later field");
+            sender.push(|out| super::super::codec::encode_into(&message, out)).expect("it fits");
+            assert!(sender.outgoing.capacity() < length + READ_BYTES, "it grew twice");
+            poll_fn(|cx| sender.poll_flush(cx)).await.expect("sent");
+            assert!(!sender.outgoing.try_reclaim(BUFFER_KEPT_BYTES + 1), "{length}");
         }
     }
 

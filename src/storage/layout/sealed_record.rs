@@ -90,13 +90,19 @@ pub(crate) fn open<'a>(
 }
 
 /// What is stored for a record, written into `buffer` in place of what is there.
-pub(crate) fn seal(place: Place, key: &[u8], link: Option<u32>, body: &[u8], buffer: &mut Vec<u8>) {
+pub(crate) fn seal(
+    place: Place,
+    key: &[u8],
+    link: Option<u32>,
+    body: &[&[u8]],
+    buffer: &mut Vec<u8>,
+) {
     buffer.clear();
     buffer.extend_from_slice(&[0; CHECKSUM_BYTES]);
     if let Some(link) = link {
         buffer.extend_from_slice(&link.to_le_bytes());
     }
-    buffer.extend_from_slice(body);
+    body.iter().for_each(|part| buffer.extend_from_slice(part));
     let checksum = checksum(place, key, &buffer[CHECKSUM_BYTES..]);
     buffer[..CHECKSUM_BYTES].copy_from_slice(&checksum.to_le_bytes());
 }
@@ -151,7 +157,7 @@ mod tests {
 
     fn sealed(place: Place, key: &[u8], body: &[u8]) -> Vec<u8> {
         let mut buffer = Vec::new();
-        seal(place, key, place.is_linked().then_some(7), body, &mut buffer);
+        seal(place, key, place.is_linked().then_some(7), &[body], &mut buffer);
         buffer
     }
 

@@ -165,7 +165,7 @@ impl CheckedTable {
         &self,
         txn: &mut RwTxn<'_>,
         flags: PutFlags,
-        (key, link, body): (&[u8], Option<u32>, &[u8]),
+        (key, link, body): (&[u8], Option<u32>, &[&[u8]]),
         buffer: &mut Vec<u8>,
     ) -> Result<(), StorageError> {
         seal(self.place, key, link, body, buffer);

@@ -33,12 +33,12 @@ pub(crate) struct WriteBuffers {
 }
 
 impl CheckedTable {
-    /// Puts a record. After an error the transaction must be dropped.
+    /// Puts a record whose body is given in parts. After an error the transaction must be dropped.
     pub(crate) fn put(
         &self,
         txn: &mut RwTxn<'_>,
         slot: Slot,
-        (key, body): (&[u8], &[u8]),
+        (key, body): (&[u8], &[&[u8]]),
         buffers: &mut WriteBuffers,
     ) -> Result<(), StorageError> {
         let link = match slot {
@@ -102,7 +102,7 @@ impl CheckedTable {
         buffers.next_body.clear();
         buffers.next_body.extend_from_slice(body);
         let WriteBuffers { next_key, next_body, sealed, .. } = buffers;
-        self.store(txn, PutFlags::empty(), (next_key, Some(link), next_body), sealed)?;
+        self.store(txn, PutFlags::empty(), (next_key, Some(link), &[next_body]), sealed)?;
         Ok(before)
     }
 

@@ -152,7 +152,7 @@ impl<'a> TableWriter<'a> {
         value: &[u8],
     ) -> Result<(), StorageError> {
         let table = self.tables.table(table);
-        table.put(&mut self.txn, Slot::ByKey, (key, value), &mut self.buffers)
+        table.put(&mut self.txn, Slot::ByKey, (key, &[value]), &mut self.buffers)
     }
 
     /// Puts a record whose key is above every other of the table; an error when it is not.
@@ -167,7 +167,7 @@ impl<'a> TableWriter<'a> {
             return self.put(table, key, value);
         }
         let table = self.tables.table(table);
-        table.put(&mut self.txn, Slot::End, (key, value), &mut self.buffers)
+        table.put(&mut self.txn, Slot::End, (key, &[value]), &mut self.buffers)
     }
 
     /// Removes a record of `recent`.
@@ -189,19 +189,19 @@ impl<'a> TableWriter<'a> {
         for (key, places) in contents.places() {
             self.write_key(key, places, contents, &mut links)?;
         }
-        let mut bytes = std::mem::take(&mut self.buffer);
         for (record, link) in records.iter().zip(&links) {
             let MemoryRecord { key, value, .. } = record;
-            let history = HistoryRecord { version: linked(record, link), key, value };
-            encode_history_record(&mut bytes, &history);
-            let key = encode_revision(record.version.revision);
-            if record.is_staged {
-                self.put(Table::Tombstones, &key, &bytes)?;
+            // The value ends the record, so it need not be copied into the buffer.
+            let head = HistoryRecord { version: linked(record, link), key, value: &[] };
+            encode_history_record(&mut self.buffer, &head);
+            let (table, slot) = if record.is_staged {
+                (Table::Tombstones, Slot::ByKey)
             } else {
-                self.append(Table::History, &key, &bytes)?;
-            }
+                (Table::History, Slot::End)
+            };
+            let (table, key) = (self.tables.table(table), encode_revision(record.version.revision));
+            table.put(&mut self.txn, slot, (&key, &[&self.buffer, value]), &mut self.buffers)?;
         }
-        self.buffer = bytes;
         Ok(())
     }
 
@@ -237,7 +237,7 @@ impl<'a> TableWriter<'a> {
         }
         let newest = newest.expect("a key that is here was changed");
         encode_key_record(&mut self.buffer, &key_record(&records[newest], &links[newest]));
-        keys.put(&mut self.txn, slot, (key, &self.buffer), &mut self.buffers)
+        keys.put(&mut self.txn, slot, (key, &[&self.buffer]), &mut self.buffers)
     }
 
     fn write_session(
