@@ -13,7 +13,7 @@ use super::maintenance::PortableSnapshots;
 use super::received::{Arrivals, SMALL_MESSAGE_BYTES};
 use super::tokens::Tokens;
 use super::wire::etcdserverpb::ResponseHeader;
-use crate::actors::Keyring;
+use crate::actors::{Keyring, SnapshotHandle};
 use crate::auth::{CLIENT_SERVICE, VerifyRules};
 use crate::config::{EtcdApiConfig, EtcdMode};
 use crate::machine::Rules;
@@ -82,6 +82,8 @@ pub struct ApiParts {
     pub config: EtcdApiConfig,
     /// Who has full rights until `auth enable`; none = authentication is always on.
     pub trusted: Option<Trusted>,
+    /// The snapshots that clients have opened.
+    pub snapshots: SnapshotHandle,
     /// Makes snapshots in etcd's format; none = they have ours.
     pub portable_snapshots: Option<PortableSnapshots>,
     /// How many revisions automatic compaction keeps; none = it is off.
@@ -104,6 +106,7 @@ pub struct Api {
     pub(super) range_bytes_max: u64,
     pub(super) config: EtcdApiConfig,
     pub(super) trusted: Option<Trusted>,
+    pub(super) snapshots: SnapshotHandle,
     pub(super) portable_snapshots: Option<PortableSnapshots>,
     pub(super) kept_revisions: Option<u64>,
     pub(super) peer_scheme: &'static str,
@@ -157,6 +160,7 @@ impl Api {
             tokens: Tokens::new(Duration::from_secs(config.token_ttl_s)),
             config,
             trusted: parts.trusted,
+            snapshots: parts.snapshots,
             portable_snapshots: parts.portable_snapshots,
             kept_revisions: parts.kept_revisions,
             peer_scheme: parts.peer_scheme,

@@ -51,6 +51,8 @@ pub(super) struct Downloads {
 struct Download {
     source: Source,
     read: Instant,
+    /// How many clients have opened it, and when the first did.
+    clients: (u64, Instant),
     /// The next piece of a stream, which is read while the client receives the previous one.
     ahead: Option<(StreamCursor, Pending<StreamPiece>)>,
 }
@@ -93,8 +95,20 @@ impl Downloads {
             let retry_after_ms = u64::try_from(UNREAD_MAX.as_millis()).unwrap_or(u64::MAX);
             return Err(RequestError::Overloaded { retry_after_ms });
         }
-        open.insert(digest, Download { source, read: Instant::now(), ahead: None });
+        let read = Instant::now();
+        let (count, since) = open.get(&digest).map_or((0, read), |it| it.clients);
+        open.insert(digest, Download { source, read, clients: (count + 1, since), ahead: None });
         Ok(())
+    }
+
+    pub(super) fn close(&self, digest: &[u8; 32], opened: Instant) {
+        let mut open = self.open.lock();
+        match open.get_mut(digest).map(|it| &mut it.clients) {
+            // It expired, and others have opened it since.
+            Some((_, since)) if *since > opened => {}
+            Some((count @ 2.., _)) => *count -= 1,
+            _ => drop(open.remove(digest)),
+        }
     }
 
     /// Closes what nobody reads.

@@ -221,6 +221,11 @@ impl SnapshotHandle {
         self.shared.downloads.opened(digest)
     }
 
+    /// Releases a snapshot that a client `opened` at that time. Other clients keep it.
+    pub fn close_download(&self, digest: &[u8; 32], opened: tokio::time::Instant) {
+        self.shared.downloads.close(digest, opened);
+    }
+
     /// Waits until the rate limit of snapshots allows so many more bytes to be sent.
     pub async fn pace(&self, bytes: usize) {
         self.shared.raft.outbox().rate_limiter().admit(bytes).await;

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::unfold;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use crate::etcd::Api;
@@ -51,7 +51,19 @@ pub(in crate::etcd) fn snapshot(
 }
 
 async fn copy(api: &Api, context: &Context, send: &Sender) -> Result<(), Failure> {
-    let SnapshotInfo { digest, size_bytes, .. } = open(api, context).await?;
+    let (info, opened) = (open(api, context).await?, Instant::now());
+    let sent = send_file(api, context, send, &info).await;
+    // etcd's clients cannot resume, and their retries must not fill the disk.
+    api.snapshots.close_download(&info.digest, opened);
+    sent
+}
+
+async fn send_file(
+    api: &Api,
+    context: &Context,
+    send: &Sender,
+    &SnapshotInfo { digest, size_bytes, .. }: &SnapshotInfo,
+) -> Result<(), Failure> {
     if let Some(portable) = &api.portable_snapshots {
         let send_piece = |piece, mut left| async move {
             api.administer(context)?;

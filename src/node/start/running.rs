@@ -254,6 +254,7 @@ impl Running {
         });
         Api::new(ApiParts {
             service,
+            snapshots: self.actors.handles.snapshot.clone(),
             keyring: self.actors.handles.auth.keyring().cloned(),
             authorities: authorities.collect(),
             timeout: Duration::from_millis(config.http.request_timeout_ms),

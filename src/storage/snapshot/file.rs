@@ -79,9 +79,13 @@ struct Removal(PathBuf);
 
 impl Drop for Removal {
     fn drop(&mut self) {
-        // Freeing gigabytes can take longer than an election timeout.
-        if let Err(error) = crate::runtime::in_place(|| durable_file::remove(&self.0)) {
+        // The last close frees the blocks, which can take longer than an election timeout.
+        let file = File::open(&self.0);
+        if let Err(error) = durable_file::remove(&self.0) {
             tracing::warn!(%error, "cannot remove a temporary snapshot");
+        }
+        if tokio::runtime::Handle::try_current().is_ok() {
+            drop(crate::runtime::start_blocking(move || drop(file)));
         }
     }
 }
