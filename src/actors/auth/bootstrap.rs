@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep};
 use super::keyring::Keyring;
 use super::view::AccessWatch;
 use crate::actors::raft::RaftHandle;
-use crate::rpc::peer::ForwardedWrite;
 use crate::types::access::{KEYS_PER_USER_MAX, ROOT};
 use crate::types::{AccessOperation, AccessTables, Operation, RequestError};
 use crate::{clock, entropy};
@@ -26,8 +25,8 @@ pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, access: AccessW
     let next = || next_step(&keyring, &access.borrow());
     while let Some((step, done)) = next() {
         if raft.leads() {
-            let write = ForwardedWrite::of_cluster(Operation::Access(step));
-            match raft.propose(&write, Instant::now() + PROPOSAL_MAX).await {
+            let deadline = Instant::now() + PROPOSAL_MAX;
+            match raft.propose_internal(Operation::Access(step), deadline).await {
                 Ok(_) => tracing::info!("{done}"),
                 Err(RequestError::Operation(error)) => {
                     tracing::warn!(%error, "cannot create an access key for root");

@@ -13,7 +13,6 @@ use super::keyring::Keyring;
 use super::view::AccessWatch;
 use crate::actors::raft::RaftHandle;
 use crate::entropy;
-use crate::rpc::peer::ForwardedWrite;
 use crate::types::Operation;
 
 /// How long one proposal may take.
@@ -31,8 +30,10 @@ pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, mut access: Acc
         is_done &= rest.is_none();
         match rest {
             Some(operation) if raft.leads() => {
-                let write = ForwardedWrite::of_cluster(Operation::Access(operation));
-                if let Err(error) = raft.propose(&write, Instant::now() + PROPOSAL_MAX).await {
+                let deadline = Instant::now() + PROPOSAL_MAX;
+                if let Err(error) =
+                    raft.propose_internal(Operation::Access(operation), deadline).await
+                {
                     tracing::debug!(%error, "secrets were not sealed anew yet");
                     sleep(PAUSE).await;
                 }

@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep};
 use super::view::AuthView;
 use crate::actors::raft::RaftHandle;
 use crate::clock;
-use crate::rpc::peer::ForwardedWrite;
 use crate::types::{AccessOperation, Operation};
 
 /// How long uses are gathered, so that the keys of a morning are a few commands.
@@ -63,8 +62,8 @@ pub(super) async fn run(uses: Arc<Uses>, raft: RaftHandle) {
         uses.noted.notified().await;
         sleep(GATHER).await;
         let Some(operation) = uses.take() else { continue };
-        let write = ForwardedWrite::of_cluster(Operation::Access(operation));
-        if let Err(error) = raft.propose(&write, Instant::now() + PROPOSAL_MAX).await {
+        let deadline = Instant::now() + PROPOSAL_MAX;
+        if let Err(error) = raft.propose_internal(Operation::Access(operation), deadline).await {
             tracing::debug!(%error, "the use of keys is not written down yet");
         }
     }

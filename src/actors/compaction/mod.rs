@@ -19,7 +19,6 @@ use super::myself::Myself;
 use super::raft::RaftHandle;
 use super::watch::WatchHub;
 use crate::config::HistoryConfig;
-use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::Tasks;
 use crate::types::{CompactRequest, Operation, OperationError, RequestError};
 use plan::{Situation, Timeline, target};
@@ -148,8 +147,8 @@ fn by_settings(state: &mut CompactionState) -> Option<u64> {
 }
 
 async fn compact(raft: &RaftHandle, revision: u64) -> Result<(), RequestError> {
-    let write = ForwardedWrite::of_cluster(Operation::Compact(CompactRequest { revision }));
-    match raft.propose(&write, Instant::now() + PROPOSAL_MAX).await {
+    let deadline = Instant::now() + PROPOSAL_MAX;
+    match raft.propose_internal(Operation::Compact(CompactRequest { revision }), deadline).await {
         // Somebody else was faster.
         Ok(_) | Err(RequestError::Operation(OperationError::Compacted { .. })) => Ok(()),
         Err(error) => Err(error),

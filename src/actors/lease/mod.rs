@@ -22,7 +22,6 @@ use tokio::time::{Instant, sleep};
 use super::mailbox::{Mailbox, Slot};
 use super::myself::Myself;
 use super::raft::RaftHandle;
-use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::Tasks;
 use crate::types::limits::LEASES_RENEWED_AT_ONCE_MAX;
 use crate::types::{LeaseId, Operation, OperationResponse, RequestError};
@@ -174,7 +173,8 @@ async fn renew(raft: &RaftHandle, batch: Vec<(Renewal, Slot)>) {
         batch.iter().flat_map(|(renewal, _)| renewal.ids.iter().copied()).collect();
     let deadline = Instant::now() + PROPOSAL_MAX;
     let renewed = loop {
-        let renewed = propose(raft, Operation::RenewLeases { ids: ids.clone() }, deadline).await;
+        let renewed =
+            raft.propose_internal(Operation::RenewLeases { ids: ids.clone() }, deadline).await;
         let is_passing = renewed.as_ref().is_err_and(RequestError::is_retryable);
         if !is_passing || Instant::now() + RENEW_AGAIN >= deadline {
             break renewed;
@@ -216,7 +216,8 @@ fn on_look(state: &mut LeaseState) {
         if due.is_empty() {
             // Nothing but the time is written. A failure is tried again at the next look.
             let deadline = Instant::now() + PROPOSAL_MAX;
-            let _ = propose(&raft, Operation::RenewLeases { ids: Vec::new() }, deadline).await;
+            let _ =
+                raft.propose_internal(Operation::RenewLeases { ids: Vec::new() }, deadline).await;
         }
         while !due.is_empty() && expire(&raft, due).await {
             due = raft.due_leases(EXPIRED_AT_ONCE_MAX);
@@ -229,19 +230,10 @@ fn on_look(state: &mut LeaseState) {
 async fn expire(raft: &RaftHandle, due: Vec<(LeaseId, u64)>) -> bool {
     let deadline = Instant::now() + PROPOSAL_MAX;
     let proposals = due.into_iter().map(|(id, deadline_ms)| {
-        propose(raft, Operation::ExpireLease { id, deadline_ms }, deadline)
+        raft.propose_internal(Operation::ExpireLease { id, deadline_ms }, deadline)
     });
     let failed = join_all(proposals).await.into_iter().find_map(Result::err);
     failed.inspect(|error| tracing::debug!(%error, "a lease is ended at the next look")).is_none()
-}
-
-async fn propose(
-    raft: &RaftHandle,
-    operation: Operation,
-    deadline: Instant,
-) -> Result<OperationResponse, RequestError> {
-    let write = ForwardedWrite::of_cluster(operation);
-    raft.propose(&write, deadline).await
 }
 
 /// The way to the actor.

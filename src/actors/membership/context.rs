@@ -8,7 +8,6 @@ use tokio::time::Instant;
 use super::live::LiveJoins;
 use crate::actors::raft::{MembershipView, RaftHandle, RaftMembers};
 use crate::actors::snapshot::SnapshotHandle;
-use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::Tasks;
 use crate::types::{
     ClusterOperation, ClusterOperationResponse, NodeId, Operation, OperationResponse, RequestError,
@@ -47,20 +46,10 @@ pub(super) async fn propose(
     operation: ClusterOperation,
     deadline: Instant,
 ) -> Result<ClusterOperationResponse, RequestError> {
-    match propose_any(&context.raft, Operation::Cluster(operation), deadline).await? {
+    match context.raft.propose_internal(Operation::Cluster(operation), deadline).await? {
         OperationResponse::Cluster(response) => Ok(response),
         _ => Err(RequestError::OutcomeUnknown {
             reason: "the state machine answered something else".to_owned(),
         }),
     }
-}
-
-/// Writes any operation in the name of the cluster.
-pub(super) async fn propose_any(
-    raft: &RaftHandle,
-    operation: Operation,
-    deadline: Instant,
-) -> Result<OperationResponse, RequestError> {
-    let write = ForwardedWrite::of_cluster(operation);
-    raft.propose(&write, deadline).await
 }

@@ -16,7 +16,7 @@ use futures_util::future::{join_all, select_ok};
 use tokio::time::Instant;
 
 use super::changes::update_addresses;
-use super::context::{StepContext, propose_any};
+use super::context::StepContext;
 use crate::failpoint::crash_point;
 use crate::rpc::peer::{Lane, Occupant};
 use crate::types::{
@@ -81,7 +81,7 @@ pub(super) async fn publish(
     // Before anything else: until it is taken the node may not be trusted with more.
     if taken().is_none_or(|taken| taken.nonce != claim.nonce) {
         let claim = ClusterOperation::Claim { node_id, incarnation: *incarnation, claim: *claim };
-        if let Err(error) = propose_any(raft, Operation::Cluster(claim), deadline).await {
+        if let Err(error) = raft.propose_internal(Operation::Cluster(claim), deadline).await {
             if !matches!(error, RequestError::Operation(_)) {
                 announce(context, own, false).await?;
             }
@@ -95,16 +95,16 @@ pub(super) async fn publish(
     if members.node_registry().format_of(node_id) != members.reads_format() {
         let command_format = members.reads_format();
         let format = ClusterOperation::SetFormat { node_id, command_format };
-        propose_any(raft, Operation::Cluster(format), deadline).await?;
+        raft.propose_internal(Operation::Cluster(format), deadline).await?;
     }
     if is_new_cluster(&members.node_registry(), members.reads_format()) {
         let format = ClusterOperation::UseFormat { command_format: members.reads_format() };
-        propose_any(raft, Operation::Cluster(format), deadline).await?;
+        raft.propose_internal(Operation::Cluster(format), deadline).await?;
     }
     if members.node_registry().etcd_urls.get(&node_id).map_or("", |url| url) != etcd_url {
         crash_point("publish.before_url");
         let url = ClusterOperation::SetEtcdUrl { node_id, url: etcd_url.clone() };
-        propose_any(raft, Operation::Cluster(url), deadline).await?;
+        raft.propose_internal(Operation::Cluster(url), deadline).await?;
     }
     let known = members.addresses_of(node_id);
     let Addresses { peer_addr, client_addr, is_new } = own_addresses(context, own, &known).await;
@@ -130,7 +130,7 @@ pub(super) async fn publish(
     let address = PeerAddress { name: name.clone(), peer_addr };
     if members.published(node_id) != Some((address.clone(), client_addr.clone())) {
         let operation = Operation::RegisterMember { node_id, address, client_addr };
-        propose_any(raft, operation, deadline).await?;
+        raft.propose_internal(operation, deadline).await?;
     }
     Ok(())
 }

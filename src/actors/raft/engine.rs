@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::errors::{Fatal, RaftError};
+use openraft::errors::Fatal;
 use tokio::time::{Instant, timeout_at};
 
 use super::machine::Machine;
@@ -230,11 +230,7 @@ fn exit_reason(fatal: &Fatal<TypeConfig>) -> ExitReason {
     }
 }
 
-pub(super) fn stopped(error: RaftError<TypeConfig>) -> PeerRefusal {
-    PeerRefusal::Stopped { reason: error.to_string() }
-}
-
-pub(super) fn stopped_for_good(error: Fatal<TypeConfig>) -> PeerRefusal {
+pub(super) fn stopped(error: impl std::error::Error) -> PeerRefusal {
     PeerRefusal::Stopped { reason: error.to_string() }
 }
 

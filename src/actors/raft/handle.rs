@@ -19,7 +19,8 @@ use crate::storage::StorageError;
 use crate::storage::state::{Applied, HistoryPins, StagedDeletes, View};
 use crate::telemetry::SlowLog;
 use crate::types::{
-    AccessTables, LeaseId, NodeId, OperationResponse, RequestError, SpaceUse, StoreRegistry,
+    AccessTables, LeaseId, LogOperation, NodeId, OperationResponse, RequestError, SpaceUse,
+    StoreRegistry,
 };
 
 /// Consensus, for whoever has a request.
@@ -52,6 +53,15 @@ impl RaftHandle {
         deadline: Instant,
     ) -> Result<OperationResponse, RequestError> {
         self.parts.writes.propose(write, deadline).await
+    }
+
+    /// Like [`propose`](Self::propose), without a request ID or a permission check.
+    pub(crate) async fn propose_internal(
+        &self,
+        operation: impl Into<LogOperation>,
+        deadline: Instant,
+    ) -> Result<OperationResponse, RequestError> {
+        self.propose(&ForwardedWrite::of_cluster(operation), deadline).await
     }
 
     /// Returns once this node's state reflects every write acknowledged before the call.

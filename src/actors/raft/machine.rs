@@ -48,10 +48,6 @@ impl RaftStateMachine<TypeConfig> for Machine {
         self.state.apply(entries).await
     }
 
-    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Durable> {
-        Some(self.get_snapshot_builder().await)
-    }
-
     /// Read here, between two batches of entries, so that it is not ahead of what openraft knows.
     async fn get_snapshot_builder(&mut self) -> Durable {
         Durable(Some(self.state.durable_meta().map_err(io::Error::from)))

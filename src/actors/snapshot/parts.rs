@@ -4,7 +4,8 @@
 //! snapshot. A crash may cut the last piece short: a file counts up to its last whole piece.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Seek as _, SeekFrom, Write as _};
+use std::io;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::failpoint::crash_point;
@@ -33,9 +34,8 @@ pub(crate) fn prepare(incoming: &Path, part: &Path, size_bytes: u64) -> io::Resu
 /// Adds a piece; returns the length of the file.
 pub(crate) fn write(part: &Path, offset_bytes: u64, bytes: &[u8]) -> io::Result<u64> {
     crash_point("snapshot.piece");
-    let mut file = OpenOptions::new().write(true).open(part)?;
-    file.seek(SeekFrom::Start(offset_bytes))?;
-    file.write_all(bytes)?;
+    let file = OpenOptions::new().write(true).open(part)?;
+    file.write_all_at(bytes, offset_bytes)?;
     writeback::after_append(&file, offset_bytes, bytes.len());
     Ok(offset_bytes + bytes.len() as u64)
 }
@@ -56,10 +56,7 @@ pub(crate) fn list(incoming: &Path) -> io::Result<Vec<SnapshotPart>> {
 
 /// Removes everything received.
 pub(crate) fn remove_all(incoming: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(incoming)? {
-        fs::remove_file(entry?.path())?;
-    }
-    Ok(())
+    fs::read_dir(incoming)?.try_for_each(|entry| fs::remove_file(entry?.path()))
 }
 
 /// Removes everything received but `part`.

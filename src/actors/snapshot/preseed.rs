@@ -16,7 +16,7 @@ use super::transfer::{UNASKED_MAX, is_over};
 use crate::actors::transfer::Source;
 use crate::failpoint::{Fault, crash_point, planted};
 use crate::rpc::peer::{
-    Lane, PeerCallError, PeerRefusal, SeedFailure, SeedPhase, SeedReport, SeedRequest,
+    PeerCallError, PeerRefusal, SeedFailure, SeedPhase, SeedReport, SeedRequest,
 };
 use crate::types::{LogId, NodeId};
 
@@ -209,7 +209,7 @@ impl SnapshotHandle {
     /// trying: a target that cannot be reached removes it when it is started anew.
     pub async fn abandon_preseed(&self, target: &PreseedTarget) -> Result<(), PeerCallError> {
         let raft = &self.shared.raft;
-        let connection = raft.connection(target.node_id, &target.peer_addr, Lane::Snapshot);
+        let connection = raft.connection(target.node_id, &target.peer_addr);
         connection.snapshot_abandon(POLL_MAX).await
     }
 
@@ -217,7 +217,7 @@ impl SnapshotHandle {
     /// filled by hand, or a snapshot that an earlier leader had given.
     async fn held_by(&self, target: &PreseedTarget) -> Option<LogId> {
         let raft = &self.shared.raft;
-        let connection = raft.connection(target.node_id, &target.peer_addr, Lane::Snapshot);
+        let connection = raft.connection(target.node_id, &target.peer_addr);
         // One that does not answer now is tried by the source.
         let held = connection.snapshot_status(POLL_MAX).await.ok()?.held?;
         raft.leading_vote()?;
@@ -234,7 +234,7 @@ impl SnapshotHandle {
     async fn sources(&self, target: &PreseedTarget) -> Vec<Candidate> {
         let raft = &self.shared.raft;
         let purged = raft.purged_index();
-        let connection = raft.connection(target.node_id, &target.peer_addr, Lane::Snapshot);
+        let connection = raft.connection(target.node_id, &target.peer_addr);
         // One that does not answer now is tried by the source.
         let parts = connection.snapshot_status(POLL_MAX).await.map_or(vec![], |it| it.parts);
         let mut others = Vec::new();
@@ -242,7 +242,7 @@ impl SnapshotHandle {
             if purged.is_some_and(|purged| follower.matched_index < purged) {
                 continue;
             }
-            let lane = raft.connection(follower.node_id, &follower.peer_addr, Lane::Snapshot);
+            let lane = raft.connection(follower.node_id, &follower.peer_addr);
             if let Ok(status) = lane.snapshot_status(POLL_MAX).await {
                 let peer_addr = Some(follower.peer_addr);
                 let files = status.files;
@@ -309,7 +309,7 @@ impl SnapshotHandle {
         Ok(match &source.peer_addr {
             None => self.seed(request).await.map_err(|refusal: PeerRefusal| refusal.into()),
             Some(peer_addr) => {
-                let lane = raft.connection(source.node_id, peer_addr, Lane::Snapshot);
+                let lane = raft.connection(source.node_id, peer_addr);
                 lane.seed(request, POLL_MAX).await
             }
         })

@@ -24,8 +24,8 @@ use crate::actors::transfer::{INSTALL_MAX, PIECE_MAX, SendError, Source};
 use crate::actors::trust::Duty;
 
 use crate::rpc::peer::{
-    Lane, PeerCallError, PeerConnection, PeerRefusal, SeedFailure, SeedPhase, SeedReport,
-    SeedRequest, SnapshotName, SnapshotStatus,
+    PeerCallError, PeerConnection, PeerRefusal, SeedFailure, SeedPhase, SeedReport, SeedRequest,
+    SnapshotName, SnapshotStatus,
 };
 use crate::runtime::Tasks;
 use crate::storage::StorageError;
@@ -177,7 +177,7 @@ impl Work {
 
     async fn attempt(&mut self) -> Result<LogId, TryError> {
         let request = self.request();
-        let target = self.raft.connection(request.node_id, &request.peer_addr, Lane::Snapshot);
+        let target = self.raft.connection(request.node_id, &request.peer_addr);
         let status = target.snapshot_status(STATUS_MAX).await.map_err(try_error)?;
         if let Some(held) = self.usable(&status, request.purged_index).await {
             return Ok(held);

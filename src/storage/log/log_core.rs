@@ -374,9 +374,7 @@ impl LogCore {
     /// A write failed: nothing is written any more, and everybody is told. Returns the failure;
     /// the first, when there was one already.
     pub(super) fn fail(&self, error: Arc<StorageError>) -> Arc<StorageError> {
-        if error.is_damage()
-            && let Err(failed) = rebuild::note_damage(&self.path, &error)
-        {
+        if let Err(failed) = rebuild::note_damage(&self.path, &error) {
             tracing::error!(error = %failed, "the next start may find the same damage again");
         }
         let mut state = self.lock();
@@ -397,12 +395,7 @@ impl LogCore {
     /// A read failed: openraft cannot go on without what it asked for, so neither can the node.
     /// What it found damaged the next start must not find again by the same read.
     pub(super) fn read_failed(&self, error: StorageError) -> std::io::Error {
-        let error = match error.is_damage() {
-            true => rebuild::note_damage(&self.path, &error).err(),
-            false => None,
-        }
-        .unwrap_or(error);
-        let error = Arc::new(error);
+        let error = Arc::new(rebuild::note_damage(&self.path, &error).err().unwrap_or(error));
         self.fatal.report(error.clone());
         std::io::Error::other(error)
     }

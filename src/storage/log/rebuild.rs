@@ -22,9 +22,9 @@ use crate::types::LogId;
 /// Says that damage was found, and which.
 const DAMAGED: &str = "DAMAGED";
 
-/// Notes that the log in `directory` is damaged, unless recovery will find that itself. Blocks.
+/// Marks the log in `directory` if `error` is damage, unless recovery will find that itself. Blocks.
 pub(super) fn note_damage(directory: &Path, error: &StorageError) -> Result<(), StorageError> {
-    if is_block_damage(error) {
+    if !error.is_damage() || is_block_damage(error) {
         return Ok(());
     }
     durable_file::replace(&directory.join(DAMAGED), error.to_string().as_bytes())

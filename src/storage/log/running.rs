@@ -123,8 +123,6 @@ fn verify_database(path: &Path) -> Result<(), StorageError> {
     tracing::warn!("the last run crashed; verifying the log");
     let Err(error) = verify_pages(path) else { return Ok(()) };
     // The next start does not suspect it any more.
-    if error.is_damage() {
-        rebuild::note_damage(path, &error)?;
-    }
+    rebuild::note_damage(path, &error)?;
     Err(error)
 }

@@ -39,10 +39,6 @@ impl RaftStateMachine<TypeConfig> for StateStore {
         Ok(apply_stream(&self.core, entries).await?)
     }
 
-    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<SnapshotBuilder> {
-        Some(SnapshotBuilder { store: self.clone() })
-    }
-
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder { store: self.clone() }
     }

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::rules::{self, Refusal};
 use super::voters::{change, member, refused, roles, settled};
-use crate::actors::membership::context::{StepContext, propose_any};
+use crate::actors::membership::context::StepContext;
 use crate::actors::raft::MembershipChange;
 use crate::rpc::peer::Occupant;
 use crate::types::{
@@ -54,7 +54,7 @@ pub async fn update_addresses(
         check_move(context, &members, known, &peer_addr).await?;
     }
     keep_reachable(context, known, &peer_addr, deadline).await?;
-    propose_any(&context.raft, operation, deadline).await?;
+    context.raft.propose_internal(operation, deadline).await?;
     Ok(ClusterResponse::Done { node_id })
 }
 

@@ -6,7 +6,7 @@ use openraft::raft;
 use openraft::raft::TransferLeaderRequest as RaftTransferLeaderRequest;
 
 use super::Election;
-use crate::actors::raft::engine::{stopped, stopped_for_good};
+use crate::actors::raft::engine::stopped;
 use crate::actors::trust::Duty;
 use crate::consensus::{
     TypeConfig, log_id_from_openraft, log_id_to_openraft, vote_from_openraft, vote_to_openraft,
@@ -51,8 +51,7 @@ impl Election {
             request.to,
             request.last_log_id.as_ref().map(log_id_to_openraft),
         );
-        let outcome =
-            self.engine.raft().handle_transfer_leader(request).await.map_err(stopped_for_good)?;
+        let outcome = self.engine.raft().handle_transfer_leader(request).await.map_err(stopped)?;
         Ok(outcome.is_ok())
     }
 

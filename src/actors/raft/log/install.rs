@@ -24,7 +24,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::timeout;
 
 use super::RaftSnapshots;
-use crate::actors::raft::engine::stopped_for_good;
+use crate::actors::raft::engine::stopped;
 use crate::consensus::{log_id_from_openraft, vote_from_openraft, vote_to_openraft};
 use crate::failpoint::crash_point;
 use crate::rpc::peer::PeerRefusal;
@@ -99,7 +99,7 @@ impl RaftSnapshots {
         let snapshot = openraft::Snapshot { meta, snapshot: Some(prepared) };
         let offered = vote_to_openraft(&vote);
         let installed = self.engine.raft().install_full_snapshot(offered, snapshot).await;
-        let known = vote_from_openraft(&installed.map_err(stopped_for_good)?.vote);
+        let known = vote_from_openraft(&installed.map_err(stopped)?.vote);
         if known == vote { Ok(known) } else { Err(PeerRefusal::StaleVote { known }) }
     }
 

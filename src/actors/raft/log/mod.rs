@@ -134,13 +134,8 @@ impl RaftSnapshots {
     }
 
     /// A connection to any node, a member or not.
-    pub(in crate::actors) fn connection(
-        &self,
-        node_id: NodeId,
-        peer_addr: &str,
-        lane: Lane,
-    ) -> PeerConnection {
-        self.engine.peers().peer(node_id, peer_addr, lane)
+    pub(in crate::actors) fn connection(&self, node_id: NodeId, peer_addr: &str) -> PeerConnection {
+        self.engine.peers().peer(node_id, peer_addr, Lane::Snapshot)
     }
 
     /// The snapshots that this node is sending.

@@ -58,8 +58,9 @@ fn save_export(core: &StateCore, isolation: Isolation) -> Result<SnapshotFile, S
 
 fn write(export: Export, path: &Path) -> Result<(), StorageError> {
     let failed = |source: io::Error| StorageError::io("write", path, source);
-    let output =
-        BufWriter::with_capacity(WRITE_BUFFER_BYTES, Output::create(path).map_err(failed)?);
+    let file = File::options().write(true).create_new(true).mode(0o600).open(path);
+    let output = Output { path, file: file.map_err(failed)?, written_bytes: 0 };
+    let output = BufWriter::with_capacity(WRITE_BUFFER_BYTES, output);
     let mut writer = SnapshotWriter::new(output, export.header()).map_err(failed)?;
     let mut cursor = StreamCursor::default();
     while !export.ends_at(&cursor) {
@@ -79,15 +80,6 @@ struct Output<'a> {
     path: &'a Path,
     file: File,
     written_bytes: u64,
-}
-
-impl<'a> Output<'a> {
-    /// Only the node's user may read what everybody has stored.
-    fn create(path: &'a Path) -> io::Result<Self> {
-        let file =
-            File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        Ok(Self { path, file, written_bytes: 0 })
-    }
 }
 
 impl Write for Output<'_> {
