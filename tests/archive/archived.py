@@ -61,7 +61,7 @@ class ArchivedCluster(EtcdCluster):
 
     def restore(self, *flags):
         shutil.rmtree(self.spare.data, ignore_errors=True)
-        own = [f"--data-dir={self.spare.data}", "--name=restored", f"--initial-cluster=restored={self.spare.peer_url}"]
+        own = [f"--data-dir={self.spare.data}", "--name=restored", f"--initial-advertise-peer-urls={self.spare.peer_url}"]
         return self.command("snapshot", "restore", self.url, "--new-cluster", "--keep-revisions", *own, *flags)
 
     @contextlib.contextmanager

@@ -56,7 +56,14 @@ def peer_ca(cluster):
         for member in cluster.members:
             shutil.rmtree(member.data)
             restore = ["snapshot", "restore", "backup", "--new-cluster", "--name", member.name]
-            run(cluster.chainfire, *restore, "--data-dir", member.data, "--initial-cluster", cluster.initial())
+            restore += ["--data-dir", member.data, f"--initial-cluster={cluster.initial()},a=https://{a.address}:2390"]
+            own = "--initial-advertise-peer-urls"
+            refused(run, cluster.chainfire, *restore, own, "https://no-port", saying=f"{own}: ")
+            if member is not a:
+                refused(run, cluster.chainfire, *restore, own, a.peer_url, saying='is listed for "a"')
+            expect(not member.data.exists(), "a refused restore left a directory")
+            printed = run(cluster.chainfire, *restore, own, member.peer_url)
+            expect("'chainfire etcd'" in printed and "serve" not in printed, printed)
         cluster.start(initial_cluster=None)
         cluster.check()
         refused(a.ctl, "--user=root:wrong", "get", "k", saying="authentication failed")

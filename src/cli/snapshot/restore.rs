@@ -1,5 +1,6 @@
 //! `snapshot restore` and `snapshot detach`.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -13,7 +14,7 @@ use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
 use crate::cli::shell::quoted;
 use crate::cli::terminal::Terminal;
-use crate::config::{DEFAULT_NAME, InitialCluster};
+use crate::config::{DEFAULT_NAME, InitialCluster, InitialClusterError};
 use crate::node::{REVISION_STEP, Restored, detach_copy, new_cluster_from, new_member_from};
 use crate::storage::directory::check_empty;
 
@@ -60,12 +61,51 @@ pub(in crate::cli) struct RestoreArguments {
     /// The new cluster's members, including this node; restore the same file with the same list on
     /// each [default: this node only]
     #[arg(long, value_name = "NAME=PEERADDR,...", requires = "new_cluster")]
-    #[arg(value_parser = |text: &str| InitialCluster::of_etcd(text, None))]
+    #[arg(value_parser = parse_members)]
     initial_cluster: Option<InitialCluster>,
+    /// For 'chainfire etcd': this member's peer URLs. Without --initial-cluster, the first is recorded
+    #[arg(long, value_name = "URL,...", value_delimiter = ',', requires = "new_cluster")]
+    initial_advertise_peer_urls: Vec<String>,
     #[command(flatten)]
     key: KeyArgument,
     #[command(flatten)]
     point: input::PointArguments,
+}
+
+/// etcd lists a member once for each of its URLs. The first is used, as by `chainfire etcd`.
+fn parse_members(text: &str) -> Result<InitialCluster, InitialClusterError> {
+    let mut names = BTreeSet::new();
+    let members = text.split(',').filter(|member| {
+        member
+            .split_once('=')
+            .is_none_or(|(name, url)| names.insert(name.trim()) || !url.contains("://"))
+    });
+    InitialCluster::of_etcd(&Vec::from_iter(members).join(","), None)
+}
+
+impl RestoreArguments {
+    /// Returns the new cluster's members, if the flags name them.
+    fn members(&self) -> Result<Option<InitialCluster>, CommandError> {
+        let invalid = |reason: String| {
+            CommandError::Usage(format!("--initial-advertise-peer-urls: {reason}"))
+        };
+        let (name, mut members) = (&self.name, self.initial_cluster.clone());
+        for url in &self.initial_advertise_peer_urls {
+            let own = parse_members(&format!("{name}={url}"))
+                .map_err(|error| invalid(error.to_string()))?;
+            let mut listed = members.get_or_insert_with(|| own.clone()).members().into_values();
+            // A URL that is not listed may be another name for the listed one.
+            if let Some(other) =
+                listed.find(|it| it.name != *name && own.peer_addr(name) == Some(&it.peer_addr))
+            {
+                return Err(invalid(format!(
+                    "{url:?} is listed for {:?}, but --name is {name:?}",
+                    other.name
+                )));
+            }
+        }
+        Ok(members)
+    }
 }
 
 pub(super) async fn restore(
@@ -74,6 +114,7 @@ pub(super) async fn restore(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let RestoreArguments { file, data_dir, name, new_cluster, key, .. } = arguments;
+    let members = arguments.members()?;
     let url = input::url_of(file)?;
     let is_archive = url.is_some();
     // The old cluster's log does not continue a point of its archive.
@@ -97,7 +138,7 @@ pub(super) async fn restore(
             return Ok(new_member_from(file, data_dir, name)?);
         }
         let step = if arguments.keep_revisions { 0 } else { arguments.bump_revision };
-        Ok(new_cluster_from(file, data_dir, name, arguments.initial_cluster.as_ref(), step)?)
+        Ok(new_cluster_from(file, data_dir, name, members.as_ref(), step)?)
     })?;
     let is_etcd = cluster_key.is_some_and(ClusterKey::is_shared);
     // `chainfire etcd` would generate another key, and the saved one would not open the next archive.
@@ -109,14 +150,14 @@ pub(super) async fn restore(
         key.root_credentials().create(&data_dir.join(ROOT_CREDENTIALS_FILE))?;
     }
     let next = next_command(&made, data_dir, !new_cluster, key.cluster_key.as_deref());
-    if let Some(peer) = arguments.initial_cluster.as_ref().and_then(|list| list.peer_addr(name)) {
+    let is_etcd = new_cluster && (is_etcd || !arguments.initial_advertise_peer_urls.is_empty());
+    if !is_etcd && let Some(peer) = members.as_ref().and_then(|list| list.peer_addr(name)) {
         let flags = "add the --config or the flags that set its addresses and TLS. Under 'chainfire etcd', \
             start it with its usual flags instead";
         terminal.warn(&format!("the other members must reach this node at {peer}; {flags}"));
-    } else if is_etcd && new_cluster {
-        terminal.warn("under 'chainfire etcd', start it with its usual flags, not with 'serve'");
     }
-    tell(global, &made, data_dir, &next, terminal)
+    let advice = if is_etcd { "'chainfire etcd' and its usual flags" } else { &next };
+    tell(global, &made, data_dir, &next, advice, terminal)
 }
 
 pub(super) fn detach(
@@ -128,7 +169,7 @@ pub(super) fn detach(
     let data_dir = directory.as_ref().or(data_dir.as_ref()).expect("clap requires one of them");
     let made = detach_copy(data_dir, name)?;
     let next = next_command(&made, data_dir, true, cluster_key.as_deref());
-    tell(global, &made, data_dir, &next, terminal)
+    tell(global, &made, data_dir, &next, &next, terminal)
 }
 
 /// The command that starts a node on the directory, as it can be typed. Only what nobody told is
@@ -171,6 +212,7 @@ fn tell(
     made: &Restored,
     data_dir: &Path,
     next: &str,
+    advice: &str,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let identity = &made.identity;
@@ -187,7 +229,7 @@ fn tell(
     } else {
         let holds = last_log_index.map_or("nothing".to_owned(), |it| format!("entries to {it}"));
         terminal.line(format!(
-            "{} holds {holds} of cluster {}; start it with: {next}",
+            "{} holds {holds} of cluster {}; start it with: {advice}",
             data_dir.display(),
             identity.cluster_id,
         ))?;
