@@ -15,6 +15,8 @@ use crate::random::{Rng, Stream};
 /// Holders of leases, and those who take turns at locks.
 const HOLDERS: u32 = 12;
 const LOCKERS: u32 = 6;
+/// A clock that catches up after a freeze shortens only leases that were last renewed just before the thaw.
+const HOLDERS_UNDER_FREEZE: u32 = 120;
 
 /// How one client behaves.
 struct Manner {
@@ -61,7 +63,9 @@ pub fn hire(arguments: &Arguments, cluster: &Cluster) -> Vec<Worker> {
         hiring.add_alike(4, Workload::Skew, 2_000, 500, 40);
     }
     if arguments.wants("lease") {
-        hiring.add_alike(HOLDERS, Workload::Lease, 3_000, 600, 20);
+        let holders =
+            if arguments.command == "freeze-all" { HOLDERS_UNDER_FREEZE } else { HOLDERS };
+        hiring.add_alike(holders, Workload::Lease, 3_000, 600, 20);
     }
     if arguments.wants("lock") {
         hiring.add_alike(LOCKERS, Workload::Lock, 3_000, 600, 20);
