@@ -89,6 +89,7 @@ def any_point(cluster):
     revision = max(client.call("Put", key=b"%d" % it)["header"]["revision"] for it in range(50))
     in_parallel(lambda member: member.server.stop(signal.SIGTERM), cluster.members)
     expect(f"reached revision {revision} " in cluster.restore(KEY), "the last writes are not archived")
+    expect("not with 'serve'" in cluster.restore(KEY, "--output=json"), "JSON advises serve without a warning")
     return f"{len(expected)} points"
 
 

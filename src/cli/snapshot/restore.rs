@@ -155,6 +155,9 @@ pub(super) async fn restore(
         let flags = "add the --config or the flags that set its addresses and TLS. Under 'chainfire etcd', \
             start it with its usual flags instead";
         terminal.warn(&format!("the other members must reach this node at {peer}; {flags}"));
+    } else if is_etcd && global.json() {
+        // `next` is always a `serve` command.
+        terminal.warn("under 'chainfire etcd', start it with its usual flags, not with 'serve'");
     }
     let advice = if is_etcd { "'chainfire etcd' and its usual flags" } else { &next };
     tell(global, &made, data_dir, &next, advice, terminal)
