@@ -230,7 +230,7 @@ impl CommandError {
             }
             words.extend(line.strip_prefix("error:").unwrap_or(line).split_whitespace());
         }
-        Self::Usage(format!("{}; see 'chainfire --help'", words.join(" ")))
+        Self::Usage(format!("{}; see 'chainfire --help'", words.join(" ").replace(" tip: ", "; ")))
     }
 
     /// Adds the cause to an error of the client that says only "unavailable".

@@ -47,6 +47,8 @@ pub mod logging;
 mod members;
 mod moment;
 mod output;
+#[cfg(feature = "server")]
+mod peer_url;
 mod presign;
 mod put;
 mod rollback;

@@ -53,8 +53,13 @@ impl Terminal {
 
     /// Writes a line that nobody should miss to standard error.
     pub(super) fn warn(&self, message: &str) {
+        self.note(&format!("WARNING: {message}"));
+    }
+
+    /// Writes a line to standard error, which scripts do not parse.
+    pub(super) fn note(&self, message: &str) {
         // With standard error gone there is nobody left to warn.
-        let _ = writeln!(io::stderr().lock(), "chainfire: WARNING: {message}");
+        let _ = writeln!(io::stderr().lock(), "chainfire: {message}");
     }
 
     /// Everything reaches the reader now. Each command ends with this.

@@ -54,7 +54,10 @@ pub enum StartError {
     },
     /// The data directory was created from a snapshot or a copy and is not yet assigned to a
     /// member.
-    #[error("{path} contains data of cluster {cluster_id} but no member identity; add --join")]
+    #[error(
+        "{path} contains data of cluster {cluster_id} but no member identity; add --join, or, to \
+         replace that cluster, restore into an empty directory with --new-cluster"
+    )]
     Detached {
         /// The directory.
         path: String,

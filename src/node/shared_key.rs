@@ -99,7 +99,11 @@ pub(super) async fn obtain(config: &NodeConfig, tls: Option<&TlsClient>) -> Resu
 fn members(config: &NodeConfig) -> Result<(NodeId, Vec<String>), StartError> {
     let directory = &config.data_dir;
     let (own, mut members) = if is_made(directory) {
-        (Identity::read(&directory.join(IDENTITY))?.node_id, PeerBook::read(directory)?)
+        let Identity { node_id, cluster_id, .. } = Identity::read(&directory.join(IDENTITY))?;
+        if node_id == NO_NODE && config.join.is_empty() {
+            return Err(StartError::Detached { path: directory.display().to_string(), cluster_id });
+        }
+        (node_id, PeerBook::read(directory)?)
     } else if config.join.is_empty() {
         let initial = config.initial_members(config.listen_peer);
         let members = initial.members().into_iter().map(|(id, it)| (id, it.peer_addr));

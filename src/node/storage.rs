@@ -112,7 +112,7 @@ fn check_identity(
         if config.etcd_mode.is_none() {
             return Err(StartError::OtherName { path: path(), found, given });
         }
-        tracing::warn!(?found, ?given, "--name differs from the name in the data directory");
+        tracing::warn!(found, given, "--name differs from the name in the data directory");
     }
     let given = initial_members.cluster_id();
     // etcd ignores the initial cluster once there is data.

@@ -10,6 +10,7 @@ use super::flags::DISCOVERY;
 use super::sources::Given;
 use super::urls::{address, urls};
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
+use crate::cli::peer_url::{DEFAULT_TOKEN, is_among};
 use crate::cli::shell::quoted;
 use crate::config::{InitialCluster, NodeConfig};
 use crate::storage::directory::takeover::{comes_from_etcd, has_etcd_data};
@@ -18,7 +19,6 @@ use crate::types::etcd_records::is_plain;
 
 const LIST: &str = "initial-cluster";
 const ADVERTISED: &str = "initial-advertise-peer-urls";
-const DEFAULT_TOKEN: &str = "etcd-cluster";
 
 /// The usual name of a data directory inside etcd's.
 const INSIDE_ETCDS: &str = "chainfire";
@@ -47,7 +47,7 @@ pub(super) fn configure(given: &Given, config: &mut NodeConfig) -> Result<(), Fl
     let advertised: Vec<_> = own_urls.iter().flat_map(|url| address(ADVERTISED, url)).collect();
     let own = members
         .get(&config.name)
-        .filter(|own| advertised.contains(own) || !has_data && resolves_to(own, &advertised));
+        .filter(|own| advertised.contains(own) || !has_data && is_among(own, &advertised));
     let is_listed = own.is_some();
     if !is_listed && !members.is_empty() && !has_data {
         let reason = format!("it must list {:?} with a URL of --{ADVERTISED}", config.name);
@@ -99,13 +99,6 @@ fn listed(given: &Given) -> Result<Vec<Listed<'_>>, FlagError> {
         Ok(Listed { name, url, address: address(LIST, url)? })
     });
     items.collect()
-}
-
-/// etcd compares a member's two URLs after resolving them.
-fn resolves_to(listed: &str, advertised: &[String]) -> bool {
-    let resolve = |it: &str| std::net::ToSocketAddrs::to_socket_addrs(it).into_iter().flatten();
-    let listed: Vec<_> = resolve(listed).collect();
-    advertised.iter().flat_map(|it| resolve(it)).any(|it| listed.contains(&it))
 }
 
 /// Returns the key file that the operator gave outside the data directory.

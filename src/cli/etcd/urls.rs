@@ -5,13 +5,13 @@ use std::path::PathBuf;
 
 use super::FlagError;
 use super::sources::Given;
+use crate::cli::peer_url;
 use crate::config::ListenUrl;
 use crate::types::etcd_records::{URLS_BYTES_MAX, address_of, fits};
 
 /// Returns the address at which a URL is reached.
 pub(super) fn address(flag: &str, url: &str) -> Result<String, FlagError> {
-    let reason = || format!("{url:?} is not SCHEME://HOST:PORT, with http, https, unix or unixs");
-    address_of(url).ok_or_else(|| FlagError::invalid(flag, reason()))
+    peer_url::address(url).map_err(|reason| FlagError::invalid(flag, reason))
 }
 
 /// Returns the file of a Unix socket. That of a peer must be named `NAME:PORT`.

@@ -12,6 +12,7 @@ use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
+use crate::cli::peer_url::{self, DEFAULT_TOKEN};
 use crate::cli::shell::quoted;
 use crate::cli::terminal::Terminal;
 use crate::config::{DEFAULT_NAME, InitialCluster, InitialClusterError};
@@ -66,6 +67,12 @@ pub(in crate::cli) struct RestoreArguments {
     /// For 'chainfire etcd': this member's peer URLs. Without --initial-cluster, the first is recorded
     #[arg(long, value_name = "URL,...", value_delimiter = ',', requires = "new_cluster")]
     initial_advertise_peer_urls: Vec<String>,
+    /// For 'chainfire etcd': a text that changes the cluster ID; must be the same on every member
+    #[arg(long, value_name = "TOKEN", requires = "new_cluster")]
+    initial_cluster_token: Option<String>,
+    /// etcdutl's flag; a revision bump always implies it
+    #[arg(long, hide = true, requires = "new_cluster", conflicts_with = "keep_revisions")]
+    mark_compacted: bool,
     #[command(flatten)]
     key: KeyArgument,
     #[command(flatten)]
@@ -86,25 +93,40 @@ fn parse_members(text: &str) -> Result<InitialCluster, InitialClusterError> {
 impl RestoreArguments {
     /// Returns the new cluster's members, if the flags name them.
     fn members(&self) -> Result<Option<InitialCluster>, CommandError> {
+        let usage = |error: InitialClusterError| CommandError::Usage(error.to_string());
         let invalid = |reason: String| {
             CommandError::Usage(format!("--initial-advertise-peer-urls: {reason}"))
         };
         let (name, mut members) = (&self.name, self.initial_cluster.clone());
+        let mut advertised = Vec::new();
         for url in &self.initial_advertise_peer_urls {
-            let own = parse_members(&format!("{name}={url}"))
-                .map_err(|error| invalid(error.to_string()))?;
-            let mut listed = members.get_or_insert_with(|| own.clone()).members().into_values();
-            // A URL that is not listed may be another name for the listed one.
-            if let Some(other) =
-                listed.find(|it| it.name != *name && own.peer_addr(name) == Some(&it.peer_addr))
-            {
-                return Err(invalid(format!(
-                    "{url:?} is listed for {:?}, but --name is {name:?}",
-                    other.name
-                )));
-            }
+            peer_url::address(url).map_err(invalid)?;
+            let own = parse_members(&format!("{name}={url}")).map_err(usage)?;
+            advertised.extend(own.peer_addr(name).map(str::to_owned));
+            members.get_or_insert(own);
         }
-        Ok(members)
+        let Some(members) = members else { return Ok(None) };
+        let mut others = members.members().into_values().filter(|it| it.name != *name);
+        if let Some(other) = others.find(|it| advertised.contains(&it.peer_addr)) {
+            let (address, other) = (other.peer_addr, other.name);
+            return Err(invalid(format!(
+                "{address} is listed for {other:?}, but --name is {name:?}"
+            )));
+        }
+        if let Some(own) = members.peer_addr(name)
+            && !advertised.is_empty()
+            && !peer_url::is_among(own, &advertised)
+        {
+            return Err(invalid(format!(
+                "--initial-cluster lists {name:?} at {own}; add that URL"
+            )));
+        }
+        let token = self.initial_cluster_token.as_deref().filter(|it| *it != DEFAULT_TOKEN);
+        InitialCluster::of_etcd(&members.to_string(), token).map(Some).map_err(usage)
+    }
+
+    fn has_etcd_flags(&self) -> bool {
+        !self.initial_advertise_peer_urls.is_empty() || self.initial_cluster_token.is_some()
     }
 }
 
@@ -150,7 +172,7 @@ pub(super) async fn restore(
         key.root_credentials().create(&data_dir.join(ROOT_CREDENTIALS_FILE))?;
     }
     let next = next_command(&made, data_dir, !new_cluster, key.cluster_key.as_deref());
-    let is_etcd = new_cluster && (is_etcd || !arguments.initial_advertise_peer_urls.is_empty());
+    let is_etcd = new_cluster && (is_etcd || arguments.has_etcd_flags());
     if !is_etcd && let Some(peer) = members.as_ref().and_then(|list| list.peer_addr(name)) {
         let flags = "add the --config or the flags that set its addresses and TLS. Under 'chainfire etcd', \
             start it with its usual flags instead";
@@ -158,6 +180,12 @@ pub(super) async fn restore(
     } else if is_etcd && global.json() {
         // `next` is always a `serve` command.
         terminal.warn("under 'chainfire etcd', start it with its usual flags, not with 'serve'");
+    }
+    if !global.json() {
+        let (keys, revision) = (file.header().key_count(), file.header().revision);
+        terminal.note(&format!(
+            "restored node {name:?}: snapshot revision {revision}, keys {keys} (including deleted)"
+        ));
     }
     let advice = if is_etcd { "'chainfire etcd' and its usual flags" } else { &next };
     tell(global, &made, data_dir, &next, advice, terminal)

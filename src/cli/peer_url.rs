@@ -1,0 +1,25 @@
+//! etcd's rules for peer URLs, which `chainfire etcd` and `snapshot restore` share.
+
+use std::net::ToSocketAddrs as _;
+
+use crate::types::etcd_records::address_of;
+
+/// etcd's default `--initial-cluster-token`, which is treated as no token.
+pub(super) const DEFAULT_TOKEN: &str = "etcd-cluster";
+
+/// Returns the address at which a URL is reached, or why the URL is invalid.
+pub(super) fn address(url: &str) -> Result<String, String> {
+    address_of(url).ok_or_else(|| {
+        format!("{url:?} is not SCHEME://HOST:PORT, with http, https, unix or unixs")
+    })
+}
+
+/// Whether `listed` is one of the `advertised` addresses, as written or after resolving both.
+pub(super) fn is_among(listed: &str, advertised: &[String]) -> bool {
+    if advertised.iter().any(|it| it == listed) {
+        return true;
+    }
+    let resolve = |it: &str| it.to_socket_addrs().into_iter().flatten();
+    let listed: Vec<_> = resolve(listed).collect();
+    advertised.iter().flat_map(|it| resolve(it)).any(|it| listed.contains(&it))
+}

@@ -1,0 +1,42 @@
+"""`snapshot restore` with the flags and mistakes of somebody who is used to etcdutl."""
+
+import json
+import shutil
+import subprocess
+
+from harness.checks import TIMEOUT_S, expect, expect_equal
+
+
+def restore_flags(cluster):
+    a, _, _ = cluster.add("abc")
+    cluster.start()
+    cluster.check()
+    held = a.query("get", "", "--prefix")
+    a.ctl("snapshot", "save", "backup")
+    cluster.kill()
+
+    def restore(member, *flags):
+        shutil.rmtree(member.data, ignore_errors=True)
+        command = [cluster.chainfire, "snapshot", "restore", "backup", "--name", member.name, "--data-dir", member.data]
+        return subprocess.run([*command, *flags], capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
+
+    summary = restore(a).stderr
+    for members in (cluster.initial(), None):
+        a.start(initial_cluster=members).expect_exit(1, "--new-cluster")
+    expect(f'node "a": snapshot revision {held["header"]["revision"]}, keys {held["count"]}' in summary, summary)
+    new = ["--new-cluster", f"--initial-cluster={cluster.initial()}"]
+    for flag, saying in (
+        (f"--initial-advertise-peer-urls=http://{a.address}:2390", f'lists "a" at {a.address}:2380'),
+        ("--initial-advertise-peer-urls=ftp://host:1", "SCHEME://HOST:PORT"),
+        ("--initial-clustre", "found; a similar argument"),
+    ):
+        result = restore(a, *new, flag)
+        expect(result.returncode == 2 and saying in result.stderr and not a.data.exists(), result)
+    tokens = ([], ["--initial-cluster-token=etcd-cluster"], ["--initial-cluster-token=second"])
+    none, default, second = (json.loads(restore(a, *new, *it, "-o", "json").stdout)["cluster_id"] for it in tokens)
+    expect(none == default != second, "the token does not decide the cluster ID")
+    for member in cluster.members:
+        restore(member, *new, *tokens[-1], "--mark-compacted").check_returncode()
+    cluster.start(initial_cluster_token="second")
+    expect_equal(a.query("get", "", "--prefix")["kvs"], held["kvs"], "the restored keys")
+    cluster.check()
