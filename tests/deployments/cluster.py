@@ -39,7 +39,7 @@ def refused(action, *arguments, saying=""):
         action(*arguments)
     except CheckError as error:
         expect(saying in str(error), f"refused for another reason: {error}")
-        return
+        return str(error)
     raise CheckError(f"not refused: {arguments}")
 
 

@@ -19,6 +19,8 @@ use crate::types::{LogEntry, StateHash, StoreId};
 const MAGIC: &[u8; 8] = b"chfrarch";
 const VERSION: u8 = 1;
 
+pub(super) const NO_KEY: &str = "it is sealed; give its cluster's key file with --cluster-key";
+
 #[derive(Serialize, Deserialize)]
 pub struct Manifest {
     pub head: StreamHead,
@@ -68,7 +70,7 @@ pub(super) fn decode<T: DeserializeOwned>(
     const DAMAGED: &str = "it is truncated or damaged";
     let (is_sealed, mut opened) = (bytes.starts_with(SEALED), Vec::new());
     if is_sealed {
-        let key = key.ok_or("it is sealed; give its cluster's key file with --cluster-key")?;
+        let key = key.ok_or(NO_KEY)?;
         key.open_file(bytes, &mut opened).map_err(|error| error.to_string())?;
     }
     let plain = if is_sealed { &opened[..] } else { bytes };

@@ -14,6 +14,7 @@ use openraft::storage::RaftStateMachine;
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
+use super::object::NO_KEY;
 use super::{Archive, ArchiveError, Catalog, LogName, LogObject, Manifest, Name};
 use crate::consensus::entry_to_openraft;
 use crate::storage::snapshot::{SnapshotReader, encode_head};
@@ -74,18 +75,10 @@ impl Archive {
         let loaded = recovered
             .load(self, &mut |done, parts| progress(done, parts + logs.len() as u64))
             .await;
-        let parts = loaded.map_err(|error| {
-            let mut others = catalog.clone();
-            others.snapshots.retain(|it| *it < base);
-            let nearest = others.chains().last().map(|chain| chain.range.to);
-            let advice = nearest.map(|_| {
-                format!(
-                    ". To use an earlier snapshot, remove {}",
-                    self.url_of(Name::Snapshot(base))
-                )
-            });
-            with_nearest(error, &advice.unwrap_or_default(), nearest)
-        })?;
+        let parts = match loaded {
+            Ok(parts) => parts,
+            Err(error) => return Err(self.with_earlier_snapshot(error, catalog, base).await),
+        };
         let replayed = recovered
             .replay(self, &logs, target, &mut |done, logs| progress(parts + done, parts + logs))
             .await;
@@ -93,6 +86,28 @@ impl Archive {
         // The target may lie inside the last object.
         progress(parts + logs.len() as u64, parts + logs.len() as u64);
         Ok(recovered)
+    }
+
+    /// Adds what can be restored without the snapshot `failed`. A wrong key looks like damage, so an
+    /// earlier snapshot is suggested only if it opens.
+    async fn with_earlier_snapshot(
+        &self,
+        error: ArchiveError,
+        catalog: &Catalog,
+        failed: Point,
+    ) -> ArchiveError {
+        if !matches!(&error, ArchiveError::Damaged { reason, .. } if reason != NO_KEY) {
+            return error;
+        }
+        let mut others = catalog.clone();
+        others.snapshots.retain(|it| *it < failed);
+        let Some(&earlier) = others.snapshots.last() else { return with_nearest(error, "", None) };
+        if self.get::<Manifest>(Name::Snapshot(earlier)).await.is_err() {
+            return error;
+        }
+        let url = self.url_of(Name::Snapshot(failed));
+        let advice = format!(". To use an earlier snapshot, move {url} out of the archive");
+        with_nearest(error, &advice, others.chains().last().map(|chain| chain.range.to))
     }
 
     /// Reads and verifies a snapshot's objects.
