@@ -24,6 +24,7 @@ def restore_flags(cluster):
     for members in (cluster.initial(), None):
         a.start(initial_cluster=members).expect_exit(1, "--new-cluster")
     expect(f'node "a": snapshot revision {held["header"]["revision"]}, keys {held["count"]}' in summary, summary)
+    expect("use --new-cluster" in summary, summary)
     new = ["--new-cluster", f"--initial-cluster={cluster.initial()}"]
     for flag, saying in (
         (f"--initial-advertise-peer-urls=http://{a.address}:2390", f'lists "a" at {a.address}:2380'),
@@ -36,7 +37,9 @@ def restore_flags(cluster):
     none, default, second = (json.loads(restore(a, *new, *it, "-o", "json").stdout)["cluster_id"] for it in tokens)
     expect(none == default != second, "the token does not decide the cluster ID")
     for member in cluster.members:
-        restore(member, *new, *tokens[-1], "--mark-compacted").check_returncode()
+        restore(member, *new, *tokens[-1], "--mark-compacted", "--skip-hash-check", f"--wal-dir={member.name}.wal").check_returncode()
+        member.flags["wal_dir"] = f"{member.name}.wal"
     cluster.start(initial_cluster_token="second")
     expect_equal(a.query("get", "", "--prefix")["kvs"], held["kvs"], "the restored keys")
+    expect((a.data / "log").resolve().parent.name == "a.wal", "the log is not in --wal-dir")
     cluster.check()

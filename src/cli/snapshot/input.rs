@@ -111,15 +111,16 @@ fn open(
         )));
     }
     if path.join("member/snap/db").exists() {
-        return Err(of_etcd(path, "is a data directory of etcd"));
+        return Err(of_etcd(path, "is a data directory of etcd; 'chainfire etcd' takes it over"));
     }
     if is_sealed(&file) {
         file = unseal(file, path, key, scratch)?;
     }
     SnapshotFile::of(file, path).map_err(|error| match error {
-        StorageError::Snapshot { source: SnapshotError::EtcdDatabase, .. } => {
-            of_etcd(path, "was written by etcd")
-        }
+        StorageError::Snapshot { source: SnapshotError::EtcdDatabase, .. } => of_etcd(
+            path,
+            "was written by etcd; for 'chainfire etcd', use 'etcdutl snapshot restore'",
+        ),
         other => other.into(),
     })
 }
@@ -127,7 +128,8 @@ fn open(
 fn of_etcd(path: &Path, what: &str) -> CommandError {
     let path = quoted(&path.display().to_string());
     CommandError::Snapshot(format!(
-        "{path} {what}; start an empty cluster and run: chainfire import --from-etcd-snapshot {path}"
+        "{path} {what}. Otherwise start an empty cluster and run: \
+         chainfire import --from-etcd-snapshot {path}"
     ))
 }
 

@@ -70,9 +70,15 @@ pub(in crate::cli) struct RestoreArguments {
     /// For 'chainfire etcd': a text that changes the cluster ID; must be the same on every member
     #[arg(long, value_name = "TOKEN", requires = "new_cluster")]
     initial_cluster_token: Option<String>,
-    /// etcdutl's flag; a revision bump always implies it
-    #[arg(long, hide = true, requires = "new_cluster", conflicts_with = "keep_revisions")]
+    /// No effect, for etcdutl's users: a revision bump always implies it
+    #[arg(long, requires = "new_cluster", conflicts_with = "keep_revisions")]
     mark_compacted: bool,
+    /// No effect, for etcdutl's users: the snapshot is always verified
+    #[arg(long)]
+    skip_hash_check: bool,
+    /// No effect, for etcdutl's users: 'chainfire etcd --wal-dir' moves the log when it starts
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
     #[command(flatten)]
     key: KeyArgument,
     #[command(flatten)]
@@ -186,6 +192,11 @@ pub(super) async fn restore(
         terminal.note(&format!(
             "restored node {name:?}: snapshot revision {revision}, keys {keys} (including deleted)"
         ));
+        if !new_cluster {
+            terminal.note(
+                "it must join the snapshot's cluster; to replace that cluster, use --new-cluster",
+            );
+        }
     }
     let advice = if is_etcd { "'chainfire etcd' and its usual flags" } else { &next };
     tell(global, &made, data_dir, &next, advice, terminal)

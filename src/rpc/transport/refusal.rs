@@ -9,7 +9,10 @@ use crate::types::{ClusterId, NodeId};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// Another cluster lives here.
-    #[error("the node belongs to cluster {actual}, not {asked}; check the address")]
+    #[error(
+        "the node belongs to cluster {actual}, not {asked}; check the address, and that all members \
+         were created or restored with the same member list, token and snapshot"
+    )]
     WrongCluster {
         /// The cluster asked for.
         asked: ClusterId,

@@ -92,6 +92,7 @@ fn a_snapshot_of_etcd_is_refused_with_the_command_that_imports_it() {
     for command in [&["status"][..], &["rehearse"], &["restore", "--data-dir", text(&output)]] {
         let line = refused(&[&["snapshot"], command, &[file]].concat());
         assert!(line.contains("run: chainfire import --from-etcd-snapshot "), "{line}");
+        assert!(line.contains("'etcdutl snapshot restore'"), "{line}");
     }
     assert!(!output.exists());
     fs::write(&output, &fs::read(file).expect("there")[..20_000]).expect("written");

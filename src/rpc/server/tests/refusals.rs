@@ -32,7 +32,8 @@ async fn a_client_of_another_cluster_is_told_which_one_is_there() {
     assert_eq!(
         error.to_string(),
         format!(
-            "no connection to {}: the node belongs to cluster {CLUSTER}, not {OTHER}; check the address",
+            "no connection to {}: the node belongs to cluster {CLUSTER}, not {OTHER}; check the address, \
+             and that all members were created or restored with the same member list, token and snapshot",
             server.address
         )
     );
