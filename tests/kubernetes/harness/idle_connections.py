@@ -4,15 +4,15 @@ import collections
 import selectors
 import socket
 import ssl
+from concurrent.futures import ThreadPoolExecutor
 
-from harness.checks import TIMEOUT_S, expect, in_parallel
+from harness.checks import TIMEOUT_S, expect
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 HEADER_BYTES = 9
 SETTINGS, PING, GOAWAY = 4, 6, 7
 ACK = 1
 CONCURRENT_HANDSHAKES = 128
-BATCH = 1024
 
 
 def frame(kind: int, flags: int = 0, payload: bytes = b"") -> bytes:
@@ -41,11 +41,15 @@ class IdleConnections:
     def open_all(self) -> None:
         """Make exactly one attempt for each connection."""
         self.failures.clear()
-        for first in range(0, self.count, BATCH):
-            batch = range(first, min(first + BATCH, self.count))
-            for connection in filter(None, in_parallel(self.connect, batch, CONCURRENT_HANDSHAKES)):
-                self.selector.register(connection, selectors.EVENT_READ, bytearray())
-            self.expect_none_lost()
+        pool = ThreadPoolExecutor(CONCURRENT_HANDSHAKES)
+        try:
+            for connection in pool.map(self.connect, range(self.count)):
+                if connection:
+                    self.selector.register(connection, selectors.EVENT_READ, bytearray())
+                # The server closes a connection that leaves a ping unanswered for 20 seconds.
+                self.expect_none_lost()
+        finally:
+            pool.shutdown(cancel_futures=True)
 
     def expect_none_lost(self) -> bool:
         self.answer()
