@@ -217,7 +217,7 @@ impl CommandError {
             return Self::Usage("a command is missing; see 'chainfire --help'".to_owned());
         }
         let text = error.to_string();
-        let mut words = Vec::new();
+        let (mut words, mut tips) = (Vec::new(), String::new());
         for line in text.lines().map(str::trim) {
             if line.starts_with("Usage:") || line.starts_with("For more information") {
                 break;
@@ -228,9 +228,13 @@ impl CommandError {
                     .push("(a value that begins with '-' follows '--', as in 'put -- KEY -VALUE')");
                 continue;
             }
+            if let Some(tip) = line.strip_prefix("tip: ") {
+                tips.extend(["; ", tip]);
+                continue;
+            }
             words.extend(line.strip_prefix("error:").unwrap_or(line).split_whitespace());
         }
-        Self::Usage(format!("{}; see 'chainfire --help'", words.join(" ").replace(" tip: ", "; ")))
+        Self::Usage(format!("{}{tips}; see 'chainfire --help'", words.join(" ")))
     }
 
     /// Adds the cause to an error of the client that says only "unavailable".

@@ -3,6 +3,7 @@
 import json
 import shutil
 import subprocess
+from pathlib import Path
 
 from harness.checks import TIMEOUT_S, expect, expect_equal
 
@@ -30,6 +31,7 @@ def restore_flags(cluster):
         (f"--initial-advertise-peer-urls=http://{a.address}:2390", f'lists "a" at {a.address}:2380'),
         ("--initial-advertise-peer-urls=ftp://host:1", "SCHEME://HOST:PORT"),
         ("--initial-clustre", "found; a similar argument"),
+        ("--bump-revision=a tip: b", "'a tip: b'"),
     ):
         result = restore(a, *new, flag)
         expect(result.returncode == 2 and saying in result.stderr and not a.data.exists(), result)
@@ -43,3 +45,9 @@ def restore_flags(cluster):
     expect_equal(a.query("get", "", "--prefix")["kvs"], held["kvs"], "the restored keys")
     expect((a.data / "log").resolve().parent.name == "a.wal", "the log is not in --wal-dir")
     cluster.check()
+
+    cluster.kill()
+    backup = Path("backup")
+    backup.write_bytes(backup.read_bytes()[:-32] + bytes(32))
+    result = restore(a, *new, "--skip-hash-check")
+    expect(result.returncode == 1 and not a.data.exists(), result)
