@@ -163,12 +163,14 @@ def bad_objects(cluster):
         expect(not cluster.spare.data.exists() and not any(Path().glob("chainfire-restore-*")), "a failed restore left files")
         copy("intact", "archive")
     run(cluster.chainfire, "keygen", "--out=other")
+    refused(cluster.restore, "--cluster-key=other/cluster-key.toml", saying="another cluster")
     expect("point" not in refused(cluster.restore, saying="give its cluster's key file").split("sealed")[-1], "a missing key reads as damage")
     index, rest = manifest.name.split("-", 1)
     (later := manifest.with_name(f"{int(index) + 1:020}-{rest}")).write_bytes(manifest.read_bytes())
     for flags, saying in (["--cluster-key=other/cluster-key.toml"], "another cluster"), ([], "give its cluster's key file"):
         expect("earlier snapshot" not in refused(cluster.restore, *flags, saying=saying), "a snapshot is blamed for the key")
     refused(cluster.restore, KEY, saying=f"{later.name} out of the archive; the nearest restorable point is revision 4")
+    refused(cluster.restore, KEY, saying="try its newest file first")
     later.unlink()
     refused(cluster.restore, KEY, "--to-time=1h ago", saying="point is revision 1 at")
     for beyond in (f"--to-time={now()}", "--to-revision=5"):

@@ -106,7 +106,11 @@ impl Archive {
             return error;
         }
         let url = self.url_of(Name::Snapshot(failed));
-        let advice = format!(". To use an earlier snapshot, move {url} out of the archive");
+        // A key file from before a rotation opens the earlier snapshot too.
+        let advice = format!(
+            ". If the cluster key was rotated, try its newest file first. To use an earlier snapshot, \
+             move {url} out of the archive"
+        );
         with_nearest(error, &advice, others.chains().last().map(|chain| chain.range.to))
     }
 
