@@ -18,12 +18,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::leases::LeaseTable;
 use super::signatures::SignatureTable;
+use crate::budget::Budget;
 use crate::machine::{Recorded, ResponseBytes, SessionTotals, due_ms};
 use crate::storage::layout::sessions::{ResponseRecord, ResponseSlot, SessionRecord};
 use crate::types::{ClientId, Principal};
@@ -53,7 +53,7 @@ struct OwnedSessions {
 pub(crate) struct Owner {
     pub(crate) name: Principal,
     /// What the answers of its sessions take. Changed by whoever has the table for itself.
-    response_bytes: AtomicU64,
+    response_bytes: Budget,
 }
 
 /// One client's session.
@@ -84,7 +84,7 @@ impl KeptSession {
     pub(crate) fn kept(&self, table: &SessionTable) -> ResponseBytes {
         ResponseBytes {
             session: self.response_bytes,
-            user: self.owner.response_bytes.load(Ordering::Relaxed),
+            user: self.owner.response_bytes.used() as u64,
             store: table.response_bytes,
         }
     }
@@ -103,14 +103,14 @@ impl SessionTable {
         session.responses = responses.into_iter().collect();
         session.response_bytes = session.responses.values().map(ResponseRecord::kept_bytes).sum();
         self.response_bytes += session.response_bytes;
-        session.owner.response_bytes.fetch_add(session.response_bytes, Ordering::Relaxed);
+        session.owner.response_bytes.take(session.response_bytes as usize);
         self.sessions.insert(client, session);
     }
 
     /// An empty session, in the indexes and not in the table yet.
     fn begun(&mut self, client: ClientId, name: Principal, indexed_ms: u64) -> KeptSession {
         let owned = self.owners.entry(name).or_insert_with_key(|name| OwnedSessions {
-            owner: Arc::new(Owner { name: name.clone(), response_bytes: AtomicU64::new(0) }),
+            owner: Arc::new(Owner { name: name.clone(), response_bytes: Budget::default() }),
             by_due: BTreeSet::new(),
         });
         owned.by_due.insert((indexed_ms, client));
@@ -144,7 +144,7 @@ impl SessionTable {
     /// How much is kept, of a user and in all.
     pub(crate) fn totals(&self, user: &Principal) -> SessionTotals {
         let owned = self.owners.get(user);
-        let user_bytes = owned.map(|owned| owned.owner.response_bytes.load(Ordering::Relaxed));
+        let user_bytes = owned.map(|owned| owned.owner.response_bytes.used() as u64);
         SessionTotals {
             sessions: self.sessions.len(),
             user_sessions: owned.map_or(0, |owned| owned.by_due.len()),
@@ -233,8 +233,8 @@ impl SessionTable {
         let adjust = |bytes: u64| (bytes + added).saturating_sub(dropped);
         session.response_bytes = adjust(session.response_bytes);
         self.response_bytes = adjust(self.response_bytes);
-        let owners = &session.owner.response_bytes;
-        owners.store(adjust(owners.load(Ordering::Relaxed)), Ordering::Relaxed);
+        session.owner.response_bytes.take(added as usize);
+        session.owner.response_bytes.give_back(dropped as usize);
     }
 
     /// A session is forgotten.
@@ -243,7 +243,7 @@ impl SessionTable {
         let place = (session.indexed_ms, client);
         self.by_due.remove(&place);
         self.response_bytes -= session.response_bytes;
-        session.owner.response_bytes.fetch_sub(session.response_bytes, Ordering::Relaxed);
+        session.owner.response_bytes.give_back(session.response_bytes as usize);
         if let Some(owned) = self.owners.get_mut(&session.owner.name) {
             owned.by_due.remove(&place);
             if owned.by_due.is_empty() {
