@@ -289,7 +289,7 @@ mod tests {
     fn each_state_of_a_member_is_reported_under_its_name() {
         use Level::{Failed, Warning};
         type Plant = fn(&mut Survey);
-        let cases: [(Plant, Level, &str); 14] = [
+        let cases: [(Plant, Level, &str); 16] = [
             (
                 |it| it.each[2].1 = Err(Failure::NoEndpoint.into()),
                 Failed,
@@ -309,6 +309,19 @@ mod tests {
                 |it| change(it, 2, |it| it.cluster_id = ClusterId(2)),
                 Failed,
                 "n3 (10.0.0.3:4601) belongs",
+            ),
+            (
+                |it| change(it, 2, |it| it.cluster_id = ClusterId(2)),
+                Failed,
+                "n3 is running at 10.0.0.3:4601 with another cluster ID",
+            ),
+            (
+                |it| {
+                    it.members[2].client_addr.clear();
+                    change(it, 2, |it| it.cluster_id = ClusterId(2));
+                },
+                Failed,
+                "n3 is running at 10.0.0.3:4601 with another cluster ID",
             ),
             (|it| change(it, 2, |it| it.name = "x".into()), Failed, "n3 is not at 10.0.0.3:4601"),
             (

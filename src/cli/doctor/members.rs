@@ -114,10 +114,26 @@ fn silent(survey: &Survey, member: &Member) -> Finding {
     let Member { name, client_addr, peer_addr, .. } = member;
     let start = "start the node, or remove it with 'chainfire member remove' if the others have a \
                  quorum. If its process runs, it may be repairing its data: see its log or /readyz";
+    // A member that never reached the others has no client address to be found at.
+    let is_foreign = |(address, it): &(&String, &NodeStatus)| {
+        let may_be_there = client_addr.is_empty() || *address == client_addr;
+        may_be_there && it.name == *name && it.cluster_id != survey.cluster_id
+    };
+    if let Some((address, _)) = answered(&survey.each).find(is_foreign) {
+        let found = format!("{name} is running at {address} with another cluster ID");
+        let advice = "check that it was bootstrapped or restored like the others: with the same \
+                      --initial-cluster, --initial-cluster-token and snapshot";
+        return Finding::failed("member", found, advice);
+    }
     let mut health = survey.health.iter().flatten();
     let has_peers = health.any(|it| it.member.id == member.id && it.is_reachable);
     let (found, advice) = match at_client_address(survey, member) {
-        None => (format!("{name} ({peer_addr}) has not published a client address"), start),
+        None => (
+            format!("{name} ({peer_addr}) has not published a client address"),
+            "start the node, or remove it with 'chainfire member remove' if the others have a \
+             quorum. If it is running, see its log, and add it to --endpoints to compare its \
+             cluster ID",
+        ),
         Some(Ok(other)) => {
             (format!("{name} is not at {client_addr}, where {} answers", other.name), start)
         }
@@ -182,6 +198,6 @@ fn stranger(survey: &Survey, (address, status): &Answer) -> Option<Finding> {
     let ours = Vec::from_iter(BTreeSet::from_iter(ours.map(|it| &it.name[..]))).join(", ");
     let found = format!("{name} ({address}) belongs to another cluster than {ours}: {cluster_id}");
     let advice = "correct --endpoints. If these nodes should be one cluster, stop their clients, \
-                  save a snapshot of each, and restore with one --initial-cluster for all";
+                  save a snapshot of each, and restore all with the same --initial-cluster and token";
     Some(Finding::failed("cluster", found, advice))
 }
