@@ -18,9 +18,10 @@ use super::log_output::LogOutput;
 /// The environment variable that overrides [`DEFAULT_FILTER`].
 pub const FILTER_VARIABLE: &str = "CHAINFIRE_LOG";
 
-/// What is logged unless told otherwise. The libraries below tell of every election and every
-/// connection at `info`; what of it matters, the node says itself.
-pub const DEFAULT_FILTER: &str = "info,openraft=error,ractor=error,tarpc=off,hyper=warn";
+/// The default log filter. Libraries log every election and connection at `info`. `raft_inner` logs
+/// only errors that it also returns, including those of calls that a normal shutdown interrupts.
+pub const DEFAULT_FILTER: &str =
+    "info,openraft=error,openraft::raft::raft_inner=off,ractor=error,tarpc=off,hyper=warn";
 
 /// Added to a filter that does not name it. tarpc tells of each call whose time is up as of an
 /// error, and of nothing else: the caller knows, and the metrics count it.
