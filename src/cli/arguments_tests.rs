@@ -92,23 +92,27 @@ fn a_value_may_begin_with_a_dash_after_two_dashes() {
 fn wrong_usage_is_one_line_that_names_what_is_wrong() {
     use crate::cli::failure::CommandError;
     let table = [
-        (&["get"][..], "<KEY>"),
-        (&["get", "a", "b", "--prefix"], "--prefix"),
-        (&["get", "k", "--unknown"], "--unknown"),
-        (&["get", "k", "--limit", "x"], "--limit"),
-        (&["frobnicate"], "frobnicate"),
-        (&["put", "k", "v", "--ignore-value"], "--ignore-value"),
-        (&["--timeout", "0s", "status"], "--timeout"),
-        (&["bench", "follow"], "follow"),
-        (&["member"], "a command is missing"),
-        (&[], "a command is missing"),
+        (&["get"][..], "<KEY>", " get"),
+        (&["get", "a", "b", "--prefix"], "--prefix", " get"),
+        (&["get", "k", "--unknown"], "--unknown", " get"),
+        (&["get", "k", "--limit", "x"], "--limit", " get"),
+        (&["frobnicate"], "frobnicate", ""),
+        (&["put", "k", "v", "--ignore-value"], "--ignore-value", " put"),
+        (&["--timeout", "0s"], "--timeout", ""),
+        (&["--timeout", "0s", "status"], "--timeout", " status"),
+        (&["--credentials", "get", "member", "remove"], "required", " member remove"),
+        (&["bench", "follow"], "follow", " bench"),
+        (&["member"], "a command is missing", " member"),
+        (&[], "a command is missing", ""),
     ];
-    for (line, what) in table {
-        let error = CommandError::usage_of(&parse(line).expect_err("wrong"));
+    for (line, what, command) in table {
+        let words = Vec::from_iter(["chainfire"].iter().chain(line).map(Into::into));
+        let path = crate::cli::help::command_path(&words);
+        let error = CommandError::usage_of(&parse(line).expect_err("wrong"), &path);
         assert_eq!(error.code(), 2);
         let text = error.line();
         assert!(text.contains(what) && !text.contains('\n'), "{line:?}: {text}");
-        assert!(text.ends_with("see 'chainfire --help'"), "{text}");
+        assert!(text.ends_with(&format!("see 'chainfire{command} --help'")), "{text}");
     }
 }
 

@@ -211,10 +211,10 @@ pub(super) enum CommandError {
 }
 
 impl CommandError {
-    /// What clap found, in one line.
-    pub(super) fn usage_of(error: &clap::Error) -> Self {
+    /// What clap found, in one line that refers to the help of `command`.
+    pub(super) fn usage_of(error: &clap::Error, command: &str) -> Self {
         if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
-            return Self::Usage("a command is missing; see 'chainfire --help'".to_owned());
+            return Self::Usage(format!("a command is missing; see '{command} --help'"));
         }
         let text = error.to_string();
         let (mut words, mut tips) = (Vec::new(), String::new());
@@ -234,7 +234,7 @@ impl CommandError {
             }
             words.extend(line.strip_prefix("error:").unwrap_or(line).split_whitespace());
         }
-        Self::Usage(format!("{}{tips}; see 'chainfire --help'", words.join(" ")))
+        Self::Usage(format!("{}{tips}; see '{command} --help'", words.join(" ")))
     }
 
     /// Adds the cause to an error of the client that says only "unavailable".

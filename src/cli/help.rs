@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fmt::Write;
+use std::iter::successors;
 
 use clap::{CommandFactory, FromArgMatches};
 
@@ -50,6 +51,14 @@ pub(super) fn parse(
     let mut command = command();
     let mut matches = command.try_get_matches_from_mut(arguments)?;
     Arguments::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+}
+
+/// Returns the command that invalid arguments name, such as `chainfire member add`.
+pub(super) fn command_path(arguments: &[OsString]) -> String {
+    let matches = Arguments::command().ignore_errors(true).try_get_matches_from(arguments);
+    let matches = matches.unwrap_or_default();
+    let commands = successors(Some(("chainfire", &matches)), |(_, it)| it.subcommand());
+    Vec::from_iter(commands.map(|(name, _)| name)).join(" ")
 }
 
 /// The command line with its commands in sections, which clap does not have for commands.

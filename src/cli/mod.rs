@@ -100,7 +100,8 @@ pub fn main() -> ExitCode {
 }
 
 fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let arguments = match help::parse(arguments) {
+    let words = Vec::from_iter(arguments);
+    let arguments = match help::parse(words.iter().cloned()) {
         Ok(arguments) => arguments,
         Err(error)
             if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) =>
@@ -109,7 +110,7 @@ fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             let _ = error.print();
             return ExitCode::SUCCESS;
         }
-        Err(error) => return report(&CommandError::usage_of(&error)),
+        Err(error) => return report(&CommandError::usage_of(&error, &help::command_path(&words))),
     };
     let Arguments { global, command } = arguments;
     let outcome = match command {
