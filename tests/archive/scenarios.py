@@ -113,6 +113,8 @@ def second_restore(cluster):
     used = revision_of(client)
     warning = restore_all(f"--to-revision={early}")
     expect(warning, "the second restore does not warn")
+    expect_equal(warning[1], "2000000000", "the suggested bump")
+    expect("restored node" in warning.string[: warning.start()], "the warning precedes the progress lines")
     expect(not restore_all(f"--to-revision={early}", f"--bump-revision={warning[1]}"), "the suggested bump warns")
     cluster.start()
     expect(revision_of(client) > used, "revisions repeat")

@@ -107,10 +107,13 @@ pub(super) async fn warn_of_reused_revisions(
     });
     let highest = points.map(|point| point.revision).max().unwrap_or(0);
     if highest > revision.saturating_add(bump) {
-        let needed = (highest - revision).saturating_add(REVISION_STEP);
+        // A round number with a margin, since that cluster may still be written to.
+        let needed = (highest - revision).saturating_add(REVISION_STEP / 2);
+        let needed = needed.checked_next_multiple_of(REVISION_STEP).unwrap_or(needed);
         terminal.warn(&format!(
             "a cluster in {parent} has reached revision {highest}. If this restore replaces it, \
-             revisions will repeat: restore every member with --new-cluster --bump-revision {needed} instead"
+             revisions will repeat: delete the restored directory, and restore every member with \
+             --new-cluster --bump-revision {needed}"
         ));
     }
 }

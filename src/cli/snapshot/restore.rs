@@ -156,11 +156,6 @@ pub(super) async fn restore(
     let cluster_key = cluster_key.as_ref();
     let file =
         &input::open_unverified(file, &arguments.point, cluster_key, scratch, terminal).await?;
-    #[cfg(feature = "archive")]
-    if let Some(url) = url.filter(|_| !arguments.keep_revisions) {
-        let (revision, bump) = (file.header().revision, arguments.bump_revision);
-        super::archive::warn_of_reused_revisions(&url, revision, bump, terminal).await;
-    }
     let made = input::verify_during(file, cluster_key, terminal, || {
         if !new_cluster {
             return Ok(new_member_from(file, data_dir, name)?);
@@ -199,6 +194,11 @@ pub(super) async fn restore(
         }
     }
     let advice = if is_etcd { "'chainfire etcd' and its usual flags" } else { &next };
+    #[cfg(feature = "archive")]
+    if let Some(url) = url.filter(|_| !arguments.keep_revisions) {
+        let (revision, bump) = (file.header().revision, arguments.bump_revision);
+        super::archive::warn_of_reused_revisions(&url, revision, bump, terminal).await;
+    }
     tell(global, &made, data_dir, &next, advice, terminal)
 }
 
