@@ -19,7 +19,7 @@ use super::http2::Tolerant;
 use super::identity::Peer;
 use super::routes::Routes;
 use crate::net::listener::{Connection, ConnectionLimits, PlainConnection, Protocol, SetupError};
-use crate::net::{Listener, ListenerHandle, TlsError};
+use crate::net::{Listener, ListenerHandle, Stream, TlsError};
 use crate::telemetry::NodeMetrics;
 
 /// Bytes that a client may send on a stream before they are read.
@@ -93,6 +93,10 @@ impl Protocol for EtcdProtocol {
             async move { Ok::<_, Infallible>(routes.serve(&peer, request).await) }
         });
         let streams_max = self.api.config.streams_max;
+        let hint = match stream {
+            Stream::Plain(_) => "; this listener has no TLS, so its clients must use http://",
+            _ => "",
+        };
         let stream = stream.counted(self.metrics.etcd_traffic());
         let api = Arc::clone(&self.api);
         let on_error =
@@ -126,7 +130,7 @@ impl Protocol for EtcdProtocol {
         };
         if let Err(error) = ended {
             if error.downcast_ref().is_some_and(hyper::Error::is_parse) {
-                self.api.note_protocol_error(remote, &error);
+                self.api.note_protocol_error(remote, &format_args!("{error}{hint}"));
             }
             tracing::debug!(%remote, %error, "a connection of an etcd client ended badly");
         }

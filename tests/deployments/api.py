@@ -39,6 +39,9 @@ def listeners(cluster):
             stream.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes(9))
             a.wait_logged("protocol error")
         expect("\nchainfire_etcd_protocol_errors_total 1\n" in a.curl("localhost:2379/metrics"), "not counted")
+        a.restart()
+        refused(a.curl, "https://localhost:2379/version")
+        a.wait_logged("this listener has no TLS")
 
 
 def unix_peers(cluster):
