@@ -12,8 +12,8 @@ const DAY_SECONDS: u64 = 86_400;
 /// A follower learns of an upload some seconds later.
 const ARCHIVE_LAG_SECONDS_MAX: u64 = 30;
 
-pub(super) const NO_BACKUPS: &str =
-    "set backup.archive, or backup.directory on a member; see docs/operations/backup.md";
+pub(super) const NO_BACKUPS: &str = "set backup.archive (--archive under 'chainfire etcd'), or \
+                                     backup.directory on a member; see docs/operations/backup.md";
 /// A certificate that expires sooner must be replaced now, as in the alert
 /// `ChainfireCertificateExpires`.
 const CERTIFICATE_SECONDS_MIN: u64 = 7 * DAY_SECONDS;

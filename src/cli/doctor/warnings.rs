@@ -94,7 +94,7 @@ fn of_archives(members: &[(&String, bool, Option<ArchiveStatus>)]) -> Vec<Findin
             None => Some(Finding::failed(
                 "archive",
                 format!("nothing is archived while {name} leads"),
-                "set backup.archive on every member",
+                "set backup.archive (--archive under 'chainfire etcd') on every member",
             )),
         });
     findings.collect()

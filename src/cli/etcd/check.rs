@@ -125,6 +125,8 @@ fn reword(error: CommandError) -> CommandError {
     let names = [
         ("--from-etcd", "--data-dir or --advertise-client-urls"),
         ("--etcd-user", "ETCDCTL_USER"),
+        ("--etcd-cert", "ETCDCTL_CERT"),
+        ("--etcd-key", "ETCDCTL_KEY"),
         ("--etcd-ca FILE", "ETCDCTL_CACERT"),
     ];
     CommandError::Refused(

@@ -53,6 +53,7 @@ use crate::rpc::peer::takeover::ReportExchange;
 use crate::runtime::{Tasks, blocking};
 use crate::storage::detached::finish_takeover;
 use crate::storage::directory::takeover::Takeover;
+use crate::storage::names::ETCD_FENCED;
 use crate::storage::{Identity, StateStore, StorageError};
 use crate::types::takeover::{Elector, Invitation, Rank, Report, Step};
 use crate::types::{ClusterId, NodeId};
@@ -203,7 +204,7 @@ impl Member<'_> {
         }));
         let converted = loop {
             self.report(format!(
-                "converting etcd's database: {} of at most {total}",
+                "converting etcd's database: {} read from a file of {total}",
                 ByteSize(read.load(Relaxed)).min(total)
             ));
             if let Ok(converted) = timeout(PROGRESS_EVERY, &mut conversion).await {
@@ -280,6 +281,7 @@ impl Member<'_> {
                 (cluster_id, node_id, peers)
             }
         };
+        tracing::info!("takeover: etcd's files are kept in {ETCD_FENCED}");
         let identity = Identity {
             cluster_id,
             node_id,
@@ -294,10 +296,12 @@ impl Member<'_> {
     fn save_key(&self) -> Result<(), StartError> {
         if !source::has_key_file(self.config) {
             self.key.create(&self.config.data_dir.join(CLUSTER_KEY_FILE))?;
+            tracing::info!("takeover: created {CLUSTER_KEY_FILE} in the data directory");
         }
         let credentials = self.config.data_dir.join(ROOT_CREDENTIALS_FILE);
         if self.key.is_shared() && !credentials.exists() {
             self.key.root_credentials().create(&credentials)?;
+            tracing::info!("takeover: created {ROOT_CREDENTIALS_FILE} in the data directory");
         }
         Ok(())
     }

@@ -218,7 +218,9 @@ impl From<Status> for CommandError {
     fn from(status: Status) -> Self {
         let next = match status.code() {
             Code::Unavailable => "; check that etcd is running and --from-etcd is correct",
-            Code::PermissionDenied | Code::InvalidArgument => "; check --etcd-user",
+            Code::PermissionDenied | Code::InvalidArgument => {
+                "; check --etcd-user, or --etcd-cert and --etcd-key: a snapshot needs the role root"
+            }
             Code::OutOfRange => "; import again",
             _ => "",
         };
