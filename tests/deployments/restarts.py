@@ -5,7 +5,7 @@ import signal
 from pathlib import Path
 
 from cluster import certificate
-from harness.checks import expect, expect_equal, wait_for
+from harness.checks import expect, expect_equal, expect_throughout, wait_for
 from harness.process import run
 
 
@@ -94,3 +94,23 @@ def wal_dir(cluster):
     expect_equal(a.ctl("del", "k/", "--prefix").strip(), "2", "keys in the copy")
     a.restart(wal_dir="second")
     cluster.check()
+
+
+def emptied_directory(cluster):
+    """`kubeadm reset` empties the directory of a member that is still running."""
+    _, b, _ = cluster.add("abc")
+    cluster.start()
+    cluster.check()
+
+    def files():
+        return sorted(it.name for it in b.data.iterdir() if it.is_file())
+
+    # The subdirectories stay: without them, the member would exit at its next flush.
+    (b.data / "FORMAT").unlink()
+    for name in files():
+        (b.data / name).unlink()
+    # These write the audit logs and the peer addresses.
+    b.ctl("role", "add", "late")
+    cluster.join(*cluster.add("d")).wait_logged()
+    cluster.check()
+    expect_throughout(3, lambda: not files(), f"files were recreated: {files()}")

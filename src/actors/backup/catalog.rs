@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::lineage::Lineage;
+use crate::storage::directory::WipeDetector;
 use crate::storage::names::BACKUPS;
 use crate::storage::{durable_file, envelope};
 
@@ -39,6 +40,7 @@ type Entries = BTreeMap<String, (Stamp, Lineage)>;
 pub(super) struct Catalog {
     path: PathBuf,
     entries: Entries,
+    directory: WipeDetector,
 }
 
 impl Catalog {
@@ -48,7 +50,7 @@ impl Catalog {
         let bytes = durable_file::read(&path).ok().flatten().unwrap_or_default();
         let mut entries: Entries = envelope::unseal(VERSION, &bytes).unwrap_or_default();
         entries.retain(|_, (_, lineage)| *lineage != Lineage::Unreadable);
-        Self { path, entries }
+        Self { path, entries, directory: WipeDetector::new(data_dir) }
     }
 
     pub(super) fn get(&self, name: &str, stamp: Stamp) -> Option<Lineage> {
@@ -70,8 +72,9 @@ impl Catalog {
     }
 
     fn save(&self) {
-        if let Err(error) =
-            durable_file::replace(&self.path, &envelope::seal(VERSION, &self.entries))
+        if !self.directory.is_wiped()
+            && let Err(error) =
+                durable_file::replace(&self.path, &envelope::seal(VERSION, &self.entries))
         {
             tracing::warn!(%error, "the backup files will be read again at the next start");
         }

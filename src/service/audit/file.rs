@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::socket::AuditSocket;
 use crate::config::AuditConfig;
+use crate::storage::directory::WipeDetector;
 
 /// Only the owner can read the audit log.
 const MODE: u32 = 0o600;
@@ -21,6 +22,7 @@ pub(super) struct AuditFile {
     bytes_max: u64,
     file: File,
     socket: Option<AuditSocket>,
+    directory: WipeDetector,
 }
 
 impl AuditFile {
@@ -29,7 +31,8 @@ impl AuditFile {
     pub(super) fn open(path: PathBuf, config: &AuditConfig) -> io::Result<Self> {
         let file = open(&path)?;
         let socket = config.socket.clone().map(AuditSocket::new);
-        Ok(Self { path, bytes_max: config.file_bytes_max, file, socket })
+        let directory = WipeDetector::new(path.parent().unwrap_or(&path));
+        Ok(Self { path, bytes_max: config.file_bytes_max, file, socket, directory })
     }
 
     /// Returns the last line without its line break; none when there is none. What a crash has cut off
@@ -68,6 +71,9 @@ impl AuditFile {
         let is_in_place =
             there.is_ok_and(|there| (there.dev(), there.ino()) == (ours.dev(), ours.ino()));
         if !is_in_place {
+            if self.directory.is_wiped() {
+                return Err(io::Error::other("the data directory was emptied"));
+            }
             self.file = open(&self.path)?;
         } else if self.is_full(ours.len(), lines) {
             fs::rename(&self.path, before(&self.path))?;

@@ -28,6 +28,7 @@ use super::snapshots::loader::Loader;
 use super::snapshots::save::{remove_leftovers, save};
 use crate::machine::{StateView as _, Visits};
 use crate::runtime::blocking;
+use crate::storage::directory::is_made;
 use crate::storage::layout::meta::removable_revision;
 use crate::storage::log::LogReader;
 use crate::storage::snapshot::SnapshotFile;
@@ -205,7 +206,10 @@ impl StateStore {
     pub async fn measure_space(&self, history_limit: u64) -> Result<bool, StorageError> {
         let core = self.core.clone();
         blocking(move || {
-            reserve::tend(core.directory.path());
+            // See `WipeDetector`.
+            if is_made(core.directory.path()) {
+                reserve::tend(core.directory.path());
+            }
             let space = core.space(0);
             let limit = space.budget.limit.min(history_limit);
             if space.used_bytes >= limit && core.unflushed_bytes() > 0 {
