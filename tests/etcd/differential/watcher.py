@@ -74,6 +74,13 @@ class Watcher:
         self.client.note(f"Watch progress {case}".strip(), wait_until("the watches have caught up", progress))
         self.record(case)
 
+    def receive_after(self, revision):
+        """Returns the next response. It skips the answers to progress requests that `drain` repeated at `revision`."""
+        while True:
+            response = self.stream.receive()
+            if response.get("watch_id") != PROGRESS_ID or response["header"]["revision"] > revision:
+                return response
+
     def record(self, case):
         self.client.note(f"Watch events {case}".strip(), dict(self.received))
         self.received.clear()

@@ -52,8 +52,8 @@ def edges(client):
     at.create(key=b"a", start_revision=deleted, prev_kv=True)
     at.drain("at a compaction")
     at.stream.half_close()
-    client.call("Put", key=b"a")
-    client.note("Watch after a half-close", at.stream.receive())
+    written = client.call("Put", key=b"a")["header"]["revision"]
+    client.note("Watch after a half-close", at.receive_after(written - 1))
 
     odd = Watcher(client)
     odd.create("with an unknown filter", key=b"a", filters=[9, -1])
