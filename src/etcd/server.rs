@@ -94,7 +94,9 @@ impl Protocol for EtcdProtocol {
         });
         let streams_max = self.api.config.streams_max;
         let hint = match stream {
-            Stream::Plain(_) => "; this listener has no TLS, so its clients must use http://",
+            Stream::Plain(_) => {
+                "; if the client uses https://, the cause is that this listener has no TLS"
+            }
             _ => "",
         };
         let stream = stream.counted(self.metrics.etcd_traffic());
