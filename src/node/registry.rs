@@ -65,7 +65,6 @@ pub(super) async fn follow(
             }
             if has_moved {
                 let (data_dir, listed) = (data_dir.clone(), Arc::clone(&addrs.borrow()));
-                // See `WipeDetector`.
                 let save = move || is_made(&data_dir).then(|| PeerBook::write(&data_dir, &listed));
                 // A failure is only logged: the file is needed for repairs alone.
                 if let Some(Err(error)) = blocking(save).await {

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::lineage::Lineage;
-use crate::storage::directory::WipeDetector;
+use crate::storage::directory::is_made;
 use crate::storage::names::BACKUPS;
 use crate::storage::{durable_file, envelope};
 
@@ -40,7 +40,6 @@ type Entries = BTreeMap<String, (Stamp, Lineage)>;
 pub(super) struct Catalog {
     path: PathBuf,
     entries: Entries,
-    directory: WipeDetector,
 }
 
 impl Catalog {
@@ -50,7 +49,7 @@ impl Catalog {
         let bytes = durable_file::read(&path).ok().flatten().unwrap_or_default();
         let mut entries: Entries = envelope::unseal(VERSION, &bytes).unwrap_or_default();
         entries.retain(|_, (_, lineage)| *lineage != Lineage::Unreadable);
-        Self { path, entries, directory: WipeDetector::new(data_dir) }
+        Self { path, entries }
     }
 
     pub(super) fn get(&self, name: &str, stamp: Stamp) -> Option<Lineage> {
@@ -72,11 +71,36 @@ impl Catalog {
     }
 
     fn save(&self) {
-        if !self.directory.is_wiped()
+        if self.path.parent().is_some_and(is_made)
             && let Err(error) =
                 durable_file::replace(&self.path, &envelope::seal(VERSION, &self.entries))
         {
             tracing::warn!(%error, "the backup files will be read again at the next start");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::storage::names::FORMAT;
+
+    #[test]
+    fn an_emptied_directory_stays_empty() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        let stamp = Stamp { bytes: 1, modified: (2, 3) };
+        fs::write(path.join(FORMAT), "").unwrap();
+        let mut loaded_before = Catalog::load(path);
+        loaded_before.insert("a".into(), stamp, Lineage::Unreadable);
+        for name in [FORMAT, BACKUPS] {
+            fs::remove_file(path.join(name)).unwrap();
+        }
+        for mut catalog in [loaded_before, Catalog::load(path)] {
+            catalog.insert("b".into(), stamp, Lineage::Unreadable);
+            assert_eq!(fs::read_dir(path).unwrap().count(), 0);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::socket::AuditSocket;
 use crate::config::AuditConfig;
-use crate::storage::directory::WipeDetector;
+use crate::storage::directory::is_made;
 
 /// Only the owner can read the audit log.
 const MODE: u32 = 0o600;
@@ -22,7 +22,8 @@ pub(super) struct AuditFile {
     bytes_max: u64,
     file: File,
     socket: Option<AuditSocket>,
-    directory: WipeDetector,
+    /// The data directory, if the file is in it.
+    data_dir: Option<PathBuf>,
 }
 
 impl AuditFile {
@@ -31,8 +32,8 @@ impl AuditFile {
     pub(super) fn open(path: PathBuf, config: &AuditConfig) -> io::Result<Self> {
         let file = open(&path)?;
         let socket = config.socket.clone().map(AuditSocket::new);
-        let directory = WipeDetector::new(path.parent().unwrap_or(&path));
-        Ok(Self { path, bytes_max: config.file_bytes_max, file, socket, directory })
+        let data_dir = path.parent().filter(|it| is_made(it)).map(Path::to_owned);
+        Ok(Self { path, bytes_max: config.file_bytes_max, file, socket, data_dir })
     }
 
     /// Returns the last line without its line break; none when there is none. What a crash has cut off
@@ -71,7 +72,7 @@ impl AuditFile {
         let is_in_place =
             there.is_ok_and(|there| (there.dev(), there.ino()) == (ours.dev(), ours.ino()));
         if !is_in_place {
-            if self.directory.is_wiped() {
+            if self.data_dir.as_deref().is_some_and(|it| !is_made(it)) {
                 return Err(io::Error::other("the data directory was emptied"));
             }
             self.file = open(&self.path)?;

@@ -5,7 +5,7 @@
 //! space in front of it. The file is written last when a directory is made, so a directory that has
 //! it has everything else.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::storage::names::FORMAT;
 use crate::storage::{StorageError, durable_file};
@@ -19,24 +19,11 @@ const FIRST_VERSION: u32 = 1;
 const PREFIX: &str = "chainfire data format ";
 
 /// Whether `path` is a data directory that was made whole.
+///
+/// A running node checks this before it recreates a file. `kubeadm reset` empties the directory
+/// without waiting for the node to exit, and `kubeadm join` needs it to stay empty.
 pub fn is_made(path: &Path) -> bool {
     path.join(FORMAT).exists()
-}
-
-/// Detects that a data directory was emptied while its node runs. The node must not recreate files
-/// there: `kubeadm reset` does not wait for it to exit, and `kubeadm join` needs an empty directory.
-#[derive(Clone, Debug)]
-pub(crate) struct WipeDetector(Option<PathBuf>);
-
-impl WipeDetector {
-    /// Any directory other than a data directory never counts as wiped.
-    pub(crate) fn new(path: &Path) -> Self {
-        Self(is_made(path).then(|| path.to_owned()))
-    }
-
-    pub(crate) fn is_wiped(&self) -> bool {
-        self.0.as_deref().is_some_and(|path| !is_made(path))
-    }
 }
 
 /// [`is_made`], of a directory whose format this release must be able to read.

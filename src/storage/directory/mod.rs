@@ -27,7 +27,6 @@ pub use claim::StartedClaim;
 pub(super) use contents::remove_contents;
 pub use contents::{check_empty, check_ours, check_usable, create_directories, holds_data};
 pub use data_dir::DataDir;
-pub(crate) use format::WipeDetector;
 pub use format::is_made;
 pub use identity::Identity;
 pub use joining::Joining;

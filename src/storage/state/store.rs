@@ -206,7 +206,6 @@ impl StateStore {
     pub async fn measure_space(&self, history_limit: u64) -> Result<bool, StorageError> {
         let core = self.core.clone();
         blocking(move || {
-            // See `WipeDetector`.
             if is_made(core.directory.path()) {
                 reserve::tend(core.directory.path());
             }
