@@ -65,6 +65,8 @@ run_tier() {
     [[ -z ${CI:-} && -d ${CARGO_TARGET_DIR:-$ci/../target} ]] || export CARGO_INCREMENTAL=0
     # Line tables are a quarter of the time to compile the tests. A panic names its line without them.
     [[ -z ${CI:-} ]] || export CARGO_PROFILE_DEV_DEBUG="${CARGO_PROFILE_DEV_DEBUG:-0}"
+    # rustc uses jemalloc, and compiles faster with transparent huge pages. Chainfire ignores the variable.
+    export MALLOC_CONF="${MALLOC_CONF-thp:always,metadata_thp:always}"
     local later=" ${steps[*]:1} "
     if [[ $later == *" clippy "* && $later == *" seeds "* ]]; then build_ahead; fi
     run_steps "${steps[@]}"
