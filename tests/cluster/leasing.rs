@@ -10,6 +10,7 @@ use chainfire::client::{Client, Error, Failure, Step, Txn};
 use chainfire::clock::monotonic;
 use chainfire::types::{KeyRange, OperationError, PutRequest, TxnOperation};
 
+use crate::distances::behind_proxies;
 use crate::harness::{
     Cluster, Link, PATIENCE, Proxy, chainfire, command, eventually, root_credentials,
 };
@@ -249,4 +250,28 @@ async fn a_renewal_succeeds_when_every_member_takes_half_of_its_timeout() {
     proxies.iter().for_each(|proxy| proxy.set(Link::Far(one_way)));
     let renewed = client.leases().keep_alive([lease.id]).timeout(4 * one_way).await;
     assert_eq!(renewed.expect("renewed"), [600]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renewals_are_pipelined_on_a_slow_network() {
+    let (cluster, proxies) = behind_proxies(Link::Open).await;
+    let lease = cluster.client().leases().grant(Duration::from_secs(600)).await.expect("granted");
+    let leader = cluster.leader().await;
+    cluster.wait_converged().await;
+    proxies.iter().for_each(|proxy| proxy.set(Link::Far(Duration::from_millis(250))));
+    for member in [leader, (leader + 1) % 3] {
+        let client = cluster.client_of(member);
+        let mut renewals = tokio::task::JoinSet::new();
+        // Without pipelining there are at most two: one of renewals, and one with the leader's clock.
+        eventually("four entries are in flight", async || {
+            let client = client.clone();
+            renewals.spawn(async move { client.leases().keep_alive([lease.id]).await });
+            let status = cluster.status_of(cluster.leader().await).await?;
+            (status.last_log_index >= status.applied_index + 4).then_some(())
+        })
+        .await;
+        for renewed in renewals.join_all().await {
+            assert_eq!(renewed.expect("renewed"), [600]);
+        }
+    }
 }

@@ -26,12 +26,15 @@ use crate::runtime::Tasks;
 use crate::types::limits::LEASES_RENEWED_AT_ONCE_MAX;
 use crate::types::{LeaseId, Operation, OperationResponse, RequestError};
 
-/// How often the leader looks for leases that are due.
+/// The interval of [`LeaseMessage::Look`].
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Leases ended at the same time, at most: the others wait, and other writes come in between.
 const EXPIRED_AT_ONCE_MAX: usize = 64;
 /// How long a proposal of this actor may take.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
+/// Batches of renewals in flight. Renewals wait for the previous batch only until the next tick: on
+/// a slow network, waiting for all of it would double their latency.
+const BATCHES_MAX: usize = 8;
 /// The wait after renewals that failed.
 const RENEW_AGAIN: Duration = Duration::from_millis(50);
 /// How far the replicated clock may run ahead of the log while there are leases: so much longer may
@@ -51,7 +54,7 @@ pub enum LeaseMessage {
     Renew(Renewal, Slot),
     /// A batch of renewals ended. Sent by its own task; no reply.
     BatchEnded,
-    /// Time to look for leases that are due. Sent by its own timer; no reply.
+    /// The tick for waiting renewals and due leases. Sent by its own timer; no reply.
     Look,
     /// The leases that were due have ended, or could not be. Sent by its own task; no reply.
     Expired,
@@ -79,8 +82,8 @@ pub struct LeaseState {
     raft: RaftHandle,
     waiting: Vec<(Renewal, Slot)>,
     waiting_leases: usize,
-    /// Whether a batch of renewals is under way: one at a time, and what comes meanwhile is the next.
-    is_renewing: bool,
+    /// Batches of renewals in flight.
+    batches: usize,
     /// Whether leases are being ended.
     is_expiring: bool,
     myself: Myself<LeaseMessage>,
@@ -105,7 +108,7 @@ impl Actor for LeaseActor {
             raft: args.raft,
             waiting: Vec::new(),
             waiting_leases: 0,
-            is_renewing: false,
+            batches: 0,
             is_expiring: false,
             myself,
         })
@@ -120,10 +123,13 @@ impl Actor for LeaseActor {
         match message {
             LeaseMessage::Renew(renewal, slot) => on_renew(state, renewal, slot),
             LeaseMessage::BatchEnded => {
-                state.is_renewing = false;
-                begin_batch(state);
+                state.batches -= 1;
+                begin_batch(state, 1);
             }
-            LeaseMessage::Look => on_look(state),
+            LeaseMessage::Look => {
+                begin_batch(state, BATCHES_MAX);
+                on_look(state);
+            }
             LeaseMessage::Expired => state.is_expiring = false,
             #[cfg(test)]
             LeaseMessage::Panic => panic!("asked to fail"),
@@ -141,12 +147,12 @@ fn on_renew(state: &mut LeaseState, renewal: Renewal, slot: Slot) {
     }
     state.waiting_leases += renewal.ids.len();
     state.waiting.push((renewal, slot));
-    begin_batch(state);
+    begin_batch(state, 1);
 }
 
-/// Renews what waits, if that is anything and no other batch is under way.
-fn begin_batch(state: &mut LeaseState) {
-    if state.is_renewing || state.waiting.is_empty() {
+/// Proposes the waiting renewals if fewer than `limit` batches are in flight.
+fn begin_batch(state: &mut LeaseState, limit: usize) {
+    if state.batches >= limit || state.waiting.is_empty() {
         return;
     }
     let mut leases = 0;
@@ -158,7 +164,7 @@ fn begin_batch(state: &mut LeaseState) {
     let count = state.waiting.iter().take_while(|waiting| fits(waiting)).count().max(1);
     let batch: Vec<_> = state.waiting.drain(..count).collect();
     state.waiting_leases -= batch.iter().map(|(renewal, _)| renewal.ids.len()).sum::<usize>();
-    state.is_renewing = true;
+    state.batches += 1;
     let raft = state.raft.clone();
     state.myself.run("renewal", async move {
         renew(&raft, batch).await;
