@@ -9,6 +9,8 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use chainfire::types::KeyRange;
+use chainfire::types::limits::{SESSION_GRACE_MS, SESSIONS_PER_USER_MAX};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::timeout;
 
 use crate::arguments::Arguments;
@@ -23,6 +25,7 @@ const CONFIG: &str = "[history]\nkeep_s = 20\nkeep_revisions = 200\n\
                       [audit]\nfile_bytes_max = 65536\n";
 const ROUND_EVERY_MS: u64 = 200;
 const ROUND_MAX: Duration = Duration::from_secs(20);
+const TIMEOUT_MS: u64 = 10_000;
 const TTL: Duration = Duration::from_secs(5);
 const VALUE_BYTES_MAX: usize = 8 * 1_024;
 
@@ -47,6 +50,7 @@ type Sample = [[u64; 3]; 3];
 
 async fn churn(c: &mut Cluster, arguments: &Arguments) -> Result<Vec<Sample>, Box<dyn Error>> {
     c.bootstrap().await?;
+    fill_tables(c).await?;
     let mut rng = Rng::stream(arguments.seed, Stream::Crew, 0);
     let until = Instant::now() + Duration::from_secs(arguments.seconds);
     let mut samples = vec![];
@@ -58,6 +62,25 @@ async fn churn(c: &mut Cluster, arguments: &Arguments) -> Result<Vec<Sample>, Bo
     Ok(samples)
 }
 
+/// Fills the session table, and the caches of the latest 32,768 keys. The rounds alone would need an
+/// hour for that, and their growth until then would look like a leak.
+async fn fill_tables(c: &mut Cluster) -> Result<(), Box<dyn Error>> {
+    let client = |slot: usize| c.client(&[slot], TIMEOUT_MS, 2_000, false);
+    let deleter = client(0);
+    let write = async |number: usize| {
+        let writer = client(number % c.slots.len());
+        for key in [format!("fill/{number}/a"), format!("fill/{number}/b")] {
+            writer.put(key.clone(), "").await?;
+            deleter.delete(key).await?;
+        }
+        Ok::<(), Box<dyn Error>>(())
+    };
+    // A full table refuses new sessions until its oldest can be evicted, so the rounds add the last ones.
+    stream::iter(0..SESSIONS_PER_USER_MAX - 64).map(Ok).try_for_each_concurrent(16, write).await?;
+    c.rest(TIMEOUT_MS + SESSION_GRACE_MS).await;
+    Ok(())
+}
+
 /// New connections to one node, each with a watch, a lease and a key that never existed before.
 /// Half of the native leases are revoked; the others expire. The watches are abandoned.
 async fn round(c: &Cluster, number: usize, rng: &mut Rng) -> Result<(), Box<dyn Error>> {
@@ -65,7 +88,7 @@ async fn round(c: &Cluster, number: usize, rng: &mut Rng) -> Result<(), Box<dyn 
     let len = rng.index(VALUE_BYTES_MAX);
     let value = rng.bytes(len);
 
-    let (client, key) = (c.client(&[slot], 10_000, 2_000, false), format!("native/{number}"));
+    let (client, key) = (c.client(&[slot], TIMEOUT_MS, 2_000, false), format!("native/{number}"));
     let mut watch = client.watch(KeyRange::single(key.clone())).await?;
     let lease = client.leases().grant(TTL).await?.id;
     client.put(key, value.clone()).lease(lease).await?;
