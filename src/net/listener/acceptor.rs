@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::bound::{Bound, UNIX_ADDRESS};
@@ -19,6 +19,10 @@ use crate::net::{Stream, configure_socket};
 /// How long the loop pauses after the system could not accept. The usual cause is a lack of file
 /// descriptors, which an immediate retry does not cure.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Connections accepted before the loop yields. Their tasks share a run queue with Raft, so with Tokio's
+/// budget of 128 a flood delays heartbeats. With 1, a busy node is slow to accept a legitimate burst.
+const ACCEPT_BATCH: u64 = 8;
 
 /// How long after the grace period a connection may take to close by itself.
 const CLOSING_MAX: Duration = Duration::from_millis(500);
@@ -59,18 +63,28 @@ impl<P: Protocol> Acceptor<P> {
             socket.accept().await
         };
         let mut next = Box::pin(accept());
+        let mut count: u64 = 0;
         loop {
             tokio::select! {
+                biased;
                 () = stop.requested() => break,
-                Some(_) = connections.join_next() => {}
                 accepted = &mut next => { next.set(accept()); match accepted {
-                    Ok((socket, remote)) => acceptor.begin(&mut connections, socket, remote),
+                    Ok((socket, remote)) => {
+                        while connections.try_join_next().is_some() {}
+                        acceptor.begin(&mut connections, socket, remote);
+                        count += 1;
+                        if count.is_multiple_of(ACCEPT_BATCH) {
+                            yield_now().await;
+                        }
+                    }
                     Err(error) => {
                         let listener = acceptor.protocol.name();
                         tracing::warn!(listener, %error, "cannot accept a connection");
                         sleep(ACCEPT_PAUSE).await;
                     }
                 }},
+                // Polled only without a backlog: its wake-ups would end the yield early.
+                Some(_) = connections.join_next() => {}
             }
         }
         drop(next);
@@ -139,5 +153,52 @@ impl<P: Protocol> Acceptor<P> {
         };
         self.protocol.record_failure(remote, error);
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use super::*;
+    use crate::net::listener::Listener;
+
+    struct Counter(Arc<AtomicU64>);
+
+    impl Protocol for Counter {
+        fn name(&self) -> &'static str {
+            "test"
+        }
+
+        async fn serve(&self, _: Connection) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+
+        async fn refuse_plain(&self, _: PlainConnection) {}
+
+        fn record_failure(&self, _: SocketAddr, _: SetupError) {}
+    }
+
+    #[tokio::test]
+    async fn other_tasks_run_while_a_backlog_is_accepted() {
+        let listener = Listener::bind("127.0.0.1:0").await.unwrap();
+        let connect = |_| std::net::TcpStream::connect(listener.local_addr()).unwrap();
+        let _clients: Vec<_> = (0..100).map(connect).collect();
+        let limits = ConnectionLimits {
+            connections_max: 100,
+            setup_timeout: Duration::from_secs(60),
+            unacknowledged_max: None,
+            expects_bursts: false,
+        };
+        let served = Arc::new(AtomicU64::new(0));
+        let _handle = listener.serve(Counter(served.clone()), limits);
+        let observe = async {
+            while let before @ ..100 = served.load(Ordering::Relaxed) {
+                yield_now().await;
+                let batch = served.load(Ordering::Relaxed) - before;
+                assert!(batch <= ACCEPT_BATCH, "{batch} connections were served in one turn");
+            }
+        };
+        tokio::time::timeout(limits.setup_timeout, observe).await.expect("all are served");
     }
 }
