@@ -238,3 +238,42 @@ async fn a_leader_whose_log_hangs_hands_over_when_nothing_commits_without_it() {
     let found = cluster.client_of(0).get("during").await.expect("read");
     assert_eq!(found.expect("it is there").value, "x");
 }
+
+#[cfg(debug_assertions)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_whose_log_hangs_redirects_its_streams_until_it_recovers() {
+    let (cluster, holds) = led_by_a_node_with_holds().await;
+    let (follower, leader) = (cluster.client_of(0), cluster.client_of(1));
+    leader.cluster().move_leader(Some("n2".into())).await.expect("moved");
+    cluster.wait_converged().await;
+    let mut watch = follower.watch(chainfire::types::KeyRange::single("key")).await.expect("watch");
+    holds.hold("log.before_commit");
+    let mut written = vec![];
+    // So few entries that one append carries them all.
+    let mut write = async || {
+        written.push(leader.put("key", "x").await.expect("put").revision);
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    };
+    eventually("the follower redirects its streams", async || {
+        write().await;
+        cluster.nodes[0].log().contains("redirecting streams").then_some(())
+    })
+    .await;
+    let applied = cluster.status_of(0).await.expect("status").revision;
+    // The leader retries an append within 8 s.
+    for _ in 0..18 {
+        write().await;
+        assert_eq!(cluster.status_of(0).await.expect("status").revision, applied);
+    }
+    assert!(!cluster.nodes[0].log().contains("streams are served again"));
+
+    holds.release("log.before_commit");
+    cluster.wait_converged().await;
+    let mut seen = vec![];
+    while seen.len() < written.len() {
+        let changes = tokio::time::timeout(crate::harness::PATIENCE, watch.next()).await;
+        let events = changes.expect("in time").expect("it resumes").events;
+        seen.extend(events.iter().map(|event| event.kv.mod_revision));
+    }
+    assert_eq!(seen, written);
+}

@@ -11,7 +11,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::storage::IOFlushed;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -24,11 +24,15 @@ use super::recovered::{LostRecord, Recovered};
 use super::segments::{SegmentWriter, Segments};
 use super::tail::{self, Tail};
 use super::write::{Outcome, Pending, Task, Waiting, Write};
+use crate::clock;
 use crate::consensus::{RaftEntry, RaftLogId, RaftVote, TypeConfig};
 use crate::storage::{FatalSink, StorageError};
 
 /// A write that took longer was a stall, and says little of the next one.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(4);
+
+/// The shortest time without progress that counts as a stall.
+const STALL_MIN: Duration = Duration::from_secs(1);
 
 /// A vote, and the last entry of the log.
 pub type SavingVote = (RaftVote, Option<RaftLogId>);
@@ -107,6 +111,8 @@ pub(super) struct LockedState {
     cut_first: u64,
     /// How long the last writes took.
     pub(super) write_time: Duration,
+    /// Since when writes have been pending without one completing.
+    pending_since: Option<Instant>,
     /// The entries in memory.
     pub(super) tail: Tail,
     pub(super) disk: Disk,
@@ -149,6 +155,7 @@ impl LogCore {
             lost,
             cut_first: committed.map_or(0, |committed| committed.index + 1),
             write_time: Duration::ZERO,
+            pending_since: None,
             tail: Tail::default(),
             disk,
             is_converting: false,
@@ -349,6 +356,7 @@ impl LogCore {
         let mut state = self.lock();
         // It rises at once and falls gradually.
         state.write_time = took.max((state.write_time + took) / 2).min(WRITE_TIME_MAX);
+        state.pending_since = (!state.queue.is_empty()).then(clock::monotonic);
         for write in batch.writes() {
             match write {
                 Write::SaveVote(vote) => {
@@ -429,12 +437,17 @@ impl LogCore {
 
     fn enqueue(&self, mut state: MutexGuard<'_, LockedState>, task: Task) {
         state.queue.push(task);
+        state.pending_since.get_or_insert_with(clock::monotonic);
         drop(state);
         self.work.notify_one();
     }
 }
 
 impl LockedState {
+    pub(super) fn is_stalled(&self) -> bool {
+        self.pending_since.is_some_and(|since| since.elapsed() > STALL_MIN.max(4 * self.write_time))
+    }
+
     pub(super) fn check_open(&self) -> Result<(), StorageError> {
         match self.phase {
             Phase::Open => Ok(()),

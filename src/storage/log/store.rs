@@ -93,6 +93,11 @@ impl LogStore {
         self.running.core.lock().write_time
     }
 
+    /// Returns whether a write is taking much longer than usual for this disk.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.running.core.lock().is_stalled()
+    }
+
     /// The last entry that is gone.
     pub fn purged(&self) -> Option<RaftLogId> {
         self.running.core.lock().purged

@@ -79,6 +79,11 @@ impl Replication {
         if !request.entries.is_empty() && self.engine.state().space(0).budget.writable == 0 {
             return Err(PeerRefusal::Storage { reason: "its disk is full".to_owned() });
         }
+        // Otherwise each retry by the leader lets the member catch up from memory, just often
+        // enough to pass its health checks and keep its clients.
+        if !request.entries.is_empty() && self.engine.log().is_stalled() {
+            return Err(PeerRefusal::Storage { reason: "its disk is stalled".to_owned() });
+        }
         let entries: Option<Vec<_>> = request.entries.into_iter().map(entry_to_openraft).collect();
         let entries = entries.ok_or_else(|| PeerRefusal::Invalid {
             reason: "a membership entry names a voter without an address".to_owned(),
