@@ -85,10 +85,7 @@ pub(super) enum CommandError {
         source: Error,
     },
     /// An import stopped on the way.
-    #[error(
-        "{source}; {written} keys were imported; fix the cause and import again, which overwrites \
-         them with the same values"
-    )]
+    #[error("{source}; {written} keys were imported; fix the cause and repeat the import")]
     Import {
         /// Pairs acknowledged.
         written: u64,

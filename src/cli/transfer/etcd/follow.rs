@@ -110,7 +110,7 @@ pub(super) fn ask_progress(watch: &Watch) {
 /// Returns the revision up to which a response tells everything; 0 when it does not say.
 pub(super) fn revision(response: &WatchResponse) -> Result<u64, CommandError> {
     if response.compact_revision > 0 {
-        let text = "etcd has compacted changes that were not copied yet; import again";
+        let text = "etcd has compacted changes that were not copied yet";
         return Err(CommandError::Etcd(text.to_owned()));
     }
     if response.canceled {

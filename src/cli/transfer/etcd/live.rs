@@ -221,7 +221,7 @@ impl From<Status> for CommandError {
             Code::PermissionDenied | Code::InvalidArgument => {
                 "; check --etcd-user, or --etcd-cert and --etcd-key: a snapshot needs the role root"
             }
-            Code::OutOfRange => "; import again",
+            Code::OutOfRange => "; etcd must keep its history during the import",
             _ => "",
         };
         Self::Etcd(format!("{}{next}", status.message()))
