@@ -39,7 +39,7 @@ class ApiServer:
         self.per_thread = threading.local()
         self.server: Server | None = None
 
-    def start(self, endpoints: Sequence[str], compaction_s: int = COMPACTION_INTERVAL_S) -> None:
+    def start(self, endpoints: Sequence[str]) -> None:
         """Start the server, in place of the running one if there is one."""
         if self.server:
             self.server.stop()
@@ -51,7 +51,7 @@ class ApiServer:
             "etcd-cafile": self.pki / "etcd/ca.crt",
             "etcd-certfile": self.pki / "apiserver-etcd-client.crt",
             "etcd-keyfile": self.pki / "apiserver-etcd-client.key",
-            "etcd-compaction-interval": f"{compaction_s}s",
+            "etcd-compaction-interval": f"{COMPACTION_INTERVAL_S}s",
             "event-ttl": f"{EVENT_TTL_S}s",
             "advertise-address": self.host,
             "bind-address": self.host,

@@ -16,8 +16,6 @@ from harness.scenario import Scenario
 from harness.store import Store
 
 OBJECTS = 200
-# The API server's default. An import needs etcd's history for as long as its first copy takes.
-ETCD_COMPACTION_INTERVAL_S = 300
 
 
 def move(scenario: Scenario) -> str:
@@ -53,10 +51,7 @@ def switching(
     for member in old.members:
         member.server.stop()
     scenario.store = new
-    if binary:
-        scenario.start_api()
-    else:
-        api.start([new.members[0].url], ETCD_COMPACTION_INTERVAL_S)
+    scenario.start_api()
     expected, found = before.items(), api.versions(maps).items()
     expect_equal(dict(found - expected), dict(expected - found), f"resource versions on {name}")
     api.create(maps, f"on-{name}")
