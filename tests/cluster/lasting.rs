@@ -244,7 +244,8 @@ async fn a_leader_whose_log_hangs_hands_over_when_nothing_commits_without_it() {
 async fn a_follower_whose_log_hangs_redirects_its_streams_until_it_recovers() {
     let (cluster, holds) = led_by_a_node_with_holds().await;
     let (follower, leader) = (cluster.client_of(0), cluster.client_of(1));
-    leader.cluster().move_leader(Some("n2".into())).await.expect("moved");
+    eventually("n2 leads", async || leader.cluster().move_leader(Some("n2".into())).await.ok())
+        .await;
     cluster.wait_converged().await;
     let mut watch = follower.watch(chainfire::types::KeyRange::single("key")).await.expect("watch");
     holds.hold("log.before_commit");
