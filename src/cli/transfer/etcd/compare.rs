@@ -26,6 +26,8 @@ pub(super) struct Comparison<'a> {
     /// None in an exact import.
     target: Option<&'a mut Target>,
     prunes: bool,
+    /// Whether etcd is read at a later revision, so that it may have deleted keys.
+    is_compacted: bool,
     /// How many pairs etcd has.
     pairs: u64,
     differing: Keys,
@@ -53,6 +55,7 @@ impl<'a> Comparison<'a> {
             read: VecDeque::new(),
             target,
             prunes: job.prunes,
+            is_compacted: false,
             pairs: 0,
             differing: Keys::default(),
             only_here: Keys::default(),
@@ -60,40 +63,50 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Compares with etcd's Range at the job's revision. Returns how many pairs etcd has.
+    /// Compares with etcd's Range at the job's revision. Once etcd has compacted that revision, the
+    /// keys that have changed since are skipped. Returns how many pairs were compared, and whether
+    /// that happened.
     pub(super) async fn with_live(
         mut self,
         job: &Job<'_>,
         etcd: &mut Etcd,
-    ) -> Result<u64, CommandError> {
-        let mut pages = live::Pages::new(&job.range, job.summary.etcd_revision);
+    ) -> Result<(u64, bool), CommandError> {
+        let revision = job.summary.etcd_revision;
+        let mut pages = live::Pages::new(&job.range, revision);
         let mut mine = self.next().await?;
         while let Some(page) = pages.next(etcd).await? {
+            self.is_compacted = pages.revision != revision;
             if let Some(total) = page.total {
                 self.progress.set_total(total);
             }
             for theirs in page.pairs.into_iter().map(of_etcd) {
-                self.pairs += 1;
                 while let Some(earlier) = mine.take_if(|mine| mine.key < theirs.key) {
                     self.note_only_here(earlier.key).await?;
                     mine = self.next().await?;
                 }
-                let Some(same) = mine.take_if(|mine| mine.key == theirs.key) else {
-                    self.differing.add(theirs.key);
+                let same = mine.take_if(|mine| mine.key == theirs.key);
+                if same.is_some() {
+                    mine = self.next().await?;
+                }
+                if theirs.mod_revision > revision {
                     continue;
-                };
-                let has_same_contents = same.value == theirs.value && same.lease == theirs.lease;
-                if !has_same_contents || self.target.is_none() && same != theirs {
+                }
+                self.pairs += 1;
+                let is_equal = same.is_some_and(|same| match self.target {
+                    None => same == theirs,
+                    Some(_) => same.value == theirs.value && same.lease == theirs.lease,
+                });
+                if !is_equal {
                     self.differing.add(theirs.key);
                 }
-                mine = self.next().await?;
             }
         }
         while let Some(later) = mine {
             self.note_only_here(later.key).await?;
             mine = self.next().await?;
         }
-        self.conclude(job).await
+        let is_compacted = self.is_compacted;
+        Ok((self.conclude(job).await?, is_compacted))
     }
 
     /// Compares with a file. Returns how many pairs it has.
@@ -136,7 +149,9 @@ impl<'a> Comparison<'a> {
 
     async fn note_only_here(&mut self, key: Bytes) -> Result<(), client::Error> {
         let Some(target) = &mut self.target else {
-            self.differing.add(key);
+            if !self.is_compacted {
+                self.differing.add(key);
+            }
             return Ok(());
         };
         if self.prunes {
@@ -154,8 +169,10 @@ impl<'a> Comparison<'a> {
         if let Keys(keys @ 1.., first) = &self.only_here {
             let fate = if self.prunes { "deleted" } else { "kept; --prune deletes them" };
             let first = shown(first);
+            let lacks =
+                if self.is_compacted { "lacks or has deleted since the copy" } else { "lacks" };
             job.terminal
-                .warn(&format!("{keys} keys that etcd lacks, such as {first}, were {fate}"));
+                .warn(&format!("{keys} keys that etcd {lacks}, such as {first}, were {fate}"));
         }
         match &self.differing {
             Keys(0, _) => Ok(self.pairs),

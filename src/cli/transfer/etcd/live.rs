@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::stream;
 use prost::Message;
 use tokio::sync::mpsc::{self, Sender};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status, Streaming};
 
 use super::arguments::EtcdArguments;
@@ -47,8 +47,19 @@ pub(super) struct Etcd {
 
 /// A watch, and the way to ask something of it.
 pub(super) struct Watch {
-    pub(super) responses: Streaming<WatchResponse>,
+    first: Option<WatchResponse>,
+    responses: Streaming<WatchResponse>,
     pub(super) requests: Sender<WatchRequest>,
+}
+
+impl Watch {
+    /// Returns the next response. Cancel safe.
+    pub(super) async fn next(&mut self) -> Result<Option<WatchResponse>, Status> {
+        match self.first.take() {
+            None => self.responses.message().await,
+            first => Ok(first),
+        }
+    }
 }
 
 impl Etcd {
@@ -94,19 +105,31 @@ impl Etcd {
         Ok(Self { members, turn: 0, tls, login, connection: None, timeout, first_key })
     }
 
+    /// Returns a client with the same settings that opens its own connection.
+    pub(super) fn disconnected(&self) -> Self {
+        Self {
+            members: self.members.clone(),
+            tls: self.tls.clone(),
+            login: self.login.clone(),
+            first_key: self.first_key.clone(),
+            connection: None,
+            ..*self
+        }
+    }
+
     /// Asks something that changes nothing, of one member after the other while they are not there.
     pub(super) async fn ask<M: Message + Default + 'static>(
         &mut self,
         method: &str,
         request: &(impl Message + Clone + 'static),
     ) -> Result<M, Status> {
-        let deadline = Instant::now() + self.timeout;
+        let (start, limit) = ((Instant::now(), self.turn), self.timeout);
         loop {
             let asked = async { self.connect().await?.call(method, request.clone()).await };
-            let asked = timeout_at(deadline, asked).await;
+            let asked = timeout(limit, asked).await;
             let asked = asked.unwrap_or_else(|_elapsed| Err(Status::unavailable("no response")));
             match asked {
-                Err(status) if may_pass(&status) && Instant::now() + PAUSE < deadline => {
+                Err(status) if self.should_retry(&status, start) => {
                     self.try_another().await;
                 }
                 asked => return asked,
@@ -114,7 +137,13 @@ impl Etcd {
         }
     }
 
-    async fn try_another(&mut self) {
+    /// A request is retried until the timeout, and at least once on every member.
+    fn should_retry(&self, status: &Status, (started, first_turn): (Instant, usize)) -> bool {
+        let has_untried = self.turn + 1 < first_turn + self.members.len();
+        may_pass(status) && (has_untried || started.elapsed() + PAUSE < self.timeout)
+    }
+
+    pub(super) async fn try_another(&mut self) {
         self.connection = None;
         self.turn += 1;
         sleep(PAUSE).await;
@@ -145,24 +174,22 @@ impl Etcd {
         Ok(response.header.map_or(0, |header| header.revision.unsigned_abs()))
     }
 
-    /// Returns the time for which a lease was granted; none when there is no such lease any more.
-    pub(super) async fn lease(&mut self, id: i64) -> Result<Option<Duration>, CommandError> {
-        let request = LeaseTimeToLiveRequest { id, keys: false };
-        let response: LeaseTimeToLiveResponse =
-            self.ask("etcdserverpb.Lease/LeaseTimeToLive", &request).await?;
-        let granted = u64::try_from(response.granted_ttl).ok().filter(|_| response.ttl > 0);
-        Ok(granted.map(Duration::from_secs))
+    /// Returns whether a lease exists and has at least a second left.
+    pub(super) async fn has_time_left(&mut self, id: i64) -> Result<bool, Status> {
+        Ok(self.time_to_live(id).await?.ttl > 0)
     }
 
     /// Returns the TTL in seconds that a lease was granted for, also in its last second.
-    pub(super) async fn granted_ttl(&mut self, id: i64) -> Result<Option<i64>, CommandError> {
-        let request = LeaseTimeToLiveRequest { id, keys: false };
-        let response: LeaseTimeToLiveResponse =
-            self.ask("etcdserverpb.Lease/LeaseTimeToLive", &request).await?;
-        Ok(Some(response.granted_ttl).filter(|ttl| *ttl > 0))
+    pub(super) async fn granted_ttl(&mut self, id: i64) -> Result<Option<i64>, Status> {
+        Ok(Some(self.time_to_live(id).await?.granted_ttl).filter(|ttl| *ttl > 0))
     }
 
-    pub(super) async fn lease_ids(&mut self) -> Result<Vec<i64>, CommandError> {
+    async fn time_to_live(&mut self, id: i64) -> Result<LeaseTimeToLiveResponse, Status> {
+        let request = LeaseTimeToLiveRequest { id, keys: false };
+        self.ask("etcdserverpb.Lease/LeaseTimeToLive", &request).await
+    }
+
+    pub(super) async fn lease_ids(&mut self) -> Result<Vec<i64>, Status> {
         let listed: LeaseLeasesResponse =
             self.ask("etcdserverpb.Lease/LeaseLeases", &LeaseLeasesRequest {}).await?;
         Ok(listed.leases.iter().map(|lease| lease.id).collect())
@@ -186,24 +213,26 @@ impl Etcd {
         self.connect().await?.stream("etcdserverpb.Maintenance/Snapshot", request).await
     }
 
-    /// Begins a watch with this request. Tries other members for as long as a call may take.
-    pub(super) async fn watch(&mut self, request: &WatchRequest) -> Result<Watch, CommandError> {
-        let deadline = Instant::now() + self.timeout;
+    /// Creates a watch, and waits for its first response.
+    pub(super) async fn watch(&mut self, request: &WatchRequest) -> Result<Watch, Status> {
+        let (start, limit) = ((Instant::now(), self.turn), self.timeout);
         loop {
             let (requests, mut sent) = mpsc::channel(4);
             let first = stream::iter([request.clone()]);
             let sent = stream::poll_fn(move |context| sent.poll_recv(context));
             let begun = async {
                 let requests = futures_util::StreamExt::chain(first, sent);
-                self.connect().await?.stream("etcdserverpb.Watch/Watch", requests).await
+                let mut responses =
+                    self.connect().await?.stream("etcdserverpb.Watch/Watch", requests).await?;
+                Ok((responses.message().await?, responses))
             };
-            let begun = timeout_at(deadline, begun).await;
+            let begun = timeout(limit, begun).await;
             match begun.unwrap_or_else(|_elapsed| Err(Status::unavailable("no response"))) {
-                Ok(responses) => return Ok(Watch { responses, requests }),
-                Err(status) if may_pass(&status) && Instant::now() + PAUSE < deadline => {
+                Ok((first, responses)) => return Ok(Watch { first, responses, requests }),
+                Err(status) if self.should_retry(&status, start) => {
                     self.try_another().await;
                 }
-                Err(status) => return Err(status.into()),
+                Err(status) => return Err(status),
             }
         }
     }
@@ -214,24 +243,31 @@ pub(super) fn may_pass(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::Unauthenticated)
 }
 
+/// The code alone can also mean a future revision.
+pub(super) fn is_compacted(status: &Status) -> bool {
+    status.code() == Code::OutOfRange && status.message().contains("compacted")
+}
+
 impl From<Status> for CommandError {
     fn from(status: Status) -> Self {
         let next = match status.code() {
             Code::Unavailable => "; check that etcd is running and --from-etcd is correct",
             Code::PermissionDenied | Code::InvalidArgument => {
-                "; check --etcd-user, or --etcd-cert and --etcd-key: a snapshot needs the role root"
+                "; check --etcd-user, or --etcd-cert and --etcd-key: the keys need read \
+                 permission, and a snapshot needs the role root"
             }
-            Code::OutOfRange => "; etcd must keep its history during the import",
             _ => "",
         };
         Self::Etcd(format!("{}{next}", status.message()))
     }
 }
 
-/// The pairs of a range at one revision, in the order of their keys.
+/// The pairs of a range at one revision, in the order of their keys. If etcd compacts that revision,
+/// the remaining pages are read at its current one.
 pub(super) struct Pages {
     rest: Option<KeyRange>,
-    revision: u64,
+    /// The revision of the last page.
+    pub(super) revision: u64,
     pairs: i64,
     is_first: bool,
 }
@@ -251,9 +287,18 @@ impl Pages {
     pub(super) async fn next(&mut self, etcd: &mut Etcd) -> Result<Option<Page>, CommandError> {
         let Some(KeyRange { key, range_end }) = self.rest.take() else { return Ok(None) };
         let revision = i64::try_from(self.revision).unwrap_or(i64::MAX);
-        let request =
+        let mut request =
             RangeRequest { key, range_end, revision, limit: self.pairs, ..Default::default() };
-        let response: RangeResponse = etcd.ask("etcdserverpb.KV/Range", &request).await?;
+        let method = "etcdserverpb.KV/Range";
+        let response = match etcd.ask(method, &request).await {
+            Err(status) if is_compacted(&status) => {
+                request.revision = 0;
+                let response: RangeResponse = etcd.ask(method, &request).await?;
+                self.revision = response.header.map_or(0, |header| header.revision.unsigned_abs());
+                response
+            }
+            response => response?,
+        };
         // Large values make short pages.
         let bytes = response.encoded_len().max(1);
         let fits = PAGE_BYTES.saturating_mul(response.kvs.len()) / bytes;

@@ -15,6 +15,7 @@ mod arguments;
 mod compare;
 mod exact;
 mod expected;
+mod feed;
 mod follow;
 mod grpc;
 mod job;
@@ -39,6 +40,7 @@ use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::import::Step;
 pub(in crate::cli) use arguments::EtcdArguments;
 use exact::{Inexact, Store};
+use feed::ChangeFeed;
 use job::{Job, Summary};
 use live::Etcd;
 use saved::Saved;
@@ -94,14 +96,17 @@ pub(in crate::cli) async fn run(
 /// Imports exactly if that is possible.
 async fn import(job: &mut Job<'_>, source: Source, is_exact: bool) -> Result<(), CommandError> {
     let (mut etcd, mut saved) = match source {
-        Source::Live(etcd) => (Some(etcd), None),
+        Source::Live(etcd) => {
+            let feed = Box::pin(ChangeFeed::start(&etcd, job.range.clone())).await?;
+            (Some((etcd, feed)), None)
+        }
         Source::File(saved) => (None, Some(saved)),
     };
     let Inexact { reason, is_old } = match Store::inspect(job).await? {
         Err(inexact) => inexact,
         Ok(store) => {
             let mut reason = String::new();
-            if let Some(etcd) = &mut etcd {
+            if let Some((etcd, _)) = &mut etcd {
                 saved = source::download(etcd).await?.map_err(|refusal| reason = refusal).ok();
             }
             if let Some(database) = saved.take() {
@@ -130,7 +135,7 @@ async fn import(job: &mut Job<'_>, source: Source, is_exact: bool) -> Result<(),
     ));
     let rules = if is_old { Rules::of_format(COMMAND_FORMAT_FIRST) } else { Rules::DEFAULT };
     match (&mut etcd, saved) {
-        (Some(etcd), _) => Box::pin(plain::import_live(job, etcd, rules)).await,
+        (Some((etcd, feed)), _) => Box::pin(plain::import_live(job, etcd, feed, rules)).await,
         (None, Some(saved)) => Box::pin(plain::import_file(job, &saved, rules)).await,
         (None, None) => unreachable!("a source is live or a file"),
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::compare::Comparison;
 use super::expected::Expected;
+use super::feed::ChangeFeed;
 use super::job::{Job, Summary};
 use super::live::{Etcd, Pages};
 use super::saved::Saved;
@@ -59,6 +60,7 @@ pub(super) async fn import_file(
 pub(super) async fn import_live(
     job: &mut Job<'_>,
     etcd: &mut Etcd,
+    feed: &mut ChangeFeed,
     rules: Rules,
 ) -> Result<(), CommandError> {
     let (grants, revision) = (grants::of_caller(&job.client).await?, etcd.revision().await?);
@@ -85,25 +87,43 @@ pub(super) async fn import_live(
     let Some(accounts) = end_check(job, accounts, rules, counts).await? else { return Ok(()) };
 
     let mut target = Target::new(job.client.clone());
-    let revision = job.summary.etcd_revision;
-    let copied = copy_live(&mut target, etcd, &job.range, revision, leases).await;
+    feed.copy_revision = job.summary.etcd_revision;
+    let mut pages = Pages::new(&job.range, feed.copy_revision);
+    let copied = copy_live(&mut target, etcd, &mut pages, leases).await;
     settle(job, &mut target, copied, &accounts).await?;
+    if pages.revision != feed.copy_revision {
+        // The pages are from several revisions. Replaying the changes makes them consistent.
+        copy_changes(job, etcd, feed, &mut target, None).await?;
+    }
     let signals = job.follows.then(Signals::listen).transpose()?;
     job.say_copied(true)?;
-    if let Some(signals) = signals {
-        job.say_following()?;
-        let followed = follow::follow(etcd, &mut target, &job.range, revision, signals).await;
-        job.summary.changes = target.settle().await - job.summary.imported;
-        job.summary.etcd_revision = followed.map_err(|error| job.stopped(error))?;
-        job.say_followed()?;
-    }
-    let pairs = Comparison::new(job, Some(&mut target)).with_live(job, etcd).await?;
     if job.follows {
-        writers::check_stopped(job, etcd).await.map_err(|error| job.stopped(error))?;
+        job.say_following()?;
+        copy_changes(job, etcd, feed, &mut target, signals).await?;
+        job.say_followed()?;
+        // Also before the comparison, because a key that it prunes looks like one that expired.
+        writers::check_stopped(job, etcd, feed).await.map_err(|error| job.stopped(error))?;
+    }
+    let (pairs, _) = Comparison::new(job, Some(&mut target)).with_live(job, etcd).await?;
+    if job.follows {
+        writers::check_stopped(job, etcd, feed).await.map_err(|error| job.stopped(error))?;
     } else {
-        writers::warn_unless_stopped(job, etcd).await;
+        writers::warn_unless_stopped(job, etcd, feed).await;
     }
     job.say(&format!("compared {pairs} keys: no difference"))
+}
+
+async fn copy_changes(
+    job: &mut Job<'_>,
+    etcd: &mut Etcd,
+    feed: &mut ChangeFeed,
+    target: &mut Target,
+    signals: Option<Signals>,
+) -> Result<(), CommandError> {
+    let followed = follow::follow(etcd, feed, target, job.summary.etcd_revision, signals).await;
+    job.summary.changes = target.settle().await - job.summary.imported;
+    job.summary.etcd_revision = followed.map_err(|error| job.stopped(error))?;
+    Ok(())
 }
 
 /// Checks users and roles, and ends the check. Returns those to copy if the import goes on.
@@ -170,12 +190,11 @@ async fn copy_file(
     Ok(())
 }
 
-/// Copies the pairs of one revision, page by page.
+/// Copies the pairs, page by page.
 async fn copy_live(
     target: &mut Target,
     etcd: &mut Etcd,
-    range: &KeyRange,
-    revision: u64,
+    pages: &mut Pages,
     leases: Vec<i64>,
 ) -> Result<(), CommandError> {
     for id in leases {
@@ -183,7 +202,6 @@ async fn copy_live(
         target.renew_when_due().await?;
     }
     let mut progress = Progress::start("keys copied", None);
-    let mut pages = Pages::new(range, revision);
     while let Some(page) = pages.next(etcd).await? {
         if let Some(total) = page.total {
             progress.set_total(total);

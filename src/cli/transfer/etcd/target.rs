@@ -75,7 +75,7 @@ impl Target {
         if let Some(is_there) = self.known_leases.get(&id) {
             return Ok(*is_there);
         }
-        let ttl = etcd.lease(id).await?;
+        let ttl = etcd.granted_ttl(id).await?.map(|ttl| Duration::from_secs(ttl.unsigned_abs()));
         self.grant(id, ttl).await?;
         Ok(ttl.is_some())
     }

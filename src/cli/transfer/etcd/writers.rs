@@ -3,25 +3,23 @@
 //! etcd is only read, so writers cannot be stopped from here. Instead etcd must have had no write for
 //! longer than the pauses that its writers made while they were followed.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::follow::{ask_progress, create, revision};
+use super::feed::ChangeFeed;
 use super::job::Job;
 use super::live::Etcd;
 use super::pair::shown;
 use crate::cli::failure::CommandError;
-use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
-use crate::etcd::wire::mvccpb::Event;
 use crate::etcd::wire::mvccpb::event::EventType;
 
 /// The least time without a write after which the writers count as stopped.
 const QUIET_MIN: Duration = Duration::from_secs(2);
 /// A longer pause is not taken for the interval of a writer. Kubernetes' nodes write every 10 s.
 const PAUSE_MAX: Duration = Duration::from_secs(12);
-/// How often etcd is asked how far the watch is.
-const TICK: Duration = Duration::from_millis(100);
 
 /// When etcd was seen to change.
 #[derive(Clone, Copy)]
@@ -50,14 +48,18 @@ impl Activity {
 }
 
 /// Fails if etcd was written to after the last revision that was copied.
-pub(super) async fn check_stopped(job: &Job<'_>, etcd: &mut Etcd) -> Result<(), CommandError> {
-    let Some(write) = first_write(job, etcd).await? else { return Ok(()) };
+pub(super) async fn check_stopped(
+    job: &Job<'_>,
+    etcd: &mut Etcd,
+    feed: &mut ChangeFeed,
+) -> Result<(), CommandError> {
+    let Some(write) = first_write(job, etcd, feed).await? else { return Ok(()) };
     Err(CommandError::Etcd(format!("a program still writes to it: {write}; stop every writer")))
 }
 
 /// Warns if a copy of one revision is already outdated.
-pub(super) async fn warn_unless_stopped(job: &Job<'_>, etcd: &mut Etcd) {
-    let found = first_write(job, etcd).await;
+pub(super) async fn warn_unless_stopped(job: &Job<'_>, etcd: &mut Etcd, feed: &mut ChangeFeed) {
+    let found = first_write(job, etcd, feed).await;
     let unknown = |error| Some(format!("its later changes cannot be read ({error})"));
     if let Some(write) = found.unwrap_or_else(unknown) {
         job.terminal.warn(&format!(
@@ -68,38 +70,38 @@ pub(super) async fn warn_unless_stopped(job: &Job<'_>, etcd: &mut Etcd) {
 }
 
 /// Describes the first write in the job's range that was not copied.
-async fn first_write(job: &Job<'_>, etcd: &mut Etcd) -> Result<Option<String>, CommandError> {
-    let (copied, current) = (job.summary.etcd_revision, etcd.revision().await?);
-    if current <= copied {
-        return Ok(None);
-    }
-    let mut request = create(&job.range, copied);
-    if let Some(RequestUnion::CreateRequest(create)) = &mut request.request_union {
-        create.prev_kv = true;
-    }
-    let (mut watch, mut seen) = (etcd.watch(&request).await?, copied);
-    let deadline = Instant::now() + job.global.timeout;
-    while seen < current && Instant::now() < deadline {
-        let Ok(response) = tokio::time::timeout(TICK, watch.responses.message()).await else {
-            ask_progress(&watch);
-            continue;
-        };
-        let Some(response) = response? else { break };
-        seen = seen.max(revision(&response)?);
-        if let Some(pair) = response.events.into_iter().find(is_write).and_then(|it| it.kv) {
-            let (key, at) = (shown(&pair.key), pair.mod_revision);
-            return Ok(Some(format!("{key} changed at revision {at}, which was not copied")));
+async fn first_write(
+    job: &Job<'_>,
+    etcd: &mut Etcd,
+    feed: &mut ChangeFeed,
+) -> Result<Option<String>, CommandError> {
+    let (current, mut ended) = (etcd.revision().await?, HashSet::new());
+    while feed.revision.max(job.summary.etcd_revision) < current {
+        for event in feed.next(Some(job.global.timeout)).await? {
+            let is_put = event.r#type() == EventType::Put;
+            let Some(pair) = event.kv else { continue };
+            if is_put || !has_expired(job, etcd, &pair.key, &mut ended).await? {
+                let (key, at) = (shown(&pair.key), pair.mod_revision);
+                return Ok(Some(format!("{key} changed at revision {at}, which was not copied")));
+            }
         }
-    }
-    if seen < current {
-        return Err(CommandError::Etcd(format!("it did not send its changes after {copied}")));
     }
     Ok(None)
 }
 
-/// Leases expire once their holders have stopped. Their keys expire here too, so nothing is lost.
-fn is_write(event: &Event) -> bool {
-    event.r#type() != EventType::Delete || event.prev_kv.as_ref().is_none_or(|it| it.lease == 0)
+/// Returns whether a key that etcd deleted went with its lease. Leases expire once their holders
+/// have stopped. Their keys expire here too, if they have not yet, so nothing is lost.
+async fn has_expired(
+    job: &Job<'_>,
+    etcd: &mut Etcd,
+    key: &Bytes,
+    ended: &mut HashSet<i64>,
+) -> Result<bool, CommandError> {
+    let Some(pair) = job.client.get(key.clone()).await? else { return Ok(true) };
+    if pair.lease != 0 && !ended.contains(&pair.lease) && !etcd.has_time_left(pair.lease).await? {
+        ended.insert(pair.lease);
+    }
+    Ok(ended.contains(&pair.lease))
 }
 
 #[cfg(test)]

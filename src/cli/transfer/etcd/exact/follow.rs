@@ -9,20 +9,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::super::compare::different;
-use super::super::follow::{create, revision};
+use super::super::feed::{CATCH_UP_TIMEOUT, ChangeFeed};
 use super::super::job::Job;
-use super::super::live::{Etcd, Watch, may_pass};
+use super::super::live::{Etcd, is_compacted};
 use super::super::pair::{of_etcd, of_ours};
 use super::super::writers::Activity;
 use super::writer::Writer;
 use crate::cli::failure::CommandError;
 use crate::etcd::wire::etcdserverpb::{
-    RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse, WatchResponse, request_op,
-    response_op,
+    RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse, request_op, response_op,
 };
+use crate::etcd::wire::mvccpb::Event;
 use crate::types::KeyRange;
 use crate::types::import::KeyChange;
 
@@ -32,12 +32,14 @@ const TICK: Duration = Duration::from_millis(250);
 const TICKS_BETWEEN_LISTS: u64 = 20;
 /// Keys that one request checks.
 const CHECKED_AT_ONCE: usize = 32;
+/// How often the final check is tried while etcd compacts the revisions that it needs.
+const FINAL_CHECK_ATTEMPTS: usize = 20;
 
 /// See the module.
 pub(super) struct Follower<'a> {
     etcd: &'a mut Etcd,
     writer: &'a mut Writer,
-    watch: Watch,
+    feed: &'a mut ChangeFeed,
     /// The last revision that was pushed to the writer.
     copied: u64,
     unchecked: BTreeSet<Bytes>,
@@ -45,15 +47,15 @@ pub(super) struct Follower<'a> {
 }
 
 impl<'a> Follower<'a> {
-    pub(super) async fn new(
+    pub(super) fn new(
         etcd: &'a mut Etcd,
+        feed: &'a mut ChangeFeed,
         writer: &'a mut Writer,
-    ) -> Result<Self, CommandError> {
+    ) -> Self {
         let copied = writer.next.main;
         writer.has_gaps = false;
-        let watch = etcd.watch(&create(&KeyRange::all(), copied)).await?;
         let activity = Activity::since(Instant::now());
-        Ok(Self { etcd, writer, watch, copied, unchecked: BTreeSet::new(), activity })
+        Self { etcd, writer, feed, copied, unchecked: BTreeSet::new(), activity }
     }
 
     /// Copies until `stop` ends, and then up to the revision that etcd has at that moment.
@@ -81,7 +83,7 @@ impl<'a> Follower<'a> {
                     }
                     ticks.reset();
                 }
-                response = self.watch.responses.message() => self.take(job, response).await?,
+                events = self.feed.next(goal.map(|_| CATCH_UP_TIMEOUT)) => self.take(job, events?).await?,
                 () = ready(()), if self.writer.has_unwritten() => self.writer.flush(job).await?,
             }
         }
@@ -90,27 +92,11 @@ impl<'a> Follower<'a> {
         self.copy_leases(job).await
     }
 
-    async fn take(
-        &mut self,
-        job: &mut Job<'_>,
-        response: Result<Option<WatchResponse>, Status>,
-    ) -> Result<(), CommandError> {
-        let response = match response {
-            Ok(Some(response)) => response,
-            Err(status) if !may_pass(&status) && status.code() != Code::Cancelled => {
-                return Err(status.into());
-            }
-            // A watch ends with the member that it was on.
-            Ok(None) | Err(_) => {
-                self.watch = self.etcd.watch(&create(&KeyRange::all(), self.copied)).await?;
-                return Ok(());
-            }
-        };
-        revision(&response)?;
-        if !response.events.is_empty() {
+    async fn take(&mut self, job: &mut Job<'_>, events: Vec<Event>) -> Result<(), CommandError> {
+        if !events.is_empty() {
             self.activity.changed(Instant::now());
         }
-        for change in response.events.into_iter().filter_map(|event| event.kv).map(of_etcd) {
+        for change in events.into_iter().filter_map(|event| event.kv).map(of_etcd) {
             if change.lease != 0 && !self.writer.leases.contains_key(&change.lease) {
                 // If it has ended, a later event deletes its keys.
                 let ttl = self.etcd.granted_ttl(change.lease).await?.unwrap_or(0);
@@ -144,7 +130,7 @@ impl<'a> Follower<'a> {
         while !self.unchecked.is_empty() {
             let keys: Vec<_> = self.unchecked.iter().take(CHECKED_AT_ONCE).cloned().collect();
             let theirs = match self.read(&keys).await {
-                Err(status) if status.code() == Code::OutOfRange => return Ok(()),
+                Err(status) if is_compacted(&status) => return Ok(()),
                 theirs => theirs?,
             };
             let ours = keys.iter().map(|key| job.client.get(key.clone()).into_future());
@@ -173,17 +159,34 @@ impl<'a> Follower<'a> {
         Ok(pairs.map(of_etcd).collect())
     }
 
-    /// Ends the check by counting the keys on both sides, and returns their number.
-    pub(super) async fn count(self, job: &Job<'_>) -> Result<u64, CommandError> {
+    /// Ends the check, and returns the number of keys. Catches up again if etcd has compacted the
+    /// copied revision, as it can while leases expire.
+    pub(super) async fn finish_check(&mut self, job: &mut Job<'_>) -> Result<u64, CommandError> {
+        for _ in 0..FINAL_CHECK_ATTEMPTS {
+            if self.unchecked.is_empty()
+                && let Some(keys) = self.count(job).await?
+            {
+                return Ok(keys);
+            }
+            self.run(job, ready(Ok(()))).await?;
+        }
+        Err(CommandError::Etcd("it still changes and compacts; stop every writer".to_owned()))
+    }
+
+    /// Counts the keys on both sides. Returns none if etcd has compacted the copied revision.
+    async fn count(&mut self, job: &Job<'_>) -> Result<Option<u64>, CommandError> {
         let (KeyRange { key, range_end }, revision) = (KeyRange::all(), self.copied.cast_signed());
         let request =
             RangeRequest { key, range_end, revision, count_only: true, ..RangeRequest::default() };
         let ours = job.client.range(KeyRange::all()).count_only().into_future();
         let theirs = self.etcd.ask::<RangeResponse>("etcdserverpb.KV/Range", &request);
         let (ours, theirs) = tokio::join!(ours, theirs);
+        if theirs.as_ref().is_err_and(is_compacted) {
+            return Ok(None);
+        }
         let (ours, theirs) = (ours?.count, theirs?.count.unsigned_abs());
         if ours == theirs {
-            return Ok(ours);
+            return Ok(Some(ours));
         }
         Err(CommandError::Etcd(format!("it has {theirs} keys, and this store has {ours}")))
     }

@@ -16,6 +16,7 @@ use std::mem;
 
 use super::compare::Comparison;
 use super::expected::Expected;
+use super::feed::ChangeFeed;
 use super::follow::asked_to_finish;
 use super::job::{Job, Summary};
 use super::live::Etcd;
@@ -38,7 +39,7 @@ pub(super) async fn import(
     job: &mut Job<'_>,
     saved: Saved,
     plan: Plan,
-    etcd: Option<&mut Etcd>,
+    etcd: Option<&mut (Etcd, ChangeFeed)>,
 ) -> Result<(), CommandError> {
     let contents = &saved.contents;
     (job.summary.exact, job.summary.etcd_revision) = (true, contents.revision);
@@ -73,7 +74,7 @@ async fn write(
     mut writer: Writer,
     (mut saved, plan): (Saved, Plan),
     accounts: Option<Accounts>,
-    etcd: Option<&mut Etcd>,
+    etcd: Option<&mut (Etcd, ChangeFeed)>,
 ) -> Result<u64, CommandError> {
     // The load mostly waits for the cluster, so the file is read for the comparison meanwhile.
     let (all, is_file) = (KeyRange::all(), etcd.is_none());
@@ -85,33 +86,39 @@ async fn write(
     if let Some(accounts) = &accounts {
         access::copy(job, accounts).await?;
     }
-    let Some(etcd) = etcd else {
+    let Some((etcd, feed)) = etcd else {
         let expected = expected.expect("it was read, because the source is a file");
         let pairs = Comparison::new(job, None).with_file(job, expected).await?;
         writer.finish(job).await?;
         return job.say_copied(false).map(|()| pairs);
     };
+    let (mut pairs, is_compacted) = Comparison::new(job, None).with_live(job, etcd).await?;
+    if is_compacted {
+        // Only the snapshot still has the versions that were overwritten or deleted since.
+        let expected = Expected::read(&saved, &all, true).await?;
+        pairs = Comparison::new(job, None).with_file(job, expected).await?;
+    }
     drop(saved);
-    let pairs = Comparison::new(job, None).with_live(job, etcd).await?;
+    feed.copy_revision = job.summary.etcd_revision;
     if !job.follows {
         writer.finish(job).await?;
-        writers::warn_unless_stopped(job, etcd).await;
+        writers::warn_unless_stopped(job, etcd, feed).await;
         return job.say_copied(true).map(|()| pairs);
     }
     let signals = Signals::listen()?;
     job.say_copied(true)?;
-    let mut follower = Follower::new(etcd, &mut writer).await?;
+    let mut follower = Follower::new(etcd, feed, &mut writer);
     // The writers stop only once the backlog is gone.
     follower.run(job, ready(Ok(()))).await?;
     job.say_following()?;
     follower.run(job, asked_to_finish(signals)).await?;
+    let pairs = follower.finish_check(job).await?;
     let quiet_at = follower.activity.quiet_at();
-    let pairs = follower.count(job).await?;
     if let Some(accounts) = &accounts {
         refresh_accounts(job, etcd, accounts).await?;
     }
     tokio::time::sleep_until(quiet_at).await;
-    writers::check_stopped(job, etcd).await?;
+    writers::check_stopped(job, etcd, feed).await?;
     writer.finish(job).await?;
     job.say_followed().map(|()| pairs)
 }
