@@ -70,6 +70,10 @@ postgresql:
         return subprocess.run([f"{PGBIN}/psql", "-XAtq", f"host=127.0.0.1 port={s.pg} user=postgres password=kit dbname=postgres connect_timeout=3", "-c", q],
                               capture_output=True, text=True).stdout.strip()
 
+    def streams_to(s, replica):
+        """Checks the name, because pg_basebackup streams too, before the replica has started."""
+        return s.sql("select application_name from pg_stat_replication where state='streaming'") == replica.name
+
     def kill(s):
         """The whole node dies: Patroni first, then PostgreSQL, both without a chance to say anything."""
         s.p.send_signal(signal.SIGKILL); s.p.wait()
@@ -115,7 +119,7 @@ try:
     C.line("## patroni and postgresql")
     gw("/v3/kv/deleterange", ALL)
     one.start(); wait("one bootstraps and is primary", lambda: one.role() == "primary", 60)
-    two.start(); wait("two is a streaming replica", lambda: one.sql("select count(*) from pg_stat_replication where state='streaming'") == "1", 60)
+    two.start(); wait("two is a streaming replica", lambda: one.streams_to(two), 60)
     wait("two's member key", lambda: "members/two" in keys(), 20)
     k = keys()
     C.line(f"keys {sorted(k)}; leader is {base64.b64decode(k['leader']['value']).decode()}; leased {sorted(n for n, x in k.items() if int(x.get('lease', 0)))}")
@@ -133,12 +137,12 @@ try:
     took = wait("two takes over after one was killed", lambda: two.role() == "primary", TTL + 25)
     C.line(f"no sooner than the lease allows and within ttl + 15 s: {took < TTL + 15}")
     C.line(f"leader is {base64.b64decode(keys()['leader']['value']).decode()}, row kept {two.sql('select x from t')}, writes {two.sql('insert into t values (2) returning x')}")
-    one.start(); wait("one comes back as a streaming replica", lambda: two.sql("select count(*) from pg_stat_replication where state='streaming'") == "1", 60)
+    one.start(); wait("one comes back as a streaming replica", lambda: two.streams_to(one), 60)
     wait("with both rows", lambda: one.sql("select count(*) from t") == "2", 15)
     c = http.client.HTTPConnection("127.0.0.1", two.rest, timeout=60)
     c.request("POST", "/switchover", json.dumps({"leader": "two", "candidate": "one"})); r = c.getresponse(); C.line(f"switchover: {r.status} {r.read().decode()}")
     wait("one is primary again", lambda: one.role() == "primary", 30)
-    wait("two follows", lambda: one.sql("select count(*) from pg_stat_replication where state='streaming'") == "1", 40)
+    wait("two follows", lambda: one.streams_to(two), 40)
     for n in (two, one):
         n.p.terminate()
     for n in (two, one):
