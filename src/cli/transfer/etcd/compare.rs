@@ -28,7 +28,7 @@ pub(super) struct Comparison<'a> {
     prunes: bool,
     /// Whether etcd is read at a later revision, so that it may have deleted keys.
     is_compacted: bool,
-    /// How many pairs etcd has.
+    /// How many of etcd's pairs were compared.
     pairs: u64,
     differing: Keys,
     only_here: Keys,

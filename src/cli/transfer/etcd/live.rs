@@ -174,19 +174,12 @@ impl Etcd {
         Ok(response.header.map_or(0, |header| header.revision.unsigned_abs()))
     }
 
-    /// Returns whether a lease exists and has at least a second left.
-    pub(super) async fn has_time_left(&mut self, id: i64) -> Result<bool, Status> {
-        Ok(self.time_to_live(id).await?.ttl > 0)
-    }
-
     /// Returns the TTL in seconds that a lease was granted for, also in its last second.
     pub(super) async fn granted_ttl(&mut self, id: i64) -> Result<Option<i64>, Status> {
-        Ok(Some(self.time_to_live(id).await?.granted_ttl).filter(|ttl| *ttl > 0))
-    }
-
-    async fn time_to_live(&mut self, id: i64) -> Result<LeaseTimeToLiveResponse, Status> {
         let request = LeaseTimeToLiveRequest { id, keys: false };
-        self.ask("etcdserverpb.Lease/LeaseTimeToLive", &request).await
+        let response: LeaseTimeToLiveResponse =
+            self.ask("etcdserverpb.Lease/LeaseTimeToLive", &request).await?;
+        Ok(Some(response.granted_ttl).filter(|ttl| *ttl > 0))
     }
 
     pub(super) async fn lease_ids(&mut self) -> Result<Vec<i64>, Status> {

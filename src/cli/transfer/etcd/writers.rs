@@ -98,7 +98,10 @@ async fn has_expired(
     ended: &mut HashSet<i64>,
 ) -> Result<bool, CommandError> {
     let Some(pair) = job.client.get(key.clone()).await? else { return Ok(true) };
-    if pair.lease != 0 && !ended.contains(&pair.lease) && !etcd.has_time_left(pair.lease).await? {
+    if pair.lease != 0
+        && !ended.contains(&pair.lease)
+        && etcd.granted_ttl(pair.lease).await?.is_none()
+    {
         ended.insert(pair.lease);
     }
     Ok(ended.contains(&pair.lease))
