@@ -6,6 +6,7 @@ import hashlib
 import json
 import subprocess
 import tempfile
+import threading
 import time
 import tomllib
 import urllib.error
@@ -15,6 +16,7 @@ from pathlib import Path
 import launch
 
 PATIENCE_S = 120
+IMPORT_TIMEOUT_S = 900
 PASSWORDS = {"root": "password", "app@example.org": "päss word", "long": "p" * 72}
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -213,6 +215,9 @@ class Store:
             [*self.base, "import", *map(str, arguments)], env=launch.environment(), text=True,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         ) as process:  # fmt: skip
+            # Reads of its output have no timeout of their own.
+            watchdog = threading.Timer(IMPORT_TIMEOUT_S, process.kill)
+            watchdog.start()
             try:
                 lines = [process.stdout.readline()]
                 while until not in lines[-1]:
@@ -220,6 +225,7 @@ class Store:
                     lines.append(process.stdout.readline())
                 yield process
             finally:
+                watchdog.cancel()
                 process.kill()
 
     def assert_equals(self, expected):
