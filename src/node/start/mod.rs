@@ -19,6 +19,8 @@ mod opened;
 mod prepared;
 mod running;
 
+use futures_util::future::BoxFuture;
+
 use super::error::StartError;
 use super::heal;
 use super::instance::{Instance, Lifetime};
@@ -49,19 +51,21 @@ impl Instance {
     }
 
     /// Goes through the stages once; `given` is the identity that a cluster has assigned, if any.
-    pub(super) async fn start_once(
+    ///
+    /// An `async fn`, or one that is inlined, is compiled in each crate that awaits it. Here that
+    /// would give every embedder a second copy of Raft and the servers.
+    #[inline(never)]
+    pub(super) fn start_once(
         config: NodeConfig,
         given: Option<Identity>,
         metrics: NodeMetrics,
-    ) -> Result<Self, StartError> {
-        // Boxed, because this future is large and would become part of that of the caller.
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async {
             let (prepared, listeners) = Prepared::new(config, given, metrics).await?;
             let opened = prepared.open().await?;
             let running = opened.run().await?;
             running.serve(listeners).await
         })
-        .await
     }
 }
 
