@@ -22,6 +22,7 @@ need() {
         kubectl) cached from_conda kubernetes-client 1.34.3 ;;
         kubernetes) cached from_conda_kubernetes "$tool" 1.34.3 ;;
         kubernetes-validate) cached from_pypi "$tool" 1.37.0 ;;
+        mdbook) cached from_conda_or_cargo "$tool" 0.5.2 ;;
         mypy) cached from_pypi "$tool" 2.5.0 ;;
         oxlint) need node; cached from_npm "$tool" 1.99.0 ;;
         pyyaml) cached from_pypi_library "$tool" 6.0.2; export PYTHONPATH="$cache/$tool-6.0.2${PYTHONPATH:+:$PYTHONPATH}" ;;
