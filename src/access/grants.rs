@@ -1,10 +1,10 @@
-//! What the roles of one user allow, taken together.
+//! The combined permissions of one user's roles.
 //!
 //! The rule is etcd's: a request for a range is allowed when the union of the granted ranges covers
 //! it. The ranges are merged once, when the roles change. A request then finds the one interval
 //! that matters by binary search, without an allocation.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Intervals are sorted and neither overlap nor touch, so a range that the union covers lies
 //!   within a single interval.
 
@@ -48,9 +48,9 @@ impl Grants {
     /// must be active, and have an active key or a password.
     pub fn of_user(tables: &AccessTables, name: &str) -> Option<Self> {
         let user = tables.users.get(name).filter(|user| user.active)?;
-        let signs = tables.keys_of(name).any(|key| key.active);
-        let is_known = signs || tables.passwords.contains_key(name);
-        is_known.then(|| Self::of_roles(tables, &user.roles))
+        let has_active_key = tables.keys_of(name).any(|key| key.active);
+        let can_authenticate = has_active_key || tables.passwords.contains_key(name);
+        can_authenticate.then(|| Self::of_roles(tables, &user.roles))
     }
 
     /// Returns whether the user may do everything.
@@ -67,23 +67,23 @@ impl Grants {
             return Ok(());
         }
         visit_required_permissions(action, &mut |required| {
-            if self.meet(required) { Ok(()) } else { Err(required) }
+            if self.satisfies(required) { Ok(()) } else { Err(required) }
         })
     }
 
-    fn meet(&self, required: RequiredPermission<'_>) -> bool {
+    fn satisfies(&self, required: RequiredPermission<'_>) -> bool {
         self.everything
             || match required {
-                RequiredPermission::Read(keys) => self.read.cover(keys),
-                RequiredPermission::Write(keys) => self.write.cover(keys),
+                RequiredPermission::Read(keys) => self.read.contains(keys),
+                RequiredPermission::Write(keys) => self.write.contains(keys),
                 RequiredPermission::Administer => false,
             }
     }
 }
 
-/// Returns whether an action does nothing but read keys of `range`.
+/// Returns whether an action only reads keys within `range`.
 pub fn only_reads(range: &KeyRange, action: Action<'_>) -> bool {
-    // Looking at the cluster takes no permission, and neither does a lease.
+    // Cluster status and leases require no permission, so the check below would let them pass.
     let is_about_keys = matches!(
         action,
         Action::Range(_) | Action::ReadTxn(_) | Action::Access(AccessRequest::WhoAmI)
@@ -93,7 +93,7 @@ pub fn only_reads(range: &KeyRange, action: Action<'_>) -> bool {
     }
     let granted = Intervals::merged(std::iter::once(range));
     let visited = visit_required_permissions(action, &mut |required| match required {
-        RequiredPermission::Read(keys) if granted.cover(keys) => Ok(()),
+        RequiredPermission::Read(keys) if granted.contains(keys) => Ok(()),
         _ => Err(()),
     });
     visited.is_ok()
@@ -154,7 +154,7 @@ impl Intervals {
     }
 
     /// Returns whether every key of `keys` is granted. For an empty range, its first key must be.
-    fn cover(&self, keys: KeySpan<'_>) -> bool {
+    fn contains(&self, keys: KeySpan<'_>) -> bool {
         let after = self.0.partition_point(|interval| &interval.start[..] <= keys.key);
         let Some(interval) = after.checked_sub(1).map(|at| &self.0[at]) else { return false };
         let Some(end) = &interval.end else { return true };
@@ -175,11 +175,11 @@ mod tests {
     }
 
     fn covers(ranges: &[KeyRange], keys: &KeyRange) -> bool {
-        intervals(ranges).cover(keys.into())
+        intervals(ranges).contains(keys.into())
     }
 
     #[test]
-    fn a_range_is_covered_by_the_union_of_what_is_granted() {
+    fn a_range_is_covered_by_the_union_of_the_grants() {
         let between = |start: &'static str, end: &'static str| KeyRange::between(start, end);
         let halves = [between("m", "z"), between("a", "m")];
         assert!(covers(&halves, &between("a", "z")));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_without_keys_needs_its_first_one_and_grants_none() {
+    fn an_empty_range_requires_its_first_key_and_grants_nothing() {
         let empty = KeyRange::between("b", "a");
         assert!(!covers(&[], &empty) && covers(&[KeyRange::single("b")], &empty));
         for keys in [&KeyRange::single("b"), &empty] {
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_only_read_a_range_may_do_nothing_else() {
+    fn a_read_only_scope_allows_only_reads_of_its_range() {
         use crate::types::{Operation, PutRequest, RangeRequest};
         let range = KeyRange::prefix("a/");
         let read = |range| RangeRequest::new(range);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_granted_to_who_cannot_sign() {
+    fn an_inactive_user_or_key_has_no_grants() {
         for (user_active, key_active) in [(true, true), (true, false), (false, true)] {
             let (name, roles) = ("ann".to_owned(), BTreeSet::from(["r".to_owned()]));
             let key = AccessKey {
@@ -276,7 +276,7 @@ mod tests {
             let grants = Grants::of_user(&tables, "ann");
             assert_eq!(grants.is_some(), user_active && key_active);
             let keys = KeyRange::all();
-            let read = grants.is_some_and(|it| it.meet(RequiredPermission::Read((&keys).into())));
+            let read = grants.is_some_and(|it| it.satisfies(RequiredPermission::Read((&keys).into())));
             assert_eq!(read, user_active && key_active);
             assert!(Grants::of_user(&tables, "bob").is_none());
         }

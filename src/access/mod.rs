@@ -1,9 +1,9 @@
-//! Who may do what.
+//! Authorization.
 //!
-//! [`Action`] is anything a caller may ask for. [`visit_required_permissions`] names every
-//! permission that an action requires, and [`Grants`] holds what the roles of one user allow. Both
-//! are pure. The node that receives a request checks it with the tables it has at that moment; the
-//! state machine checks again with the tables in force when it applies the command.
+//! An [`Action`] is any request that a caller can make. [`visit_required_permissions`] lists the
+//! permissions that an action requires, and [`Grants`] holds the permissions of one user's roles.
+//! Both are pure. The node that receives a request checks it against its current access tables. The
+//! state machine checks it again against the tables in force when it applies the command.
 
 mod grants;
 mod policy;

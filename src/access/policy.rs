@@ -1,14 +1,14 @@
-//! Which permissions an action requires: the single function that decides it.
+//! The single function that decides which permissions an action requires.
 //!
-//! The match has no catch-all arm, so whoever adds an operation must decide here what it requires.
-//! The rules are etcd's. Where etcd leaves something open, the stricter reading applies:
+//! The match has no catch-all arm, so a new operation does not compile until it has a rule here.
+//! The rules are etcd's. Where etcd is ambiguous, the stricter reading applies:
 //!
 //! - A compare is a read. Both branches of a transaction count, nested ones too, whichever is
 //!   taken.
 //! - `prev_kv` reads the keys whose previous pairs it returns.
 //! - `ignore_value` and `ignore_lease` are reads, because the response reveals whether the key
 //!   exists.
-//! - Whoever may delete keys may learn how many keys the delete removed.
+//! - Permission to delete keys includes learning how many keys the delete removed.
 //! - Compaction, membership changes, snapshots, users, roles and keys require the role root.
 //! - The status of a node and the list of members require only an active key.
 //!
@@ -24,7 +24,7 @@ use crate::types::{
     TxnRequest,
 };
 
-/// Anything that a client may ask for, before it is authorised.
+/// A client request that is to be authorized.
 #[derive(Clone, Copy, Debug)]
 pub enum Action<'a> {
     /// A command that goes through the log.
@@ -33,7 +33,7 @@ pub enum Action<'a> {
     Import,
     /// `etcdctl auth enable` or `disable`.
     SetAuthEnabled(bool),
-    /// Giving the store its ID.
+    /// Setting the store ID.
     InitializeStore,
     /// A change of a member's URLs, or of an alarm.
     Etcd(&'a EtcdChange),
@@ -41,21 +41,21 @@ pub enum Action<'a> {
     Range(&'a RangeRequest),
     /// A transaction that only reads.
     ReadTxn(&'a TxnRequest),
-    /// A question about members, or a change of them.
+    /// A query or change of the membership.
     Cluster(&'a ClusterRequest),
-    /// A question about users, roles and keys, or a change of them.
+    /// A query or change of users, roles or access keys.
     Access(&'a AccessRequest),
     /// A copy of the whole store.
     Snapshot,
     /// Reading a node's audit log.
     ReadAudit,
-    /// Giving free room back to a node's disk.
+    /// Reclaiming unused disk space on a node.
     Defragment,
     /// The status of a node.
     Status,
     /// The list of members.
     Members,
-    /// Which leases there are, and keeping them alive.
+    /// Listing and renewing leases.
     Leases,
 }
 
@@ -123,8 +123,8 @@ pub fn visit_required_permissions<'a, E>(
             | Operation::RenewLeases { .. }
             | Operation::ExpireLease { .. },
         ) => visit(RequiredPermission::Administer),
-        // A lease by itself is nobody's secret. Revoking one takes the right to write its keys, which
-        // only the state knows: `machine::lease` asks.
+        // A lease itself requires no permission. Revoking one requires write permission on its
+        // keys. Only the state knows those keys, so `machine::lease` checks that.
         Action::Operation(Operation::GrantLease(_) | Operation::RevokeLease { .. }) => Ok(()),
         Action::Operation(Operation::Access(operation)) => visit_access(operation, visit),
         Action::Range(request) => visit(RequiredPermission::Read((&request.range).into())),
@@ -251,8 +251,8 @@ impl<'a> Action<'a> {
         }
     }
 
-    /// Returns whether a machine that holds the cluster's key file, but is not a member yet, may
-    /// ask this: to join, and to replace the member that it was.
+    /// Returns whether the action is open to a node that holds the cluster key but is not yet a
+    /// member. Such a node can join, and can replace the member that it used to be.
     pub fn is_for_joining_nodes(self) -> bool {
         matches!(
             self,
@@ -267,16 +267,16 @@ impl<'a> Action<'a> {
         )
     }
 
-    /// Returns whether the action changes who may do what, or who is in the cluster.
+    /// Returns whether the action changes access control or the membership.
     pub fn is_administrative(self) -> bool {
-        let is_about_that = matches!(
+        let is_access_or_membership = matches!(
             self,
             Action::Access(_)
                 | Action::SetAuthEnabled(_)
                 | Action::Cluster(_)
                 | Action::Operation(Operation::Access(_) | Operation::Cluster(_))
         );
-        is_about_that && self.is_mutation()
+        is_access_or_membership && self.is_mutation()
     }
 
     /// Returns whether the action changes anything.
@@ -312,10 +312,10 @@ impl<'a> Action<'a> {
 /// Longest part of a key that is printed, in bytes.
 const SHOWN_BYTES_MAX: usize = 128;
 
-/// Prints a key for people: bytes that are not text are escaped, long keys are cut.
-struct Shown<'a>(&'a [u8]);
+/// Formats a key for display. Non-text bytes are escaped, and long keys are truncated.
+struct DisplayKey<'a>(&'a [u8]);
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for DisplayKey<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = &self.0[..self.0.len().min(SHOWN_BYTES_MAX)];
         write!(f, "{:?}", String::from_utf8_lossy(shown))?;
@@ -325,13 +325,13 @@ impl fmt::Display for Shown<'_> {
 
 impl fmt::Display for KeySpan<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let key = Shown(self.key);
+        let key = DisplayKey(self.key);
         if self.is_single() {
             write!(f, "{key}")
         } else if self.is_to_the_end() {
             write!(f, "[{key}, end)")
         } else {
-            write!(f, "[{key}, {})", Shown(self.range_end))
+            write!(f, "[{key}, {})", DisplayKey(self.range_end))
         }
     }
 }
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_put_writes_and_reads_what_it_answers_or_depends_on() {
+    fn a_put_requires_read_permission_if_it_uses_the_previous_version() {
         let cases = [
             (put("k"), 1),
             (PutRequest { prev_kv: true, ..put("k") }, 2),
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_needs_what_either_branch_does_and_its_compares_read() {
+    fn a_transaction_requires_the_permissions_of_its_compares_and_both_branches() {
         let read =
             |key: &'static str| TxnOperation::Range(RangeRequest::new(KeyRange::single(key)));
         let nested = TxnRequest {
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn administration_is_roots_and_looking_at_the_cluster_is_everybodys() {
+    fn administration_requires_root_and_cluster_status_does_not() {
         let compact = Operation::Compact(CompactRequest { revision: 1 });
         let move_leader = ClusterRequest::MoveLeader { to: None };
         let listing = AccessRequest::Keys(crate::types::access::Listing::default());

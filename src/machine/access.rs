@@ -1,10 +1,11 @@
-//! Changes of users, roles and keys.
+//! Changes to users, roles and access keys.
 //!
-//! # What must stay true
-//! - A user has at most [`KEYS_PER_USER_MAX`] keys, and [`TEMPORARY_KEYS_PER_USER_MAX`] temporary ones.
-//! - Once there is somebody who can manage users there always is: a change that would leave nobody
-//!   is refused, whichever way it would come about.
-//! - Every change raises the revision of the tables by one; a refusal changes nothing.
+//! # Invariants
+//! - A user has at most [`KEYS_PER_USER_MAX`] access keys and [`TEMPORARY_KEYS_PER_USER_MAX`]
+//!   temporary ones.
+//! - Once an administrator exists, there is always at least one. Any change that would leave none
+//!   is refused.
+//! - Every change increments the revision of the tables. A refusal changes nothing.
 
 use std::collections::BTreeSet;
 
@@ -94,7 +95,7 @@ fn validate_range(range: &KeyRange, rules: Rules) -> Result<(), AccessError> {
         .map_err(|error| AccessError::Invalid { what: format!("range: {error}") })
 }
 
-/// A range that grants something contains keys.
+/// Checks a range that is to be granted, which must not be empty.
 fn validate_granted(range: &KeyRange, rules: Rules) -> Result<(), AccessError> {
     validate_range(range, rules)?;
     if range.is_empty() {
@@ -171,7 +172,7 @@ fn edits(tables: &AccessTables, operation: &AccessOperation) -> Edits {
         AccessOperation::GrantPermission { role: name, permission } => {
             let mut role = role(tables, name)?.clone();
             role.permissions.retain(|granted| granted.range != permission.range);
-            refuse_more(
+            check_count(
                 "permissions of one role",
                 role.permissions.len(),
                 PERMISSIONS_PER_ROLE_MAX,
@@ -256,7 +257,7 @@ fn add_user(tables: &AccessTables, name: &str) -> Edits {
     if tables.users.contains_key(&name) {
         return Err(AccessError::UserExists { name });
     }
-    refuse_more("users", tables.users.len(), USERS_MAX)?;
+    check_count("users", tables.users.len(), USERS_MAX)?;
     Ok(vec![AccessEdit::SetUser(User { name, roles: BTreeSet::new(), active: true })])
 }
 
@@ -274,7 +275,7 @@ fn grant_role(tables: &AccessTables, name: &str, granted: &str) -> Edits {
     }
     let mut roles = user.roles.clone();
     if roles.insert(granted.to_owned()) {
-        refuse_more("roles of one user", user.roles.len(), ROLES_PER_USER_MAX)?;
+        check_count("roles of one user", user.roles.len(), ROLES_PER_USER_MAX)?;
     }
     Ok(set_user(user, User { roles, ..user.clone() }))
 }
@@ -294,7 +295,7 @@ fn add_role(tables: &AccessTables, name: &str) -> Edits {
     if name == ROOT || tables.roles.contains_key(&name) {
         return Err(AccessError::RoleExists { name });
     }
-    refuse_more("roles", tables.roles.len(), ROLES_MAX)?;
+    check_count("roles", tables.roles.len(), ROLES_MAX)?;
     Ok(vec![AccessEdit::SetRole(Role { name, permissions: Vec::new() })])
 }
 
@@ -308,21 +309,21 @@ fn remove_role(tables: &AccessTables, name: &str) -> Edits {
     Ok(users.chain([AccessEdit::RemoveRole(name.to_owned())]).collect())
 }
 
-/// Adds a key. The temporary keys of its user that have ended make room for it.
+/// Adds an access key, and removes its user's expired temporary keys.
 fn create_key(tables: &AccessTables, key: &AccessKey, now_seconds: u64) -> Edits {
     user(tables, &key.user)?;
     if tables.keys.contains_key(&key.id) {
         return Err(AccessError::KeyExists { id: key.id.clone() });
     }
     let is_temporary = key.limits.is_temporary;
-    let has_ended = |it: &AccessKey| it.limits.is_temporary && it.limits.is_over(now_seconds);
-    let (ended, others): (Vec<_>, Vec<_>) = tables.keys_of(&key.user).partition(|it| has_ended(it));
+    let has_expired = |it: &AccessKey| it.limits.is_temporary && it.limits.is_over(now_seconds);
+    let (expired, others): (Vec<_>, Vec<_>) = tables.keys_of(&key.user).partition(|it| has_expired(it));
     let max = if is_temporary { TEMPORARY_KEYS_PER_USER_MAX } else { KEYS_PER_USER_MAX };
     if others.iter().filter(|it| it.limits.is_temporary == is_temporary).count() >= max {
         return Err(AccessError::TooManyKeys { user: key.user.clone(), max: max as u64 });
     }
-    let gone = ended.into_iter().map(|it| AccessEdit::RemoveKey(it.id.clone()));
-    Ok(gone.chain([AccessEdit::SetKey(key.clone())]).collect())
+    let removals = expired.into_iter().map(|it| AccessEdit::RemoveKey(it.id.clone()));
+    Ok(removals.chain([AccessEdit::SetKey(key.clone())]).collect())
 }
 
 fn user<'a>(tables: &'a AccessTables, name: &str) -> Result<&'a User, AccessError> {
@@ -349,7 +350,7 @@ fn set_user(before: &User, after: User) -> Vec<AccessEdit> {
 }
 
 /// Refuses to add one more when the limit is reached. `what` names the things counted.
-fn refuse_more(what: &str, count: usize, max: usize) -> Result<(), AccessError> {
+fn check_count(what: &str, count: usize, max: usize) -> Result<(), AccessError> {
     if count >= max {
         return Err(AccessError::TooMany { what: what.to_owned(), max: max as u64 });
     }

@@ -1,9 +1,9 @@
-//! How one command is applied: is it a retry, is it valid, is it still permitted, and what does it
-//! change?
+//! Applies one command: deduplicates it, validates it, rechecks its permissions and computes its
+//! changes.
 //!
-//! Apply never fails because of what a client asked. A refusal is a response, recorded like any
-//! other, so that a retry is refused in the same way. Apply fails only when the state cannot be
-//! read.
+//! Apply never fails because of the content of a request. A refusal is a response and is recorded
+//! like any other, so that a retry is refused in the same way. Apply fails only when the state
+//! cannot be read.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ pub fn apply<V: StateView>(view: &V, command: &Command) -> Result<Applied, V::Er
     apply_within(view, command, &ApplyLimits::default())
 }
 
-/// Like [`apply`], but with limits of its own, so that tests reach them sooner.
+/// Like [`apply`], but with explicit limits, so that tests can reach them sooner.
 ///
 /// # Errors
 /// As for [`apply`].
@@ -91,7 +91,7 @@ pub fn apply_logged<V: StateView>(
     command: &LogCommand,
     limits: &ApplyLimits,
 ) -> Result<Applied, V::Error> {
-    // A retry may come with other results of its scans, or with none.
+    // A retry may carry different scan results, or none.
     let unwrapped;
     let (command, scanned) = match &command.operation {
         LogOperation::ScannedTxn(txn) => {
@@ -104,7 +104,7 @@ pub fn apply_logged<V: StateView>(
     let now_ms = command.leader_time_ms.max(view.leader_time_ms());
     let writer = match session::admit(view, command, now_ms, limits)? {
         Admission::Apply(writer) => writer,
-        Admission::Answered(response) => {
+        Admission::Respond(response) => {
             return Ok(Applied { response: wording::to_replay(response), changes: Vec::new() });
         }
     };
@@ -131,7 +131,7 @@ pub fn apply_logged<V: StateView>(
 /// The response to an operation and its changes, or the refusal.
 type Executed = Result<(OperationResponse, Vec<Change>), OperationError>;
 
-/// Does what a command asks, which must be valid and permitted.
+/// Executes a command, which must be valid and permitted.
 fn execute<V: StateView>(
     view: &V,
     command: &LogCommand,
@@ -161,7 +161,8 @@ fn execute<V: StateView>(
     }
 }
 
-/// Returns whether a command changes what a snapshot for etcd holds. Access keys are not in it.
+/// Returns whether a command changes data that a snapshot in etcd's format contains. Such a
+/// snapshot has no access keys.
 fn changes_data(command: &LogCommand) -> bool {
     match &command.operation {
         LogOperation::Base(Operation::Access(operation)) => !matches!(
@@ -213,7 +214,7 @@ fn execute_base<V: StateView>(
             .and_then(|mut scans| txn(&mut draft, request, &mut budget, &mut scans))
             .map(OperationResponse::Txn),
         Operation::ContinueDelete { revision, keys } => {
-            return settle_command(staged_delete::go_on(view, *revision, *keys, limits));
+            return settle_command(staged_delete::continue_delete(view, *revision, *keys, limits));
         }
         Operation::GrantLease(request) => {
             return Ok(lease::grant(view, command, *request, now_ms, &limits.leases));

@@ -1,9 +1,9 @@
-//! How many bytes one response may have.
+//! The size limit of one response.
 //!
-//! No response grows beyond its budget; this keeps a range over the whole store from exhausting a
-//! node's memory. A plain read is cut at the budget and says so (`more`), and the client reads on
-//! from there. A transaction cannot be cut, because its client needs all of its responses. One that
-//! does not fit is refused before anything is applied.
+//! No response grows beyond its budget, so a range over the whole store cannot exhaust a node's
+//! memory. A plain read is truncated at the budget and sets `more`, and the client continues from
+//! there. A transaction cannot be truncated, because its client needs all of its responses. One
+//! that does not fit is refused before anything is applied.
 
 use bytes::Bytes;
 
@@ -31,29 +31,30 @@ impl Budget<'static> {
 pub(super) struct ResponseBudget {
     max: usize,
     used: usize,
-    may_cut: bool,
+    may_truncate: bool,
 }
 
 impl ResponseBudget {
-    /// The budget of one plain range: [`ANSWER_BYTES_MAX`]. The response is cut there.
+    /// The budget of one plain range: [`ANSWER_BYTES_MAX`]. The response is truncated there.
     pub(super) fn of_page() -> Self {
-        Self { max: ANSWER_BYTES_MAX, used: 0, may_cut: true }
+        Self { max: ANSWER_BYTES_MAX, used: 0, may_truncate: true }
     }
 
-    /// The budget of a read that cannot be cut: a transaction, or a range that has to be sorted.
+    /// The budget of a read that cannot be truncated: a transaction, or a range that must be
+    /// sorted.
     pub(super) fn of_whole(max: usize) -> Self {
-        Self { max, used: 0, may_cut: false }
+        Self { max, used: 0, may_truncate: false }
     }
 
     /// The budget of everything that one command returns: [`TXN_ANSWER_BYTES_MAX`]. A larger
     /// response is refused.
     pub(super) fn of_command() -> Self {
-        Self { max: TXN_ANSWER_BYTES_MAX, used: 0, may_cut: false }
+        Self { max: TXN_ANSWER_BYTES_MAX, used: 0, may_truncate: false }
     }
 
-    /// Returns whether a response in key order may be cut instead of refused.
-    pub(super) fn may_cut(&self) -> bool {
-        self.may_cut
+    /// Returns whether a response in key order may be truncated instead of refused.
+    pub(super) fn may_truncate(&self) -> bool {
+        self.may_truncate
     }
 
     /// Returns how many bytes are left.
@@ -102,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_pair_counts_bounds_its_encoding() {
+    fn the_counted_size_of_a_pair_bounds_its_encoding() {
         let key = Bytes::from(vec![b'k'; KEY_BYTES_MAX]);
         let value = Bytes::from(vec![b'v'; REQUEST_BYTES_MAX]);
         let meta = VersionMeta {

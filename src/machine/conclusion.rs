@@ -1,4 +1,4 @@
-//! What recording the response to a command needs.
+//! The input for recording a command's response.
 
 use crate::types::LogCommand;
 

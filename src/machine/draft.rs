@@ -1,10 +1,9 @@
 //! The writes of one command, before they become changes.
 //!
-//! A draft lies on top of the state and reads as if its writes were already made. That is how a
-//! range inside a transaction sees the puts before it. All writes of a draft have the same main
-//! revision, the next one, and are numbered by their sub-revision. A draft without a write does not
-//! create a revision. Dropping a draft discards its writes, so a transaction that is refused
-//! half-way has changed nothing.
+//! A draft overlays the state and reads as if its writes were already applied. That is how a range
+//! inside a transaction sees the puts before it. All writes of a draft share the next main revision
+//! and are numbered by sub-revision. A draft without a write does not create a revision. Dropping a
+//! draft discards its writes, so a transaction that is refused half-way has changed nothing.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -32,7 +31,7 @@ pub(super) struct Draft<'a, V> {
     writes: Vec<Change>,
     /// The index of the newest write of each key.
     newest: BTreeMap<Bytes, usize>,
-    /// Tombstones that staged deletes still owed for keys that this draft puts.
+    /// Pending tombstones of staged deletes, for keys that this draft puts.
     tombstones: Vec<Change>,
     /// Keys attached to leases and detached from them, in order.
     attachments: Vec<Change>,
@@ -50,7 +49,7 @@ impl<'a, V: StateView> Draft<'a, V> {
         }
     }
 
-    /// Returns the state below, without the writes of this draft.
+    /// Returns the underlying state, without the writes of this draft.
     pub(super) fn base(&self) -> &'a V {
         self.base
     }
@@ -97,8 +96,8 @@ impl<'a, V: StateView> Draft<'a, V> {
         }
     }
 
-    /// Writes the tombstone that a staged delete still owes for a key that is about to be put. The
-    /// key's history then shows that it did not exist in between, and its versions are in order.
+    /// Writes the pending tombstone of a staged delete for a key that is about to be put. The key's
+    /// history then shows that it did not exist in between, and its versions are in order.
     pub(super) fn write_tombstone_due(&mut self, key: &Bytes) -> Result<(), V::Error> {
         let deletes = self.base.staged_deletes();
         if deletes.is_empty() || self.newest.contains_key(key) {
@@ -136,7 +135,7 @@ impl<'a, V: StateView> Draft<'a, V> {
         changes
     }
 
-    /// Returns by how many keys the writes have grown `range`.
+    /// Returns the net number of keys that the writes have added to `range`.
     pub(super) fn count_added(
         &self,
         range: &KeyRange,
@@ -162,7 +161,8 @@ impl<'a, V: StateView> Draft<'a, V> {
     }
 }
 
-/// The state as later operations of the same command see it. Sessions come from the state below.
+/// The state as later operations of the same command see it. Sessions come from the underlying
+/// state.
 impl<V: StateView> StateView for Draft<'_, V> {
     type Error = V::Error;
 

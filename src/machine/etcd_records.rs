@@ -1,4 +1,4 @@
-//! Changes of the records that only etcd's API shows.
+//! Changes to the records that only etcd's API exposes.
 
 use std::sync::Arc;
 

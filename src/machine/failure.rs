@@ -3,19 +3,19 @@
 //! - The operation is refused. A refusal is a response: it is the same on every member and is
 //!   recorded for the client's retries.
 //! - The state cannot be read. There is no response, and the node must stop.
-//! - A read is abandoned, because nobody waits for its response any more.
+//! - A read is abandoned, because its caller has stopped waiting for the response.
 //!
-//! Inside the machine all three travel through `?` as one [`Failure`]. At the edge of the machine
-//! [`settle`] separates them again.
+//! Inside the machine, all three propagate through `?` as one [`Failure`]. At the machine's
+//! boundary, [`settle`] separates them again.
 
 use crate::types::OperationError;
 
-/// Why an evaluation ended without an answer.
+/// Why an evaluation ended without a result.
 #[derive(Debug)]
 pub(super) enum Failure<E> {
     /// The operation is refused.
     Refused(OperationError),
-    /// Nobody waits for the response. This happens to reads only, never to commands.
+    /// The caller has stopped waiting. This happens only to reads, never to commands.
     Abandoned,
     /// The state could not be read.
     State(E),
@@ -30,8 +30,8 @@ impl<E> From<OperationError> for Failure<E> {
     }
 }
 
-/// Separates a refusal, which is a response, from a state that could not be read. Returns none when
-/// nobody waits for the response.
+/// Separates a refusal, which is a response, from an error in reading the state. Returns `None`
+/// when the read was abandoned.
 pub(super) fn settle<T, E>(outcome: Outcome<T, E>) -> Result<Option<Result<T, OperationError>>, E> {
     match outcome {
         Ok(response) => Ok(Some(Ok(response))),

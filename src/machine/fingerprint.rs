@@ -1,10 +1,10 @@
-//! An eight-byte hash of what a request asks for. Two requests with the same id must have the same
-//! fingerprint, otherwise the id was reused.
+//! An eight-byte hash of a request's content. Two requests with the same ID must have the same
+//! fingerprint; otherwise the ID was reused.
 //!
 //! The hash is computed at every apply, so it is fast and not cryptographic. That is sufficient:
-//! request ids are hashed with the user's name before they enter the log, so a user who constructs
-//! two operations with the same fingerprint deceives only itself. Every member of every release
-//! must compute the same value, so changing the function is a change of the command format.
+//! request IDs are hashed with the user's name before they enter the log, so a user who constructs
+//! a collision affects only their own requests. Every member of every release must compute the same
+//! value, so changing the function changes the command format.
 
 use bytes::Bytes;
 use postcard::ser_flavors::Flavor;
@@ -23,7 +23,7 @@ pub(super) fn fingerprint(command: &LogCommand) -> u64 {
         return of(&(principal, &operation));
     }
     match command.operation.base() {
-        // Each attempt draws a new access key, so only the user that the key is for is hashed.
+        // Each attempt generates a new access key, so only its user and limits are hashed.
         Some(Operation::Access(AccessOperation::CreateKey { key, .. })) => {
             let key = AccessKey {
                 id: String::new(),
@@ -39,7 +39,7 @@ pub(super) fn fingerprint(command: &LogCommand) -> u64 {
                 &Operation::Access(AccessOperation::CreateKey { key: key.into(), now_seconds: 0 }),
             ))
         }
-        // Each attempt seals the password anew, so only whose it is is hashed.
+        // Each attempt seals the password again, so the sealed hash is left out.
         Some(Operation::Access(AccessOperation::SetPassword { user, password, adds_user })) => {
             let (user, adds_user) = (user.clone(), *adds_user);
             let password = password.as_ref().map(|_| Password {
@@ -47,15 +47,15 @@ pub(super) fn fingerprint(command: &LogCommand) -> u64 {
                 version: 0,
                 sealed_hash: Bytes::new(),
             });
-            let asked = AccessOperation::SetPassword { user, password, adds_user };
-            of(&(principal, &Operation::Access(asked)))
+            let request = AccessOperation::SetPassword { user, password, adds_user };
+            of(&(principal, &Operation::Access(request)))
         }
         _ => of(&(principal, &command.operation)),
     }
 }
 
-fn of(asked: &impl serde::Serialize) -> u64 {
-    postcard::serialize_with_flavor(asked, Mixer::default())
+fn of(request: &impl serde::Serialize) -> u64 {
+    postcard::serialize_with_flavor(request, Mixer::default())
         .expect("a mixer takes every byte and no field refuses to be serialised")
 }
 
@@ -122,8 +122,8 @@ impl Flavor for Mixer {
     fn try_extend(&mut self, mut bytes: &[u8]) -> postcard::Result<()> {
         self.bytes += bytes.len();
         while !bytes.is_empty() {
-            let room = CHUNK_BYTES - self.length;
-            let (now, later) = bytes.split_at(room.min(bytes.len()));
+            let free = CHUNK_BYTES - self.length;
+            let (now, later) = bytes.split_at(free.min(bytes.len()));
             self.chunk[self.length..self.length + now.len()].copy_from_slice(now);
             self.length += now.len();
             if self.length == CHUNK_BYTES {
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_the_same_on_every_member_of_every_release() {
+    fn fingerprints_are_stable_across_releases() {
         let of = |operation| fingerprint(&command("ann", operation));
         let compact = Operation::Compact(CompactRequest { revision: 7 });
         let found = [of(put("key", b"value")), of(compact), of(put("", &[7; 300]))];
@@ -180,7 +180,7 @@ mod tests {
     const PINNED: [&str; 3] = ["8d80bd7858e79772", "0475afac387dbb3b", "4cd01a8bb09db280"];
 
     #[test]
-    fn what_each_attempt_makes_anew_does_not_count() {
+    fn a_resealed_password_has_the_same_fingerprint() {
         let of = |user: &str, version| {
             let sealed_hash = Bytes::from(vec![version; 8]);
             let password = Password { user: user.to_owned(), version: version.into(), sealed_hash };
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn another_operation_or_user_has_another() {
+    fn different_operations_or_users_have_different_fingerprints() {
         let mut seen = HashSet::new();
         for length in 0..64 {
             for byte in [0, 1, 255] {
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn it_does_not_depend_on_how_the_bytes_come() {
+    fn the_hash_is_independent_of_how_the_input_is_split() {
         let bytes: Vec<u8> = (0..=255).cycle().take(600).collect();
         let whole = {
             let mut mixer = Mixer::default();
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_drawn_anew_is_the_same_request() {
+    fn a_regenerated_access_key_has_the_same_fingerprint() {
         let key = |id: &str, user: &str| {
             let key = AccessKey {
                 id: id.to_owned(),

@@ -1,6 +1,6 @@
-//! What lies directly under a prefix, as in a file system: keys, and folders of more keys.
+//! Lists the direct children of a prefix as in a file system: keys, and folders of further keys.
 //!
-//! A folder is passed in one step, however many keys it holds: the scan begins anew behind it.
+//! A folder costs one step however many keys it holds, because the scan restarts after it.
 
 use std::ops::ControlFlow;
 
@@ -14,20 +14,21 @@ use super::selection::visit;
 use super::validate::validate_range;
 use super::{StateView, Visits};
 
-/// Asks what lies under a prefix.
+/// A request to list the direct children of a prefix.
 #[derive(Clone, Debug)]
 pub struct FolderRequest {
     /// The keys that begin with the prefix, and the revision at which they are read.
     pub range: RangeRequest,
-    /// What ends the name of a folder; empty = there are no folders.
+    /// The separator that ends a folder's name. If it is empty, there are no folders.
     pub separator: Bytes,
-    /// Only what comes after this entry of an earlier response; empty = everything.
+    /// The entry of an earlier response after which to continue. If it is empty, the listing starts
+    /// at the beginning.
     pub after: Bytes,
-    /// Most entries of the response.
+    /// The maximum number of entries in the response.
     pub entries_max: usize,
 }
 
-/// What lies under a prefix, sorted.
+/// The direct children of a prefix, in key order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FolderResponse {
     /// The revision of the store when it was read.
@@ -43,14 +44,16 @@ pub struct FolderResponse {
 /// One entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FolderEntry {
-    /// There are keys that begin with this: the prefix, the folder's name and the separator.
+    /// The common prefix of a folder's keys: the request's prefix, the folder's name and the
+    /// separator.
     Folder(Bytes),
     /// A key, its version, and the length of its value.
     Key(Bytes, VersionMeta, usize),
 }
 
 impl FolderRequest {
-    /// Returns the folder that a key lies in, if it does not lie directly under the prefix.
+    /// Returns the folder that contains a key, or `None` if the key is a direct child of the
+    /// prefix.
     fn folder_of<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         let (prefix, separator) =
             (self.range.range.as_prefix().map_or(0, Bytes::len), &self.separator);
@@ -59,9 +62,9 @@ impl FolderRequest {
         Some(&key[..prefix + end + separator.len()])
     }
 
-    /// Returns the keys of the range behind an entry, whatever the entry is: all of them when it is before
-    /// the range, and none when there can be none.
-    fn behind(&self, entry: &[u8]) -> Option<KeyRange> {
+    /// Returns the part of the range that follows `entry`, which can be any bytes. That is the
+    /// whole range if `entry` precedes it, and `None` if no key can follow.
+    fn range_after(&self, entry: &[u8]) -> Option<KeyRange> {
         let all = &self.range.range;
         if entry < &all.key[..] {
             return Some(all.clone());
@@ -72,12 +75,12 @@ impl FolderRequest {
         let Some(folder) = self.folder_of(entry) else { return Some(all.after(entry)) };
         let next = KeyRange::prefix(Bytes::copy_from_slice(folder)).range_end;
         let rest = KeyRange { key: next, range_end: all.range_end.clone() };
-        // Behind a folder of bytes 0xff alone there is no key.
+        // No key follows a folder that consists only of 0xff bytes.
         (rest.key > all.key && !rest.is_empty()).then_some(rest)
     }
 }
 
-/// Reads what lies under a prefix. `visits` may stop it; then it returns none.
+/// Lists the direct children of a prefix. Returns `None` if `visits` stops the scan.
 ///
 /// # Errors
 /// As for [`range`](super::range()).
@@ -105,7 +108,7 @@ fn evaluate<V: StateView>(
     };
     let mut rest = match &request.after[..] {
         b"" => Some(request.range.range.clone()),
-        after => request.behind(after),
+        after => request.range_after(after),
     };
     while let Some(range) = rest.take() {
         let (mut folder, mut failure) = (None, None);
@@ -135,7 +138,7 @@ fn evaluate<V: StateView>(
             return Err(failure);
         }
         if let Some(folder) = folder {
-            rest = request.behind(&folder);
+            rest = request.range_after(&folder);
             response.entries.push(FolderEntry::Folder(folder));
         }
     }
@@ -171,19 +174,19 @@ mod tests {
     }
 
     #[test]
-    fn what_is_behind_an_entry_begins_after_all_of_it() {
-        let behind = |prefix, entry: &[u8]| request(prefix, "/").behind(entry);
-        assert_eq!(behind(b"a/", b"a/b"), Some(KeyRange::between("a/b\0", "a0")));
-        assert_eq!(behind(b"a/", b"a/b/"), Some(KeyRange::between("a/b0", "a0")));
-        assert_eq!(behind(b"", b"a/"), Some(KeyRange::from("a0")));
-        assert_eq!(behind(b"a/", b"a/b/c"), behind(b"a/", b"a/b/"), "a key within a folder");
+    fn the_range_after_an_entry_skips_its_whole_folder() {
+        let range_after = |prefix, entry: &[u8]| request(prefix, "/").range_after(entry);
+        assert_eq!(range_after(b"a/", b"a/b"), Some(KeyRange::between("a/b\0", "a0")));
+        assert_eq!(range_after(b"a/", b"a/b/"), Some(KeyRange::between("a/b0", "a0")));
+        assert_eq!(range_after(b"", b"a/"), Some(KeyRange::from("a0")));
+        assert_eq!(range_after(b"a/", b"a/b/c"), range_after(b"a/", b"a/b/"), "a key within a folder");
         for before in [&b"\0"[..], b"a", b"A/x/y"] {
-            assert_eq!(behind(b"a/", before), Some(KeyRange::prefix("a/")), "{before:?}");
+            assert_eq!(range_after(b"a/", before), Some(KeyRange::prefix("a/")), "{before:?}");
         }
         for outside in [&b"a0"[..], b"b/x/y", b"\xff"] {
-            assert_eq!(behind(b"a/", outside), None, "{outside:?}");
+            assert_eq!(range_after(b"a/", outside), None, "{outside:?}");
         }
         let request = FolderRequest { separator: (&b"\xff"[..]).into(), ..request(b"", "") };
-        assert_eq!(request.behind(b"\xff"), None, "the last folder there can be");
+        assert_eq!(request.range_after(b"\xff"), None, "the last folder there can be");
     }
 }

@@ -1,7 +1,7 @@
-//! An exact import from etcd: pairs enter the history with the revisions that they have there.
+//! An exact import from etcd: key-value pairs enter the history with their original revisions.
 //!
-//! # What must stay true
-//! - The history only grows at its end. The mark holds the next free position, and each step names
+//! # Invariants
+//! - The history only grows at its end. The mark holds the next free position, and each step states
 //!   the position that it expects, so two importers cannot interleave.
 //! - From `Begin` to `Finish` or `Abandon`, nothing else changes keys or removes leases.
 //! - History with gaps is compacted by the step that writes it, so nobody reads a revision that
@@ -24,7 +24,8 @@ use super::range::range;
 use super::store_records::set_import;
 use super::{Change, LeaseLimits, Rules, StateView};
 
-/// The highest revision or version, which leaves room to count on within etcd's signed numbers.
+/// The highest revision or version. It leaves headroom for further writes within etcd's signed
+/// integers.
 const REVISION_MAX: u64 = 1 << 62;
 
 /// Checks everything that can be checked without the state.

@@ -1,9 +1,9 @@
-//! How long keys and the bounds of ranges may be.
+//! Length limits on keys and range bounds.
 
 use super::Rules;
 use crate::types::{KeyRange, OperationError};
 
-/// Refuses a range whose key or bounds cannot be those of a key.
+/// Refuses a range whose key or bounds are empty or too long.
 pub(super) fn validate_key_range(range: &KeyRange, rules: Rules) -> Result<(), OperationError> {
     if range.is_single() {
         return validate_key(&range.key, rules.key_bytes());
@@ -13,7 +13,7 @@ pub(super) fn validate_key_range(range: &KeyRange, rules: Rules) -> Result<(), O
     validate_key(&range.range_end, rules.key_bytes() + 1)
 }
 
-/// Refuses a key without bytes, and one with too many.
+/// Refuses a key that is empty or longer than `bytes_max`.
 pub(super) fn validate_key(key: &[u8], bytes_max: usize) -> Result<(), OperationError> {
     if key.is_empty() {
         return Err(OperationError::EmptyKey);

@@ -1,20 +1,21 @@
 //! Leases: granted, renewed, revoked and expired through the log, on the replicated clock.
 //!
 //! ```text
-//! grant    {id, ttl}            a record with the time until which it lives
-//! renew    {ids}                each lives for its ttl from now on
-//! expire   {id, deadline}       proposed by the leader when that time has passed
-//! revoke   {id}                 asked for by a client
+//! grant    {id, ttl}            creates a record with a deadline
+//! renew    {ids}                moves each deadline to now + ttl
+//! expire   {id, deadline}       proposed by the leader when the deadline has passed
+//! revoke   {id}                 requested by a client
 //! ```
 //!
-//! # What must stay true
-//! - **No lease ends early.** An expiry names the deadline that it was decided by. A renewal that
-//!   came before it in the log has moved the deadline, and the expiry does nothing.
-//! - A lease and its keys go together: all keys are deleted in key order in one revision. Of many keys
-//!   that is a staged delete, which nobody sees half done.
-//! - A key's newest version names its lease, and the index of a lease has exactly the keys whose
-//!   newest written version names it: whatever ends a version takes the key out.
-//! - The cluster's clock stands while nobody leads, so a lease lives longer by that time.
+//! # Invariants
+//! - **No lease expires early.** An expiry carries the deadline on which it was decided. If a
+//!   renewal precedes it in the log, the deadline has moved and the expiry does nothing.
+//! - A lease and its keys are removed together: all keys are deleted in key order in one revision.
+//!   With many keys this is a staged delete, which readers never see partly applied.
+//! - A key's newest version holds its lease ID. The index of a lease contains exactly the keys
+//!   whose newest written version refers to that lease, so every write that supersedes a version
+//!   updates it.
+//! - Replicated time stops while there is no leader, which extends every lease by that long.
 
 use crate::access::{Action, Grants};
 use crate::types::limits::{LEASE_TTL_SECONDS_MAX, LEASE_TTL_SECONDS_MIN};
@@ -28,10 +29,10 @@ use super::draft::Draft;
 use super::failure::{Failure, Outcome};
 use super::{ApplyLimits, Change, LeaseLimits, Rules, StateView};
 
-/// What an operation on leases comes to.
-type Done<E> = Outcome<(OperationResponse, Vec<Change>), E>;
+/// The response and the changes of a lease operation.
+type LeaseOutcome<E> = Outcome<(OperationResponse, Vec<Change>), E>;
 
-/// Refuses what makes no sense of a lease.
+/// Refuses a grant with an invalid ID or too long a TTL.
 pub(super) fn validate_grant(
     request: &GrantLeaseRequest,
     rules: Rules,
@@ -46,7 +47,7 @@ pub(super) fn validate_grant(
     Ok(())
 }
 
-/// Grants a lease for at least the time that was asked for.
+/// Grants a lease with at least the requested TTL.
 pub(super) fn grant<V: StateView>(
     view: &V,
     command: &LogCommand,
@@ -70,7 +71,7 @@ pub(super) fn grant<V: StateView>(
     Ok((OperationResponse::GrantLease(response), vec![Change::SetLease { id, lease }]))
 }
 
-/// Has leases live on, each for the time that it was granted for.
+/// Renews leases, each by its granted TTL.
 pub(super) fn renew<V: StateView>(
     view: &V,
     ids: &[LeaseId],
@@ -78,47 +79,49 @@ pub(super) fn renew<V: StateView>(
 ) -> (OperationResponse, Vec<Change>) {
     let ttls_ms = view.lease_ttls_ms(ids);
     let ttl_seconds = ttls_ms.iter().map(|ttl_ms| ttl_ms / 1_000).collect();
-    let there = ids.iter().zip(&ttls_ms).filter(|(_, ttl_ms)| **ttl_ms > 0);
-    let ids: Vec<_> = there.map(|(id, _)| *id).collect();
+    let existing = ids.iter().zip(&ttls_ms).filter(|(_, ttl_ms)| **ttl_ms > 0);
+    let ids: Vec<_> = existing.map(|(id, _)| *id).collect();
     let response = RenewLeasesResponse { revision: view.revision(), ttl_seconds };
     let changes = if ids.is_empty() { vec![] } else { vec![Change::RenewLeases { ids, now_ms }] };
     (OperationResponse::RenewLeases(response), changes)
 }
 
-/// Ends a lease whose `deadline_ms` has passed; does nothing to one that was renewed since, or is
-/// gone.
+/// Expires a lease whose `deadline_ms` has passed. Does nothing if the lease has since been renewed
+/// or removed.
 pub(super) fn expire<V: StateView>(
     view: &V,
     id: LeaseId,
     deadline_ms: u64,
     now_ms: u64,
     limits: &ApplyLimits,
-) -> Done<V::Error> {
+) -> LeaseOutcome<V::Error> {
     let is_due = |lease: &Lease| lease.deadline_ms == deadline_ms && deadline_ms <= now_ms;
     match view.lease(id).filter(is_due) {
-        Some(_) => take_away(view, id, limits),
+        Some(_) => remove_with_keys(view, id, limits),
         None => Ok((OperationResponse::RevokeLease { revision: view.revision() }, Vec::new())),
     }
 }
 
-/// Ends a lease for a client, which must be allowed to write every key attached to it.
+/// Revokes a lease for a client, which must have write permission on every attached key.
 pub(super) fn revoke<V: StateView>(
     view: &V,
     command: &LogCommand,
     id: LeaseId,
     limits: &ApplyLimits,
     rules: Rules,
-) -> Done<V::Error> {
+) -> LeaseOutcome<V::Error> {
     if view.lease(id).is_none() {
         return Err(OperationError::LeaseNotFound { lease: id }.into());
     }
     check_may_write_keys(view, command, id, limits.visits_max(rules), rules)?;
-    take_away(view, id, limits)
+    remove_with_keys(view, id, limits)
 }
 
-/// Refuses to attach keys to a lease of somebody else, unless the user may write every key that the
-/// lease has. Its owner could not revoke it otherwise. Every such write looks at these keys, so all
-/// its foreign leases together may have only as many as one command deletes at once.
+/// Refuses to attach keys to another user's lease, unless the writer may write every key of that
+/// lease. Otherwise the lease's owner might no longer be able to revoke it.
+///
+/// Every such write checks these keys. All foreign leases in one command may therefore hold only as
+/// many keys together as one command deletes at once.
 pub(super) fn check_attaches<V: StateView>(
     view: &V,
     command: &LogCommand,
@@ -143,7 +146,7 @@ pub(super) fn check_attaches<V: StateView>(
     Ok(())
 }
 
-/// The leases that the puts of a transaction name, in both branches.
+/// Collects the lease IDs of a transaction's puts, in both branches.
 fn collect_leases(txn: &TxnRequest, leases: &mut Vec<LeaseId>) {
     for operation in txn.success.iter().chain(&txn.failure) {
         match operation {
@@ -154,7 +157,8 @@ fn collect_leases(txn: &TxnRequest, leases: &mut Vec<LeaseId>) {
     }
 }
 
-/// Returns how many keys it looked at: fewer than `max`, or the command is refused.
+/// Checks that the command's user may write every key of a lease, and returns the number of keys
+/// checked. Refuses the command if the lease has `max` keys or more.
 fn check_may_write_keys<V: StateView>(
     view: &V,
     command: &LogCommand,
@@ -192,8 +196,8 @@ fn check_may_write_keys<V: StateView>(
     Ok(visited)
 }
 
-/// Takes a lease away, and its keys with it.
-fn take_away<V: StateView>(view: &V, id: LeaseId, limits: &ApplyLimits) -> Done<V::Error> {
+/// Removes a lease and deletes its keys.
+fn remove_with_keys<V: StateView>(view: &V, id: LeaseId, limits: &ApplyLimits) -> LeaseOutcome<V::Error> {
     let at_once = usize::try_from(limits.delete_keys_at_once_max).unwrap_or(usize::MAX);
     let keys = view.leased_keys(id, &[], at_once.saturating_add(1));
     let mut draft = Draft::new(view);
@@ -205,7 +209,7 @@ fn take_away<V: StateView>(view: &V, id: LeaseId, limits: &ApplyLimits) -> Done<
         return Ok((response, vec![Change::RemoveLease(id)]));
     }
     for key in keys {
-        // One that a staged delete covers is gone already, as everybody sees it.
+        // Readers already see a key that a staged delete covers as deleted.
         if let Some(meta) = draft.current(&key).map_err(Failure::State)? {
             draft.delete(key, &meta);
         }
@@ -233,8 +237,8 @@ fn any_exists<V: StateView>(
     Ok(keys.len() == max)
 }
 
-/// The same for a lease of many keys, which are written out in steps.
-fn stage<V: StateView>(view: &V, id: LeaseId, limits: &ApplyLimits) -> Done<V::Error> {
+/// Removes a lease with many keys by a staged delete, which is written out in steps.
+fn stage<V: StateView>(view: &V, id: LeaseId, limits: &ApplyLimits) -> LeaseOutcome<V::Error> {
     let max = limits.deletes_staged_max;
     if view.staged_deletes().len() >= max {
         return Err(OperationError::TooManyDeletes { max: max as u64 }.into());

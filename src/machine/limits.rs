@@ -1,7 +1,7 @@
 //! The replicated limits of the state machine.
 //!
-//! Every member must use the same values: a command that one member refuses and another applies
-//! would part their states. Only tests use others, so that they reach them sooner.
+//! Every member must use the same values: if one member refused a command that another applied,
+//! their states would diverge. Only tests use other values, to reach the limits sooner.
 
 use super::Rules;
 use crate::types::limits::{
@@ -22,11 +22,11 @@ pub struct ApplyLimits {
     pub delete_step_keys: u64,
     /// See [`DELETES_STAGED_MAX`].
     pub deletes_staged_max: usize,
-    /// How much is kept for retries.
+    /// The limits on responses retained for retries.
     pub sessions: SessionLimits,
-    /// How many signed requests outside sessions are kept.
+    /// The limits on retained signatures of requests outside sessions.
     pub signatures: SignatureLimits,
-    /// Of leases.
+    /// The limits on the number of leases.
     pub leases: LeaseLimits,
 }
 
@@ -52,17 +52,17 @@ impl Default for ApplyLimits {
     }
 }
 
-/// How much is kept for retries. *Replicated:* every member uses [`REPLICATED`](Self::REPLICATED);
-/// only tests use other values.
+/// The limits on responses retained for retries. *Replicated:* every member uses
+/// [`REPLICATED`](Self::REPLICATED); only tests use other values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionLimits {
-    /// Most sessions in total.
+    /// The maximum number of sessions in total.
     pub sessions: usize,
-    /// Most sessions of one user.
+    /// The maximum number of sessions of one user.
     pub sessions_per_user: usize,
-    /// Most responses kept for one session.
+    /// The maximum number of responses retained for one session.
     pub responses: usize,
-    /// Most bytes of responses of one session, of one user, and in total.
+    /// The maximum size of the responses of one session, of one user, and in total.
     pub response_bytes: ResponseBytes,
 }
 
@@ -115,9 +115,9 @@ impl ResponseBytes {
 /// only tests use other values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SignatureLimits {
-    /// Most signatures in total.
+    /// The maximum number of signatures in total.
     pub signatures: usize,
-    /// Most signatures of one user.
+    /// The maximum number of signatures of one user.
     pub per_user: usize,
     /// No signature is forgotten while there are no more than this many.
     pub kept_freely: usize,
@@ -132,17 +132,17 @@ impl SignatureLimits {
     };
 }
 
-/// How many leases there may be. *Replicated:* every member uses [`REPLICATED`](Self::REPLICATED);
-/// others are for tests.
+/// The limits on the number of leases. *Replicated:* every member uses
+/// [`REPLICATED`](Self::REPLICATED); only tests use other values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseLimits {
-    /// In all.
+    /// The maximum number of leases in total.
     pub leases: usize,
-    /// Of one user.
+    /// The maximum number of leases of one user.
     pub per_user: usize,
 }
 
 impl LeaseLimits {
-    /// What every member uses.
+    /// The limits that every member uses.
     pub const REPLICATED: Self = Self { leases: LEASES_MAX, per_user: LEASES_PER_USER_MAX };
 }

@@ -3,7 +3,7 @@
 use crate::types::limits::{ADDRESS_BYTES_MAX, NODE_NAME_BYTES_MAX};
 use crate::types::{OperationError, PeerAddress};
 
-/// Checks that a member's name can be shown to people and that its addresses can be dialled.
+/// Checks that a member's name is printable and that its addresses can be dialled.
 pub(super) fn validate_member(
     address: &PeerAddress,
     client_addr: &str,
@@ -26,10 +26,10 @@ fn validate_name(name: &str) -> Result<(), OperationError> {
     Ok(())
 }
 
-pub(super) fn validate_address(whose: &str, address: &str) -> Result<(), OperationError> {
+pub(super) fn validate_address(kind: &str, address: &str) -> Result<(), OperationError> {
     if address.len() > ADDRESS_BYTES_MAX {
         return Err(invalid(format!(
-            "the {whose} address has {} bytes; at most {ADDRESS_BYTES_MAX} are allowed",
+            "the {kind} address has {} bytes; at most {ADDRESS_BYTES_MAX} are allowed",
             address.len()
         )));
     }
@@ -40,11 +40,11 @@ pub(super) fn validate_address(whose: &str, address: &str) -> Result<(), Operati
     });
     match is_dialable {
         true => Ok(()),
-        false => Err(invalid(format!("the {whose} address {address:?} is not HOST:PORT"))),
+        false => Err(invalid(format!("the {kind} address {address:?} is not HOST:PORT"))),
     }
 }
 
-/// Checks a URL that a member publishes; empty = none.
+/// Checks a URL that a member publishes. An empty string means that it has none.
 pub(super) fn validate_url(url: &str) -> Result<(), OperationError> {
     let address = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
     match address {

@@ -1,10 +1,10 @@
-//! What the cluster remembers about its nodes: assigned ids, joins, and the data directory behind
-//! each id.
+//! The replicated record of the cluster's nodes: assigned IDs, joins, and the data directory that
+//! belongs to each ID.
 //!
-//! # What must stay true
-//! - A node id or join id is assigned only once. Each new id is higher than all ids before it, and
-//!   a node id is also higher than every id in any membership.
-//! - The same nonce always means the same join, however often the node asks.
+//! # Invariants
+//! - A node ID or join ID is assigned only once. Each new ID is higher than all earlier ones, and a
+//!   node ID is also higher than every ID in any membership.
+//! - The same nonce always means the same join, however often the node retries.
 //! - A start of a node's data directory is accepted only when it continues the last accepted start.
 //! - A join advances only from the phase in which the proposer saw it, so two leaders cannot both
 //!   advance it.
@@ -56,7 +56,7 @@ pub(super) fn change(
             add_waiting(node_registry, *join_id, *target)
         }
         ClusterOperation::Claim { node_id, incarnation, claim } => {
-            take_claim(node_registry, *node_id, *incarnation, claim)
+            accept_claim(node_registry, *node_id, *incarnation, claim)
         }
         ClusterOperation::SetLeaving { node_id, leaving, force } => {
             let mut next = node_registry.clone();
@@ -74,14 +74,14 @@ pub(super) fn change(
             Ok((ClusterOperationResponse::Done, changed.then_some(next)))
         }
         ClusterOperation::UseFormat { command_format } => {
-            let is_read = node_registry.formats.values().all(|reads| reads >= command_format);
+            let is_supported = node_registry.formats.values().all(|reads| reads >= command_format);
             let is_newer = *command_format > node_registry.written_format();
             let next = || {
                 let mut next = node_registry.clone();
                 next.format_in_use = *command_format;
                 next
             };
-            Ok((ClusterOperationResponse::Done, (is_read && is_newer).then(next)))
+            Ok((ClusterOperationResponse::Done, (is_supported && is_newer).then(next)))
         }
         ClusterOperation::SetEtcdUrl { node_id, url } => {
             let mut next = node_registry.clone();
@@ -95,8 +95,8 @@ pub(super) fn change(
     }
 }
 
-/// Returns the registry after a membership was applied, unless it stays the same. The ids in the
-/// membership count as assigned, and nodes that have left are forgotten.
+/// Returns the registry after a membership was applied, or `None` if it is unchanged. The IDs in
+/// the membership count as assigned, and the records of nodes that have left are removed.
 pub fn node_registry_after_membership(
     node_registry: &StoreRegistry,
     membership: &MembershipConfig,
@@ -156,12 +156,12 @@ fn start_join(
     };
     next.incarnations.insert(ticket.node_id, request.nonce);
     next.formats.insert(ticket.node_id, request.command_format);
-    let join = begun(ticket, request, JoinProgress::BEGUN, now_ms);
+    let join = new_join(ticket, request, JoinProgress::BEGUN, now_ms);
     next.joins.insert(ticket.join_id, join);
     Ok((ClusterOperationResponse::Ticket(ticket), Some(next)))
 }
 
-/// Gives an id to a node that has not asked yet.
+/// Assigns an ID to a node that has not yet requested to join.
 fn expect_join(
     node_registry: &StoreRegistry,
     peer_addr: &str,
@@ -174,7 +174,7 @@ fn expect_join(
         return Err(refused(format!("node {} is already joining from {peer_addr}", join.node_id)));
     }
     let (mut next, ticket) = with_new_ids(node_registry, member_id_max)?;
-    // Nobody knows yet what the node reads; that holds nobody back.
+    // The node's command format is still unknown. The highest value does not block an upgrade.
     let command_format = u8::MAX;
     next.formats.insert(ticket.node_id, command_format);
     let request = JoinRequest {
@@ -187,11 +187,11 @@ fn expect_join(
         command_format,
     };
     let progress = JoinProgress { phase: JoinPhase::Expected, ..JoinProgress::BEGUN };
-    next.joins.insert(ticket.join_id, begun(ticket, request, progress, now_ms));
+    next.joins.insert(ticket.join_id, new_join(ticket, request, progress, now_ms));
     Ok((ClusterOperationResponse::Ticket(ticket), Some(next)))
 }
 
-/// Returns the registry with one more node id and join id assigned.
+/// Returns the registry with one more node ID and join ID assigned.
 fn with_new_ids(
     node_registry: &StoreRegistry,
     member_id_max: NodeId,
@@ -206,7 +206,7 @@ fn with_new_ids(
     Ok((next, ticket))
 }
 
-fn begun(
+fn new_join(
     ticket: JoinTicket,
     request: JoinRequest,
     progress: JoinProgress,
@@ -288,7 +288,7 @@ fn add_waiting(node_registry: &StoreRegistry, join_id: JoinId, target: JoinTarge
 /// Accepts a claim or refuses it. A claim that neither equals nor continues the last accepted one
 /// comes from a directory that was copied or restored. A claim that is ahead cannot be valid here:
 /// it would refer to a later state than this one.
-fn take_claim(
+fn accept_claim(
     node_registry: &StoreRegistry,
     node_id: NodeId,
     incarnation: u128,

@@ -1,12 +1,12 @@
-//! Checks again whether the user may do what a command asks.
+//! Rechecks a command's permissions when it is applied.
 //!
 //! The node that received the request authorised it with the users, roles and keys that it had
 //! applied. They may have changed before the command is applied. Each command therefore carries the
 //! revision of those tables. When that is still the current revision, the check is skipped.
 //!
-//! Commands that the cluster proposes itself, and commands from a node without authentication,
-//! pass, unless `etcdctl auth enable` has come in between. A command does not name the key that
-//! signed it, so it passes when its user has any active key.
+//! Commands that the cluster proposes itself always pass. So do commands from a node without
+//! authentication, unless `etcdctl auth enable` was applied in between. A command does not identify
+//! the access key that signed it, so any active key of its user is sufficient.
 
 use crate::access::{Action, Grants};
 use crate::types::{LogCommand, OperationError, Principal};

@@ -20,7 +20,8 @@ use super::validate::validate_range;
 use super::{StateView, Visits};
 
 /// Reads a range. A response in key order that would exceed
-/// [`ANSWER_BYTES_MAX`](crate::types::limits::ANSWER_BYTES_MAX) is cut there, with `more` set.
+/// [`ANSWER_BYTES_MAX`](crate::types::limits::ANSWER_BYTES_MAX) is truncated there, with `more`
+/// set.
 ///
 /// # Errors
 /// The outer error is the view's. The inner one refuses the read: its revision is compacted or in
@@ -50,8 +51,8 @@ pub fn range_within<V: StateView>(
     settle(evaluate(view, request, &mut budget))
 }
 
-/// Like [`range_within`], for a response that is sorted by something other than the key: it may have
-/// `bytes_max`.
+/// Like [`range_within`], for a response that is sorted by something other than the key. The
+/// response may be up to `bytes_max` long.
 ///
 /// # Errors
 /// As for [`range`].
@@ -195,7 +196,7 @@ impl<V: StateView> Page<'_, V> {
         };
         self.visits.value(value.len());
         let fits = self.budget.take(pair_bytes(key, &value));
-        if !self.budget.may_cut() {
+        if !self.budget.may_truncate() {
             fits?;
         } else if fits.is_err() && pairs > 0 {
             self.response.more = true;

@@ -1,4 +1,5 @@
-//! The size of a range. A response that is sent while it is read needs its length first.
+//! The encoded size of a range. A response that is streamed while it is read needs its length
+//! first.
 
 use std::ops::ControlFlow;
 
@@ -14,7 +15,7 @@ use super::{StateView, Visits};
 /// value.
 pub type PairBytes = fn(&[u8], &VersionMeta, usize) -> u64;
 
-/// What the pairs of a range take together.
+/// The total size of a range's pairs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RangeSize {
     /// The bytes of the pairs.
@@ -23,8 +24,8 @@ pub struct RangeSize {
     pub more: bool,
 }
 
-/// Adds up the pairs that all pages of a range in key order have together. Ends early when they take
-/// more than `bytes_max`. `visits` may stop it as well; then it returns none.
+/// Sums the sizes of the pairs on all pages of a range in key order. Stops early once the sum
+/// exceeds `bytes_max`. Returns `None` if `visits` stops the scan.
 ///
 /// # Errors
 /// As for [`range`](super::range()).
@@ -67,8 +68,8 @@ fn evaluate<V: StateView>(
             Ok(value_bytes) => size.bytes += pair_bytes(key, meta, value_bytes),
             Err(error) => failure = Some(Failure::State(error)),
         }
-        let goes_on = failure.is_none() && size.bytes <= bytes_max;
-        if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        let continues = failure.is_none() && size.bytes <= bytes_max;
+        if continues { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     failure.map_or(Ok(size), Err)
 }

@@ -20,9 +20,9 @@ const LEASE_ID_MIN: LeaseId = LeaseId::MIN + (1 << 32);
 pub struct Rules {
     /// The command format.
     pub format: u8,
-    /// Most bytes of keys and values.
+    /// The maximum total size of keys and values, in bytes.
     pub request_bytes: usize,
-    /// Most operations in one list of a transaction.
+    /// The maximum number of operations in one list of a transaction.
     pub txn_operations: usize,
 }
 

@@ -3,7 +3,7 @@
 //! The leader evaluates a long transaction on a read view ([`scan_txn`]) and writes the results into
 //! the command. Apply then looks only at the keys that have changed since that revision.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A transaction has the same response and changes with the results as without them.
 //! - Whether the results are used depends only on the replicated state. They are not used while a
 //!   staged delete is open, after a compaction has passed their revision, or after too many changes.
@@ -28,9 +28,9 @@ use crate::types::{
     Compare, KeyRange, OperationError, RangeRequest, RangeResponse, TxnRequest, VersionMeta,
 };
 
-/// Most changes since the scan that apply looks at. *Replicated.*
+/// The maximum number of changes since the scan that apply examines. *Replicated.*
 const CHANGES_MAX: usize = 65_536;
-/// Most bytes of results in one command.
+/// The maximum size of the results in one command.
 const RESULT_BYTES_MAX: usize = 60 * 1_024;
 /// The longest encoding of a result, without its key.
 const RESULT_BYTES: usize = 11;
@@ -38,7 +38,7 @@ const RESULT_BYTES: usize = 11;
 /// Evaluates a valid transaction within the visits of `limits`, and returns what its scans found.
 ///
 /// # Errors
-/// The view's.
+/// The view's error, when the state could not be read.
 pub fn scan_txn<V: StateView>(
     view: &V,
     request: &TxnRequest,
@@ -60,7 +60,7 @@ pub fn scan_txn<V: StateView>(
 pub(super) enum Scans {
     /// By scanning.
     Plain,
-    /// By scanning, and noting the results.
+    /// By scanning, and recording the results.
     Recording { results: Vec<ScanResult>, bytes: usize },
     /// From earlier results.
     Replaying { results: vec::IntoIter<ScanResult>, changed: BTreeMap<Bytes, Changed> },
@@ -181,7 +181,7 @@ fn is_range(range: &KeyRange) -> bool {
     !range.is_single() && !range.is_empty()
 }
 
-/// Returns whether a compare holds that every key before `failed_at` satisfied at the scan.
+/// Re-evaluates a range compare, given that every key before `failed_at` satisfied it at the scan.
 fn holds_again<V: StateView>(
     view: &V,
     compare: &Compare,

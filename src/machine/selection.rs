@@ -1,4 +1,4 @@
-//! Which keys of a range a request wants.
+//! Selects the keys of a range that match a request.
 
 use crate::types::{KeyRange, RangeRequest, VersionMeta};
 

@@ -13,23 +13,22 @@
 //!                     otherwise                     -> outcome unknown
 //! ```
 //!
-//! # What must stay true
-//! - **An unknown session begins only when it cannot have been forgotten.** The client says when it
-//!   began: a replicated time that some node had applied before the client's first write. So every
-//!   write of the client was applied at that time or later. For all forgotten sessions together,
-//!   the state remembers one time after which none of them was in use
+//! # Invariants
+//! - **An unknown session begins only when it cannot have been forgotten.** The client states when
+//!   it began: a replicated time that some node had applied before the client's first write. So
+//!   every write of the client was applied at that time or later. For all forgotten sessions
+//!   together, the state remembers one time after which none of them was in use
 //!   ([`Forgotten`](super::Forgotten)). A client that began at that time or later was therefore
 //!   never forgotten. This does not depend on any clock or time window being right.
-//! - A session is not removed to make room while its client may still retry, that is, during its
-//!   own window and [`SESSION_GRACE_MS`](crate::types::limits::SESSION_GRACE_MS). Only overdue
-//!   sessions make room for a new one; when a user has reached its own limit, only overdue sessions
-//!   of that user do. Without an overdue session the new one is refused with an error that says so. The
-//!   same holds for the bytes of responses.
-//!   So a flood of clients cannot remove the responses of others.
-//! - A request id stands for one operation. Its response is returned only for that operation.
+//! - A session is not evicted while its client may still retry, that is, during its own window and
+//!   [`SESSION_GRACE_MS`](crate::types::limits::SESSION_GRACE_MS). Only overdue sessions are
+//!   evicted for a new one. When a user has reached its own limit, only that user's overdue
+//!   sessions are. If there is none, the new session is refused with a specific error. The same
+//!   holds for the bytes of responses, so a flood of clients cannot evict the responses of others.
+//! - A request ID identifies one operation. Its response is returned only for that operation.
 //! - The number of sessions and the bytes of their responses are bounded for each client, for each
-//!   user and in total. When a response does not fit, only its revision is kept, and a retry is
-//!   told so.
+//!   user and in total. When a response does not fit, only its revision is kept, and a retry gets
+//!   `ResponseNotKept`.
 //! - Removing a user removes its sessions.
 //!
 //! Time here means replicated time: the later of the command's time and the latest time in the
@@ -59,7 +58,7 @@ pub(super) enum Admission {
     /// Apply it and record its response: the write is new.
     Apply(Writer),
     /// Return this response and change nothing.
-    Answered(StoredResponse),
+    Respond(StoredResponse),
 }
 
 /// On whose behalf a command is applied.
@@ -77,16 +76,16 @@ pub(super) struct ClientWrite {
     /// Its `lowest_unanswered` is the session's once the response is recorded.
     id: RequestId,
     fingerprint: u64,
-    /// The session's last activity. For a session that begins with this write, the time at which
-    /// the client says it began.
+    /// The session's last activity. For a session that begins with this write, it is the start time
+    /// that the client states.
     last_active_ms: u64,
     begins: bool,
     /// The bytes of responses that are already kept.
     kept: ResponseBytes,
     /// Whether `kept` already excludes the responses that this write's `lowest_unanswered` drops.
     is_without_dropped: bool,
-    /// The overdue sessions that are removed to make room, each with its last activity.
-    makes_room: Vec<(ClientId, u64)>,
+    /// The overdue sessions that are evicted for this write, each with its last activity.
+    evicted: Vec<(ClientId, u64)>,
 }
 
 /// Returns the replicated time, in milliseconds, until which a session's client may still retry.
@@ -105,9 +104,9 @@ pub(super) fn admit<V: StateView>(
         None => return Ok(Admission::Apply(Writer::Cluster)),
         Some(RequestName::Signature(request)) => {
             let user = &command.principal;
-            let answered = signature::answered(view, request, user, now_ms, &limits.signatures)?;
+            let earlier_response = signature::earlier_response(view, request, user, now_ms, &limits.signatures)?;
             let new = Admission::Apply(Writer::Signed(*request));
-            return Ok(answered.map_or(new, Admission::Answered));
+            return Ok(earlier_response.map_or(new, Admission::Respond));
         }
         Some(RequestName::Session(id)) => *id,
     };
@@ -118,7 +117,7 @@ pub(super) fn admit<V: StateView>(
     // ahead of the current time, because a forgotten session may have been in use just now.
     let newest_begin_ms = now_ms.max(sessions_before_ms);
     let refusal = OperationError::SessionExpired { now_ms: newest_begin_ms };
-    let unknown = Admission::Answered(Err(refusal));
+    let unknown = Admission::Respond(Err(refusal));
     let fingerprint = fingerprint(command);
     let Some(session) = view.session_lookup(client, sequence)? else {
         let was_never_forgotten = planted(Fault::SessionEvicted)
@@ -130,7 +129,7 @@ pub(super) fn admit<V: StateView>(
     };
     if let Some(kept) = session.response {
         let is_same = kept.fingerprint == fingerprint;
-        return Ok(Admission::Answered(match is_same {
+        return Ok(Admission::Respond(match is_same {
             true => kept.response,
             false => Err(OperationError::RequestIdReused),
         }));
@@ -144,7 +143,7 @@ pub(super) fn admit<V: StateView>(
     resume(view, id, &session, command, fingerprint, now_ms, limits)
 }
 
-/// Takes a new write into its session, if there is room for one more response.
+/// Admits a new write to an existing session, if one more response fits.
 fn resume<V: StateView>(
     view: &V,
     id: RequestId,
@@ -159,17 +158,17 @@ fn resume<V: StateView>(
     let is_full = session.responses_kept >= limits.responses
         || kept.plus(KEPT_ANSWER_OVERHEAD_BYTES * 2).exceeds(&limits.response_bytes);
     if is_full {
-        let left = left_of(view, client, lowest_unanswered)?;
-        if left.responses >= limits.responses {
+        let remaining = remaining_from(view, client, lowest_unanswered)?;
+        if remaining.responses >= limits.responses {
             let max = limits.responses as u64;
-            return Ok(Admission::Answered(Err(OperationError::TooManyInFlight { max })));
+            return Ok(Admission::Respond(Err(OperationError::TooManyInFlight { max })));
         }
-        kept = kept.minus(left.freed_bytes);
+        kept = kept.minus(remaining.freed_bytes);
     }
-    let Room { kept, makes_room } = match room_for_an_outcome(view, command, now_ms, kept, limits)?
+    let Reservation { kept, evicted } = match reserve_outcome(view, command, now_ms, kept, limits)?
     {
-        Ok(room) => room,
-        Err(refusal) => return Ok(Admission::Answered(Err(refusal))),
+        Ok(reservation) => reservation,
+        Err(refusal) => return Ok(Admission::Respond(Err(refusal))),
     };
     Ok(Admission::Apply(Writer::Client(Box::new(ClientWrite {
         id,
@@ -178,11 +177,11 @@ fn resume<V: StateView>(
         begins: false,
         kept,
         is_without_dropped: is_full,
-        makes_room,
+        evicted,
     }))))
 }
 
-/// Begins a session, if there is room for one more.
+/// Begins a session, if the limits allow one more.
 fn begin<V: StateView>(
     view: &V,
     id: RequestId,
@@ -192,31 +191,31 @@ fn begin<V: StateView>(
     limits: &SessionLimits,
 ) -> Result<Admission, V::Error> {
     let totals = view.session_totals(&command.principal);
-    let crowded = if totals.user_sessions >= limits.sessions_per_user {
+    let limit_reached = if totals.user_sessions >= limits.sessions_per_user {
         Some((Some(&command.principal), limits.sessions_per_user))
     } else if totals.sessions >= limits.sessions {
         Some((None, limits.sessions))
     } else {
         None
     };
-    let mut makes_room = Vec::new();
-    if let Some((of, max)) = crowded {
+    let mut evicted = Vec::new();
+    if let Some((of, max)) = limit_reached {
         let due_by_ms = if planted(Fault::SessionEvicted) { u64::MAX } else { now_ms };
-        makes_room = view.overdue_sessions(of, due_by_ms, 1)?;
-        if makes_room.is_empty() {
+        evicted = view.overdue_sessions(of, due_by_ms, 1)?;
+        if evicted.is_empty() {
             let (max, retry_after_ms) = (max as u64, SESSION_RETRY_AFTER_MS);
             let refusal = OperationError::TooManySessions { max, retry_after_ms };
-            return Ok(Admission::Answered(Err(refusal)));
+            return Ok(Admission::Respond(Err(refusal)));
         }
     }
     let ResponseBytes { user, store, .. } = totals.kept;
     let kept = ResponseBytes { session: 0, user, store };
-    let kept = match room_for_an_outcome(view, command, now_ms, kept, limits)? {
-        Ok(room) => {
-            makes_room.extend(room.makes_room);
-            room.kept
+    let kept = match reserve_outcome(view, command, now_ms, kept, limits)? {
+        Ok(reservation) => {
+            evicted.extend(reservation.evicted);
+            reservation.kept
         }
-        Err(refusal) => return Ok(Admission::Answered(Err(refusal))),
+        Err(refusal) => return Ok(Admission::Respond(Err(refusal))),
     };
     Ok(Admission::Apply(Writer::Client(Box::new(ClientWrite {
         id,
@@ -225,35 +224,35 @@ fn begin<V: StateView>(
         begins: true,
         kept,
         is_without_dropped: true,
-        makes_room,
+        evicted,
     }))))
 }
 
-/// Room for one more outcome.
-struct Room {
-    /// What is kept then.
+/// Space reserved for one more outcome.
+struct Reservation {
+    /// The bytes of responses that remain after the evictions.
     kept: ResponseBytes,
-    /// The overdue sessions that go for it, each with its last activity.
-    makes_room: Vec<(ClientId, u64)>,
+    /// The overdue sessions to evict, each with its last activity.
+    evicted: Vec<(ClientId, u64)>,
 }
 
-/// Finds room for at least the revision of a write's response, at the cost of overdue sessions if need
-/// be. Refuses the write when there is none.
-fn room_for_an_outcome<V: StateView>(
+/// Reserves space for at least the revision of a write's response, and evicts overdue sessions if
+/// necessary. Refuses the write if that does not free enough.
+fn reserve_outcome<V: StateView>(
     view: &V,
     command: &LogCommand,
     now_ms: u64,
     kept: ResponseBytes,
     limits: &SessionLimits,
-) -> Result<Result<Room, OperationError>, V::Error> {
+) -> Result<Result<Reservation, OperationError>, V::Error> {
     let max = &limits.response_bytes;
     // An outcome takes a few bytes more than the overhead. Twice the overhead is always enough.
     let with_outcome = |kept: &ResponseBytes| kept.plus(KEPT_ANSWER_OVERHEAD_BYTES * 2);
-    let mut room = Room { kept, makes_room: Vec::new() };
+    let mut reservation = Reservation { kept, evicted: Vec::new() };
     if !with_outcome(&kept).exceeds(max) {
-        return Ok(Ok(room));
+        return Ok(Ok(reservation));
     }
-    // No other session makes room in the client's own.
+    // Evicting other sessions does not help if this session is over its own limit.
     if with_outcome(&kept).session <= max.session {
         let is_user_full = with_outcome(&kept).user > max.user;
         let of = is_user_full.then_some(&command.principal);
@@ -264,13 +263,13 @@ fn room_for_an_outcome<V: StateView>(
                 continue;
             }
             let freed = view.session_lookup(client, 0)?.map_or(0, |session| session.kept.session);
-            room.kept.store = room.kept.store.saturating_sub(freed);
+            reservation.kept.store = reservation.kept.store.saturating_sub(freed);
             if is_user_full {
-                room.kept.user = room.kept.user.saturating_sub(freed);
+                reservation.kept.user = reservation.kept.user.saturating_sub(freed);
             }
-            room.makes_room.push(overdue);
-            if !with_outcome(&room.kept).exceeds(max) {
-                return Ok(Ok(room));
+            reservation.evicted.push(overdue);
+            if !with_outcome(&reservation.kept).exceeds(max) {
+                return Ok(Ok(reservation));
             }
         }
     }
@@ -278,24 +277,23 @@ fn room_for_an_outcome<V: StateView>(
 }
 
 /// What remains of a session's responses from `lowest` on, and the bytes of the dropped ones.
-struct Left {
+struct Remaining {
     responses: usize,
     freed_bytes: u64,
 }
 
-fn left_of<V: StateView>(view: &V, client: ClientId, lowest: u64) -> Result<Left, V::Error> {
+fn remaining_from<V: StateView>(view: &V, client: ClientId, lowest: u64) -> Result<Remaining, V::Error> {
     let session = view.session(client)?.unwrap_or_default();
     let freed = session.responses.range(..lowest);
-    Ok(Left {
+    Ok(Remaining {
         responses: session.responses.range(lowest..).count(),
         freed_bytes: freed.map(|(_, kept)| kept_bytes(&kept.response)).sum(),
     })
 }
 
-/// Appends the changes of sessions that a command causes. At most
-/// [`SESSIONS_EXPIRED_PER_COMMAND_MAX`] overdue sessions expire. The sessions of a removed user
-/// end. When there is no room for a new session, overdue ones are removed. Finally the response is
-/// recorded in the writer's session.
+/// Appends the session changes that a command causes. At most [`SESSIONS_EXPIRED_PER_COMMAND_MAX`]
+/// overdue sessions expire. The sessions of a removed user are removed, and so are those that
+/// admission chose to evict. Finally the response is recorded in the writer's session.
 pub(super) fn conclude<V: StateView>(
     view: &V,
     writer: Writer,
@@ -304,9 +302,9 @@ pub(super) fn conclude<V: StateView>(
 ) -> Result<(), V::Error> {
     let Conclusion { command, now_ms, response, limits } = conclusion;
     let removed = removed_user(command, response);
-    let writes_itself_off = removed.is_some_and(|name| command.principal.0 == name);
+    let removes_own_user = removed.is_some_and(|name| command.principal.0 == name);
     let (own, mut ended) = match &writer {
-        Writer::Client(write) => (Some(write.id.client), write.makes_room.clone()),
+        Writer::Client(write) => (Some(write.id.client), write.evicted.clone()),
         Writer::Cluster | Writer::Signed(_) => (None, Vec::new()),
     };
     let signed = match &writer {
@@ -328,7 +326,7 @@ pub(super) fn conclude<V: StateView>(
     }
     forget(view, ended, changes);
     if let Writer::Client(write) = writer
-        && !writes_itself_off
+        && !removes_own_user
     {
         changes.push(record(view, *write, conclusion)?);
     }
@@ -361,7 +359,7 @@ fn record<V: StateView>(
     let bytes = kept_bytes(response);
     let mut fits = !kept.plus(bytes).exceeds(&limits.response_bytes);
     if !fits && !write.is_without_dropped {
-        let freed_bytes = left_of(view, id.client, lowest_unanswered)?.freed_bytes;
+        let freed_bytes = remaining_from(view, id.client, lowest_unanswered)?.freed_bytes;
         fits = !kept.minus(freed_bytes).plus(bytes).exceeds(&limits.response_bytes);
     }
     let response = match response {

@@ -1,11 +1,11 @@
-//! Signed requests outside sessions. Whoever sends such a request again, at whichever node, the
-//! cluster applies it only once. This also protects against captured requests.
+//! Deduplication of signed requests outside sessions. The cluster applies such a request only once,
+//! even if it is resent to another node. This also prevents the replay of captured requests.
 //!
 //! A write over HTTP has no session. Its signature covers the date and everything that determines
-//! what is written, so sending the same bytes again is the same request. The signature therefore
-//! serves as the request id, and the response is kept in the state as for a session.
+//! what is written, so the same bytes are always the same request. The signature therefore serves
+//! as the request ID, and the response is kept in the state as for a session.
 //!
-//! # What must stay true
+//! # Invariants
 //! - **An unknown signature counts as new only when it cannot have been forgotten.** Signatures are
 //!   forgotten in the order of their dates, and the state remembers the latest forgotten date
 //!   ([`Forgotten`](super::Forgotten)). A request with that date or an earlier one is refused.
@@ -14,7 +14,7 @@
 //!   gets its response. A few thousand signatures are kept for longer. A cluster with little HTTP
 //!   traffic therefore forgets none, and does not refuse clients whose clocks are behind.
 //! - The number of signatures is bounded in total and for each user. A request beyond the limit is
-//!   refused with an error that says so.
+//!   refused with `TooManySignatures`.
 //! - A request that is refused for lack of permission is not kept.
 //!
 //! A node whose clock is ahead may accept a request with a date in the future. Its signature is
@@ -32,7 +32,7 @@ use super::{Change, KeptSignature, SignatureLimits, StateView, StoredResponse, k
 
 /// Returns the response to a request that must not be applied: the first response, or a refusal.
 /// Returns none when the request is new.
-pub(super) fn answered<V: StateView>(
+pub(super) fn earlier_response<V: StateView>(
     view: &V,
     request: &SignedRequest,
     user: &Principal,
@@ -56,8 +56,8 @@ pub(super) fn answered<V: StateView>(
     } else {
         return Ok(None);
     };
-    if !passed(view, request, now_ms, 1)?.is_empty() {
-        // An old signature will be forgotten and makes room for this one.
+    if !expired(view, request, now_ms, 1)?.is_empty() {
+        // An old signature will be evicted for this one.
         return Ok(None);
     }
     let retry_after_ms = SESSION_RETRY_AFTER_MS;
@@ -106,29 +106,29 @@ fn forget<V: StateView>(
     let kept = view.signature_totals(&command.principal).signatures;
     let surplus = (kept + 1).saturating_sub(limits.signatures.kept_freely);
     let limit = surplus.min(SIGNATURES_FORGOTTEN_PER_COMMAND_MAX);
-    let passed = match limit {
+    let expired = match limit {
         0 => Vec::new(),
-        limit => passed(view, request, now_ms, limit)?,
+        limit => expired(view, request, now_ms, limit)?,
     };
-    if let Some(latest) = passed.last() {
+    if let Some(latest) = expired.last() {
         let through_seconds = latest.dated_seconds;
         changes.push(Change::RefuseDated { through_seconds });
-        changes.extend(passed.into_iter().map(Change::ForgetSignature));
+        changes.extend(expired.into_iter().map(Change::ForgetSignature));
     }
     Ok(())
 }
 
 /// Returns up to `limit` signatures with the earliest dates whose windows have passed. They must be
 /// dated before `request`, so that no request causes the refusal of its own date.
-fn passed<V: StateView>(
+fn expired<V: StateView>(
     view: &V,
     request: &SignedRequest,
     now_ms: u64,
     limit: usize,
 ) -> Result<Vec<SignatureKey>, V::Error> {
     let oldest = view.oldest_signatures(limit)?.into_iter();
-    let passed = oldest.take_while(|(key, kept_until_ms)| {
+    let expired = oldest.take_while(|(key, kept_until_ms)| {
         *kept_until_ms < now_ms && key.dated_seconds < request.dated_seconds
     });
-    Ok(passed.map(|(key, _)| key).collect())
+    Ok(expired.map(|(key, _)| key).collect())
 }

@@ -81,7 +81,7 @@ pub(super) fn evaluate<V: StateView>(
 /// The first pairs of an order among those seen so far.
 struct Best {
     sort: Sort,
-    /// Most pairs to keep.
+    /// The maximum number of pairs to keep.
     limit: usize,
     /// The kept pairs; the last one in the order is on top.
     heap: BinaryHeap<Candidate>,

@@ -4,16 +4,17 @@
 //! delete  few keys:  done at once, as in a transaction
 //!         many keys: record {revision R, range}; every view treats the range as deleted from R on
 //! step    visit the next keys that existed at R - 1; write a tombstone at R where none is yet
-//! put     of a key in the range meanwhile: write its tombstone first, then create the key anew
+//! put     of a key in the range meanwhile: write its tombstone first, then recreate the key
 //! end     remove the record; the delete's own response replaces the one kept for the client
 //! ```
 //!
-//! # What must stay true
+//! # Invariants
 //! - Each key of the range whose newest version is older than R gets exactly one tombstone, from
 //!   the first staged delete after that version. Either a step or a put of the key writes it.
 //! - The steps visit what was readable at R - 1. That stays readable: compaction up to R is refused
 //!   until the delete is finished.
-//! - The number of visited keys is the number of deleted keys, whoever wrote their tombstones.
+//! - The number of visited keys equals the number of deleted keys, whether a step or a put wrote
+//!   their tombstones.
 
 use std::ops::ControlFlow;
 
@@ -77,8 +78,8 @@ fn visits_more_than_at_once<V: StateView>(
         ControlFlow::Continue(())
     })
     .map_err(Failure::State)?;
-    if found || !visits.is_spent() {
-        return Ok(visits.is_spent());
+    if found || !visits.is_exhausted() {
+        return Ok(visits.is_exhausted());
     }
     // The range begins with so many deleted keys that it is unknown whether any key exists in it. A
     // delete that finds no key must not create a revision. When the number of visits exceeds what
@@ -89,12 +90,12 @@ fn visits_more_than_at_once<V: StateView>(
         ControlFlow::Break(())
     })
     .map_err(Failure::State)?;
-    Ok(found || visits.is_spent())
+    Ok(found || visits.is_exhausted())
 }
 
 /// Runs one step over up to `keys` keys. A step of a delete that is already finished changes
 /// nothing.
-pub(super) fn go_on<V: StateView>(
+pub(super) fn continue_delete<V: StateView>(
     view: &V,
     revision: u64,
     keys: u64,
@@ -105,7 +106,7 @@ pub(super) fn go_on<V: StateView>(
         return Ok((OperationResponse::DeleteContinued { done: true }, Vec::new()));
     };
     if staged.lease != 0 {
-        return go_on_with_lease(view, staged, keys.clamp(1, limits.delete_step_keys));
+        return continue_lease_delete(view, staged, keys.clamp(1, limits.delete_step_keys));
     }
     let visits = Visits::up_to(keys.clamp(1, limits.delete_step_keys));
     let mut keys = Vec::new();
@@ -124,16 +125,16 @@ pub(super) fn go_on<V: StateView>(
     Ok((OperationResponse::DeleteContinued { done: false }, changes))
 }
 
-/// Does the same for a lease that has ended: the keys left to delete are those still attached to it.
-fn go_on_with_lease<V: StateView>(
+/// Runs one step for a removed lease. The keys left to delete are those still attached to it.
+fn continue_lease_delete<V: StateView>(
     view: &V,
     staged: &StagedDelete,
-    most: u64,
+    keys_max: u64,
 ) -> Outcome<(OperationResponse, Vec<Change>), V::Error> {
     let revision = staged.revision;
-    let most = usize::try_from(most).unwrap_or(usize::MAX);
-    let mut keys = view.leased_keys(staged.lease, &staged.cursor, most.saturating_add(1));
-    let next = (keys.len() > most).then(|| keys.pop()).flatten();
+    let keys_max = usize::try_from(keys_max).unwrap_or(usize::MAX);
+    let mut keys = view.leased_keys(staged.lease, &staged.cursor, keys_max.saturating_add(1));
+    let next = (keys.len() > keys_max).then(|| keys.pop()).flatten();
     let mut changes = tombstones(view, staged, &keys)?;
     let written = changes.iter().filter(|it| matches!(it, Change::WriteTombstone { .. })).count();
     let deleted = u64::from(staged.next_sub) + written as u64;
@@ -156,8 +157,8 @@ fn tombstones<V: StateView>(
     let mut sub = staged.next_sub;
     for key in keys {
         let Some(written) = view.written(key).map_err(Failure::State)? else { continue };
-        let owed = covering(deletes, key, &written, at);
-        if owed.is_some_and(|owed| owed.revision == staged.revision) {
+        let pending = covering(deletes, key, &written, at);
+        if pending.is_some_and(|pending| pending.revision == staged.revision) {
             let revision = Revision::new(staged.revision, sub);
             changes.push(Change::WriteTombstone { key: key.clone(), revision });
             if written.lease != 0 {
@@ -169,9 +170,9 @@ fn tombstones<V: StateView>(
     Ok(changes)
 }
 
-/// Removes the record of the delete. The delete's own response replaces the one that was kept when
-/// the delete was staged, if that one is still kept. What a client that reuses its names was answered
-/// since stays.
+/// Removes the record of the delete. The final response replaces the one that was recorded when the
+/// delete was staged, if that is still kept. If the client has since reused the request ID, the
+/// newer response stays.
 fn finish<V: StateView>(
     view: &V,
     staged: &StagedDelete,

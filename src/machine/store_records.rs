@@ -62,7 +62,7 @@ pub(super) fn set_auth_enabled(
     Ok((OperationResponse::Access(response), change.into_iter().collect()))
 }
 
-/// Writes a record. No reserved role outlives that, so none can contradict it.
+/// Writes a record and migrates all reserved roles, so that none can contradict it.
 fn set(tables: &AccessTables, record: AccessEdit) -> Change {
     let mut edits = roles::migrate(tables);
     edits.push(record);

@@ -39,7 +39,7 @@ pub fn read_txn<V: StateView>(
 }
 
 /// Returns the response that a valid transaction gets in this view, and discards its writes. The
-/// response may have `bytes_max`. Returns none when it was abandoned.
+/// response may be up to `bytes_max` long. Returns `None` when it was abandoned.
 ///
 /// # Errors
 /// The outer error is the view's. The inner one refuses the transaction.

@@ -60,7 +60,7 @@ impl Rules {
     /// Checks the operation of a command.
     pub fn validate(self, operation: &Operation) -> Result<(), OperationError> {
         match operation {
-            // Those that carry a step have been decoded by now.
+            // Valid envelopes have already been decoded, so this one is malformed.
             Operation::Put(request) if self.format == COMMAND_FORMAT_2 && is_envelope(request) => {
                 Err(import::invalid("it cannot be decoded"))
             }

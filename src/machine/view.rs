@@ -21,7 +21,7 @@ use super::Visits;
 /// The outcome of one command, as it is kept for the client's retries.
 pub type StoredResponse = Result<OperationResponse, OperationError>;
 
-/// Returns how many bytes a kept response counts.
+/// Returns the size of a kept response as it counts toward the limits, in bytes.
 pub fn kept_bytes(response: &StoredResponse) -> u64 {
     let bytes = postcard::experimental::serialized_size(response)
         .expect("no field of an answer refuses to be serialised");
@@ -93,8 +93,8 @@ pub trait StateView {
         Ok(None)
     }
 
-    /// Returns the value that the change `revision` stored. A version of this view must name that
-    /// change.
+    /// Returns the value that the change at `revision` stored. A version in this view must refer to
+    /// that change.
     fn value(&self, revision: Revision) -> Result<Bytes, Self::Error>;
 
     /// Returns the length of that value. A view should override this when it can do so without
@@ -155,7 +155,7 @@ pub trait StateView {
     /// Returns a lease.
     fn lease(&self, id: LeaseId) -> Option<Lease>;
 
-    /// Returns for how long each lease lives after a renewal, in milliseconds; 0 = there is none.
+    /// Returns the TTL of each lease in milliseconds, or 0 for a lease that does not exist.
     fn lease_ttls_ms(&self, ids: &[LeaseId]) -> Vec<u64> {
         ids.iter().map(|id| self.lease(*id).map_or(0, |lease| lease.ttl_ms)).collect()
     }
@@ -163,14 +163,14 @@ pub trait StateView {
     /// Returns how many leases there are, of `user` and in total.
     fn lease_totals(&self, user: &Principal) -> LeaseTotals;
 
-    /// Returns up to `limit` keys from `from` on, ascending, whose newest written version is attached
-    /// to a lease, whatever [staged deletes](Self::staged_deletes) there are.
+    /// Returns, in ascending order from `from`, up to `limit` keys whose newest written version is
+    /// attached to a lease. Ignores [staged deletes](Self::staged_deletes).
     fn leased_keys(&self, id: LeaseId, from: &[u8], limit: usize) -> Vec<Bytes>;
 
     /// Returns the replicated time of the last command, in milliseconds.
     fn leader_time_ms(&self) -> u64;
 
-    /// Returns what the cluster remembers about its nodes.
+    /// Returns the node registry.
     fn node_registry(&self) -> Arc<StoreRegistry>;
 
     /// Returns the users, roles and keys.
@@ -180,7 +180,7 @@ pub trait StateView {
 /// Counts keys by visiting each.
 ///
 /// # Errors
-/// The view's.
+/// The view's error, when the state could not be read.
 pub fn count_by_scan<V: StateView + ?Sized>(
     view: &V,
     range: &KeyRange,
@@ -351,8 +351,8 @@ pub enum Change {
     /// Discard history up to this main revision. Lower revisions are no longer readable.
     Compact(u64),
     /// Record the response to a client's command under `sequence`, and drop the responses below
-    /// `lowest_unanswered`. It replaces the response that said that the command's delete was
-    /// staged. The session is created when it does not exist.
+    /// `lowest_unanswered`. It replaces a `DeleteStaged` response under the same sequence. The
+    /// session is created when it does not exist.
     RecordResponse {
         /// The client.
         client: ClientId,
@@ -398,32 +398,32 @@ pub enum Change {
         /// The edits.
         edits: Vec<AccessEdit>,
     },
-    /// Replace what the cluster remembers about its nodes.
+    /// Replace the node registry.
     SetNodeRegistry(Arc<StoreRegistry>),
-    /// Leases live on, each until [`Lease::renewed_until`]. All of them exist.
+    /// Extend each lease to [`Lease::renewed_until`]. All of the leases exist.
     RenewLeases {
         /// The leases.
         ids: Vec<LeaseId>,
         /// The replicated time of the renewal, in milliseconds.
         now_ms: u64,
     },
-    /// A lease is granted.
+    /// Store a granted lease.
     SetLease {
         /// The lease.
         id: LeaseId,
-        /// What is known of it from now on.
+        /// Its record.
         lease: Lease,
     },
-    /// A lease is gone. Its keys were deleted, or a staged delete takes them.
+    /// Remove a lease. Its keys have been deleted, or a staged delete covers them.
     RemoveLease(LeaseId),
-    /// The newest version of a key is attached to a lease.
+    /// Record that the newest version of a key is attached to a lease.
     AttachKey {
         /// The lease.
         lease: LeaseId,
         /// The key.
         key: Bytes,
     },
-    /// The newest version of a key is not attached to this lease any more.
+    /// Record that the newest version of a key is no longer attached to this lease.
     DetachKey {
         /// The lease.
         lease: LeaseId,

@@ -1,8 +1,9 @@
 //! How many keys a scan may visit, and when it ends early.
 //!
-//! A command has a replicated budget ([`KEYS_VISITED_MAX`](crate::types::limits::KEYS_VISITED_MAX)), because it is applied on every member
-//! and again at every replay. A read has no such budget; it ends when nobody waits for its response
-//! any more.
+//! A command has a replicated budget
+//! ([`KEYS_VISITED_MAX`](crate::types::limits::KEYS_VISITED_MAX)), because it is applied on every
+//! member and again at every replay. A read has no such budget. It stops when its caller stops
+//! waiting.
 //!
 //! # What counts
 //! Every member must count the same number of visits, however far compaction has progressed on its
@@ -22,15 +23,15 @@ use crate::types::limits::{VALUE_BYTES_PER_VISIT, VISITS_PER_DELETED_KEY};
 use super::Rules;
 use super::failure::{Failure, Outcome};
 
-/// How many keys a read visits between two checks of whether somebody still waits for it.
-const KEYS_BETWEEN_LOOKS: u32 = 1_024;
+/// How many keys a read visits between two checks of whether its caller is still waiting.
+const KEYS_BETWEEN_CHECKS: u32 = 1_024;
 
 /// Why a scan ended before the end of its range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ended {
+enum StopReason {
     /// It visited as many keys as it may.
-    Spent,
-    /// Nobody waits for its result.
+    Exhausted,
+    /// The caller has stopped waiting for the result.
     Abandoned,
 }
 
@@ -40,8 +41,8 @@ pub struct Visits<'a> {
     left: Cell<u64>,
     counts_deleted: bool,
     is_abandoned: Option<&'a dyn Fn() -> bool>,
-    until_look: Cell<u32>,
-    ended: Cell<Option<Ended>>,
+    until_check: Cell<u32>,
+    stop_reason: Cell<Option<StopReason>>,
     stopped_at: RefCell<Option<Bytes>>,
 }
 
@@ -58,13 +59,13 @@ impl<'a> Visits<'a> {
             left: Cell::new(max),
             counts_deleted: true,
             is_abandoned: None,
-            until_look: Cell::new(KEYS_BETWEEN_LOOKS),
-            ended: Cell::new(None),
+            until_check: Cell::new(KEYS_BETWEEN_CHECKS),
+            stop_reason: Cell::new(None),
             stopped_at: RefCell::new(None),
         }
     }
 
-    /// Up to `max` keys, counted as the format of a command has it.
+    /// Up to `max` keys, counted by the rules of the command's format.
     pub(super) fn of_command(max: u64, rules: Rules) -> Self {
         Self { counts_deleted: rules.is_first_format(), ..Self::up_to(max) }
     }
@@ -93,10 +94,10 @@ impl<'a> Visits<'a> {
             return ControlFlow::Break(());
         }
         if let Some(is_abandoned) = self.is_abandoned {
-            let until_look = self.until_look.get() - 1;
-            self.until_look.set(if until_look == 0 { KEYS_BETWEEN_LOOKS } else { until_look });
-            if until_look == 0 && is_abandoned() {
-                self.ended.set(Some(Ended::Abandoned));
+            let until_check = self.until_check.get() - 1;
+            self.until_check.set(if until_check == 0 { KEYS_BETWEEN_CHECKS } else { until_check });
+            if until_check == 0 && is_abandoned() {
+                self.stop_reason.set(Some(StopReason::Abandoned));
                 return ControlFlow::Break(());
             }
         }
@@ -111,7 +112,7 @@ impl<'a> Visits<'a> {
                 ControlFlow::Continue(())
             }
             None => {
-                self.ended.set(Some(Ended::Spent));
+                self.stop_reason.set(Some(StopReason::Exhausted));
                 ControlFlow::Break(())
             }
         }
@@ -126,7 +127,7 @@ impl<'a> Visits<'a> {
 
     /// Returns `Break` when the scan must end.
     pub fn so_far(&self) -> ControlFlow<()> {
-        match self.ended.get() {
+        match self.stop_reason.get() {
             None => ControlFlow::Continue(()),
             Some(_) => ControlFlow::Break(()),
         }
@@ -146,16 +147,16 @@ impl<'a> Visits<'a> {
     }
 
     /// Returns whether the scan ended because it visited as many keys as it may.
-    pub(super) fn is_spent(&self) -> bool {
-        self.ended.get() == Some(Ended::Spent)
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.stop_reason.get() == Some(StopReason::Exhausted)
     }
 
     /// Returns an error unless the scan reached its end.
     pub(super) fn check<E>(&self) -> Outcome<(), E> {
-        match self.ended.get() {
+        match self.stop_reason.get() {
             None => Ok(()),
-            Some(Ended::Spent) => Err(Failure::Refused(self.refusal())),
-            Some(Ended::Abandoned) => Err(Failure::Abandoned),
+            Some(StopReason::Exhausted) => Err(Failure::Refused(self.refusal())),
+            Some(StopReason::Abandoned) => Err(Failure::Abandoned),
         }
     }
 
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_count_is_passed_and_the_budget_is_used_up_to_its_last_key() {
+    fn only_counted_keys_use_the_budget() {
         let visits = Visits::up_to(2);
         assert!(visits.key(b"k", true).is_continue());
         assert!(visits.key(b"k", false).is_continue());
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_that_nobody_waits_for_ends_within_a_thousand_keys() {
+    fn an_abandoned_read_stops_within_a_thousand_keys() {
         let abandoned = Cell::new(false);
         let is_abandoned = || abandoned.get();
         let visits = Visits::until(&is_abandoned);
@@ -205,7 +206,7 @@ mod tests {
         }
         abandoned.set(true);
         let passed = (0..).take_while(|_| visits.key(b"k", false).is_continue()).count();
-        assert!(passed < KEYS_BETWEEN_LOOKS as usize, "{passed}");
+        assert!(passed < KEYS_BETWEEN_CHECKS as usize, "{passed}");
         assert!(matches!(check(&visits), Err(Failure::Abandoned)));
     }
 }

@@ -10,7 +10,7 @@ use super::StoredResponse;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::{AccessError, OperationError, OperationResponse};
 
-/// Returns what is stored of the response to a command of `format`.
+/// Returns the form in which the response to a command of `format` is stored.
 pub(super) fn to_store(format: u8, response: &StoredResponse) -> Cow<'_, StoredResponse> {
     let mut stored = Cow::Borrowed(response);
     if format > COMMAND_FORMAT_FIRST
@@ -32,7 +32,7 @@ pub(super) fn to_replay(mut response: StoredResponse) -> StoredResponse {
     response
 }
 
-/// Returns the free text in a refusal, and what a retry reads in its place.
+/// Returns the free text in a refusal, and the text that a retry gets in its place.
 fn wording_of(response: &mut StoredResponse) -> Option<(&mut String, &'static str)> {
     match response {
         Ok(OperationResponse::Again(first)) => wording_of(first),
