@@ -276,7 +276,8 @@ mod tests {
             let grants = Grants::of_user(&tables, "ann");
             assert_eq!(grants.is_some(), user_active && key_active);
             let keys = KeyRange::all();
-            let read = grants.is_some_and(|it| it.satisfies(RequiredPermission::Read((&keys).into())));
+            let read =
+                grants.is_some_and(|it| it.satisfies(RequiredPermission::Read((&keys).into())));
             assert_eq!(read, user_active && key_active);
             assert!(Grants::of_user(&tables, "bob").is_none());
         }

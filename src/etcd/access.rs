@@ -1,4 +1,4 @@
-//! Users and roles. They are the same for every client of the store.
+//! etcd's Auth service. It manages the same users and roles as the other front ends.
 
 use std::sync::Arc;
 
@@ -33,8 +33,8 @@ use crate::types::{
 };
 
 impl Api {
-    /// Returns whether etcd would have no user root yet. Here it exists from the start, for the
-    /// `chainfire` command.
+    /// Returns whether etcd would have no user root yet. Here root always exists, because the
+    /// `chainfire` command needs it.
     async fn lacks_root(&self, context: &Context) -> Result<bool, Failure> {
         self.catch_up(context).await?;
         let lacks = |keyring: &Arc<Keyring>| !keyring.view().tables().passwords.contains_key(ROOT);
@@ -47,7 +47,8 @@ impl Api {
         self.trusted.is_none() || recorded.unwrap_or(!self.is_open())
     }
 
-    /// Until an upgrade is finished, nothing is recorded.
+    /// Records whether the role root is listed. Does nothing until the cluster writes command
+    /// format 4.
     async fn set_root_role(&self, context: &Context, is_added: bool) -> Result<(), Failure> {
         if self.service.node_registry().written_format() >= COMMAND_FORMAT_4 {
             let change = LogOperation::Etcd(EtcdChange::SetRootRole(is_added));
@@ -110,7 +111,7 @@ fn user_name(name: String) -> Result<String, Failure> {
     if name.is_empty() { Err(Failure::NO_USER) } else { Ok(name) }
 }
 
-/// Authentication is on from the first moment, except under `chainfire etcd`.
+/// Enables authentication. Except under `chainfire etcd`, it is always enabled already.
 pub(super) async fn enable(
     api: &Api,
     context: &Context,
@@ -165,11 +166,11 @@ pub(super) async fn user_add(
     request: AuthUserAddRequest,
 ) -> Result<AuthUserAddResponse, Failure> {
     let AuthUserAddRequest { name, password, options } = request;
-    let has_none = options.is_some_and(|options| options.no_password);
+    let has_no_password = options.is_some_and(|options| options.no_password);
     let is_new_root = name == ROOT && api.lacks_root(context).await?;
-    // Root counts as added once it has a password, be it one that nobody knows.
-    let unknown = || is_new_root.then(|| format!("{:032x}", entropy::draw::<u128>()));
-    let password = if has_none { unknown() } else { Some(password) };
+    // Root counts as added once it has a password, so `no_password` gives it a random one.
+    let random = || is_new_root.then(|| format!("{:032x}", entropy::draw::<u128>()));
+    let password = if has_no_password { random() } else { Some(password) };
     let new = NewPassword { user: user_name(name)?, password, adds_user: !is_new_root };
     api.set_password(context, new).await?;
     Ok(AuthUserAddResponse { header: api.header_now() })
@@ -274,7 +275,7 @@ pub(super) async fn role_get(
     request: AuthRoleGetRequest,
 ) -> Result<AuthRoleGetResponse, Failure> {
     let permissions = match &request.role[..] {
-        // It grants everything, and no record says so.
+        // The built-in role grants everything, and has no record.
         ROOT => {
             api.administer(context)?;
             let range = KeyRange { key: "".into(), range_end: b"\0".as_slice().into() };
@@ -369,7 +370,7 @@ pub(super) async fn role_revoke_permission(
     Ok(AuthRoleRevokePermissionResponse { header: api.header_now() })
 }
 
-/// etcdctl names the first key of all by no key.
+/// etcdctl sends an empty key for the start of the key space.
 fn first_key(key: bytes::Bytes) -> bytes::Bytes {
     if key.is_empty() { b"\0".as_slice().into() } else { key }
 }

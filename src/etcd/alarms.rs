@@ -1,5 +1,5 @@
-//! Alarms. One that was raised by request lasts until it is disarmed. `NOSPACE` is also listed while a
-//! member is full, and then ends by itself.
+//! Alarms. An alarm that a client activated lasts until it is disarmed. `NOSPACE` is also listed
+//! while a member is full, and then clears automatically.
 
 use super::Api;
 use super::context::Context;
@@ -10,7 +10,7 @@ use crate::types::etcd_records::{Alarm, EtcdChange};
 use crate::types::{LogOperation, NodeStatus};
 
 impl Api {
-    /// Returns the alarms that were raised by request, and those of the full ones among `nodes`.
+    /// Returns the alarms that clients activated, and `NOSPACE` for each of `nodes` that is full.
     pub(super) fn alarms<'a>(
         &self,
         nodes: impl IntoIterator<Item = &'a NodeStatus>,

@@ -1,4 +1,4 @@
-//! What the handlers of all methods share.
+//! The state that the handlers of all methods share.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use super::context::Context;
 use super::failure::Failure;
 use super::maintenance::PortableSnapshots;
-use super::received::{Arrivals, SMALL_MESSAGE_BYTES};
+use super::request_body::{RequestBudget, SMALL_MESSAGE_BYTES};
 use super::tokens::Tokens;
 use super::wire::etcdserverpb::ResponseHeader;
 use crate::actors::{Keyring, SnapshotHandle};
@@ -22,85 +22,85 @@ use crate::telemetry::{LogLimit, NodeMetrics};
 use crate::types::limits::ANSWER_BYTES_MAX;
 use crate::types::{NodeId, Operation, OperationResponse, RequestError};
 
-/// The release of etcd whose API this is. Clients choose by it what they may ask.
+/// The etcd release whose API is implemented. Clients use it to detect supported features.
 pub const ETCD_VERSION: &str = "3.6.14";
 
 /// Its minor release, which etcd calls the cluster version and the storage version.
 pub const ETCD_CLUSTER_VERSION: &str = "3.6.0";
 
-/// Most passwords that are checked at the same time.
+/// The maximum number of passwords that are verified concurrently.
 const LOGINS_MAX: usize = 2;
 
-/// Most logins by password under way. Each takes some tens of milliseconds.
+/// The maximum number of password logins in flight. Each takes some tens of milliseconds.
 const WAITING_LOGINS_MAX: usize = 4_096;
 
-/// Most bytes in memory of responses that take more than a page.
+/// The memory limit for streamed responses that span more than one page.
 const LARGE_RESPONSE_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 
-/// Bytes that one of them has in memory: three pages, and one of them twice while it is encoded.
+/// The memory that one such response uses: three pages, and a copy of one while it is encoded.
 const LARGE_RESPONSE_BYTES: usize = 4 * ANSWER_BYTES_MAX;
 
-/// Most such responses at the same time.
+/// The maximum number of such responses in flight.
 const LARGE_RESPONSES_MAX: usize = LARGE_RESPONSE_BYTES_MAX / LARGE_RESPONSE_BYTES;
 
-/// The share of `range_bytes_max` for a response that is in memory as a whole.
+/// A response that is fully buffered in memory may have 1/N of `range_bytes_max`.
 const HELD_PARTS: u64 = 8;
-/// The limit of such a response, however low `range_bytes_max` is.
+/// The minimum size limit of such a response, however low `range_bytes_max` is.
 const HELD_BYTES_MIN: u64 = 32 * 1_024 * 1_024;
-/// Most such responses to unary calls at the same time.
+/// The maximum number of fully buffered responses to unary calls.
 const HELD_RESPONSES_MAX: usize = 2;
 
-/// What a message may have beyond the largest request. Such a message is refused as too large, in
-/// etcd's words.
+/// How much a message may exceed the largest request and still be read. Such a message is then
+/// refused with etcd's error for an oversized request.
 const MESSAGE_OVERHEAD_BYTES: usize = 512 * 1_024;
 
-/// Who has full rights under `chainfire etcd` until `auth enable`.
+/// Which callers have full access under `chainfire etcd` until `auth enable`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trusted {
     /// Callers on this machine.
     Loopback,
-    /// Those, and callers with a verified certificate.
+    /// Callers on this machine, and callers with a verified certificate.
     Certificates,
-    /// Everybody.
+    /// All callers.
     Network,
 }
 
-/// What an [`Api`] is made of.
+/// The arguments for creating an [`Api`].
 pub struct ApiParts {
-    /// What stands behind it.
+    /// The service that executes requests.
     pub service: FrontEnd,
-    /// The keys with which tokens are issued and verified. None = whoever connects may do
-    /// everything, on a loopback listener only.
+    /// The keys with which tokens are issued and verified. If `None`, every caller has full access,
+    /// which is allowed only on a loopback listener.
     pub keyring: Option<Arc<Keyring>>,
-    /// What the `host` header of a signed request may be.
+    /// The accepted values of a signed request's `host` header.
     pub authorities: Vec<String>,
-    /// How long a call may take whose client names no deadline.
+    /// The timeout of a call whose client sets no deadline.
     pub timeout: Duration,
-    /// Most bytes in the response to a range.
+    /// The maximum size of the response to a range.
     pub range_bytes_max: u64,
     /// The section `[etcd_api]`.
     pub config: EtcdApiConfig,
-    /// Who has full rights until `auth enable`; none = authentication is always on.
+    /// Which callers have full access until `auth enable`. If `None`, authentication is always on.
     pub trusted: Option<Trusted>,
     /// The snapshots that clients have opened.
     pub snapshots: SnapshotHandle,
-    /// Makes snapshots in etcd's format; none = they have ours.
+    /// Converts snapshots to etcd's format. If `None`, they are sent in Chainfire's format.
     pub portable_snapshots: Option<PortableSnapshots>,
-    /// How many revisions automatic compaction keeps; none = it is off.
+    /// How many revisions automatic compaction keeps, or `None` if it is off.
     pub kept_revisions: Option<u64>,
     /// The scheme of the members' peer URLs.
     pub peer_scheme: &'static str,
-    /// What etcd's flags say; the default under `chainfire serve`.
+    /// The settings from etcd's flags. They have their defaults under `chainfire serve`.
     pub mode: EtcdMode,
-    /// What `/metrics` shows.
+    /// The metrics for `/metrics`.
     pub metrics: NodeMetrics,
 }
 
-/// See the module.
+/// The service, credentials and limits behind etcd's API.
 pub struct Api {
     pub(super) service: Arc<FrontEnd>,
     pub(super) keyring: Option<Arc<Keyring>>,
-    /// What requests must be signed for, when they are.
+    /// The rules for verifying signed requests.
     pub(super) signature_rules: VerifyRules,
     pub(super) timeout: Duration,
     pub(super) range_bytes_max: u64,
@@ -112,16 +112,17 @@ pub struct Api {
     pub(super) peer_scheme: &'static str,
     pub(super) mode: EtcdMode,
     pub(super) tokens: Tokens,
-    /// Limits how many responses of more than a page are in memory as a whole. Others wait.
+    /// Limits how many multi-page responses are fully buffered at a time. Others wait.
     pub(super) held_responses: Arc<Semaphore>,
-    /// Limits how many responses are sent at the same time that take more than a page. Others wait.
+    /// Limits how many multi-page responses are streamed at a time. Others wait.
     pub(super) large_responses: Arc<Semaphore>,
     pub(super) metrics: NodeMetrics,
     /// Limits the memory of requests.
-    pub(super) arrivals: Arrivals,
-    /// Limits how many passwords are checked at the same time: each takes memory and a processor.
+    pub(super) request_budget: RequestBudget,
+    /// Limits how many passwords are verified concurrently, because each takes memory and a CPU
+    /// core.
     pub(super) logins: Arc<Semaphore>,
-    /// Limits how many wait for that, or are checked.
+    /// Limits how many logins are waiting or being verified.
     pub(super) waiting_logins: Semaphore,
     /// When a refused client was last logged.
     refusal_logged: LogLimit,
@@ -150,7 +151,7 @@ impl Api {
         let signature_rules = VerifyRules { region, service: service_name, authorities };
         let large_responses = Arc::new(Semaphore::new(LARGE_RESPONSES_MAX));
         let logins = Arc::new(Semaphore::new(LOGINS_MAX));
-        let arrivals = Arrivals::new(to_usize(config.pending_bytes_max), timeout);
+        let request_budget = RequestBudget::new(to_usize(config.pending_bytes_max), timeout);
         Arc::new(Self {
             service: Arc::new(service.with_rules(rules)),
             keyring,
@@ -168,14 +169,15 @@ impl Api {
             held_responses: Arc::new(Semaphore::new(HELD_RESPONSES_MAX)),
             large_responses,
             metrics,
-            arrivals,
+            request_budget,
             logins,
             waiting_logins: Semaphore::new(WAITING_LOGINS_MAX),
             refusal_logged: LogLimit::default(),
         })
     }
 
-    /// Returns whether a refused client may be logged now. Anybody can cause refusals.
+    /// Returns whether a refused client may be logged now. The log is rate-limited, because anyone
+    /// can cause refusals.
     pub(super) fn may_log_refusal(&self) -> bool {
         self.refusal_logged.allows()
     }
@@ -188,7 +190,7 @@ impl Api {
         }
     }
 
-    /// Counts and logs a failure if it is that of a limit.
+    /// Counts and logs a failure if it was caused by a limit.
     pub(super) fn note_limit(&self, failure: &Failure) {
         let Some(limit) = failure.limit() else { return };
         self.metrics.etcd_limit_exceeded(limit);
@@ -198,8 +200,8 @@ impl Api {
         }
     }
 
-    /// Returns the longest message that the caller may send, in bytes. One that is not known can only
-    /// log in.
+    /// Returns the longest message that the caller may send, in bytes. An unauthenticated caller
+    /// can only log in, so its limit is small.
     pub(super) fn message_bytes_max(&self, context: &Context) -> usize {
         match context.caller {
             Ok(_) => to_usize(self.config.request_bytes_max) + MESSAGE_OVERHEAD_BYTES,
@@ -207,15 +209,15 @@ impl Api {
         }
     }
 
-    /// Returns the limit of a response that is in memory as a whole, in bytes.
+    /// Returns the size limit of a fully buffered response, in bytes.
     pub(super) fn held_bytes_max(&self) -> usize {
         to_usize((self.range_bytes_max / HELD_PARTS).max(HELD_BYTES_MIN))
     }
 
-    /// Applies a write once, and tries again while its outcome is not known.
+    /// Applies a write at most once, and retries while its outcome is unknown.
     ///
     /// # Errors
-    /// It was refused, or its outcome is still unknown when the time is up.
+    /// The write was refused, or its outcome is still unknown at the deadline.
     pub(super) async fn write(
         &self,
         context: &Context,
@@ -223,7 +225,7 @@ impl Api {
     ) -> Result<OperationResponse, Failure> {
         let caller = context.caller()?;
         if caller.signed.is_some() {
-            // Its signature is its name.
+            // The signature serves as the request ID.
             return Ok(self.service.write(caller, operation, context.within).await?.outcome?);
         }
         Ok(self.service.write_until_known(caller, operation, context.within).await?)
@@ -232,9 +234,9 @@ impl Api {
     /// Checks that the caller may administer the cluster.
     ///
     /// # Errors
-    /// It may not, or is not known.
+    /// The caller is not authenticated, or is not an administrator.
     pub(super) fn administer(&self, context: &Context) -> Result<(), Failure> {
-        Ok(self.service.check_administers(context.caller()?)?)
+        Ok(self.service.check_is_administrator(context.caller()?)?)
     }
 
     /// Waits until this node has applied everything that was acknowledged.
@@ -242,7 +244,8 @@ impl Api {
         self.service.catch_up(context.within).await.then_some(()).ok_or(Failure::TIMED_OUT)
     }
 
-    /// The same for a call that is also served without a quorum.
+    /// Like [`catch_up`](Self::catch_up), but best-effort, for a call that is also served without a
+    /// quorum.
     pub(super) async fn try_to_catch_up(&self, context: &Context) {
         if self.service.has_leader() {
             self.service.catch_up((context.within / 2).min(super::health::READ_MAX)).await;
@@ -265,18 +268,18 @@ impl Api {
         })
     }
 
-    /// Returns the header of a response that is about no revision: that of the present one.
+    /// Returns a header with the current revision, for a response that has no revision of its own.
     pub(super) fn header_now(&self) -> Option<ResponseHeader> {
         self.header(self.service.revision())
     }
 
-    /// Converts the error with which a watcher ends its stream, by the state that this node is in.
+    /// Converts the error that ended a watcher's stream, according to this node's current fault.
     pub(super) fn watcher_failure(&self, error: RequestError) -> Failure {
-        Failure::of_watcher(error, *self.service.troubles().borrow())
+        Failure::of_watcher(error, *self.service.faults().borrow())
     }
 }
 
-/// Converts a number that is never negative. None comes near the limit.
+/// Converts a revision, count or size to etcd's signed type. No real value comes near the limit.
 pub(super) fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }

@@ -1,4 +1,4 @@
-//! Members.
+//! etcd's Cluster service: lists and changes members.
 
 use std::time::Duration;
 
@@ -16,11 +16,11 @@ use crate::types::{
     ClusterRequest, JoinPhase, JoinTarget, LogOperation, Member, MemberRole, NodeId, StoreRegistry,
 };
 
-/// How long a response waits until this node sees the change that it made.
-const SEEN_MAX: Duration = Duration::from_secs(1);
+/// How long a response waits until this node has applied the change.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Api {
-    /// The members, as every call about them returns them.
+    /// Returns the member list that every response of this service contains.
     async fn members(&self, context: &Context) -> Result<Vec<MemberMessage>, Failure> {
         let members = self.service.members(context.caller()?, context.within).await?;
         let registry = self.service.node_registry();
@@ -40,7 +40,7 @@ impl Api {
         let target = registry.open_join_of(id).map(|join| join.request.target);
         MemberMessage {
             id: self.member_id(id),
-            // A member without a name was added and has not started.
+            // As in etcd, a member that was added but has not started has no name.
             name: if role == MemberRole::Joining { String::new() } else { name },
             peer_ur_ls: urls.peers,
             client_ur_ls: urls.clients,
@@ -48,7 +48,8 @@ impl Api {
         }
     }
 
-    /// Until an upgrade is finished, only the address of the first URL is kept.
+    /// Stores a member's peer URLs. Until the cluster writes command format 4, only the address of
+    /// the first URL is kept.
     async fn set_peer_urls(
         &self,
         context: &Context,
@@ -58,7 +59,7 @@ impl Api {
         if self.service.node_registry().written_format() >= COMMAND_FORMAT_4 {
             let change = LogOperation::Etcd(EtcdChange::SetPeerUrls(node, urls));
             self.service.administer(context.caller()?, change, context.within).await?;
-            self.service.catch_up(SEEN_MAX).await;
+            self.service.catch_up(APPLY_TIMEOUT).await;
         }
         Ok(())
     }
@@ -74,12 +75,12 @@ impl Api {
 
     async fn change(&self, context: &Context, request: ClusterRequest) -> Result<(), Failure> {
         self.service.cluster(context.caller()?, request, context.within).await?;
-        // The response shows the members as they are afterwards, and it is made here.
-        self.service.catch_up(SEEN_MAX).await;
+        // This node builds the response, which must list the members after the change.
+        self.service.catch_up(APPLY_TIMEOUT).await;
         Ok(())
     }
 
-    /// Responses about members name no revision.
+    /// Returns a header without a revision, as etcd does for this service.
     fn cluster_header(&self) -> Option<ResponseHeader> {
         self.header(0)
     }
@@ -94,13 +95,13 @@ pub(super) async fn list(
         api.catch_up(context).await?;
     }
     if api.service.has_leader() {
-        api.service.await_published(SEEN_MAX.min(context.within / 2)).await;
+        api.service.await_published(APPLY_TIMEOUT.min(context.within / 2)).await;
     }
     let members = api.members(context).await?;
     Ok(MemberListResponse { header: api.cluster_header(), members })
 }
 
-/// Announces a node. It gets the id of the response when it is started with `--join`.
+/// Announces a node. When it is started with `--join`, it gets the ID in the response.
 pub(super) async fn add(
     api: &Api,
     context: &Context,
@@ -197,7 +198,7 @@ pub(super) async fn promote(
     Ok(MemberPromoteResponse { header: api.cluster_header(), members })
 }
 
-/// The address in the first of a member's URLs, at which its peers connect.
+/// Returns the peer address in the first of a member's URLs.
 fn peer_address(urls: &[String]) -> Result<String, Failure> {
     let is_valid = fits(urls) && urls.iter().all(|url| address_of(url).is_some());
     urls.first()
@@ -211,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_is_reached_at_the_address_in_its_url() {
+    fn the_peer_address_comes_from_the_first_url() {
         let address = |url: &str| peer_address(&[url.to_owned()]).ok();
         assert_eq!(address("http://10.0.0.1:2380").as_deref(), Some("10.0.0.1:2380"));
         assert_eq!(address("https://n1:2380/").as_deref(), Some("n1:2380"));

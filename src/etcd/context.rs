@@ -1,4 +1,4 @@
-//! What a call brings along besides its message.
+//! The metadata of a call.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,23 +6,23 @@ use std::time::Duration;
 use super::failure::Failure;
 use crate::service::Caller;
 
-/// See the module.
+/// Everything about a call except its message.
 #[derive(Clone, Debug)]
 pub(super) struct Context {
-    /// Who asks, or why that is not known. Calls that need nobody do not look.
+    /// The authenticated caller, or why authentication failed. Methods that need no user ignore it.
     pub(super) caller: Result<Caller, Failure>,
-    /// Where the call comes from.
+    /// The client's address.
     pub(super) remote: SocketAddr,
     /// How long the call may take.
     pub(super) within: Duration,
-    /// Whether the client wants an error rather than wait while there is no leader.
+    /// Whether the client wants an error instead of waiting while there is no leader.
     pub(super) needs_leader: bool,
-    /// Whether the client resumes an interrupted watch without its program noticing, as Go's does.
+    /// Whether the client library resumes an interrupted watch transparently, as Go's does.
     pub(super) resumes_watches: bool,
 }
 
 impl Context {
-    /// Returns who asks.
+    /// Returns the authenticated caller.
     ///
     /// # Errors
     /// The request has no valid token.

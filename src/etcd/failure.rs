@@ -1,12 +1,13 @@
-//! Errors as etcd's clients know them: a code and a text.
+//! Errors as etcd's clients know them: a gRPC code and a text.
 //!
-//! Clients look the text up to find out what happened, and decide by the code whether to try again.
-//! So both are the same as on etcd wherever etcd has the error at all.
+//! Clients identify an error by its text, and decide by its code whether to retry. Both are
+//! therefore identical to etcd's for every error that etcd has.
 //!
-//! # What must stay true
-//! - `Unavailable` means that another attempt is right. `Unknown` and `Internal` never stand for
-//!   something that passes.
-//! - A write whose outcome is unknown is `DeadlineExceeded`: clients do not repeat it by themselves.
+//! # Invariants
+//! - `Unavailable` means that the client should retry. `Unknown` and `Internal` are never used for
+//!   a transient condition.
+//! - A write whose outcome is unknown fails with `DeadlineExceeded`, which clients do not retry
+//!   automatically.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -84,11 +85,13 @@ impl Failure {
     pub(super) const PERMISSION_DENIED: Self =
         Self::new(Code::PermissionDenied, "etcdserver: permission denied");
     pub(super) const NO_LEADER: Self = Self::new(Code::Unavailable, "etcdserver: no leader");
-    /// Clients go on elsewhere, where [`NO_LEADER`](Self::NO_LEADER) ends their watches for good.
+    /// Clients resume on another member after this error, whereas [`NO_LEADER`](Self::NO_LEADER)
+    /// cancels their watches.
     pub(super) const STOPPED: Self = Self::new(Code::Unavailable, "etcdserver: server stopped");
     pub(super) const TIMED_OUT: Self =
         Self::new(Code::Unavailable, "etcdserver: request timed out");
-    /// Clients try again, as they do not after [`TOO_MANY_REQUESTS`](Self::TOO_MANY_REQUESTS).
+    /// Clients retry after this error, but not after
+    /// [`TOO_MANY_REQUESTS`](Self::TOO_MANY_REQUESTS).
     pub(super) const TOO_MANY_LOGINS: Self =
         Self::new(Code::Unavailable, "too many log in at the same time; try again");
     /// A write may have been applied.
@@ -126,15 +129,17 @@ impl Failure {
         Self { code, text: Cow::Owned(text.into()), limit: None }
     }
 
-    /// Creates the end of a stream that clients open again, at another member if they know one.
+    /// Creates an error that ends a stream so that clients reopen it, at another member if they
+    /// know one.
     pub(super) fn resumable(reason: &impl Display) -> Self {
         Self::told(Code::Unavailable, format!("etcdserver: {reason}"))
     }
 
-    /// Converts the error with which a watcher ends its stream. Another member may well have a leader.
-    pub(super) fn of_watcher(error: RequestError, trouble: Option<Trouble>) -> Self {
+    /// Converts the error that ended a watcher's stream. It avoids `no leader`, because another
+    /// member may have one.
+    pub(super) fn of_watcher(error: RequestError, fault: Option<Trouble>) -> Self {
         match error {
-            RequestError::Unavailable { .. } if trouble == Some(Trouble::Stopping) => Self::STOPPED,
+            RequestError::Unavailable { .. } if fault == Some(Trouble::Stopping) => Self::STOPPED,
             RequestError::Unavailable { reason } => Self::resumable(&reason),
             other => other.into(),
         }
@@ -150,7 +155,7 @@ impl Failure {
         &self.text
     }
 
-    /// Returns the HTTP status that stands for the code.
+    /// Returns the HTTP status that corresponds to the code.
     pub(super) fn http_status(&self) -> u16 {
         match self.code {
             Code::Ok => 200,
@@ -312,7 +317,8 @@ impl From<RequestError> for Failure {
             }
             RequestError::PermissionDenied { .. } => Self::PERMISSION_DENIED,
             RequestError::Refused { reason } => {
-                // The leader, of any release, words it. etcd's clients have no such flag.
+                // The leader, which may run any release, wrote this text. Drop the advice about
+                // `--force`, which etcd's clients do not have.
                 let reason = reason.split(", or give --force").next().unwrap_or_default();
                 Self::told(Code::FailedPrecondition, format!("etcdserver: {reason}"))
             }
@@ -344,7 +350,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_be_tried_again_is_unavailable_and_what_may_have_happened_is_not() {
+    fn retryable_errors_are_unavailable_and_unknown_outcomes_are_not() {
         let reason = || "r".to_owned();
         for (error, code) in [
             (RequestError::Unavailable { reason: reason() }, Code::Unavailable),

@@ -18,7 +18,7 @@ pub fn request(bytes: &[u8]) {
     let definitions = definitions();
     let types = METHODS.iter().filter_map(|method| Types::of(&definitions, method.name));
     let of_json = types.filter_map(|types| types.read(bytes).ok());
-    // Any outcome is right; a panic is not.
+    // Any result is acceptable; only a panic is a failure.
     for message in of_json.chain([bytes.to_vec().into()]) {
         let put = decode(message.clone()).and_then(request_of_put).map(Operation::Put);
         let txn = decode(message.clone()).and_then(|txn| request_of_txn(txn, TXN_OPERATIONS_MAX));

@@ -1,7 +1,7 @@
-//! The same calls as JSON over HTTP, for clients that do not speak gRPC.
+//! etcd's calls as JSON over HTTP, for clients that do not use gRPC.
 //!
-//! A stream is a response that does not end, with a line for each message. The body of the request is
-//! the first and only message of the client.
+//! A stream is an unbounded response with one line for each message. The request body is the
+//! client's only message.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -26,11 +26,11 @@ use super::identity::Peer;
 use super::json::{Types, joined};
 use super::message::{Framed, holding};
 use super::methods::Handler;
-use super::received::{Received, SMALL_MESSAGE_BYTES};
+use super::request_body::{LimitedBody, SMALL_MESSAGE_BYTES};
 use super::signed;
 use crate::auth::CheckedHead;
 
-/// Most bytes that are discarded of a refused request.
+/// The maximum number of bytes that are read and discarded from a refused request.
 const DISCARD_BYTES_MAX: usize = 4 * 1_024 * 1_024;
 
 /// For how long the body of a refused request is discarded.
@@ -45,8 +45,8 @@ struct ErrorJson<'a> {
     message: &'a str,
 }
 
-/// An error on a stream, where the status was sent before. It has the fields of every release of
-/// etcd.
+/// An error inside a stream, whose HTTP status has already been sent. It has the fields of every
+/// release of etcd.
 #[derive(Serialize)]
 struct StreamErrorJson<'a> {
     grpc_code: i32,
@@ -56,7 +56,7 @@ struct StreamErrorJson<'a> {
     code: i32,
 }
 
-/// Serves a call. A `signature` was checked but for the body.
+/// Serves a call. If there is a `signature`, its head has been checked and its body has not.
 pub(super) async fn serve(
     api: Arc<Api>,
     mut context: Context,
@@ -65,7 +65,7 @@ pub(super) async fn serve(
     body: Incoming,
     signature: Option<(CheckedHead, &Peer)>,
 ) -> Response<Body> {
-    let mut body = api.arrivals.limit(body);
+    let mut body = api.request_budget.limit(body);
     let bytes_max = match signature {
         Some(_) => to_usize(api.config.request_bytes_max) + SMALL_MESSAGE_BYTES,
         None => api.message_bytes_max(&context),
@@ -74,7 +74,7 @@ pub(super) async fn serve(
         api.note_limit(failure);
         refuse(failure)
     };
-    // Base64 and the names of fields take up to twice as much.
+    // Base64 and field names can double the size of a message.
     let read = read(&mut body, 2 * bytes_max).await.and_then(|body| {
         if let Some((checked, peer)) = signature {
             context.caller = Ok(signed::signer(&api, checked, body.clone(), peer)?);
@@ -120,7 +120,7 @@ pub(super) async fn serve(
     }
 }
 
-async fn read(body: &mut Received, bytes_max: usize) -> Result<Bytes, Failure> {
+async fn read(body: &mut LimitedBody, bytes_max: usize) -> Result<Bytes, Failure> {
     let body = Limited::new(body, bytes_max).collect().await;
     let body = body.map_err(|error| match error.downcast::<Failure>() {
         Ok(failure) => *failure,
@@ -129,12 +129,12 @@ async fn read(body: &mut Received, bytes_max: usize) -> Result<Bytes, Failure> {
     Ok(body?.to_bytes())
 }
 
-/// Refuses a request that nobody will look at. What the client still sends is discarded for a short
-/// time, so that it gets to read the response.
+/// Refuses a request without parsing it. The body is discarded for a short time, so that the client
+/// can finish sending and read the response.
 pub(super) async fn refuse_unread(body: Incoming, failure: &Failure) -> Response<Body> {
     let mut body = Limited::new(body, DISCARD_BYTES_MAX);
     let discarded = async { while let Some(Ok(_)) = body.frame().await {} };
-    // Either way the response follows.
+    // The response is sent whether or not this times out.
     let _ = timeout(DISCARD_MAX, discarded).await;
     refuse(failure)
 }
@@ -145,18 +145,18 @@ pub(super) fn refuse(failure: &Failure) -> Response<Body> {
     refuse_as(status, failure)
 }
 
-/// Responds with an error that has a status of its own.
+/// Responds with an error and an explicit HTTP status.
 pub(super) fn refuse_as(status: StatusCode, failure: &Failure) -> Response<Body> {
     let (error, code) = (failure.text(), failure.code() as i32);
     respond(status, JSON, to_json(&ErrorJson { error, code, message: error }))
 }
 
-/// Responds that there is nothing at a path below `/v3`.
+/// Responds to an unknown path below `/v3`.
 pub(super) fn not_found() -> Response<Body> {
     refuse(&Failure::new(Code::NotFound, "Not Found"))
 }
 
-/// Responds with a whole body.
+/// Responds with a complete body.
 pub(super) fn respond(
     status: StatusCode,
     content_type: HeaderValue,
@@ -189,6 +189,6 @@ fn error_line(failure: &Failure) -> Vec<u8> {
 }
 
 fn to_json(value: &impl Serialize) -> Vec<u8> {
-    // These structures of texts and numbers can be written.
+    // Serializing these structures of strings and numbers cannot fail.
     serde_json::to_vec(value).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! Calls with any number of messages either way, over gRPC.
+//! Streaming calls over gRPC.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -22,11 +22,11 @@ use super::message::Requests;
 use super::methods::StreamingHandler;
 use crate::telemetry::GrpcCall;
 
-/// Longest message of a client: those on streams name keys and have no values. A part of one stays in
-/// memory for as long as the client wants.
+/// The maximum size of a client's message on a stream. It is small because such messages contain
+/// keys but no values, and because a client can keep a partial message in memory indefinitely.
 const MESSAGE_BYTES_MAX: usize = 16 * 1_024;
 
-/// Takes messages as the bytes that they are.
+/// A codec that passes messages through as bytes.
 #[derive(Clone, Copy, Default)]
 struct Raw;
 
@@ -69,7 +69,7 @@ struct Call {
     api: Arc<Api>,
     context: Context,
     handler: StreamingHandler,
-    /// Goes with the responses.
+    /// The call's metrics guard, which moves into the response stream.
     counted: Option<GrpcCall>,
 }
 
@@ -119,7 +119,7 @@ pub(super) async fn serve(
     grpc.streaming(Call { api, context, handler, counted: Some(counted) }, request).await
 }
 
-/// Answers a call of a method that there is none of. `services`: the names of those that there are.
+/// Responds to a call of an unknown method. `services` are the names of the known services.
 pub(super) fn unknown_method<'a>(
     path: &str,
     mut services: impl Iterator<Item = &'a str>,

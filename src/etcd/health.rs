@@ -1,7 +1,7 @@
 //! gRPC's health checks. They need no token.
 //!
-//! Only the messages are `tonic-health`'s. Its server reports the last status that it was given,
-//! whereas a check here asks whether the node can serve a linearizable read now.
+//! Only the messages come from `tonic-health`. Its server reports the last status that it was
+//! given, whereas a check here tests whether the node can serve a linearizable read now.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +21,8 @@ use crate::actors::watch::Trouble;
 /// How long the read of a check may take.
 pub(super) const READ_MAX: Duration = Duration::from_secs(2);
 
-/// How often a stream looks for a change of the status.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often a stream polls for a change of the status.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) async fn check(
     api: &Api,
@@ -40,8 +40,7 @@ pub(super) async fn is_serving(api: &Api) -> bool {
     api.service.await_published(READ_MAX).await && api.service.catch_up(READ_MAX).await
 }
 
-/// Sends the present status and every change of it. The last one of a node that stops is
-/// `NOT_SERVING`.
+/// Streams the current status and every change to it. A stopping node sends `NOT_SERVING` last.
 pub(super) fn watch(
     api: Arc<Api>,
     _context: Context,
@@ -56,25 +55,26 @@ pub(super) fn watch(
     stream::once(opened).flatten().boxed()
 }
 
-/// The statuses of the node, or of a service that is not known: gRPC keeps that stream open too.
+/// Streams the node's status, or `SERVICE_UNKNOWN` for an unknown service. gRPC keeps that stream
+/// open too.
 fn changes(api: Arc<Api>, is_known: bool) -> Responses<HealthCheckResponse> {
-    let start = (api.service.troubles(), api, None);
-    let changes = stream::unfold(start, move |(troubles, api, sent)| async move {
+    let start = (api.service.faults(), api, None);
+    let changes = stream::unfold(start, move |(faults, api, sent)| async move {
         loop {
             let is_ready =
-                api.service.has_leader() && api.service.await_published(LOOK_EVERY).await;
-            let trouble = *troubles.borrow();
-            let present = match is_known {
-                true => status(trouble.is_none() && is_ready),
+                api.service.has_leader() && api.service.await_published(POLL_INTERVAL).await;
+            let fault = *faults.borrow();
+            let current = match is_known {
+                true => status(fault.is_none() && is_ready),
                 false => ServingStatus::ServiceUnknown,
             };
-            if sent != Some(present) {
-                return Some((Ok(response(present)), (troubles, api, Some(present))));
+            if sent != Some(current) {
+                return Some((Ok(response(current)), (faults, api, Some(current))));
             }
-            if trouble == Some(Trouble::Stopping) {
+            if fault == Some(Trouble::Stopping) {
                 return None;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     });
     changes.chain(stream::iter([Err(Failure::STOPPED)])).boxed()

@@ -1,9 +1,9 @@
-//! Who asks, and logging in.
+//! Authenticates callers, and handles logins.
 //!
-//! etcd's clients send a name and a password once, and then a token with each request. The name is the
-//! id of an access key and the password its secret, or they are those of a user that was given a
-//! password. Or they send neither, and their certificate names a user. Under `chainfire etcd`, callers
-//! on this machine and those with a verified certificate need no user until `auth enable`.
+//! etcd's clients send a name and a password once, and then a token with each request. These are
+//! either the ID and secret of an access key, or the name and password of a user. A client may
+//! instead present a certificate that names a user. Under `chainfire etcd`, callers on this machine
+//! and those with a verified certificate need no user until `auth enable`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,28 +31,28 @@ use crate::service::{Caller, CallerRefused};
 use crate::types::Principal;
 use crate::{clock, entropy};
 
-/// How long a client may keep a connection without saying on whose behalf it asks. Places for
-/// connections are few, and whoever was cut off connects again.
-const UNKNOWN_MAX: Duration = Duration::from_secs(30);
+/// How long a connection may stay open without an authenticated request. Connection slots are
+/// limited, and a client that is disconnected reconnects.
+const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The headers that may contain a token, in this order.
 const TOKEN_HEADERS: [&str; 3] = ["token", "authorization", "grpc-metadata-token"];
 
-/// What a connection says about its client.
+/// What is known about the client of a connection.
 pub(super) struct Peer {
     /// The address from which it came.
     pub(super) remote: SocketAddr,
     pub(super) has_tls: bool,
-    /// The certificate that it showed; none when it showed none.
+    /// The certificate that it presented, if any.
     certificate: Option<PeerCertificate>,
-    /// Whether any request on the connection said who asks.
+    /// Whether the connection has been authenticated, by a certificate or by any request.
     is_known: AtomicBool,
     place: Arc<Place>,
 }
 
 /// A certificate that TLS has verified.
 struct PeerCertificate {
-    /// The name in it; none when there is not exactly one.
+    /// Its common name, or `None` unless it has exactly one.
     name: Option<String>,
 }
 
@@ -60,21 +60,24 @@ impl Peer {
     /// Returns what is known of the client at the other end of `stream`.
     pub(super) fn new(remote: SocketAddr, place: Arc<Place>, stream: &Stream) -> Self {
         let certificate = stream.peer_certificate();
-        let certificate = certificate.map(|shown| PeerCertificate { name: common_name(shown) });
+        let certificate =
+            certificate.map(|presented| PeerCertificate { name: common_name(presented) });
         let has_tls = matches!(stream, Stream::Tls(_));
         Self { remote, has_tls, certificate, is_known: AtomicBool::new(false), place }
     }
 
-    /// Returns when the client has not said for long who it is, and never when it has.
-    pub(super) async fn stays_unknown(&self) {
-        sleep(UNKNOWN_MAX).await;
+    /// Completes if the connection is still unauthenticated after [`AUTHENTICATION_TIMEOUT`], and otherwise
+    /// never.
+    pub(super) async fn authentication_timeout(&self) {
+        sleep(AUTHENTICATION_TIMEOUT).await;
         if self.is_known.load(Ordering::Relaxed) {
             std::future::pending().await
         }
     }
 
-    /// Returns the certificate on whose behalf a request with these headers is. A browser shows its
-    /// certificate whatever page asks, so it does not count for requests of web pages.
+    /// Returns the certificate that authenticates a request with these headers. A browser presents
+    /// its certificate regardless of which page makes the request, so it is ignored for requests
+    /// from web pages.
     fn certificate_for(&self, headers: &HeaderMap) -> Option<&PeerCertificate> {
         self.certificate.as_ref().filter(|_| !headers.contains_key(ORIGIN))
     }
@@ -94,8 +97,8 @@ impl Api {
         self.admit(peer, &caller.holder());
     }
 
-    /// Beyond its share, a holder's connections stay with those of unknown callers, and are served as
-    /// long as there is room.
+    /// Counts the connection toward a holder's quota. Beyond that quota, it stays in the pool for
+    /// unknown callers, and is served while that pool has capacity.
     fn admit(&self, peer: &Peer, holder: &str) {
         if !peer.is_known.swap(true, Ordering::Relaxed)
             && let Err(error) = peer.place.admit(holder)
@@ -127,8 +130,8 @@ impl Api {
         }
     }
 
-    /// Returns whether a web page makes a request that may not: without authentication everybody who
-    /// reaches this address may do everything.
+    /// Returns whether a request comes from a foreign web page while authentication is off. It must
+    /// be refused, because anyone who reaches this address then has full access.
     pub(super) fn is_foreign_page(&self, headers: &HeaderMap) -> bool {
         self.keyring.is_none() && self.is_foreign(headers)
     }
@@ -144,7 +147,7 @@ impl Api {
         self.trusted.is_some() && self.keyring.as_ref().is_some_and(is_open)
     }
 
-    /// Returns the caller with full rights, named for the audit log, if the request needs no user.
+    /// Returns a caller with full access, named for the audit log, if the request needs no user.
     fn trusted_user(&self, headers: &HeaderMap, peer: &Peer) -> Option<SessionUser> {
         if !self.is_open() || self.is_foreign(headers) && self.listed_origin(headers).is_none() {
             return None;
@@ -158,8 +161,8 @@ impl Api {
         is_trusted.then(|| SessionUser { principal: Principal::anyone(), access_key_id })
     }
 
-    /// Returns whether the caller's rights came from something that it can replace by connecting again:
-    /// an earlier password, or the trust that `auth enable` has ended.
+    /// Returns whether the caller's credential is no longer valid, but reconnecting can replace it.
+    /// That applies to an old password, and to the trusted access that `auth enable` has ended.
     pub(super) fn must_log_in_again(&self, caller: &Caller) -> bool {
         let (Some(keyring), Some(user)) = (&self.keyring, &caller.user) else { return false };
         let (view, id) = (keyring.view(), &user.access_key_id);
@@ -169,7 +172,7 @@ impl Api {
     }
 
     /// Counts and logs a request without valid credentials.
-    pub(super) fn note_stranger(&self, peer: &Peer, failure: &Failure) {
+    pub(super) fn note_unauthenticated(&self, peer: &Peer, failure: &Failure) {
         let reason = match failure {
             failure if [Failure::NO_USER, Failure::UNTRUSTED].contains(failure) => "no_credentials",
             failure if *failure == Failure::INVALID_TOKEN => "invalid_token",
@@ -194,16 +197,17 @@ impl Api {
         }
     }
 
-    /// Returns on whose behalf a request is: by its headers, and else by its client's certificate.
+    /// Authenticates a request by its token, or else by the client's certificate.
+    /// `needs_no_user` means that the method needs no user.
     ///
     /// # Errors
-    /// It has neither token nor certificate, the token is not valid, or the certificate names no
-    /// active user. A wrong token is never taken for none. `is_for_everybody`: the method needs no user.
+    /// The request has neither token nor certificate, the token is invalid, or the certificate
+    /// names no active user. An invalid token is never treated as a missing one.
     pub(super) fn caller(
         &self,
         headers: &HeaderMap,
         peer: &Peer,
-        is_for_everybody: bool,
+        needs_no_user: bool,
     ) -> Result<Caller, Failure> {
         let token = TOKEN_HEADERS.iter().find_map(|name| headers.get(*name));
         let user = match (&self.keyring, token) {
@@ -214,7 +218,7 @@ impl Api {
                 let missing = if is_remote { Failure::UNTRUSTED } else { Failure::NO_USER };
                 let certificate = peer.certificate_for(headers).ok_or(missing)?;
                 let user = certificate.name.as_ref().and_then(|name| keyring.certified(name));
-                if user.is_none() && !is_for_everybody {
+                if user.is_none() && !needs_no_user {
                     self.refuse_certificate(certificate, peer.remote);
                 }
                 let is_nameless = certificate.name.is_none() && self.trusted.is_some();
@@ -256,7 +260,7 @@ pub(super) async fn authenticate(
     if password.len() > PASSWORD_BYTES_MAX {
         return Err(Failure::WRONG_PASSWORD);
     }
-    // Whoever shows an access key does not wait for those who try passwords.
+    // Access keys are cheap to verify, so they do not queue behind password logins.
     let token = match keyring.log_in_with_key(&name, &password, expires) {
         Some(token) => token,
         None => log_in(api, keyring, name, password, expires).await.inspect_err(|failure| {
@@ -279,11 +283,11 @@ async fn log_in(
     password: String,
     expires: u64,
 ) -> Result<String, Failure> {
-    let _waits = api.waiting_logins.try_acquire().map_err(|_| Failure::TOO_MANY_LOGINS)?;
-    let place = Arc::clone(&api.logins).acquire_owned().await.map_err(|_| Failure::NO_LEADER)?;
+    let _waiting = api.waiting_logins.try_acquire().map_err(|_| Failure::TOO_MANY_LOGINS)?;
+    let permit = Arc::clone(&api.logins).acquire_owned().await.map_err(|_| Failure::NO_LEADER)?;
     let keyring = Arc::clone(keyring);
     let log_in = move || {
-        let _place = place;
+        let _permit = permit;
         keyring.log_in(&user, &password, expires)
     };
     let token = blocking(log_in).await;

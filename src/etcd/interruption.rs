@@ -1,11 +1,12 @@
-//! Ends the streams that would otherwise last for as long as their client likes.
+//! Interrupts the streams that would otherwise stay open for as long as their client wants.
 //!
-//! # What must stay true
-//! - Each of them ends when the node stops, or the node would wait for its clients.
-//! - Each of them honours `hasleader`, as on etcd: it is refused while no leader is known, and ends
-//!   when the node is in trouble.
-//! - The code is `Unavailable`. After `no leader` Go's client cancels its watches, and after any other
-//!   text it resumes them. So `no leader` is said only to those who asked, and only if it is true.
+//! # Invariants
+//! - Each such stream ends when the node stops. Otherwise the shutdown would wait for its clients.
+//! - Each one honours `hasleader`, as in etcd: it is refused while no leader is known, and ends
+//!   when the node has a fault.
+//! - The code is `Unavailable`. Go's client cancels its watches after `no leader`, and resumes them
+//!   after any other text. `no leader` is therefore sent only to clients that set `hasleader`, and
+//!   only if it is true.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use super::message::Responses;
 use crate::actors::watch::Trouble;
 use crate::service::{EndsOn, FrontEnd};
 
-/// Returns the responses of a stream, and then why it was interrupted, if it was.
+/// Returns the responses of a stream, followed by an error if it is interrupted.
 pub(super) fn interruptible<T: Send + 'static>(
     service: Arc<FrontEnd>,
     context: Context,
@@ -26,13 +27,13 @@ pub(super) fn interruptible<T: Send + 'static>(
     if context.needs_leader && !service.has_leader() {
         return stream::iter([Err(Failure::NO_LEADER)]).boxed();
     }
-    let ends_on = if context.needs_leader { EndsOn::AnyTrouble } else { EndsOn::Stop };
-    let trouble = service.trouble(ends_on);
+    let ends_on = if context.needs_leader { EndsOn::AnyFault } else { EndsOn::Stop };
+    let fault = service.wait_for_fault(ends_on);
     let failure = Box::pin(async move {
-        match trouble.await {
+        match fault.await {
             Trouble::Stopping => Failure::STOPPED,
             _ if !service.has_leader() => Failure::NO_LEADER,
-            trouble => Failure::resumable(&trouble),
+            fault => Failure::resumable(&fault),
         }
     });
     let responses = stream::unfold(Some((open(context), failure)), |state| async {

@@ -1,4 +1,4 @@
-//! Messages as JSON, by their definitions: so no type needs a second description.
+//! Converts messages to and from JSON by reflection, so that no type needs a second definition.
 
 use std::sync::LazyLock;
 
@@ -17,14 +17,14 @@ use super::failure::Failure;
 use super::message::Responses;
 use super::wire::DESCRIPTORS;
 
-/// What a method takes and returns.
+/// The request and response types of a method.
 #[derive(Clone, Debug)]
 pub(super) struct Types {
     request: MessageDescriptor,
     response: MessageDescriptor,
 }
 
-/// Returns the definitions. They are in memory once.
+/// Returns the protobuf descriptors, which are decoded once and shared.
 pub(super) fn definitions() -> DescriptorPool {
     static DEFINITIONS: LazyLock<DescriptorPool> = LazyLock::new(|| {
         // Concatenated sets are one set.
@@ -43,7 +43,7 @@ impl Types {
         Some(Self { request: method.input(), response: method.output() })
     }
 
-    /// Reads a request. Nothing at all is an empty one, and unknown fields are ignored.
+    /// Parses a request. An empty body is an empty request, and unknown fields are ignored.
     pub(super) fn read(&self, json: &[u8]) -> Result<Bytes, Failure> {
         let options = DeserializeOptions::new().deny_unknown_fields(false);
         let json = if json.iter().all(u8::is_ascii_whitespace) { b"{}" } else { json };
@@ -70,8 +70,8 @@ impl Types {
     }
 }
 
-/// Joins the JSON of a message that is made in parts. `begin` has every field but one list, and each
-/// of the parts has some elements of that list. A failure cuts the response off.
+/// Joins the JSON of a message that is produced in parts. `begin` has every field except one list,
+/// and each part has some elements of that list. A failure truncates the response.
 pub(super) fn joined(
     begin: Vec<u8>,
     parts: Responses,
@@ -84,7 +84,7 @@ pub(super) fn joined(
         let part = match (lists.next().await, open) {
             (Some(Err(failure)), _) => return Some((Err(failure), (None, None))),
             (None, _) => return Some((Ok(Frame::data(Bytes::from_static(b"]}"))), (None, None))),
-            // `{"list":[1,2]}` without its ends continues an object.
+            // Without its opening brace and closing brackets, `{"list":[1,2]}` continues an object.
             (Some(Ok(list)), Some(open)) => [&open, &b","[..], inside(&list, b'{')].concat(),
             (Some(Ok(list)), None) => [&b","[..], inside(&list, b'[')].concat(),
         };
@@ -92,7 +92,7 @@ pub(super) fn joined(
     })
 }
 
-/// Returns what stands in `{"list":[...]}` after the first `bracket` and before the last two.
+/// Returns the bytes of `{"list":[...]}` between the first `bracket` and the final `]}`.
 fn inside(object: &[u8], bracket: u8) -> &[u8] {
     let start = object.iter().position(|byte| *byte == bracket).map_or(0, |bracket| bracket + 1);
     &object[start..object.len().saturating_sub(2).max(start)]

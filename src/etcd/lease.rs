@@ -1,4 +1,4 @@
-//! Leases.
+//! etcd's Lease service.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +20,8 @@ use crate::entropy;
 use crate::rpc::api::{LeaseRequest, LeaseResponse};
 use crate::types::{GrantLeaseRequest, Operation, OperationResponse, RequestError, drawn_lease_id};
 
-/// Renewals of one stream under way at a time. They are answered in order.
-const RENEWED_AT_ONCE_MAX: usize = 256;
+/// The maximum number of concurrent renewals on one stream. Their responses are sent in order.
+const CONCURRENT_RENEWALS_MAX: usize = 256;
 
 pub(super) async fn grant(
     api: &Api,
@@ -55,7 +55,7 @@ pub(super) async fn revoke(
     }
 }
 
-/// Renews leases, each request on its own. The stream ends when the client sends no more.
+/// Renews one lease for each request. The stream ends when the client closes its side.
 pub(super) fn keep_alive(
     api: Arc<Api>,
     context: Context,
@@ -65,11 +65,11 @@ pub(super) fn keep_alive(
         let (api, context) = (Arc::clone(&api), context.clone());
         async move { renew(&api, &context, request?.id).await }
     };
-    requests.map(renew).buffered(RENEWED_AT_ONCE_MAX).boxed()
+    requests.map(renew).buffered(CONCURRENT_RENEWALS_MAX).boxed()
 }
 
 async fn renew(api: &Api, context: &Context, id: i64) -> Result<LeaseKeepAliveResponse, Failure> {
-    // A client may rely on the header: what it reads at this revision, the lease still had.
+    // Take the header first. Clients may rely on the lease having been alive at its revision.
     let header = api.header_now();
     api.service.check_leased_keys(context.caller()?, &[id], true)?;
     let (began, request) = (Instant::now(), LeaseRequest::KeepAlive { ids: vec![id] });

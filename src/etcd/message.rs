@@ -1,4 +1,4 @@
-//! Messages as bytes. Handlers know their types, and what carries them does not.
+//! Encoded messages. Handlers know their types, and the transports do not.
 
 use bytes::{BufMut, Bytes};
 use futures_util::future::BoxFuture;
@@ -12,22 +12,22 @@ use super::failure::Failure;
 /// The outcome of a call with one response.
 pub(super) type Response = BoxFuture<'static, Result<Framed, Failure>>;
 
-/// What a client sends on a stream. It ends when the client sends nothing more.
+/// The messages that a client sends on a stream, until it closes its side.
 pub(super) type Requests<T = Bytes> = BoxStream<'static, Result<T, Failure>>;
 
-/// What a client is sent on a stream. A failure ends it.
+/// The messages that a client receives on a stream. A failure ends the stream.
 pub(super) type Responses<T = Bytes> = BoxStream<'static, Result<T, Failure>>;
 
-/// Bytes before a message in gRPC's frame: 0 (not compressed), and the length in 4 bytes.
+/// The length of a gRPC frame's header: a compression flag, and the message length in 4 bytes.
 pub(super) const FRAME_HEAD_BYTES: usize = 5;
 
-/// A message in gRPC's frame. A large one is not held in memory: its parts are made while they are
+/// A message in a gRPC frame. A large one is not buffered: its parts are produced while they are
 /// sent.
 pub(super) struct Framed {
-    /// The frame's head, and the message or its first part.
+    /// The frame's header, and the message or its first part.
     pub(super) begin: Bytes,
-    /// The other parts. Each is a message of the same type, with some elements of a list. Together
-    /// they are as long as the frame's head says, or a failure ends them.
+    /// The remaining parts. Each is a message of the same type with some elements of a list. They
+    /// add up to the length in the frame's header, unless a failure ends them.
     pub(super) rest: Option<Responses>,
 }
 
@@ -37,24 +37,24 @@ impl Framed {
         Self { begin: frame(message, 0), rest: None }
     }
 
-    /// Frames a message that keeps its `room`, if it has any, until it has been sent.
-    pub(super) fn held(message: &impl Message, room: Option<OwnedSemaphorePermit>) -> Self {
-        let Some(room) = room else { return Self::whole(message) };
-        Self { begin: holding(frame(message, 0), room), rest: None }
+    /// Frames a message that holds `permit`, if there is one, until it has been sent.
+    pub(super) fn held(message: &impl Message, permit: Option<OwnedSemaphorePermit>) -> Self {
+        let Some(permit) = permit else { return Self::whole(message) };
+        Self { begin: holding(frame(message, 0), permit), rest: None }
     }
 
-    /// Frames a message that goes on with `rest`, which takes `rest_bytes`.
+    /// Frames a message that continues with `rest`, which is `rest_bytes` long.
     pub(super) fn begin(message: &impl Message, rest_bytes: usize, rest: Responses) -> Self {
         Self { begin: frame(message, rest_bytes), rest: Some(rest) }
     }
 
-    /// Returns the message without the frame's head, or its first part.
+    /// Returns the message, or its first part, without the frame's header.
     pub(super) fn message(&self) -> Bytes {
         self.begin.slice(FRAME_HEAD_BYTES..)
     }
 }
 
-/// Returns bytes that keep `held` until the last of them is dropped.
+/// Returns bytes that keep `held` alive until their last reference is dropped.
 pub(super) fn holding(
     bytes: impl AsRef<[u8]> + Send + 'static,
     held: impl Send + 'static,
@@ -68,7 +68,7 @@ pub(super) fn holding(
     Bytes::from_owner(Holding(bytes, held))
 }
 
-/// Frames a message that goes on for `rest_bytes` more.
+/// Frames a message that continues for `rest_bytes` more.
 fn frame(message: &impl Message, rest_bytes: usize) -> Bytes {
     let length = message.encoded_len();
     let mut frame = Vec::with_capacity(FRAME_HEAD_BYTES + length);

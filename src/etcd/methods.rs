@@ -1,4 +1,4 @@
-//! Every method of the API, once: its name, its paths for JSON, and its handler.
+//! The table of all methods, with each one's name, JSON paths and handler.
 
 use std::sync::Arc;
 
@@ -19,53 +19,58 @@ use super::{
 pub(super) struct Method {
     /// `PACKAGE.SERVICE/METHOD`, as in the path of a gRPC request.
     pub(super) name: &'static str,
-    /// The paths at which it takes JSON.
+    /// The paths at which it accepts JSON.
     pub(super) paths: &'static [&'static str],
-    /// What does the work.
+    /// Its handler.
     pub(super) handler: Handler,
 }
 
 impl Method {
-    /// Returns whether the call waits for something to happen. Without a deadline of the client it
-    /// waits for as long as that takes. Streams last as long as they like, and only their steps have
-    /// a deadline.
+    /// Returns whether the call blocks until an event occurs. Unless the client sets a deadline, it
+    /// waits for as long as that takes. Streams have no overall deadline either; only their steps
+    /// do.
     pub(super) fn waits(&self) -> bool {
         matches!(self.name, "v3lockpb.Lock/Lock" | "v3electionpb.Election/Campaign")
     }
 
-    /// Returns whether a request may be signed in place of having a token.
-    pub(super) fn takes_signatures(&self) -> bool {
+    /// Returns whether a request may carry a signature instead of a token.
+    pub(super) fn accepts_signatures(&self) -> bool {
         let services = ["etcdserverpb.KV/", "etcdserverpb.Lease/", "etcdserverpb.Watch/"];
         services.iter().any(|service| self.name.starts_with(service))
     }
 
-    /// Returns why a request is refused before it is read, if it is: nobody reads what a stranger sends,
-    /// unless the method is for everybody.
+    /// Returns the error if a request is refused before it is read. The body of an unauthenticated
+    /// request is read only if the method needs it.
     pub(super) fn refusal(&self, api: &Api, context: &Context) -> Option<Failure> {
-        // etcd 3.7 tells everybody whether authentication is enabled.
+        // etcd 3.7 reports to any caller whether authentication is enabled.
         let is_public =
             || self.name == "etcdserverpb.Auth/AuthStatus" && api.trusted == Some(Trusted::Network);
-        context.caller.as_ref().err().filter(|_| !self.hears_strangers() && !is_public()).cloned()
+        context
+            .caller
+            .as_ref()
+            .err()
+            .filter(|_| !self.reads_unauthenticated() && !is_public())
+            .cloned()
     }
 
-    /// Returns whether the method has to look at the request of a client that is not known: because it
-    /// is for everybody, or since streams refuse in their own words.
-    fn hears_strangers(&self) -> bool {
-        self.is_for_everybody() || matches!(self.handler, Handler::Streaming(_))
+    /// Returns whether the method must read unauthenticated requests, either because it needs no
+    /// user or because it is a stream, which has its own form of refusal.
+    fn reads_unauthenticated(&self) -> bool {
+        self.needs_no_user() || matches!(self.handler, Handler::Streaming(_))
     }
 
     /// Returns whether the method needs no user.
-    pub(super) fn is_for_everybody(&self) -> bool {
+    pub(super) fn needs_no_user(&self) -> bool {
         self.name == "etcdserverpb.Auth/Authenticate" || self.name.starts_with("grpc.health.")
     }
 }
 
-/// What does the work of a method.
+/// The function that executes a method.
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
     /// One request, one response.
     Unary(UnaryHandler),
-    /// Any number of either.
+    /// Any number of requests and responses.
     Streaming(StreamingHandler),
 }
 
@@ -114,7 +119,7 @@ macro_rules! streaming {
     };
 }
 
-/// A stream that has no end of its own.
+/// A stream that never ends by itself, and so must be interruptible.
 macro_rules! endless {
     ($name:literal, $paths:expr, $handler:path) => {
         streaming!($name, $paths, |api: Arc<Api>, context, requests| {

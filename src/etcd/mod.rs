@@ -1,25 +1,26 @@
 //! etcd's API, for clients that were written for etcd: gRPC, and the same calls as JSON.
 //!
 //! ```text
-//!   hyper -> server (who asks? how long?) -> methods (find the handler)
+//!   hyper -> server (authenticate, read the deadline) -> methods (find the handler)
 //!         -> grpc | gateway (frames | JSON) -> kv, watch, lease, ... -> service::FrontEnd
 //! ```
 //!
-//! Both ways in share one port and one table of methods. A handler takes a message and returns one;
-//! it does not know how they travel. So gRPC and JSON cannot differ.
+//! Both transports share one port and one table of methods. A handler takes a message and returns
+//! one, without knowing the transport. gRPC and JSON therefore cannot behave differently.
 //!
-//! # What must stay true
-//! - The code and the text of an error are part of the API: clients look the text up. Every refusal
-//!   is a `Failure`, and the table is in `failure.rs`.
-//! - A call is made for a [`Caller`](crate::service::Caller). Only `identity` creates one, from a
-//!   token or a client's certificate or, where no authentication is asked, for anybody; and `signed`,
-//!   from a signature.
+//! # Invariants
+//! - The code and the text of an error are part of the API, because clients match on the text.
+//!   Every refusal is a `Failure`, and the table is in `failure.rs`.
+//! - Every call runs for a [`Caller`](crate::service::Caller), which only two modules create.
+//!   `identity` creates one from a token or a client certificate, or for anyone when no
+//!   authentication is required. `signed` creates one from a signature.
 //! - `wire` is generated from the definitions in `proto/`; names and numbers there are etcd's.
 
 mod access;
 mod alarms;
 mod api;
 mod cluster;
+mod coalescing;
 mod context;
 mod convert;
 pub mod database;
@@ -27,7 +28,6 @@ mod failure;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod gateway;
-mod gathered;
 mod grpc;
 mod health;
 mod http2;
@@ -41,9 +41,9 @@ mod message;
 mod methods;
 mod peer_routes;
 mod probes;
-mod received;
 mod recipes;
 mod reflection;
+mod request_body;
 mod routes;
 mod server;
 mod signed;

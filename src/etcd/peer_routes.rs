@@ -18,7 +18,7 @@ use super::gateway::respond;
 use super::probes::{self, JSON, TEXT};
 use crate::net::listener::Connection;
 
-/// The most that is buffered of a request.
+/// The maximum size of a request's read buffer.
 const BUFFER_BYTES_MAX: usize = 16 << 10;
 
 impl Api {

@@ -1,4 +1,4 @@
-//! What probes and clients ask before anything else, without a token.
+//! Version, health and metrics routes, which need no token.
 
 use http::header::HeaderValue;
 use http::{Response, StatusCode};

@@ -1,4 +1,4 @@
-//! Server reflection: tools such as grpcurl ask for the definitions. They need no token.
+//! Server reflection, from which tools such as grpcurl get the definitions. It needs no token.
 
 use std::sync::Arc;
 
@@ -67,7 +67,7 @@ fn response(request: ServerReflectionRequest, message: Response) -> ServerReflec
     }
 }
 
-/// The file that defines a service, a method, a message or an enumeration.
+/// Returns the file that defines a service, a method, a message or an enumeration.
 fn file_with(definitions: &DescriptorPool, symbol: &str) -> Option<FileDescriptor> {
     let service = definitions.services().find(|service| {
         let rest = symbol.strip_prefix(service.full_name());
@@ -78,7 +78,7 @@ fn file_with(definitions: &DescriptorPool, symbol: &str) -> Option<FileDescripto
     service.map(|service| service.parent_file()).or_else(message).or_else(enumeration)
 }
 
-/// A file and every file that it needs, each once.
+/// Returns a file and its transitive imports, each once.
 fn with_imports(file: &FileDescriptor) -> Vec<Bytes> {
     let (mut files, mut at) = (vec![file.clone()], 0);
     while let Some(file) = files.get(at).cloned() {

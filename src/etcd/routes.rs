@@ -1,4 +1,4 @@
-//! Which request is for what: gRPC by its content type, else JSON by its path.
+//! Routes each request: to gRPC by its content type, and otherwise to JSON by its path.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,18 +21,19 @@ use super::methods::{Handler, METHODS, Method};
 use super::{Api, gateway, grpc, probes, unary};
 use crate::types::etcd_records::Alarm;
 
-/// Longest time that a client may ask for, and that a call waits for something to happen.
+/// The longest timeout that a client may set. It is also the default for blocking calls.
 const DEADLINE_MAX: Duration = Duration::from_secs(7 * 86_400);
 
-/// How a client asks for an error while there is no leader: over gRPC, and with JSON.
+/// The headers with which a client requests an error while there is no leader, for gRPC and for
+/// JSON.
 const LEADER_HEADERS: [&str; 2] = ["hasleader", "grpc-metadata-hasleader"];
 
-/// What etcd's own client, clientv3, sends with every call.
+/// A header that etcd's own client, clientv3, sends with every call.
 const GO_CLIENT_HEADER: &str = "client-api-version";
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
-/// See the module.
+/// The methods by gRPC name and by JSON path.
 pub(super) struct Routes {
     api: Arc<Api>,
     by_name: HashMap<&'static str, &'static Method>,
@@ -63,7 +64,7 @@ impl Routes {
             && !keyring.has_users()
             && request.method() == Verb::POST
         {
-            // A change of users before this would take the place of the first user.
+            // Wait for the root user. An earlier change to users would prevent its bootstrap.
             if timeout(self.api.timeout, keyring.first_user()).await.is_err() {
                 return match is_grpc {
                     true => Status::from(Failure::NO_LEADER).into_http(),
@@ -85,7 +86,7 @@ impl Routes {
         response
     }
 
-    /// Returns why a request is refused before it is read, if it is.
+    /// Returns the error if a request is refused before it is read.
     fn refusal(&self, method: &Method, context: &Context) -> Option<Failure> {
         let is_corrupt = || {
             method.name.starts_with("etcdserverpb.KV/")
@@ -129,7 +130,7 @@ impl Routes {
         let api = Arc::clone(&self.api);
         match signature {
             Err(failure) => {
-                api.note_stranger(peer, &failure);
+                api.note_unauthenticated(peer, &failure);
                 gateway::refuse_unread(body, &failure).await
             }
             Ok(signature) => {
@@ -148,9 +149,8 @@ impl Routes {
         let context = self.context(method, request.headers(), peer);
         let is_unary = matches!(method.handler, Handler::Unary(_));
         let mut call = self.api.metrics.grpc_call(method.name, is_unary);
-        if let Some(failure) = context.caller.as_ref().err().filter(|_| !method.is_for_everybody())
-        {
-            self.api.note_stranger(peer, failure);
+        if let Some(failure) = context.caller.as_ref().err().filter(|_| !method.needs_no_user()) {
+            self.api.note_unauthenticated(peer, failure);
         }
         if let Some(failure) = self.refusal(method, &context) {
             call.code = failure.code_name();
@@ -166,11 +166,11 @@ impl Routes {
     fn context(&self, method: &Method, headers: &HeaderMap, peer: &Peer) -> Context {
         let deadline = headers.get("grpc-timeout");
         let deadline = deadline.and_then(|value| parse_timeout(value.to_str().ok()?));
-        let usual = if method.waits() { DEADLINE_MAX } else { self.api.timeout };
+        let default = if method.waits() { DEADLINE_MAX } else { self.api.timeout };
         Context {
-            caller: self.api.caller(headers, peer, method.is_for_everybody()),
+            caller: self.api.caller(headers, peer, method.needs_no_user()),
             remote: peer.remote,
-            within: deadline.unwrap_or(usual).min(DEADLINE_MAX),
+            within: deadline.unwrap_or(default).min(DEADLINE_MAX),
             needs_leader: LEADER_HEADERS
                 .iter()
                 .any(|name| headers.get(*name).is_some_and(|value| value == "true")),
@@ -179,7 +179,7 @@ impl Routes {
     }
 }
 
-/// Lets pages of other origins ask.
+/// Responds to a CORS preflight request.
 fn preflight() -> Response<Body> {
     let mut response = gateway::respond(StatusCode::OK, TEXT, "");
     let headers = response.headers_mut();
@@ -190,7 +190,7 @@ fn preflight() -> Response<Body> {
     response
 }
 
-/// Parses gRPC's notation of a time: up to eight digits and a unit.
+/// Parses a `grpc-timeout` value: up to eight digits and a unit.
 fn parse_timeout(text: &str) -> Option<Duration> {
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let is_number = !number.is_empty() && number.len() <= 8;

@@ -14,29 +14,29 @@ use hyper_util::server::conn::auto;
 use tokio::time::timeout;
 
 use super::Api;
-use super::gathered::Gathered;
-use super::http2::Tolerant;
+use super::coalescing::CoalescingStream;
+use super::http2::Http2Filter;
 use super::identity::Peer;
 use super::routes::Routes;
 use crate::net::listener::{Connection, ConnectionLimits, PlainConnection, Protocol, SetupError};
 use crate::net::{Listener, ListenerHandle, Stream, TlsError};
 use crate::telemetry::NodeMetrics;
 
-/// Bytes that a client may send on a stream before they are read.
+/// The flow-control window of a stream.
 const STREAM_WINDOW_BYTES: u32 = 2 * 1_024 * 1_024;
-/// Bytes that a client may send on a connection before they are read. h2 closes a connection that has
-/// more small frames waiting than one for each 512 bytes of this, so it allows 32,768 lease renewals.
+/// The flow-control window of a connection. h2 closes a connection with more than one small frame
+/// pending per 512 bytes of this window, so this size allows 32,768 lease renewals.
 const CONNECTION_WINDOW_BYTES: u32 = 16 * 1_024 * 1_024;
-/// Longest headers of a request, in bytes.
+/// The maximum size of a request's headers.
 const HEADERS_BYTES_MAX: u32 = 16 * 1_024;
-/// How long a silent connection is left alone, and how long it may take to answer then.
+/// The idle time before a keepalive ping, and the timeout for its acknowledgement.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(20));
 /// How long a connection may take to send the head of a request over HTTP/1.1.
 const HEAD_MAX: Duration = Duration::from_secs(30);
-/// How long a connection may go on that nobody knows the client of, once it was told to end.
-const GOODBYE_MAX: Duration = Duration::from_secs(10);
+/// How long an unauthenticated connection may drain after its graceful shutdown has begun.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A client whose certificate cannot be used often sends none.
+/// Advice for a failed TLS handshake. A client whose certificate is unusable often sends none.
 const REISSUE: &str = "; if it has a certificate, reissue that as X.509 version 3 (with openssl x509 -req, \
     add an -extfile with extendedKeyUsage=clientAuth) and with an RSA, P-256, P-384 or Ed25519 key";
 
@@ -62,7 +62,8 @@ impl EtcdServer {
         self.listening.local_addr()
     }
 
-    /// Stops accepting, and completes the requests in flight. Streams are told that the node stops.
+    /// Stops accepting, and completes the requests in flight. Streams end with an error that the
+    /// node is stopping.
     pub async fn stop(self, within: Duration) {
         if !self.listening.stop(within).await {
             tracing::debug!("requests of etcd's clients were cut off");
@@ -103,7 +104,7 @@ impl Protocol for EtcdProtocol {
         let api = Arc::clone(&self.api);
         let on_error =
             move |code| api.note_protocol_error(remote, &format_args!("HTTP/2 error code {code}"));
-        let stream = Tolerant::new(stream, on_error);
+        let stream = Http2Filter::new(stream, on_error);
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_MAX);
         builder
@@ -118,16 +119,16 @@ impl Protocol for EtcdProtocol {
             .keep_alive_interval(KEEPALIVE.0)
             .keep_alive_timeout(KEEPALIVE.1);
         let mut requests =
-            pin!(builder.serve_connection(TokioIo::new(Gathered::new(stream)), service));
+            pin!(builder.serve_connection(TokioIo::new(CoalescingStream::new(stream)), service));
         let ended = tokio::select! {
             ended = requests.as_mut() => ended,
             () = stop.requested() => {
                 requests.as_mut().graceful_shutdown();
                 requests.await
             }
-            () = client.stays_unknown() => {
+            () = client.authentication_timeout() => {
                 requests.as_mut().graceful_shutdown();
-                timeout(GOODBYE_MAX, requests).await.unwrap_or(Ok(()))
+                timeout(DRAIN_TIMEOUT, requests).await.unwrap_or(Ok(()))
             }
         };
         if let Err(error) = ended {
@@ -153,7 +154,7 @@ impl Protocol for EtcdProtocol {
             SetupError::Timeout => "timeout",
         };
         self.metrics.connection_refused("etcd", reason);
-        // A probe that only opens the port is no news.
+        // Do not log health probes that only open the port.
         if reason != "broken" && self.api.may_log_refusal() {
             let advice = match error {
                 SetupError::Tls(TlsError::CertificateMissing | TlsError::Failed { .. }) => REISSUE,

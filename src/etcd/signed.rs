@@ -1,8 +1,8 @@
-//! Requests in JSON that are signed (SigV4), like those to our own HTTP API. They need no token.
+//! JSON requests that are signed with SigV4, like those to the native HTTP API. They need no token.
 //!
-//! # What must stay true
-//! - A copy of a signed request does nothing that the request did not do. So only calls about keys and
-//!   leases take signatures: the state remembers those of writes.
+//! # Invariants
+//! - Replaying a signed request has no further effect. Only the KV, Lease and Watch services
+//!   therefore accept signatures, because the state records the signatures of their writes.
 
 use http::header::AUTHORIZATION;
 use http::request::Parts;
@@ -17,11 +17,12 @@ use crate::auth::{AmzDate, AuthError, CheckedHead, RequestHead};
 use crate::service::Caller;
 use crate::{clock, entropy};
 
-/// What the header of a signed request begins with.
+/// The prefix of a signed request's `Authorization` header.
 const ALGORITHM: &[u8] = b"AWS4-HMAC-SHA256 ";
 
 impl Api {
-    /// Checks what a signature covers besides the body; none when there is no signature.
+    /// Checks everything that a signature covers except the body. Returns `None` if the request is
+    /// not signed.
     pub(super) fn check_signature(
         &self,
         method: &Method,
@@ -32,7 +33,7 @@ impl Api {
             .get(AUTHORIZATION)
             .is_some_and(|authorization| authorization.as_bytes().starts_with(ALGORITHM));
         let Some(keyring) = self.keyring.as_ref().filter(|_| is_signed) else { return Ok(None) };
-        if !method.takes_signatures() {
+        if !method.accepts_signatures() {
             let text = "etcdserver: this call needs a token; get one from /v3/auth/authenticate";
             return Err(Failure::told(Code::Unauthenticated, text));
         }
@@ -45,7 +46,7 @@ impl Api {
     }
 }
 
-/// Returns who signed a request, now that its body is there.
+/// Completes the verification with the body, and returns the signer.
 pub(super) fn signer(
     api: &Api,
     checked: CheckedHead,

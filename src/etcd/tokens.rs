@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// Most tokens that are extended.
+/// The maximum number of tokens that are extended.
 const EXTENDED_MAX: usize = 65_536;
-/// A token is not extended during this share of its life, so short-lived clients cost nothing.
+/// A token is not extended during the first 1/N of its TTL, so short-lived clients cost nothing.
 const YOUNG_PARTS: u64 = 16;
 /// How often a full table is searched for expired tokens, in seconds.
 const SWEEP_EVERY_S: u64 = 60;

@@ -1,4 +1,4 @@
-//! Calls with one message each way, over gRPC. These are nearly all calls, so nothing is done twice.
+//! Unary calls over gRPC. Nearly all calls are unary, so this path avoids any redundant work.
 
 use std::convert::Infallible;
 use std::io::Read as _;
@@ -22,7 +22,7 @@ use super::context::Context;
 use super::failure::Failure;
 use super::message::{FRAME_HEAD_BYTES, Framed, Responses};
 use super::methods::UnaryHandler;
-use super::received::Received;
+use super::request_body::LimitedBody;
 use crate::bounded::{Bounded, is_too_long};
 use crate::telemetry::GrpcCall;
 
@@ -57,7 +57,7 @@ async fn call(
     request: Request<Incoming>,
 ) -> Result<Framed, Failure> {
     let is_gzip = request.headers().get("grpc-encoding").is_some_and(|name| name == "gzip");
-    let mut body = api.arrivals.limit(request.into_body());
+    let mut body = api.request_budget.limit(request.into_body());
     let message = read(&mut body, api.message_bytes_max(&context), is_gzip).await?;
     if context.needs_leader && !api.service.has_leader() {
         return Err(Failure::NO_LEADER);
@@ -67,10 +67,10 @@ async fn call(
     response.unwrap_or(Err(Failure::OUTCOME_UNKNOWN))
 }
 
-/// Reads the only message of a request. It gets memory of its own: the state keeps parts of it for
-/// long, and they would keep the connection's whole buffer.
-async fn read(body: &mut Received, bytes_max: usize, is_gzip: bool) -> Result<Bytes, Failure> {
-    let broken = |text: &str| Failure::told(Code::Internal, text);
+/// Reads the only message of a request into its own allocation. The state keeps slices of it for a
+/// long time, and they would otherwise pin the connection's whole buffer.
+async fn read(body: &mut LimitedBody, bytes_max: usize, is_gzip: bool) -> Result<Bytes, Failure> {
+    let malformed = |text: &str| Failure::told(Code::Internal, text);
     let mut frame = Vec::new();
     while let Some(next) = body.frame().await {
         let Ok(data) = next?.into_data() else { break };
@@ -83,7 +83,7 @@ async fn read(body: &mut Received, bytes_max: usize, is_gzip: bool) -> Result<By
         }
         check_length(length, bytes_max)?;
         if frame.len() > FRAME_HEAD_BYTES + length {
-            return Err(broken("more than one request message"));
+            return Err(malformed("more than one request message"));
         }
         // Each growth copies the message. Only bytes that have arrived justify a large step.
         if frame.capacity() < frame.len() + data.len() {
@@ -92,21 +92,25 @@ async fn read(body: &mut Received, bytes_max: usize, is_gzip: bool) -> Result<By
     }
     let mut message = Bytes::from(frame);
     if message.len() < FRAME_HEAD_BYTES {
-        return Err(broken("no request message"));
+        return Err(malformed("no request message"));
     }
     let (is_compressed, length) = (message.get_u8() != 0, message.get_u32() as usize);
     if message.len() < length {
-        return Err(broken("the request message is cut off"));
+        return Err(malformed("the request message is cut off"));
     }
     if !is_compressed {
         return Ok(message);
     }
-    let mut whole = Vec::new();
-    let read = Bounded::new(GzDecoder::new(&message[..]), bytes_max as u64).read_to_end(&mut whole);
-    check_length(whole.len() + usize::from(read.as_ref().is_err_and(is_too_long)), bytes_max)?;
-    read.map_err(|_| broken("grpc: failed to decompress the received message"))?;
-    body.take(whole.len())?;
-    Ok(whole.into())
+    let mut decompressed = Vec::new();
+    let read =
+        Bounded::new(GzDecoder::new(&message[..]), bytes_max as u64).read_to_end(&mut decompressed);
+    check_length(
+        decompressed.len() + usize::from(read.as_ref().is_err_and(is_too_long)),
+        bytes_max,
+    )?;
+    read.map_err(|_| malformed("grpc: failed to decompress the received message"))?;
+    body.take(decompressed.len())?;
+    Ok(decompressed.into())
 }
 
 fn check_length(bytes: usize, bytes_max: usize) -> Result<(), Failure> {
@@ -117,7 +121,7 @@ fn check_length(bytes: usize, bytes_max: usize) -> Result<(), Failure> {
     Err(Failure::told(Code::ResourceExhausted, text).of_limit("etcd_api.request_bytes_max"))
 }
 
-/// A message, and then how the call ended.
+/// A message, followed by the trailers with the call's status.
 struct ResponseBody {
     begin: Option<Bytes>,
     rest: Option<Responses>,
@@ -165,7 +169,7 @@ fn succeeded() -> HeaderMap {
 
 fn failed(failure: Failure) -> HeaderMap {
     let mut trailers = HeaderMap::new();
-    // The texts of failures can be written: what headers may not contain is encoded.
+    // This cannot fail, because characters that headers forbid are percent-encoded.
     let _ = Status::from(failure).add_header(&mut trailers);
     trailers
 }

@@ -1,11 +1,12 @@
-//! The console: a page in the browser that signs every request itself.
+//! The console: a web page that signs every request in the browser.
 //!
-//! Its files are built from `console/` and are part of the program. They know nothing of the cluster, so they
-//! are open to everybody; what the page shows it asks of `/v1`, with the access key of whoever signs in.
+//! Its files are built from `console/` and embedded in the binary. They contain no cluster data, so
+//! they are served without authentication. The page gets its data from `/v1`, with the access key
+//! of the signed-in user.
 //!
-//! # What must stay true
-//! - The page loads nothing from elsewhere, runs no script that is not one of these files, and cannot be put
-//!   into another page.
+//! # Invariants
+//! - The page loads nothing from other origins, runs only these scripts, and cannot be embedded in
+//!   another page.
 
 use std::sync::LazyLock;
 
@@ -16,41 +17,41 @@ use serde::Serialize;
 use crate::auth::hex;
 use crate::sha256::sha256;
 
-/// Everything that the page may do.
+/// The page's content security policy.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; \
     connect-src 'self'; font-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'";
 
-/// Says with what requests are signed.
+/// The path of the signing parameters.
 const CLUSTER: &str = "/ui/cluster.json";
 
-/// A file of the page.
-struct Page {
+/// A static file of the console.
+struct Asset {
     path: &'static str,
     kind: &'static str,
     bytes: &'static [u8],
-    /// Changes with its content.
+    /// The entity tag, which is a hash of the content.
     tag: String,
 }
 
-macro_rules! page {
+macro_rules! asset {
     ($path:literal, $file:literal, $kind:literal) => {{
         let bytes = include_bytes!(concat!("../../console/dist/", $file));
         let tag = format!("\"{}\"", hex::encode(&sha256(bytes)[..16]));
-        Page { path: $path, kind: $kind, bytes, tag }
+        Asset { path: $path, kind: $kind, bytes, tag }
     }};
 }
 
-static PAGES: LazyLock<[Page; 4]> = LazyLock::new(|| {
+static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| {
     [
-        page!("/ui/", "index.html", "text/html; charset=utf-8"),
-        page!("/ui/console.js", "console.js", "text/javascript; charset=utf-8"),
-        page!("/ui/console.css", "console.css", "text/css; charset=utf-8"),
-        page!("/ui/editor.js", "editor.js", "text/javascript; charset=utf-8"),
+        asset!("/ui/", "index.html", "text/html; charset=utf-8"),
+        asset!("/ui/console.js", "console.js", "text/javascript; charset=utf-8"),
+        asset!("/ui/console.css", "console.css", "text/css; charset=utf-8"),
+        asset!("/ui/editor.js", "editor.js", "text/javascript; charset=utf-8"),
     ]
 });
 
-/// With what requests are signed.
+/// The parameters that the console needs to sign requests.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct ClusterJson {
     pub(super) cluster_name: String,
@@ -61,11 +62,11 @@ pub(super) struct ClusterJson {
 }
 
 /// Returns whether a path belongs to the console.
-pub(super) fn is_at(path: &str) -> bool {
+pub(super) fn is_console_path(path: &str) -> bool {
     path == "/ui" || path.starts_with("/ui/")
 }
 
-/// Answers a request for the page or one of its files; none when nothing is there.
+/// Serves the page or one of its files. Returns `None` for an unknown path.
 pub(super) fn serve(
     method: &Method,
     path: &str,
@@ -79,17 +80,17 @@ pub(super) fn serve(
         return Some(Redirect::permanent("/ui/").into_response());
     }
     let mut response = if path == CLUSTER {
-        // A structure of texts and a flag can be written.
+        // Serializing strings and a flag cannot fail.
         let text = serde_json::to_vec(&cluster).unwrap_or_default();
         ([(header::CONTENT_TYPE, "application/json")], text).into_response()
     } else {
-        let page = PAGES.iter().find(|page| page.path == path)?;
-        let has_it = headers.get(header::IF_NONE_MATCH).is_some_and(|tag| *tag == page.tag[..]);
-        let mut response = match has_it {
+        let asset = ASSETS.iter().find(|asset| asset.path == path)?;
+        let is_cached = headers.get(header::IF_NONE_MATCH).is_some_and(|tag| *tag == asset.tag[..]);
+        let mut response = match is_cached {
             true => StatusCode::NOT_MODIFIED.into_response(),
-            false => ([(header::CONTENT_TYPE, page.kind)], page.bytes).into_response(),
+            false => ([(header::CONTENT_TYPE, asset.kind)], asset.bytes).into_response(),
         };
-        if let Ok(tag) = HeaderValue::from_str(&page.tag) {
+        if let Ok(tag) = HeaderValue::from_str(&asset.tag) {
             response.headers_mut().insert(header::ETAG, tag);
         }
         response
@@ -98,7 +99,7 @@ pub(super) fn serve(
         (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "no-referrer"),
-        // Ask each time whether it changed: an upgrade of the node is one of the page.
+        // Revalidate every time, because upgrading the node also upgrades the page.
         (header::CACHE_CONTROL, "no-cache"),
     ] {
         response.headers_mut().insert(name, HeaderValue::from_static(value));

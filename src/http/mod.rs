@@ -19,13 +19,13 @@
 #[cfg(feature = "console")]
 mod console;
 pub mod gateway;
+mod plain_refusal;
 mod readiness;
 mod routes;
-mod secure;
 mod server;
 #[cfg(test)]
 mod server_tests;
-mod timed;
+mod timed_writes;
 
 pub use readiness::Readiness;
 pub use routes::all as routes;

@@ -59,7 +59,8 @@ impl Readiness {
         }
     }
 
-    /// Sets where [`health`](Self::health) learns the node's condition. Without it there is no leader.
+    /// Sets the source of the node's condition for [`health`](Self::health). The default condition
+    /// has no leader.
     #[must_use]
     pub fn with_condition(self, condition: impl Fn() -> Condition + Send + Sync + 'static) -> Self {
         Self { condition: Arc::new(condition), ..self }
@@ -71,12 +72,12 @@ impl Readiness {
         Self { follows_etcd, ..self }
     }
 
-    /// Answers one of those: see [`Condition::probe`].
+    /// Serves `/livez` or `/readyz` as etcd does. See [`Condition::probe`].
     pub(super) async fn probe(&self, path: &str, query: Option<&str>) -> Option<(bool, String)> {
         (self.condition)().probe(path, query, async { self.check().await.is_ok() }).await
     }
 
-    /// Answers etcd's `/health`: see [`Condition::health`].
+    /// Serves etcd's `/health`. See [`Condition::health`].
     pub(super) async fn health(&self, query: Option<&str>) -> (bool, String) {
         (self.condition)().health(query, async { self.check().await.is_ok() }).await
     }
@@ -121,7 +122,8 @@ mod tests {
 
     use super::*;
 
-    /// Creates a readiness test whose probe is counted and hangs, fails or succeeds as told.
+    /// Creates a readiness test that counts its probes. `outcome` decides whether each one hangs,
+    /// fails or succeeds.
     fn counted(
         outcome: impl Fn(usize) -> Option<Result<(), RequestError>> + Send + Sync + 'static,
     ) -> (Readiness, Arc<AtomicUsize>) {
@@ -140,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_round_answers_every_probe_for_a_moment() {
+    async fn a_probe_result_is_cached_briefly() {
         let (readiness, rounds) = counted(|_| Some(Ok(())));
         for _ in 0..100 {
             readiness.check().await.expect("ready");
@@ -152,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_read_that_hangs_is_not_ready_and_many_probes_wait_for_one() {
+    async fn concurrent_checks_share_one_probe_that_times_out() {
         let (readiness, rounds) = counted(|_| None);
         let probes: Vec<_> = (0..10)
             .map(|_| {
@@ -177,7 +179,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stopping_node_is_not_ready_whatever_a_read_says() {
+    async fn a_stopping_node_is_never_ready() {
         let (readiness, rounds) = counted(|_| Some(Ok(())));
         readiness.stop();
         assert!(readiness.check().await.is_err());

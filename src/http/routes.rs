@@ -22,17 +22,17 @@ const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const OPEN: [&str; 5] = ["/metrics", "/livez", "/readyz", "/version", "/openapi.json"];
 
 #[derive(Clone)]
-struct Sources {
+struct ProbeState {
     metrics: NodeMetrics,
     readiness: Readiness,
 }
 
-/// The method and path of everything there is.
+/// Returns the method and path of every route.
 pub fn all() -> Vec<(&'static str, &'static str)> {
     OPEN.map(|path| ("GET", path)).into_iter().chain(ROUTES).collect()
 }
 
-fn open(path: &str, follows_etcd: bool) -> MethodRouter<Sources> {
+fn open(path: &str, follows_etcd: bool) -> MethodRouter<ProbeState> {
     match path {
         "/livez" | "/readyz" if follows_etcd => get(probe),
         "/metrics" => get(scrape),
@@ -53,37 +53,37 @@ pub(super) fn router(
     let probes = OPEN
         .iter()
         .fold(Router::new(), |router, path| router.route(path, open(path, readiness.follows_etcd)));
-    // Part of etcd's API, whose probes ask on the port for metrics.
+    // These belong to etcd's API, whose probes use the metrics port.
     let probes = probes.route("/health", get(health));
     let probes = probes.route("/livez/{check}", get(probe)).route("/readyz/{check}", get(probe));
     let probes =
-        probes.layer(middleware::map_response(close)).with_state(Sources { metrics, readiness });
+        probes.layer(middleware::map_response(close)).with_state(ProbeState { metrics, readiness });
     probes.fallback(async move |Extension(remote): Extension<Remote>, request: Request| {
         let path = request.uri().path();
         match gateway {
             #[cfg(feature = "console")]
-            Some(gateway) if console::is_at(path) && gateway.has_console() => {
+            Some(gateway) if console::is_console_path(path) && gateway.has_console() => {
                 let cluster = gateway.cluster(request.headers());
                 let page = console::serve(request.method(), path, request.headers(), cluster);
-                page.unwrap_or_else(nothing_here)
+                page.unwrap_or_else(not_found)
             }
             Some(gateway) if path == "/v1" || path.starts_with("/v1/") => {
                 gateway::serve(gateway, remote, request).await
             }
-            _ => close(nothing_here()).await,
+            _ => close(not_found()).await,
         }
     })
 }
 
-/// Lets the connection end with this answer.
+/// Closes the connection after this response.
 async fn close(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
     response
 }
 
-async fn scrape(State(sources): State<Sources>) -> Response {
-    match sources.metrics.scrape().await {
+async fn scrape(State(state): State<ProbeState>) -> Response {
+    match state.metrics.scrape().await {
         Some(text) => ([(header::CONTENT_TYPE, METRICS_CONTENT_TYPE)], text).into_response(),
         None => {
             tracing::error!("the metrics could not be rendered");
@@ -93,8 +93,8 @@ async fn scrape(State(sources): State<Sources>) -> Response {
     }
 }
 
-async fn ready(State(sources): State<Sources>) -> Response {
-    match sources.readiness.check().await {
+async fn ready(State(state): State<ProbeState>) -> Response {
+    match state.readiness.check().await {
         Ok(()) => "ready\n".into_response(),
         Err(error) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {error}\n")).into_response()
@@ -102,12 +102,12 @@ async fn ready(State(sources): State<Sources>) -> Response {
     }
 }
 
-async fn health(State(sources): State<Sources>, uri: Uri) -> Response {
-    verdict(sources.readiness.health(uri.query()).await)
+async fn health(State(state): State<ProbeState>, uri: Uri) -> Response {
+    verdict(state.readiness.health(uri.query()).await)
 }
 
-async fn probe(State(sources): State<Sources>, uri: Uri) -> Response {
-    sources.readiness.probe(uri.path(), uri.query()).await.map_or_else(nothing_here, verdict)
+async fn probe(State(state): State<ProbeState>, uri: Uri) -> Response {
+    state.readiness.probe(uri.path(), uri.query()).await.map_or_else(not_found, verdict)
 }
 
 fn verdict((is_healthy, body): (bool, String)) -> Response {
@@ -121,7 +121,7 @@ fn json(text: &'static str) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], text).into_response()
 }
 
-fn nothing_here() -> Response {
+fn not_found() -> Response {
     let paths = "not found; try /metrics, /livez, /readyz, /version or /openapi.json\n";
     (StatusCode::NOT_FOUND, paths).into_response()
 }

@@ -12,8 +12,8 @@ use hyper_util::service::TowerToHyperService;
 use tokio::time::timeout;
 
 use super::gateway::{Gateway, Remote};
-use super::timed::TimedWrites;
-use super::{Readiness, routes, secure};
+use super::timed_writes::TimedWrites;
+use super::{Readiness, plain_refusal, routes};
 use crate::auth::target::TARGET_BYTES_MAX;
 use crate::auth::verify::HEADER_BYTES_MAX;
 use crate::config::HttpConfig;
@@ -21,7 +21,7 @@ use crate::net::listener::{Connection, ConnectionLimits, PlainConnection, Protoc
 use crate::net::{Listener, ListenerHandle, TlsError};
 use crate::telemetry::NodeMetrics;
 
-/// Largest head of a request in bytes: the longest target and the most headers that the verifier
+/// The maximum size of a request head: the longest target and the most headers that the verifier
 /// accepts, plus the bytes between them.
 pub(super) const REQUEST_HEAD_BYTES_MAX: usize = TARGET_BYTES_MAX + HEADER_BYTES_MAX + 4 * 1024;
 
@@ -29,8 +29,8 @@ pub(super) const REQUEST_HEAD_BYTES_MAX: usize = TARGET_BYTES_MAX + HEADER_BYTES
 pub const REFUSAL_REASONS: &[&str] =
     &["broken", "crowded", "malformed", "no_tls", "timeout", "tls"];
 
-/// How long a stopping node waits for a connection whose caller has not proven who it is.
-const GOODBYE_MAX: Duration = Duration::from_secs(2);
+/// How long a stopping node waits for an unauthenticated connection.
+const UNAUTHENTICATED_DRAIN_MAX: Duration = Duration::from_secs(2);
 
 /// How many parts of a request may each take [`HttpConfig::request_timeout_ms`]: receiving the
 /// body, the work, and sending the response.
@@ -95,7 +95,7 @@ impl HttpServer {
         self.readiness.stop();
     }
 
-    /// Accepts no more requests to the store, and completes those that are under way.
+    /// Stops accepting requests to the store, and completes those in flight.
     pub async fn stop_gateway(&self, within: Duration) {
         if let Some(gateway) = &self.gateway {
             gateway.stop(within).await;
@@ -144,8 +144,8 @@ impl Protocol for HttpProtocol {
             ended = requests.as_mut() => ended,
             () = stop.requested() => {
                 requests.as_mut().graceful_shutdown();
-                let goodbye = if place.is_known() { self.timeout * REQUEST_PARTS } else { GOODBYE_MAX };
-                timeout(goodbye, requests).await.unwrap_or(Ok(()))
+                let drain_timeout = if place.is_known() { self.timeout * REQUEST_PARTS } else { UNAUTHENTICATED_DRAIN_MAX };
+                timeout(drain_timeout, requests).await.unwrap_or(Ok(()))
             }
         };
         match ended {
@@ -161,7 +161,7 @@ impl Protocol for HttpProtocol {
 
     async fn refuse_plain(&self, refused: PlainConnection) {
         self.metrics.connection_refused(self.name, "no_tls");
-        secure::refuse_plain(refused.socket, refused.until).await;
+        plain_refusal::refuse_plain(refused.socket, refused.until).await;
     }
 
     fn record_failure(&self, remote: SocketAddr, error: SetupError) {

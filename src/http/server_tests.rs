@@ -1,4 +1,4 @@
-//! The listener, as those who connect to it see it.
+//! Tests of the HTTP listener from a client's side.
 
 #![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 
@@ -37,7 +37,7 @@ async fn send(address: SocketAddr, bytes: &[u8]) -> TcpStream {
 
 async fn rest(mut stream: TcpStream) -> String {
     let mut response = Vec::new();
-    // A connection that is cut off has an answer of what came before.
+    // If the connection is reset, return what arrived before.
     let _ = stream.read_to_end(&mut response).await;
     String::from_utf8(response).expect("text")
 }
@@ -47,7 +47,7 @@ async fn get(address: SocketAddr, path: &str) -> String {
 }
 
 #[tokio::test]
-async fn every_path_answers() {
+async fn every_path_responds() {
     let config = HttpConfig::default();
     let (server, metrics) = serve(config.clone(), always_ready(&config)).await;
     metrics.mailbox_depth("raft", 3);
@@ -78,7 +78,7 @@ async fn a_node_without_a_leader_is_live_and_not_ready() {
 }
 
 #[tokio::test]
-async fn half_sent_heads_keep_nobody_out_and_do_not_delay_the_end() {
+async fn partial_requests_block_neither_other_clients_nor_shutdown() {
     let config = HttpConfig::default();
     let (server, metrics) = serve(config.clone(), always_ready(&config)).await;
     let address = server.local_addr();
@@ -90,32 +90,32 @@ async fn half_sent_heads_keep_nobody_out_and_do_not_delay_the_end() {
     assert_eq!(rest(silent.remove(0)).await, "", "the oldest gave way");
     let refused = "chainfire_refused_connections_total{listener=\"http\",reason=\"crowded\"} ";
     assert!(metrics.render().contains(refused));
-    // They could take as long as a head may.
+    // Waiting for these connections would take the whole timeout for a request head.
     let stopped =
         tokio::time::timeout(Duration::from_millis(config.idle_timeout_ms), server.stop());
     stopped.await.expect("strangers are not waited for");
 }
 
 #[tokio::test]
-async fn a_connection_that_says_nothing_is_closed_in_time() {
+async fn an_idle_connection_is_closed() {
     let config = HttpConfig { idle_timeout_ms: 50, ..HttpConfig::default() };
     let (server, _) = serve(config.clone(), always_ready(&config)).await;
-    for said in [&b""[..], b"GET /metrics HTTP/1.1\r\n"] {
-        rest(send(server.local_addr(), said).await).await;
+    for sent in [&b""[..], b"GET /metrics HTTP/1.1\r\n"] {
+        rest(send(server.local_addr(), sent).await).await;
     }
     assert!(get(server.local_addr(), "/livez").await.ends_with("ok\n"));
 }
 
 #[tokio::test]
-async fn what_is_not_http_is_refused_and_others_are_served() {
+async fn malformed_requests_are_refused_and_others_are_served() {
     let config = HttpConfig::default();
     let (server, metrics) = serve(config.clone(), always_ready(&config)).await;
     let address = server.local_addr();
     let endless = vec![b'a'; 2 * REQUEST_HEAD_BYTES_MAX];
-    for said in [&b"\0\x01\x02\xff\xff\r\n\r\n"[..], &endless] {
+    for sent in [&b"\0\x01\x02\xff\xff\r\n\r\n"[..], &endless] {
         let mut stream = TcpStream::connect(address).await.expect("connected");
         // The server may close before it has read everything.
-        let _ = stream.write_all(said).await;
+        let _ = stream.write_all(sent).await;
         rest(stream).await;
     }
     assert!(get(address, "/livez").await.ends_with("ok\n"));
@@ -124,13 +124,13 @@ async fn what_is_not_http_is_refused_and_others_are_served() {
 
 #[tokio::test]
 async fn a_request_in_flight_is_answered_when_the_server_stops() {
-    let (asked, response) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (asking, waiting) = (asked.clone(), response.clone());
+    let (probe_started, response) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+    let (started, waiting) = (probe_started.clone(), response.clone());
     let config = HttpConfig::default();
     let readiness = Readiness::new(&config, move |_| {
-        let (asking, waiting) = (asking.clone(), waiting.clone());
+        let (started, waiting) = (started.clone(), waiting.clone());
         async move {
-            asking.notify_one();
+            started.notify_one();
             waiting.notified().await;
             Ok(())
         }
@@ -138,7 +138,7 @@ async fn a_request_in_flight_is_answered_when_the_server_stops() {
     let (server, _) = serve(config, readiness).await;
     let address = server.local_addr();
     let in_flight = tokio::spawn(async move { get(address, "/readyz").await });
-    asked.notified().await;
+    probe_started.notified().await;
     server.announce_stop();
     assert!(get(address, "/readyz").await.contains("stopping"));
     let stopped = tokio::spawn(server.stop());

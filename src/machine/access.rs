@@ -317,7 +317,8 @@ fn create_key(tables: &AccessTables, key: &AccessKey, now_seconds: u64) -> Edits
     }
     let is_temporary = key.limits.is_temporary;
     let has_expired = |it: &AccessKey| it.limits.is_temporary && it.limits.is_over(now_seconds);
-    let (expired, others): (Vec<_>, Vec<_>) = tables.keys_of(&key.user).partition(|it| has_expired(it));
+    let (expired, others): (Vec<_>, Vec<_>) =
+        tables.keys_of(&key.user).partition(|it| has_expired(it));
     let max = if is_temporary { TEMPORARY_KEYS_PER_USER_MAX } else { KEYS_PER_USER_MAX };
     if others.iter().filter(|it| it.limits.is_temporary == is_temporary).count() >= max {
         return Err(AccessError::TooManyKeys { user: key.user.clone(), max: max as u64 });

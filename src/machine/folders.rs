@@ -179,7 +179,11 @@ mod tests {
         assert_eq!(range_after(b"a/", b"a/b"), Some(KeyRange::between("a/b\0", "a0")));
         assert_eq!(range_after(b"a/", b"a/b/"), Some(KeyRange::between("a/b0", "a0")));
         assert_eq!(range_after(b"", b"a/"), Some(KeyRange::from("a0")));
-        assert_eq!(range_after(b"a/", b"a/b/c"), range_after(b"a/", b"a/b/"), "a key within a folder");
+        assert_eq!(
+            range_after(b"a/", b"a/b/c"),
+            range_after(b"a/", b"a/b/"),
+            "a key within a folder"
+        );
         for before in [&b"\0"[..], b"a", b"A/x/y"] {
             assert_eq!(range_after(b"a/", before), Some(KeyRange::prefix("a/")), "{before:?}");
         }

@@ -197,7 +197,11 @@ fn check_may_write_keys<V: StateView>(
 }
 
 /// Removes a lease and deletes its keys.
-fn remove_with_keys<V: StateView>(view: &V, id: LeaseId, limits: &ApplyLimits) -> LeaseOutcome<V::Error> {
+fn remove_with_keys<V: StateView>(
+    view: &V,
+    id: LeaseId,
+    limits: &ApplyLimits,
+) -> LeaseOutcome<V::Error> {
     let at_once = usize::try_from(limits.delete_keys_at_once_max).unwrap_or(usize::MAX);
     let keys = view.leased_keys(id, &[], at_once.saturating_add(1));
     let mut draft = Draft::new(view);

@@ -104,7 +104,8 @@ pub(super) fn admit<V: StateView>(
         None => return Ok(Admission::Apply(Writer::Cluster)),
         Some(RequestName::Signature(request)) => {
             let user = &command.principal;
-            let earlier_response = signature::earlier_response(view, request, user, now_ms, &limits.signatures)?;
+            let earlier_response =
+                signature::earlier_response(view, request, user, now_ms, &limits.signatures)?;
             let new = Admission::Apply(Writer::Signed(*request));
             return Ok(earlier_response.map_or(new, Admission::Respond));
         }
@@ -282,7 +283,11 @@ struct Remaining {
     freed_bytes: u64,
 }
 
-fn remaining_from<V: StateView>(view: &V, client: ClientId, lowest: u64) -> Result<Remaining, V::Error> {
+fn remaining_from<V: StateView>(
+    view: &V,
+    client: ClientId,
+    lowest: u64,
+) -> Result<Remaining, V::Error> {
     let session = view.session(client)?.unwrap_or_default();
     let freed = session.responses.range(..lowest);
     Ok(Remaining {

@@ -1,9 +1,9 @@
-//! The calls about users, roles and keys.
+//! Calls that list and change users, roles and access keys.
 //!
-//! Any node accepts them. The node that receives a request for a new key draws the secret and seals
-//! it, so the log contains only the sealed form. The response contains the secret, once. When that
-//! response is lost, a retry creates no second key and cannot return the secret; its error names
-//! the key to remove.
+//! Any node accepts them. The node that receives a request for a new access key generates the
+//! secret and seals it, so the log contains only the sealed form. The secret is returned once, in
+//! the response. If that response is lost, a retry creates no second key and cannot return the
+//! secret. Its error names the key to remove.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -31,12 +31,12 @@ use crate::types::{
 };
 use crate::{clock, entropy};
 
-/// Most bytes of records in one page. A page always contains at least one record. The largest
-/// record, a role with all the permissions it may have, takes about half of this.
+/// The maximum size of the records in one page. A page always contains at least one record. The
+/// largest record, a role with the maximum number of permissions, takes about half of this.
 const PAGE_BYTES_MAX: usize = 1_024 * 1_024;
 
-/// How long a caller waits for a quorum to hear who it is.
-const KNOWS_SOON: Duration = Duration::from_secs(1);
+/// How long `whoami` waits for a read barrier before it responds from the local state.
+const WHOAMI_BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Session {
     /// Changes users, roles or keys, or lists them.
@@ -57,7 +57,7 @@ impl Session {
         }
         match &request {
             AccessRequest::Change { request_id, operation } => {
-                refuse_sealing(operation)?;
+                refuse_internal_operation(operation)?;
                 let (action, operation) = (Action::Access(&request), operation.clone());
                 let response = self.change(*request_id, operation, action, deadline).await?;
                 Ok(AccessResponse::Changed(response))
@@ -69,15 +69,15 @@ impl Session {
                 let key = keyring.seal(&credentials, user, &mut entropy::source());
                 let key = AccessKey { limits: limits.clone(), ..key };
                 let created = self.create_key(*request_id, credentials, key, action, deadline);
-                // It is rare and large.
+                // Boxed, because the call is rare and its future is large.
                 let created = Box::pin(created).await?;
                 Ok(AccessResponse::KeyCreated(created))
             }
             AccessRequest::SetPassword { request_id, password } => {
                 let action = Action::Access(&request);
-                // Before the hash, which costs much.
-                self.may_or_refuse(action)?;
-                refuse_long(password)?;
+                // Authorize first, because hashing is expensive.
+                self.check_permission(action)?;
+                check_password_length(password)?;
                 let operation = seal_password(keyring, password, self.backend.follows_etcd).await;
                 let response = self.change(*request_id, operation, action, deadline).await?;
                 Ok(AccessResponse::Changed(response))
@@ -93,9 +93,9 @@ impl Session {
             AccessRequest::WhoAmI => {
                 self.permit(None, Action::Access(&request))?;
                 self.backend.raft.trust().check_serves()?;
-                // Who looks at a cluster without a quorum is told what this node knows.
-                let soon = deadline.min(Instant::now() + KNOWS_SOON);
-                let _may_be_old = self.backend.raft.read_barrier(soon).await;
+                // Without a quorum, the caller gets this node's possibly stale state.
+                let barrier_deadline = deadline.min(Instant::now() + WHOAMI_BARRIER_TIMEOUT);
+                let _may_be_stale = self.backend.raft.read_barrier(barrier_deadline).await;
                 let tables = self.backend.raft.view()?.access();
                 let user = self.principal().0.clone();
                 let only_reads = self.only_reads();
@@ -103,7 +103,7 @@ impl Session {
                 Ok(AccessResponse::WhoAmI(WhoAmI {
                     user,
                     access_key_id: self.access_key_id().unwrap_or_default().to_owned(),
-                    // They are nobody's business who was given a link.
+                    // The holder of a read-only link must not learn the user's roles.
                     roles: roles.filter(|_| only_reads.is_none()).unwrap_or_default(),
                     only_reads,
                 }))
@@ -111,14 +111,14 @@ impl Session {
         }
     }
 
-    /// Returns the keys that the caller's access key may read, when it is good for nothing else.
+    /// Returns the range that the caller's access key may read, if it is restricted to that.
     fn only_reads(&self) -> Option<KeyRange> {
         let view = self.backend.auth.view();
         self.access_key_id().and_then(|id| view.limits_of(id))?.only_reads.clone()
     }
 
-    /// Returns whether a listing shows the caller itself, or a role that it has. Everybody may see
-    /// that.
+    /// Returns whether a listing shows only the caller, or one of its roles. That requires no
+    /// permission.
     fn is_about_caller(&self, request: &AccessRequest) -> bool {
         let user = &self.principal().0;
         match request {
@@ -138,13 +138,13 @@ impl Session {
         action: Action<'_>,
         deadline: Instant,
     ) -> Result<AccessOperationResponse, RequestError> {
-        // Clients of release 0.3 ask for `auth enable` by a change of roles.
+        // Clients of release 0.3 send `auth enable` as a change of roles.
         let operation =
             LogOperation::from(Operation::Access(operation)).into_format(COMMAND_FORMAT_VERSION);
         validate_request_id(&request_id)?;
         match self.propose(Some(request_id), operation, Some(action), deadline).await? {
             OperationResponse::Access(response) => Ok(response),
-            // The same request id was used for another write before.
+            // The same request ID was used for a different write before.
             _ => Err(RequestError::Invalid {
                 reason: "the request id is that of a write of another kind".to_owned(),
             }),
@@ -181,8 +181,8 @@ impl Session {
     }
 }
 
-/// Refuses a password with which nobody could log in.
-fn refuse_long(new: &NewPassword) -> Result<(), RequestError> {
+/// Refuses a password that is longer than a login accepts.
+fn check_password_length(new: &NewPassword) -> Result<(), RequestError> {
     let bytes = new.password.as_ref().map_or(0, String::len);
     if bytes <= PASSWORD_BYTES_MAX {
         return Ok(());
@@ -191,7 +191,7 @@ fn refuse_long(new: &NewPassword) -> Result<(), RequestError> {
     Err(RequestError::Invalid { reason })
 }
 
-/// Hashes and seals a password, on a thread of its own.
+/// Hashes and seals a password on a blocking thread.
 async fn seal_password(
     keyring: &Arc<Keyring>,
     new: &NewPassword,
@@ -216,9 +216,9 @@ async fn seal_password(
     .await
 }
 
-/// Refuses operations that only nodes of the cluster propose: with sealed secrets, and about what
-/// nodes have seen.
-fn refuse_sealing(operation: &AccessOperation) -> Result<(), RequestError> {
+/// Refuses operations that only nodes may propose: those that carry sealed secrets, and those that
+/// record the use of access keys.
+fn refuse_internal_operation(operation: &AccessOperation) -> Result<(), RequestError> {
     if matches!(
         operation,
         AccessOperation::Bootstrap(_)
@@ -233,7 +233,7 @@ fn refuse_sealing(operation: &AccessOperation) -> Result<(), RequestError> {
     Ok(())
 }
 
-/// Returns one page of the requested listing; without records when the request lists nothing.
+/// Returns one page of the requested listing. The page is empty if the request is not a listing.
 fn list(tables: &AccessTables, request: &AccessRequest) -> Result<AccessResponse, OperationError> {
     let revision = tables.revision;
     let after = |listing: &Listing| (Bound::Excluded(listing.after.clone()), Bound::Unbounded);
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_together_are_everybody() {
+    fn the_pages_list_every_user() {
         let tables = tables(10_000, 120);
         let (mut listing, mut found, mut pages) = (Listing::default(), 0, 0);
         loop {
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listing_names_keys_without_their_secrets_and_misses_nobody_silently() {
+    fn a_listing_omits_secrets_and_rejects_unknown_names() {
         let tables = tables(3, 3);
         let of = |name: &str| Listing { of: Some(name.to_owned()), after: String::new() };
         let reply = list(&tables, &AccessRequest::Keys(of("001"))).unwrap();
@@ -353,7 +353,10 @@ mod tests {
             AccessOperation::Bootstrap(key.clone().into()),
             AccessOperation::CreateKey { key: key.into(), now_seconds: 0 },
         ] {
-            assert!(matches!(refuse_sealing(&operation), Err(RequestError::Invalid { .. })));
+            assert!(matches!(
+                refuse_internal_operation(&operation),
+                Err(RequestError::Invalid { .. })
+            ));
         }
     }
 }

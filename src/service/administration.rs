@@ -1,10 +1,12 @@
-//! Changes of who may do what and who is in the cluster, as front ends get them: each stands alone.
+//! Changes to access control and to the membership that arrive as standalone requests.
 //!
-//! # What must stay true
-//! A signed change is made once, also when somebody has captured it: it may have been taken back since. A
-//! write of keys is remembered with its response under its signature, so a copy of it gets that response.
-//! These changes have no place for one. So the signature of one that was made is remembered by a write that
-//! writes nothing, and a copy is refused.
+//! # Invariants
+//! A signed change is applied only once, even if an attacker replays it. That matters because the
+//! change may have been reverted since.
+//!
+//! For a write to keys, the state stores the response under the signature, and a replay gets that
+//! response. Administrative changes do not carry a signature into the log. After such a change, an
+//! empty write therefore records its signature, and a replay is refused.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +26,7 @@ use crate::types::{
 };
 
 impl FrontEnd {
-    /// Answers a question about members, or changes the membership.
+    /// Queries or changes the membership.
     ///
     /// # Errors
     /// As for [`Session::cluster`].
@@ -41,14 +43,14 @@ impl FrontEnd {
             let signed = signed.filter(|_| changes);
             session.refuse_replayed(signed, deadline).await?;
             let response = session.cluster(request, deadline).await?;
-            session.remember(signed, deadline).await;
+            session.record_signature(signed, deadline).await;
             Ok(response)
         };
         self.run(&session, self.calls.cluster, bytes, within, work).await
     }
 
-    /// Lists users, roles and keys, or changes them. A change is named by this node: `request` gets the
-    /// name. It is tried again as [`write_until_known`](Self::write_until_known) does.
+    /// Lists or changes users, roles and access keys. This node assigns the request ID and passes
+    /// it to `request`. A change is retried as in [`write_until_known`](Self::write_until_known).
     ///
     /// # Errors
     /// As for [`Session::access`].
@@ -60,16 +62,16 @@ impl FrontEnd {
     ) -> Result<AccessResponse, RequestError> {
         let signed = caller.signed;
         let session = self.session(caller);
-        let attempts = Attempts { session: &session, names: &self.names, within };
-        let ask = async |request_id, until| {
+        let attempts = Attempts { session: &session, request_ids: &self.request_ids, within };
+        let attempt = async |request_id, until| {
             let request = request(request_id);
             let changes = Action::Access(&request).is_mutation();
             session.refuse_replayed(signed.filter(|_| changes), until).await?;
             Ok((session.access(request, until).await?, changes))
         };
         let work = async |deadline| {
-            let (response, changes) = attempts.run(deadline, ask, |_| 0).await?;
-            session.remember(signed.filter(|_| changes), deadline).await;
+            let (response, changes) = attempts.run(deadline, attempt, |_| 0).await?;
+            session.record_signature(signed.filter(|_| changes), deadline).await;
             Ok(response)
         };
         self.run(&session, self.calls.access, 0, within, work).await
@@ -88,7 +90,7 @@ impl FrontEnd {
     /// Applies a change that only etcd's API makes, such as `auth enable`.
     ///
     /// # Errors
-    /// The caller is no administrator, or the change was not applied in time.
+    /// The caller is not an administrator, or the change was not applied in time.
     pub async fn administer(
         &self,
         caller: Caller,
@@ -97,14 +99,14 @@ impl FrontEnd {
     ) -> Result<(), RequestError> {
         let signed = caller.signed;
         let session = self.session(caller);
-        let attempts = Attempts { session: &session, names: &self.names, within };
-        let ask = async |request_id, until| {
+        let attempts = Attempts { session: &session, request_ids: &self.request_ids, within };
+        let attempt = async |request_id, until| {
             session.refuse_replayed(signed, until).await?;
             session.propose(Some(request_id), operation.clone(), None, until).await
         };
         let work = async |deadline| {
-            attempts.run(deadline, ask, |_| 0).await?;
-            session.remember(signed, deadline).await;
+            attempts.run(deadline, attempt, |_| 0).await?;
+            session.record_signature(signed, deadline).await;
             Ok(())
         };
         self.run(&session, self.calls.access, 0, within, work).await
@@ -112,7 +114,7 @@ impl FrontEnd {
 }
 
 impl Session {
-    /// Refuses a signed change that was made before, through whichever node.
+    /// Refuses a signed change that has already been applied through any node.
     pub(super) async fn refuse_replayed(
         &self,
         signed: Option<SignedRequest>,
@@ -131,19 +133,19 @@ impl Session {
         let (dated_seconds, through_seconds) =
             (key.dated_seconds, view.forgotten().signatures_through_seconds);
         if dated_seconds <= through_seconds {
-            // What is dated so early may have been forgotten.
+            // A signature this old may have been evicted, so a replay cannot be ruled out.
             return Err(OperationError::RequestExpired { dated_seconds, through_seconds }.into());
         }
         Ok(())
     }
 
-    /// Remembers that a signed change was made.
-    pub(super) async fn remember(&self, signed: Option<SignedRequest>, deadline: Instant) {
+    /// Records the signature of a change that has been applied.
+    pub(super) async fn record_signature(&self, signed: Option<SignedRequest>, deadline: Instant) {
         if signed.is_none() {
             return;
         }
         let nothing = Operation::Txn(TxnRequest::default());
-        if let Err(error) = self.write_alone(signed, nothing, deadline).await {
+        if let Err(error) = self.write_standalone(signed, nothing, deadline).await {
             tracing::warn!(%error, "a signed request could be replayed for some minutes");
         }
     }

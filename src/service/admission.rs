@@ -1,12 +1,13 @@
 //! Admission: budgets for requests and bytes, for each connection, each user and the whole node.
 //!
-//! The users of a node share its budget fairly: none has more under way than it leaves free. So
-//! there is always room for another one. An operator may also limit what a user asks in a second.
+//! The users of a node share its budget fairly: no user may have more in flight than it leaves
+//! free. Capacity therefore always remains for another user. An operator may also set a rate limit
+//! per user.
 //!
-//! A request that exceeds a budget is refused at once, or waits if its front end says so. When a
-//! request arrives, its bytes are estimated from its own size. When its response is known, the
-//! estimate is replaced by the size of the response. The bytes are returned when the response has
-//! been handed to the socket, or when the request is dropped. A client that does not read its
+//! A request that exceeds a budget is refused at once, or waits if its front end is configured to.
+//! When a request arrives, its bytes are estimated from its own size. When its response is known,
+//! the estimate is replaced by the size of the response. The bytes are released when the response
+//! has been written to the socket, or when the request is dropped. A client that does not read its
 //! responses therefore uses up only the budget of its own connection.
 
 use std::collections::HashMap;
@@ -16,11 +17,11 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::limits::CONNECTION_LONG_READS_MAX;
-use super::pace::{NotAdmitted, Pace, Paced};
+use super::rate_limit::{NotAdmitted, Pace, RateLimiter};
 use crate::budget::Budget;
 use crate::rpc::message::{Effect, ServiceRequest};
 
-/// From so many users on, those without anything under way are forgotten.
+/// The number of users from which on the shares of idle users are evicted.
 const SHARES_KEPT: usize = 64;
 
 /// The budgets of a node, or of one connection.
@@ -28,29 +29,29 @@ const SHARES_KEPT: usize = 64;
 pub struct Admission {
     requests: Budget,
     bytes: Budget,
-    /// What each user may ask in a second.
+    /// The rate limit of each user.
     pace: Pace,
-    /// By user. Those without any connection or request are removed from time to time.
+    /// The share of each user. Users without a connection or request are evicted periodically.
     shares: Mutex<HashMap<String, Arc<Share>>>,
 }
 
-/// What one user has under way, on all of its connections.
+/// What one user has in flight, across all of its connections.
 #[derive(Debug)]
 pub struct Share {
     requests: Budget,
     bytes: Budget,
-    paced: Paced,
-    /// Limits how many reads over many keys it has under way in requests that stand alone.
+    limiter: RateLimiter,
+    /// Limits how many long reads the user has in flight in standalone requests.
     pub(super) long_reads: Arc<Semaphore>,
-    /// Orders its calls that wait for admission.
+    /// Queues the user's calls that wait for admission.
     pub(super) waiting: tokio::sync::Mutex<()>,
 }
 
 impl Default for Share {
     fn default() -> Self {
-        let (requests, bytes, paced, waiting) = Default::default();
+        let (requests, bytes, limiter, waiting) = Default::default();
         let long_reads = Arc::new(Semaphore::new(CONNECTION_LONG_READS_MAX));
-        Self { requests, bytes, paced, long_reads, waiting }
+        Self { requests, bytes, limiter, long_reads, waiting }
     }
 }
 
@@ -67,33 +68,33 @@ impl Share {
 }
 
 impl Admission {
-    /// Creates budgets of which nothing is used.
+    /// Creates unused budgets.
     pub fn new(requests_max: usize, bytes_max: usize) -> Self {
         let (requests, bytes) = (Budget::new(requests_max), Budget::new(bytes_max));
         Self { requests, bytes, pace: Pace::default(), shares: Mutex::default() }
     }
 
-    /// Limits what each user may ask in a second.
+    /// Sets the rate limit of each user.
     pub fn with_pace(self, pace: Pace) -> Self {
         Self { pace, ..self }
     }
 
-    /// Returns the share of a user. Its connections and requests have it in common.
+    /// Returns the share of a user, which all of its connections and requests use.
     pub fn share_of(&self, user: &str) -> Arc<Share> {
         let mut shares = self.shares.lock();
         if let Some(share) = shares.get(user) {
             return Arc::clone(share);
         }
-        // Each time that the table has doubled.
+        // Sweep each time the table has doubled in size.
         if shares.len() >= SHARES_KEPT && shares.len().is_power_of_two() {
             shares.retain(|_, share| Arc::strong_count(share) > 1);
         }
         Arc::clone(shares.entry(user.to_owned()).or_default())
     }
 
-    /// Returns whether a user would leave as much free as it has. Its first request may take all
-    /// that is free.
-    fn leaves_room(&self, share: &Share, cost: Cost) -> bool {
+    /// Returns whether the user would leave at least as much free as it holds. Its first request
+    /// may take all that is free.
+    fn is_within_fair_share(&self, share: &Share, cost: Cost) -> bool {
         let fits = |budget: &Budget, held: &Budget, more: usize| {
             let held = held.used();
             more == 0
@@ -139,9 +140,9 @@ impl Admission {
 /// What a request takes from the budgets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cost {
-    /// How many requests it counts as: 0 while it only waits for something to happen.
+    /// How many requests it counts as. A request that only waits for an event counts as 0.
     pub requests: usize,
-    /// The bytes of the request: the first estimate of what it takes.
+    /// The size of the request, which is the initial estimate of its memory use.
     pub bytes: usize,
     /// Whether the request may be refused. Requests that keep the cluster alive may not.
     pub refusable: bool,
@@ -176,7 +177,8 @@ impl ConnectionAdmission {
         Arc::new(Self { node, own })
     }
 
-    /// Admits a request of a user, if it has one, or refuses what exceeds a budget.
+    /// Admits a request, or refuses it if it exceeds a budget. `share` is that of its user, if it
+    /// has one.
     pub(crate) fn admit(
         self: &Arc<Self>,
         share: Option<&Arc<Share>>,
@@ -195,22 +197,22 @@ impl ConnectionAdmission {
     }
 
     fn take(&self, share: Option<&Arc<Share>>, cost: Cost) -> Result<(), NotAdmitted> {
-        if share.is_some_and(|share| !self.node.leaves_room(share, cost))
+        if share.is_some_and(|share| !self.node.is_within_fair_share(share, cost))
             || !self.own.try_take(cost)
         {
             return Err(NotAdmitted::FULL);
         }
-        let paced = match share {
-            Some(share) => share.paced.take(self.node.pace, cost.requests, cost.bytes),
+        let limiter = match share {
+            Some(share) => share.limiter.take(self.node.pace, cost.requests, cost.bytes),
             None => Ok(()),
         };
-        let taken = paced
+        let taken = limiter
             .and_then(|()| if self.node.try_take(cost) { Ok(()) } else { Err(NotAdmitted::FULL) });
         taken.inspect_err(|_| self.own.give_back(cost))
     }
 }
 
-/// The share of one request in the budgets. Dropping it returns the share.
+/// One request's part of the budgets. Dropping the permit releases it.
 #[derive(Debug)]
 pub(crate) struct Permit {
     admission: Arc<ConnectionAdmission>,
@@ -229,7 +231,9 @@ impl Permit {
         if let Some(share) = &self.share {
             share.bytes.take(bytes);
             share.bytes.give_back(self.cost.bytes);
-            share.paced.add_bytes(self.admission.node.pace, bytes.saturating_sub(self.cost.bytes));
+            share
+                .limiter
+                .add_bytes(self.admission.node.pace, bytes.saturating_sub(self.cost.bytes));
         }
         self.cost.bytes = bytes;
     }
@@ -307,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn users_without_anything_under_way_are_forgotten() {
+    fn idle_users_are_evicted() {
         let node = node();
         let kept = node.share_of("kept");
         for user in 0..10 * SHARES_KEPT {
@@ -332,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_set_aside_comes_back() {
+    fn dropping_a_reservation_releases_it() {
         let budget = Budget::new(100);
         let reserved = budget.try_reserve(90).expect("room");
         assert!(budget.try_reserve(11).is_none());
@@ -341,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_not_be_refused_is_not() {
+    fn a_non_refusable_request_is_always_admitted() {
         let node = node();
         let connection = connection(&node);
         let permits: Vec<_> = (0..5)

@@ -1,32 +1,33 @@
-//! Trying a change again, on behalf of a client that would not or may not do it itself.
+//! Retries a change on behalf of a client that does not or cannot retry it safely.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::naming::WriteNames;
+use super::request_ids::RequestIdPool;
 use super::session::Session;
 use crate::types::{OperationError, RequestError, RequestId};
 
-/// How often an attempt that is not answered looks whether another leader was elected.
-const ATTEMPT_LOOK: Duration = Duration::from_secs(2);
+/// How often a pending attempt checks whether a new leader was elected.
+const LEADER_POLL: Duration = Duration::from_secs(2);
 
-/// The first pause between two attempts; doubles up to [`PAUSE_MAX`].
+/// The initial backoff between two attempts. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 
-/// The longest pause between two attempts.
+/// The maximum backoff between two attempts.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// What the attempts at a change need.
+/// The context for retrying one change.
 pub(super) struct Attempts<'a> {
     pub(super) session: &'a Session,
-    pub(super) names: &'a WriteNames,
+    pub(super) request_ids: &'a RequestIdPool,
     pub(super) within: Duration,
 }
 
 impl Attempts<'_> {
-    /// Has a change applied once: tries under the same name until the outcome is known or the deadline
-    /// has passed. `attempt` gets the name and the deadline; `bytes_of` gives the size of a response.
+    /// Applies a change once, by retrying with the same request ID until the outcome is known or
+    /// the deadline has passed. `attempt` receives the request ID and the deadline. `bytes_of`
+    /// returns the size of a response.
     pub(super) async fn run<T, F>(
         &self,
         deadline: Instant,
@@ -37,21 +38,21 @@ impl Attempts<'_> {
         F: Future<Output = Result<T, RequestError>>,
     {
         let (user, now_ms) = (self.session.principal(), self.session.backend.applied_time_ms());
-        let mut name = self.names.take(user, now_ms, self.within);
+        let mut pooled = self.request_ids.take(user, now_ms, self.within);
         let (mut pause, mut is_in_doubt) = (PAUSE_MIN, false);
         loop {
             let auth_revision = self.session.backend.auth.view().revision();
             let outcome = tokio::select! {
                 biased;
-                outcome = attempt(name.id(), deadline) => outcome,
+                outcome = attempt(pooled.id(), deadline) => outcome,
                 () = self.superseded(deadline) => Err(unknown()),
             };
             let error = match outcome {
                 Ok(response) => {
-                    if let Some(id) = name.delivered(bytes_of(&response)) {
+                    if let Some(id) = pooled.delivered(bytes_of(&response)) {
                         // The caller must still get its response in time.
                         let left = deadline.saturating_duration_since(Instant::now());
-                        let until = Instant::now() + ATTEMPT_LOOK.min(left / 2);
+                        let until = Instant::now() + LEADER_POLL.min(left / 2);
                         let _ =
                             timeout_at(until, Box::pin(self.session.acknowledge(id, until))).await;
                     }
@@ -62,18 +63,18 @@ impl Attempts<'_> {
             if let RequestError::Operation(OperationError::SessionExpired { now_ms }) = &error
                 && !is_in_doubt
             {
-                // The state forgot the session before this change: nothing was applied.
-                let next = self.names.take(user, *now_ms, self.within);
-                std::mem::replace(&mut name, next).forget();
+                // The session expired before this change, so nothing was applied.
+                let next = self.request_ids.take(user, *now_ms, self.within);
+                std::mem::replace(&mut pooled, next).forget();
                 continue;
             }
             is_in_doubt |= error.leaves_doubt();
-            if self.may_succeed_anew(&error, auth_revision) {
-                // The refusal is stored under this name, so no attempt under it is ever applied.
-                (name, is_in_doubt) = (self.names.take(user, now_ms, self.within), false);
-            } else if !error.is_retryable() && !lacks_session_room(&error) {
-                // The state machine decides under the same name. Whoever else refuses the attempt
-                // says nothing about an earlier one.
+            if self.is_transient_refusal(&error, auth_revision) {
+                // The refusal is stored under this request ID, so only a new ID can succeed.
+                (pooled, is_in_doubt) = (self.request_ids.take(user, now_ms, self.within), false);
+            } else if !error.is_retryable() && !is_session_limit(&error) {
+                // Only the state machine deduplicates by request ID. A refusal from any other layer
+                // leaves the outcome of an earlier attempt unknown.
                 let is_known = !is_in_doubt || matches!(error, RequestError::Operation(_));
                 return Err(if is_known { error } else { unknown() });
             }
@@ -85,14 +86,14 @@ impl Attempts<'_> {
         }
     }
 
-    /// Returns whether the state machine has refused a change for a reason that passes. `auth_revision`
-    /// is the one by which it was authorised.
-    fn may_succeed_anew(&self, error: &RequestError, auth_revision: u64) -> bool {
+    /// Returns whether the state machine refused a change for a transient reason. `auth_revision`
+    /// is the revision against which the change was authorized.
+    fn is_transient_refusal(&self, error: &RequestError, auth_revision: u64) -> bool {
         match error {
             RequestError::Operation(
                 OperationError::TooManyDeletes { .. } | OperationError::DeleteUnderWay { .. },
             ) => true,
-            // The state machine does not know the credential, such as a certificate. This node does.
+            // The state machine cannot check credentials such as certificates, but this node can.
             RequestError::Operation(OperationError::PermissionDenied { .. }) => {
                 self.session.backend.raft.access().revision != auth_revision
             }
@@ -100,13 +101,16 @@ impl Attempts<'_> {
         }
     }
 
-    /// Returns when an attempt should be given up. Under the same leader it is not: the state may keep
-    /// only the revision of a large response, so a second attempt could learn less than the first.
+    /// Completes when an attempt should be abandoned: at the deadline, or once the term has
+    /// changed.
+    ///
+    /// An attempt is never abandoned under the same leader. The state may keep only the revision of
+    /// a large response, so a second attempt could return less than the first.
     async fn superseded(&self, deadline: Instant) {
         let term = || self.session.backend.raft.progress().term;
         let began = term();
         loop {
-            sleep_until(deadline.min(Instant::now() + ATTEMPT_LOOK)).await;
+            sleep_until(deadline.min(Instant::now() + LEADER_POLL)).await;
             if Instant::now() >= deadline || term() != began {
                 return;
             }
@@ -114,8 +118,9 @@ impl Attempts<'_> {
     }
 }
 
-/// Returns whether a change was not applied because no more responses can be kept for now.
-fn lacks_session_room(error: &RequestError) -> bool {
+/// Returns whether a change was refused because the limits on sessions or kept responses are
+/// reached.
+fn is_session_limit(error: &RequestError) -> bool {
     use OperationError::{TooManyResponsesKept, TooManySessions};
     matches!(error, RequestError::Operation(TooManySessions { .. } | TooManyResponsesKept { .. }))
 }

@@ -1,4 +1,4 @@
-//! What all requests of a node work with.
+//! The handles and limits that all requests of a node share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,13 +32,14 @@ pub struct Backend {
     pub(super) trusts_network: bool,
     /// Whether the node runs as `chainfire etcd`.
     pub(super) follows_etcd: bool,
-    /// Owns what requests leave running.
+    /// Owns the tasks that requests spawn.
     pub(super) tasks: Tasks,
     /// Limits how many reads over many keys are computed at the same time.
     pub(super) long_reads: Arc<Semaphore>,
     /// The budget for the bytes of their responses.
     pub(super) long_read_bytes: Budget,
-    /// How long a node may be without a leader and still answer serializable reads; none = forever.
+    /// How long a node may be without a leader and still serve serializable reads. `None` means no
+    /// limit.
     stale_max: Option<Duration>,
 }
 
@@ -73,9 +74,9 @@ impl Backend {
         })
     }
 
-    /// Refuses on a node that has been without a leader for too long: what it holds is old, the
-    /// rights of users too.
-    pub(super) fn check_hears_leader(&self) -> Result<(), RequestError> {
+    /// Fails if this node has had no leader for too long. Its state may then be stale, including
+    /// the users' permissions.
+    pub(super) fn check_not_stale(&self) -> Result<(), RequestError> {
         let Some(max) = self.stale_max else { return Ok(()) };
         let without = self.raft.without_leader();
         if without <= max {

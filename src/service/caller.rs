@@ -1,4 +1,4 @@
-//! Where a request comes from that stands alone.
+//! The origin of a standalone request.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -14,15 +14,15 @@ pub struct Caller {
     pub user: Option<SessionUser>,
     /// The address from which it came.
     pub remote: SocketAddr,
-    /// The id of the request in the audit log.
+    /// The ID of the request in the audit log.
     pub request_id: u128,
     /// Identifies the request when it is sent again; none without authentication.
     pub signed: Option<SignedRequest>,
 }
 
 impl Caller {
-    /// Returns on whose account the connection of the caller counts: the user, and without
-    /// authentication the address.
+    /// Returns the name whose connection quota the caller uses: the user, or the IP address without
+    /// authentication.
     pub fn holder(&self) -> Cow<'_, str> {
         match &self.user {
             Some(user) => Cow::Borrowed(&user.principal.0),
@@ -30,8 +30,7 @@ impl Caller {
         }
     }
 
-    /// Returns what the caller has proven itself with: its access key, and without authentication the
-    /// address.
+    /// Returns the caller's access key ID, or its IP address without authentication.
     pub fn credential(&self) -> Cow<'_, str> {
         match &self.user {
             Some(user) => Cow::Borrowed(&user.access_key_id),
@@ -39,7 +38,8 @@ impl Caller {
         }
     }
 
-    /// Returns who signed a request, and the signature as the request's name.
+    /// Returns the caller of a verified request. The signature serves as the request ID for
+    /// deduplication.
     pub fn of(verified: &Verified, now: AmzDate, remote: SocketAddr, request_id: u128) -> Self {
         let by = verified.by();
         let user = SessionUser {

@@ -1,4 +1,4 @@
-//! What a request is refused for before it is authorised.
+//! Validation of a request before it is authorized.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ impl Session {
     }
 }
 
-/// Refuses request ids that no correct client sends.
+/// Refuses request IDs that no correct client sends.
 pub(super) fn validate_request_id(id: &RequestId) -> Result<(), RequestError> {
     let counted_from_one = id.lowest_unanswered >= 1;
     let includes_itself = id.lowest_unanswered <= id.sequence;
@@ -54,8 +54,8 @@ pub(super) fn validate_request_id(id: &RequestId) -> Result<(), RequestError> {
     })
 }
 
-/// Refuses operations that only nodes may propose, and changes of users, roles and keys, which have
-/// a call of their own.
+/// Refuses operations that only nodes may propose, and changes to users, roles and access keys,
+/// which have their own call.
 pub(super) fn refuse_not_for_clients(operation: &Operation) -> Result<(), RequestError> {
     match operation {
         Operation::Access(_) => Err(RequestError::Invalid {

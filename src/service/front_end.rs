@@ -1,10 +1,10 @@
-//! The service for front ends in which each request stands alone, such as HTTP.
+//! The service for front ends with standalone requests, such as HTTP.
 //!
-//! Over RPC, a connection has a [`Session`] and its own budgets. A single request brings the same
-//! information with it (the user and the deadline), and is treated in the same way: the same
-//! checks, authorisation, budgets, limits on long reads, and metrics apply. The difference is that
-//! it has no client session for retries. A signed write is identified by its signature. On a node
-//! without authentication a write has no id, so sending it again writes again.
+//! Over RPC, a connection has a [`Session`] and its own budgets. A standalone request carries the
+//! same information (the user and the deadline) and is treated in the same way: the same checks,
+//! authorization, budgets, limits on long reads, and metrics apply. The difference is that it has
+//! no client session for retries. A signed write is identified by its signature. On a node without
+//! authentication a write has no ID, so sending it again writes again.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use super::attempts::Attempts;
 use super::audit::{AuditKind, AuditLines, AuditQuery};
 use super::backend::Backend;
 use super::caller::Caller;
+use super::faults::EndsOn;
 use super::health::Condition;
 use super::limits::CONNECTION_LONG_READS_MAX;
-use super::naming::WriteNames;
 use super::observer::{CallerRefused, RefusedRequest, RequestLog, RequestObserver};
 use super::reads::ReadRange;
+use super::request_ids::RequestIdPool;
 use super::session::Session;
-use super::trouble::EndsOn;
 use super::watch::Watcher;
 use crate::access::Action;
 use crate::actors::NodeReport;
@@ -45,8 +45,7 @@ use crate::types::{
     RateSample, RequestError, TxnRequest, TxnResponse, Written,
 };
 
-/// The service for all callers of one front end, which share its budgets. See the head of this
-/// module.
+/// The service for all callers of one front end, which share its budgets.
 pub struct FrontEnd {
     pub(super) backend: Arc<Backend>,
     pub(super) node: Arc<Admission>,
@@ -55,7 +54,7 @@ pub struct FrontEnd {
     rules: Rules,
     pub(super) log: Arc<RequestLog>,
     pub(super) calls: FrontEndCalls,
-    pub(super) names: WriteNames,
+    pub(super) request_ids: RequestIdPool,
 }
 
 /// What etcd's response headers contain besides the revision.
@@ -84,13 +83,13 @@ pub struct FrontEndCalls {
     lease: Method,
     watch: Method,
     audit: Method,
-    /// Whether a node that has not heard of a leader for long answers its serializable reads.
+    /// Whether serializable reads are served even after a long time without a leader.
     reads_stale: bool,
     /// Whether a call waits for admission. The front end must then bound the calls that wait.
     pub(super) waits: bool,
 }
 
-/// Names the calls of a front end after it.
+/// Builds the calls of a front end, with its name as their prefix.
 macro_rules! calls {
     ($front:literal, $is_etcd:literal) => {
         FrontEndCalls {
@@ -119,8 +118,8 @@ const fn method(name: &'static str, effect: Effect) -> Method {
 impl FrontEndCalls {
     /// The calls of the HTTP gateway.
     pub const HTTP: Self = calls!("http", false);
-    /// The calls of etcd's API, whose clients expect such reads to be answered always, and do not
-    /// retry a refused call.
+    /// The calls of etcd's API. Its clients expect serializable reads always to be served, and do
+    /// not retry a refused call.
     pub const ETCD: Self = calls!("etcd", true);
 }
 
@@ -154,7 +153,7 @@ session_calls! {
     /// Runs a read-only transaction.
     read_txn(request: TxnRequest) -> TxnResponse, read_txn, request.wire_bytes(),
         |session, deadline| session.read_txn(request, false, deadline).await;
-    /// Keeps leases alive, or tells of them.
+    /// Renews or queries leases.
     lease(request: LeaseRequest) -> LeaseResponse, lease, request.wire_bytes(),
         |session, deadline| session.lease(request, deadline).await;
     /// Returns the status of this node.
@@ -166,13 +165,13 @@ session_calls! {
     /// Returns the conditions of the store.
     conditions() -> Conditions, members, 0,
         |session, _| session.conditions();
-    /// Gives free room of this node's state back to its disk.
+    /// Reclaims unused disk space on this node.
     defragment() -> Defragmented, defragment, 0,
         |session, _| session.defragment().await;
     /// Returns every member with its status.
     nodes() -> Vec<NodeReport>, members, 0,
         |session, _| session.nodes().await;
-    /// Returns what a member did for clients in the last hour.
+    /// Returns a member's request rates over the last hour.
     rates(node_id: NodeId) -> Vec<RateSample>, status, 0,
         |session, _| session.rates_of(node_id).await;
     /// Reads lines of this node's audit log.
@@ -211,7 +210,7 @@ impl FrontEnd {
             rules: Rules::DEFAULT,
             log,
             calls,
-            names: WriteNames::default(),
+            request_ids: RequestIdPool::default(),
         }
     }
 
@@ -234,12 +233,12 @@ impl FrontEnd {
         let bytes = operation.wire_bytes();
         let signed = caller.signed;
         let session = self.session(caller);
-        let work = async |deadline| session.write_alone(signed, operation, deadline).await;
+        let work = async |deadline| session.write_standalone(signed, operation, deadline).await;
         self.run(&session, self.calls.write, bytes, within, work).await
     }
 
-    /// Applies a write that brings no name. This node names it and tries it again, across a change of
-    /// leader too, until it knows the outcome or the time is up. It is applied once.
+    /// Applies a write that has no request ID, at most once. This node assigns an ID and retries,
+    /// also across leader changes, until the outcome is known or the deadline passes.
     ///
     /// # Errors
     /// As for [`Session::write`].
@@ -251,7 +250,7 @@ impl FrontEnd {
     ) -> Result<OperationResponse, RequestError> {
         let bytes = operation.wire_bytes();
         let session = self.session(caller);
-        let attempts = Attempts { session: &session, names: &self.names, within };
+        let attempts = Attempts { session: &session, request_ids: &self.request_ids, within };
         let write = |request_id, until| {
             session.write(WriteRequest { request_id, operation: operation.clone() }, until)
         };
@@ -259,7 +258,7 @@ impl FrontEnd {
         self.run(&session, self.calls.write, bytes, within, work).await
     }
 
-    /// Reads a range, or what else there is to know of one.
+    /// Reads a range, or something derived from one, such as its size.
     ///
     /// # Errors
     /// As for [`Session::range`].
@@ -280,7 +279,8 @@ impl FrontEnd {
         .await
     }
 
-    /// Waits until this node has applied what was acknowledged before. Returns whether it has in time.
+    /// Waits until this node has applied every write acknowledged so far. Returns `false` if it
+    /// fails or times out.
     pub async fn catch_up(&self, within: Duration) -> bool {
         let (raft, deadline) = (&self.backend.raft, Instant::now() + within);
         let is_current = raft.read_barrier(deadline).await.is_ok();
@@ -290,8 +290,8 @@ impl FrontEnd {
         tokio::time::timeout_at(deadline, keyring.reached(raft.access().revision)).await.is_ok()
     }
 
-    /// Begins to watch keys. Returns the watcher, and the first thing that it tells: that the watch
-    /// stands, or why not. Only the beginning counts against the budgets.
+    /// Starts one watch. Returns the watcher and its first response, which confirms or rejects the
+    /// watch. Only the creation counts against the budgets.
     ///
     /// # Errors
     /// As for [`Watcher::create`].
@@ -312,8 +312,8 @@ impl FrontEnd {
         Ok((watcher, created))
     }
 
-    /// Returns something to watch with, for a caller that may watch many keys. What it tells counts
-    /// against no budget: it is bounded in itself.
+    /// Returns a watcher for any number of watches. Its responses count against no budget, because
+    /// the watcher bounds them itself.
     pub fn watcher(&self, caller: Caller) -> Watcher {
         Arc::new(self.session(caller)).watcher()
     }
@@ -321,9 +321,9 @@ impl FrontEnd {
     /// Checks that a caller may administer the cluster, for requests that do nothing else here.
     ///
     /// # Errors
-    /// It may not.
-    pub fn check_administers(&self, caller: Caller) -> Result<(), RequestError> {
-        self.session(caller).may_or_refuse(Action::Snapshot)
+    /// The caller is not an administrator.
+    pub fn check_is_administrator(&self, caller: Caller) -> Result<(), RequestError> {
+        self.session(caller).check_permission(Action::Snapshot)
     }
 
     /// Returns the revision of users, roles and keys that this node has applied.
@@ -332,7 +332,7 @@ impl FrontEnd {
     }
 
     /// Waits until the member list has this node's addresses, which a new node publishes after the
-    /// first election. Returns whether it has them in time.
+    /// first election. Returns `false` on timeout.
     pub async fn await_published(&self, within: Duration) -> bool {
         let published = async {
             while !self.backend.raft.is_published() {
@@ -347,7 +347,7 @@ impl FrontEnd {
         self.backend.raft.progress().leader_id.is_some()
     }
 
-    /// Returns what this node knows of itself.
+    /// Returns this node's local health condition.
     pub fn condition(&self) -> Condition {
         Condition::of(&self.backend.raft)
     }
@@ -367,13 +367,13 @@ impl FrontEnd {
         self.log.caller_refused(refused);
     }
 
-    /// Returns when a stream that is opened now has to end.
-    pub fn trouble(&self, ends_on: EndsOn) -> impl Future<Output = Trouble> + Send + use<> {
-        Arc::clone(&self.backend).trouble(ends_on, Instant::now())
+    /// Completes when a fault ends a stream that is opened now.
+    pub fn wait_for_fault(&self, ends_on: EndsOn) -> impl Future<Output = Trouble> + Send + use<> {
+        Arc::clone(&self.backend).wait_for_fault(ends_on, Instant::now())
     }
 
-    /// Follows whether this node is in trouble.
-    pub fn troubles(&self) -> watch::Receiver<Option<Trouble>> {
+    /// Subscribes to this node's current fault, if any.
+    pub fn faults(&self) -> watch::Receiver<Option<Trouble>> {
         self.backend.watches.troubles()
     }
 
@@ -382,7 +382,7 @@ impl FrontEnd {
         self.backend.raft.applied_revision()
     }
 
-    /// Returns when this node has applied `revision`, or the time is up.
+    /// Waits until this node has applied `revision`, for at most `within`.
     pub async fn await_revision(&self, revision: u64, within: Duration) {
         let _awaits = self.backend.raft.await_commits();
         let mut applied = self.backend.raft.applied();
@@ -403,7 +403,7 @@ impl FrontEnd {
     }
 
     pub(super) fn session(&self, caller: Caller) -> Session {
-        // Each user has places of its own: one that reads much holds up nobody else.
+        // Each user has its own permits, so one heavy reader does not block others.
         let long_reads = match &caller.user {
             Some(user) => Arc::clone(&self.node.share_of(&user.principal.0).long_reads),
             None => Arc::clone(&self.long_reads),

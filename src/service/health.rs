@@ -4,7 +4,7 @@ use crate::actors::raft::RaftHandle;
 use crate::types::NodeRole;
 use crate::types::etcd_records::Alarm;
 
-/// What a node knows of itself without asking another.
+/// The health of a node according to its local state.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Condition {
     /// Whether it knows a leader.
@@ -13,12 +13,12 @@ pub struct Condition {
     pub is_full: bool,
     /// Whether the alarm `CORRUPT` is raised.
     pub is_corrupt: bool,
-    /// Whether it does not vote.
+    /// Whether it is a learner.
     pub is_learner: bool,
 }
 
 impl Condition {
-    /// Returns that of a running node.
+    /// Returns the condition of a running node.
     pub fn of(raft: &RaftHandle) -> Self {
         let (progress, records) = (raft.progress(), &raft.registry().etcd);
         Self {
@@ -29,8 +29,8 @@ impl Condition {
         }
     }
 
-    /// Runs the checks of `/livez` or `/readyz`, or the one that a longer path names. Returns whether
-    /// they passed, and the body of the response; none for another path.
+    /// Runs the checks of `/livez` or `/readyz`, or the single check that a longer path names.
+    /// Returns whether they passed, and the response body. Returns `None` for any other path.
     pub async fn probe(
         self,
         path: &str,
@@ -72,19 +72,20 @@ impl Condition {
         })
     }
 
-    /// Returns whether the node is healthy, and the body of the response. With `serializable=true` in the
-    /// `query` it needs no quorum, and with `exclude=NOSPACE` no space.
+    /// Returns whether the node is healthy, and the response body. `serializable=true` in `query`
+    /// skips the quorum check, and `exclude=NOSPACE` skips the space check.
     pub async fn health(
         self,
         query: Option<&str>,
         can_read: impl Future<Output = bool>,
     ) -> (bool, String) {
-        let asks = |pair| query.is_some_and(|query| query.split('&').any(|found| found == pair));
-        let reason = if self.is_full && !asks("exclude=NOSPACE") {
+        let has_parameter =
+            |pair| query.is_some_and(|query| query.split('&').any(|found| found == pair));
+        let reason = if self.is_full && !has_parameter("exclude=NOSPACE") {
             "ALARM NOSPACE"
-        } else if self.is_corrupt && !asks("exclude=CORRUPT") {
+        } else if self.is_corrupt && !has_parameter("exclude=CORRUPT") {
             "ALARM CORRUPT"
-        } else if asks("serializable=true") {
+        } else if has_parameter("serializable=true") {
             ""
         } else if !self.has_leader {
             "RAFT NO LEADER"

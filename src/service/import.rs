@@ -1,7 +1,7 @@
 //! The requests of an exact import from etcd, as a native connection sends them.
 //!
-//! Steps go to the log as they are. This node answers `Status` itself, seals the hash of a
-//! `Password`, and collects the pieces of a step that is longer than a request.
+//! Steps are proposed unchanged. This node serves `Status` itself, seals the hash of a `Password`,
+//! and reassembles a step that is longer than one request.
 
 use tokio::time::Instant;
 
@@ -31,7 +31,7 @@ impl Session {
         let Some(request) = ImportRequest::from_put(&write.operation) else {
             return self.write(write, deadline).await;
         };
-        // Boxed, because it is rare and large.
+        // Boxed, because the call is rare and its future is large.
         let response = Box::pin(self.import(write.request_id, request, deadline)).await?;
         Ok(OperationResponse::Put(response.into_put_response()))
     }
@@ -44,7 +44,7 @@ impl Session {
         deadline: Instant,
     ) -> Result<ImportResponse, RequestError> {
         validate_request_id(&request_id)?;
-        self.may_or_refuse(Action::Import)?;
+        self.check_permission(Action::Import)?;
         if !self.writes_format(COMMAND_FORMAT_2).await {
             let reason = "an exact import requires that every member is upgraded and 'chainfire \
                           upgrade finish' has run";
@@ -66,7 +66,8 @@ impl Session {
         Ok(ImportResponse { revision: applied.made_revision(), mark: None })
     }
 
-    /// Refuses or allows writes, which makes a snapshot for the way back to etcd complete.
+    /// Turns read-only mode on or off. It ensures that a snapshot for a rollback to etcd misses no
+    /// write.
     pub async fn set_read_only(
         &self,
         request_id: RequestId,
@@ -75,7 +76,7 @@ impl Session {
     ) -> Result<(), RequestError> {
         validate_request_id(&request_id)?;
         let change = EtcdChange::SetReadOnly(is_read_only);
-        self.may_or_refuse(Action::Etcd(&change))?;
+        self.check_permission(Action::Etcd(&change))?;
         if !self.writes_format(COMMAND_FORMAT_4).await {
             let reason = "read-only mode requires that every member is upgraded and 'chainfire upgrade finish' has run";
             return Err(RequestError::Refused { reason: reason.to_owned() });

@@ -1,4 +1,4 @@
-//! What people look at: how the nodes are, what they did, and who changed what.
+//! Diagnostic calls: node status, request rates and the audit log.
 
 use super::audit::{AuditKind, AuditLines, AuditQuery};
 use super::session::Session;
@@ -25,13 +25,14 @@ impl WireSize for AuditLines {
 }
 
 impl Session {
-    /// Returns where this node serves the console. Every access key may ask, as for who it is.
+    /// Returns where this node serves the console. Like `whoami`, it requires only an active access
+    /// key.
     pub fn console(&self) -> Result<Option<String>, RequestError> {
         self.permit(None, Action::Access(&crate::types::AccessRequest::WhoAmI))?;
         Ok(self.backend.console.clone())
     }
 
-    /// Returns how this node's actors and their tasks are.
+    /// Returns the health of this node's actors and their tasks.
     pub fn actors(&self) -> Result<Vec<ActorHealth>, RequestError> {
         self.permit(None, Action::Status)?;
         Ok(self.backend.health.actors())
@@ -49,7 +50,7 @@ impl Session {
         Ok(self.backend.raft.pending_moves().await)
     }
 
-    /// Returns where the store was at a time, if this node remembers it.
+    /// Returns the store's position at a given time, if this node has recorded it.
     pub fn point_at(&self, time_ms: u64) -> Result<Option<Point>, RequestError> {
         self.permit(None, Action::Status)?;
         Ok(self.backend.health.point_at(time_ms))
@@ -89,13 +90,13 @@ impl Session {
         Ok(self.backend.members.reports().await)
     }
 
-    /// Returns what this node did for clients in the last hour, the oldest first.
+    /// Returns this node's request rates over the last hour, the oldest first.
     pub fn rates(&self) -> Result<Vec<RateSample>, RequestError> {
         self.permit(None, Action::Status)?;
         Ok(self.backend.metrics.rates())
     }
 
-    /// Returns the same of any member.
+    /// Returns the request rates of any member.
     pub async fn rates_of(&self, node_id: NodeId) -> Result<Vec<RateSample>, RequestError> {
         if node_id == self.backend.raft.node().node_id {
             return self.rates();
@@ -116,11 +117,11 @@ impl Session {
             let reason = format!("the audit log cannot be read: {reason}");
             RequestError::Unavailable { reason }
         };
-        let places = self.backend.long_reads.clone();
-        let place = places.acquire_owned().await.map_err(|error| failed(error.to_string()))?;
+        let permits = self.backend.long_reads.clone();
+        let permit = permits.acquire_owned().await.map_err(|error| failed(error.to_string()))?;
         let audit = self.backend.audit.clone();
         let reading = blocking(move || {
-            let _place = place;
+            let _permit = permit;
             audit.read(query, kind, lines_max)
         });
         reading.await.map_err(|error| failed(error.to_string()))

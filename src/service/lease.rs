@@ -1,6 +1,6 @@
-//! What a caller may ask about leases.
+//! Lease renewals and queries.
 //!
-//! That there is a lease is no secret. Its keys are told to whoever may read them, one by one. On
+//! Any user may learn that a lease exists. Of its keys, a user sees only those that it may read. On
 //! etcd's port, etcd's stricter rules apply.
 
 use bytes::Bytes;
@@ -18,17 +18,17 @@ use crate::types::{
     DeleteRangeRequest, KeyRange, LeaseId, LeaseStatus, Operation, RangeRequest, RequestError,
 };
 
-/// Keys of a lease that are looked at for one response.
-const KEYS_LOOKED_AT_MAX: usize = 65_536;
+/// The maximum number of a lease's keys that are examined for one response.
+const KEYS_EXAMINED_MAX: usize = 65_536;
 
-/// Keys of a lease that are copied at a time.
+/// The number of a lease's keys that are copied at a time.
 const PAGE_KEYS: usize = 1_024;
 
 impl FrontEnd {
     /// Checks that a caller may read, or may write, every key of these leases, as etcd requires.
     ///
     /// # Errors
-    /// It may not.
+    /// The caller lacks the permission for at least one key.
     pub fn check_leased_keys(
         &self,
         caller: Caller,
@@ -36,13 +36,15 @@ impl FrontEnd {
         writes: bool,
     ) -> Result<(), RequestError> {
         let session = self.session(caller);
-        // Somebody who may touch every key costs no look at the leases.
-        if touching(KeyRange::all(), writes, |action| session.may(action)) {
+        // A caller with permission on all keys needs no check of each lease.
+        if with_range_action(KeyRange::all(), writes, |action| session.may(action)) {
             return Ok(());
         }
         ids.iter().try_for_each(|id| {
             session.visit_leased_keys(*id, |_, key| {
-                touching(KeyRange::single(key), writes, |action| session.may_or_refuse(action))
+                with_range_action(KeyRange::single(key), writes, |action| {
+                    session.check_permission(action)
+                })
             })
         })
     }
@@ -66,7 +68,7 @@ impl FrontEnd {
 }
 
 impl Session {
-    /// Keeps leases alive, or tells of them.
+    /// Renews or queries leases.
     pub async fn lease(
         &self,
         request: LeaseRequest,
@@ -91,7 +93,8 @@ impl Session {
         }
     }
 
-    /// Visits the keys of a lease, a page at a time: commands wait while a page is copied.
+    /// Visits the keys of a lease one page at a time, because apply is blocked while a page is
+    /// copied.
     fn visit_leased_keys(
         &self,
         id: LeaseId,
@@ -107,7 +110,8 @@ impl Session {
         }
     }
 
-    /// The keys of a large delete stay attached until it is written out, and exist no more.
+    /// Returns whether an attached key exists. A key that a staged delete covers stays attached
+    /// until the delete is written out.
     fn exists(&self, view: &View, key: &[u8]) -> Result<bool, RequestError> {
         if view.staged_deletes().is_empty() {
             return Ok(true);
@@ -135,9 +139,9 @@ impl Session {
     /// Returns the keys attached to a lease that this caller may read, as many as fit a response,
     /// and whether there may be more.
     fn readable_keys(&self, view: &View, id: LeaseId) -> Result<(Vec<Bytes>, bool), RequestError> {
-        let keys = view.leased_keys(id, &[], KEYS_LOOKED_AT_MAX);
+        let keys = view.leased_keys(id, &[], KEYS_EXAMINED_MAX);
         let (mut readable, mut bytes) = (Vec::new(), 0);
-        let mut more = keys.len() == KEYS_LOOKED_AT_MAX;
+        let mut more = keys.len() == KEYS_EXAMINED_MAX;
         for key in keys {
             let read = RangeRequest::new(KeyRange::single(key.clone()));
             if !self.may(Action::Range(&read)) || !self.exists(view, &key)? {
@@ -154,8 +158,8 @@ impl Session {
     }
 }
 
-/// Calls `decide` with an action that needs the right to read, or to write, a range.
-fn touching<T>(range: KeyRange, writes: bool, decide: impl FnOnce(Action<'_>) -> T) -> T {
+/// Calls `decide` with an action that requires read or write permission on a range.
+fn with_range_action<T>(range: KeyRange, writes: bool, decide: impl FnOnce(Action<'_>) -> T) -> T {
     if writes {
         let delete = DeleteRangeRequest { range, prev_kv: false };
         return decide(Action::Operation(&Operation::DeleteRange(delete)));

@@ -1,17 +1,18 @@
-//! Limits on the reads that one node, and one of its callers, may have under way.
+//! Limits on the reads and watches of one node, and of each of its callers.
 
 use std::time::Duration;
 
-/// After which time a client that was refused for overload should try again, in milliseconds.
+/// How long a client should wait before it retries after an overload, in milliseconds.
 pub const RETRY_AFTER_MS: u64 = 50;
 
-/// Most reads over many keys that one node computes at the same time, each on its own thread.
+/// The maximum number of long reads (reads over many keys) that one node runs at a time, each on
+/// its own thread.
 pub const LONG_READS_MAX: usize = 16;
 
-/// Most reads over many keys that one connection may have under way or waiting to be sent.
+/// The maximum number of long reads that one connection may have running or waiting to be sent.
 pub const CONNECTION_LONG_READS_MAX: usize = 8;
 
-/// Most bytes reserved for the responses of reads over many keys, on one node.
+/// The maximum memory that one node reserves for the responses of long reads.
 pub const LONG_READ_BYTES_MAX: usize = 128 * 1_024 * 1_024;
 
 /// A read that may return at most this many pairs is computed in the task of its connection.
@@ -20,20 +21,21 @@ pub const SHORT_READ_PAIRS_MAX: u64 = 16;
 const _: () =
     assert!(CONNECTION_LONG_READS_MAX < LONG_READS_MAX, "one caller cannot stop the reads");
 
-/// Most watches of one caller.
+/// The maximum number of watches of one caller.
 pub const WATCHES_PER_CALLER_MAX: usize = 65_536;
 
-/// Most watches that one response ends because their caller may not read the keys any more.
+/// The maximum number of watches that one response cancels because their read permission was
+/// revoked.
 pub const WATCHES_ENDED_AT_ONCE_MAX: usize = 4_096;
 
-/// Bytes of history that a watch which is behind reads at a time.
+/// The amount of history that a lagging watch reads at a time.
 pub const WATCH_READ_BYTES: usize = 1 << 20;
 
-/// Most leases listed in one response.
+/// The maximum number of leases in one response.
 pub const LEASES_LISTED_MAX: usize = 65_536;
 
-/// Bytes of updates in one response to a caller that watches, about.
+/// The approximate size limit of the updates in one watch response.
 pub const WATCH_RESPONSE_BYTES: usize = 1 << 20;
 
-/// The longest that a caller may wait for something to happen.
+/// The maximum time that one call may wait for watch updates.
 pub const WATCH_WAIT_MAX: Duration = Duration::from_secs(60);

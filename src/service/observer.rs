@@ -12,7 +12,7 @@ use crate::types::NodeId;
 /// Receives a call for each request and connection. The calls are in the path of a request, so they
 /// must not block.
 pub trait RequestObserver: Send + Sync + 'static {
-    /// So many requests were completed. `result` is `ok` or the kind of error.
+    /// `count` requests were completed. `result` is `ok` or the kind of error.
     fn answered(&self, method: &'static str, result: &'static str, count: usize, took: Duration) {
         let _ = (method, result, count, took);
     }
@@ -28,7 +28,7 @@ pub trait RequestObserver: Send + Sync + 'static {
         let _ = refused;
     }
 
-    /// Returns what counts the bytes of a connection from a peer.
+    /// Returns the byte counter for a connection from a peer.
     fn peer_traffic(&self, _peer: NodeId) -> Traffic {
         Box::new(|_, _| {})
     }
@@ -66,7 +66,7 @@ pub struct RequestLog {
 pub struct RefusedRequest<'a> {
     /// The address from which it came.
     pub remote: SocketAddr,
-    /// The id in its response.
+    /// The request ID in its response.
     pub request_id: u128,
     /// The key with which it claims to be signed. The claim was not verified.
     pub claimed_key_id: &'a str,

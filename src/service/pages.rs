@@ -1,5 +1,5 @@
-//! The pages of a range. The store gives responses of a bounded size, and whoever asks a front end for a
-//! range without a limit expects all of it.
+//! Reads a range page by page. The store bounds the size of each response, but a client that
+//! requests a range without a limit expects all of it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +17,9 @@ pub struct Pages {
     caller: Caller,
     /// How long reading a page may take.
     within: Duration,
-    /// What was not read yet; none after the last page.
+    /// The unread part of the range, or `None` after the last page.
     rest: Option<RangeRequest>,
-    /// Present once the range has begun: compaction does not end it then.
+    /// Set once the first page is read, so that compaction cannot fail the later ones.
     pin: Option<HistoryPin>,
 }
 
@@ -34,7 +34,7 @@ impl Pages {
         Self { service: Arc::clone(service), caller, within, rest: Some(range), pin: None }
     }
 
-    /// Begins again at the first page of `range`, in the revision that the first page has decided.
+    /// Restarts at the first page of `range`, and keeps the pin on the revision that was read.
     #[must_use]
     pub fn again(self, range: RangeRequest) -> Self {
         Self { rest: Some(range), ..self }
@@ -45,8 +45,9 @@ impl Pages {
         self.rest.is_none()
     }
 
-    /// Reads the next page; none after the last. The first page decides the revision, and is the only
-    /// one that counts the keys. Only the last one says whether the limit leaves pairs out.
+    /// Reads the next page, or returns `None` after the last. The first page fixes the revision,
+    /// and is the only one that counts the keys. Only the last page sets `more`, if the limit
+    /// leaves pairs out.
     ///
     /// # Errors
     /// As for [`FrontEnd::range`].
@@ -69,8 +70,8 @@ impl Pages {
         Ok(Some(page))
     }
 
-    /// Reads a page. The first one is refused when the node has too much to do, as any other request.
-    /// A range that has begun waits.
+    /// Reads a page. Under overload, the first page is refused like any other request, and later
+    /// pages are retried.
     async fn read(&self, request: &RangeRequest) -> Result<RangeResponse, RequestError> {
         if self.pin.is_none() {
             return self.service.range(self.caller.clone(), request.clone(), self.within).await;
@@ -90,7 +91,8 @@ impl Pages {
     }
 }
 
-/// Asks for more of a range that was read at `revision` before, unless it named another one itself.
+/// Returns a request that continues a range first read at `revision`. A request that specifies its
+/// own revision keeps it.
 pub fn at(request: RangeRequest, revision: u64) -> RangeRequest {
     let revision = if request.revision == 0 { revision } else { request.revision };
     RangeRequest { revision, skip_count: true, serializable: true, ..request }

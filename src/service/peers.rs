@@ -1,12 +1,12 @@
 //! The calls that the nodes of a cluster make on each other. Each is passed to consensus, to the
 //! receiver of snapshots, or to the membership actor.
 //!
-//! The node that received a write from its client has validated, authorised and admitted it before
-//! forwarding it. This node must be the leader; it never forwards the write again. It records the
-//! change in its own audit log too, so that a member cannot make changes that nobody sees.
+//! The node that received a write from its client has validated, authorized and admitted it before
+//! forwarding it. This node must be the leader; it never forwards the write again. It also records
+//! the change in its own audit log, so that a member cannot make unaudited changes.
 //!
-//! Calls are taken of members and of nodes that join. Any other node may only ask what it is to the
-//! cluster.
+//! Calls are accepted from members and joining nodes. Any other node may only query membership
+//! status.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ macro_rules! boxed {
 /// The node at the other end of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct CallingPeer {
-    /// Its id.
+    /// Its node ID.
     pub node_id: NodeId,
     /// The address from which it connected.
     pub remote: SocketAddr,
@@ -69,7 +69,7 @@ impl PeerCalls {
         Self { peers, snapshots, members, audit, metrics }
     }
 
-    /// Reports that the last connection of a peer has ended.
+    /// Reports that the last connection from a peer has closed.
     pub fn hung_up(&self, peer: NodeId) {
         self.peers.disconnected(peer);
     }
@@ -85,11 +85,11 @@ impl PeerCalls {
         node: NodeId,
         request: &PeerRequest,
     ) -> Option<Result<PeerResponse, ServerError>> {
-        if is_for_strangers(request) || self.members.admits(node).await {
+        if is_open_to_non_members(request) || self.members.admits(node).await {
             return None;
         }
         let reason = format!("node {node} is no member of this cluster, and does not join it");
-        // Its own clients find other nodes that can do what they want.
+        // `Unavailable` makes that node's clients retry on other nodes.
         let refused = RequestError::Unavailable { reason };
         Some(PeerResponse::refusal(request.method_number(), refused))
     }
@@ -137,8 +137,8 @@ impl PeerCalls {
         founded.map_err(|error| RequestError::Unavailable { reason: error.to_string() })
     }
 
-    /// Executes a call of a peer that belongs to the cluster. All but the smallest are boxed: they wait
-    /// for disks or other nodes, and beside that a box costs nothing.
+    /// Executes a call of a peer that belongs to the cluster. All but the smallest futures are
+    /// boxed. They wait for disks or other nodes, so the allocation is negligible.
     pub async fn execute(
         &self,
         caller: CallingPeer,
@@ -208,9 +208,9 @@ impl PeerCalls {
     }
 }
 
-/// Returns whether a call is taken of nodes that are no members. A node that was removed must learn
-/// it, and one that was away long asks who its leader is.
-fn is_for_strangers(request: &PeerRequest) -> bool {
+/// Returns whether a call is accepted from non-members. A removed node must be able to learn of its
+/// removal, and a node that was down for long must be able to find the leader.
+fn is_open_to_non_members(request: &PeerRequest) -> bool {
     matches!(
         request,
         PeerRequest::Knows { .. }
@@ -218,7 +218,7 @@ fn is_for_strangers(request: &PeerRequest) -> bool {
     )
 }
 
-/// Begins the audit line of a change that a peer forwards for a user.
+/// Creates the audit record of a change that a peer forwards for a user.
 fn record(caller: CallingPeer, write: &ForwardedWrite) -> AuditRecord {
     let caller = AuditCaller {
         access_key_id: PEER_KEY_ID.to_owned(),

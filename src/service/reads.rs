@@ -11,8 +11,8 @@
 //! A read whose caller has gone (its deadline passed or its connection closed) stops within a
 //! thousand keys.
 //!
-//! A read may wait, for a quorum or for its turn. Its user's rights are therefore checked again by the
-//! users, roles and keys of the very view that it reads.
+//! A read may wait for a quorum or for a permit. Its user's permissions are therefore checked
+//! again, against the access tables of the view that it reads.
 //!
 //! A view of the state pins database pages and memory. It is therefore created where the read is
 //! computed and dropped when the read ends, and never lives across an `await`.
@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::asker::Reader;
+use super::authorization::Reader;
 use super::backend::Backend;
 use super::limits::{RETRY_AFTER_MS, SHORT_READ_PAIRS_MAX};
 use crate::access::Action;
@@ -46,7 +46,7 @@ pub trait Read: Send + Sync + 'static {
     /// Its response.
     type Response: Send + 'static;
 
-    /// Returns what its user must be permitted to do.
+    /// Returns the action to authorize.
     fn action(&self) -> Action<'_>;
 
     /// Returns whether the read touches only a few keys.
@@ -61,7 +61,7 @@ pub trait Read: Send + Sync + 'static {
     fn evaluate(&self, view: &View, visits: Visits<'_>) -> Evaluated<Self::Response>;
 }
 
-/// A read of one range. The user needs the right to read all of it.
+/// A read of one range. The user needs read permission on all of it.
 pub trait ReadRange: Read {
     /// Returns the range with its options.
     fn range(&self) -> &RangeRequest;
@@ -137,14 +137,14 @@ impl Read for TxnRequest {
     }
 }
 
-/// Asks how many bytes the pairs of a range take, up to its limit. The range is in key order.
+/// Computes the encoded size of a range's pairs in key order, up to its limit.
 #[derive(Clone, Debug)]
 pub struct RangeSizeRequest {
     /// The range.
     pub range: RangeRequest,
-    /// What a pair takes.
+    /// Returns the size of one pair.
     pub pair_bytes: PairBytes,
-    /// Nobody wants to know how much more than this it is.
+    /// The size beyond which counting stops.
     pub bytes_max: u64,
 }
 
@@ -177,7 +177,7 @@ impl ReadRange for RangeSizeRequest {
 
 impl WireSize for RangeSize {}
 
-/// Reads a range in another order than that of its keys, when the response does not fit into a page.
+/// Reads a range that is not in key order, when the response does not fit into a page.
 #[derive(Clone, Debug)]
 pub struct SortedRangeRequest {
     /// The range, with its order.
@@ -239,8 +239,8 @@ impl WireSize for FolderResponse {
     }
 }
 
-/// Reads from the state that this node has applied.
-/// `own` limits how many reads over many keys the caller has under way.
+/// Reads from the state that this node has applied. `own` limits how many long reads the caller has
+/// in flight.
 pub(super) async fn run<R: Read>(
     backend: &Arc<Backend>,
     own: &Semaphore,
@@ -250,7 +250,7 @@ pub(super) async fn run<R: Read>(
     if read.is_short() {
         return compute(backend, &reader, &read, &|| false);
     }
-    let _place = own.acquire().await.map_err(|_| unavailable())?;
+    let _permit = own.acquire().await.map_err(|_| unavailable())?;
     // The read runs in its own task, which is cancelled together with this call. A connection
     // pauses when its client does not read the responses, and it must not pause on a thread that
     // others need.
@@ -270,8 +270,8 @@ async fn compute_on_a_thread<R: Read>(
     let reserved = backend.long_read_bytes.try_reserve(ANSWER_BYTES_MAX);
     let reserved = reserved.ok_or(RequestError::Overloaded { retry_after_ms: RETRY_AFTER_MS })?;
     // Dropped when this task ends, whether it finished or was cancelled.
-    let waiting = Waiting::default();
-    let abandoned = Arc::clone(&waiting.0);
+    let guard = AbandonOnDrop::default();
+    let abandoned = Arc::clone(&guard.0);
     let computed = blocking(move || {
         let is_abandoned = || abandoned.load(Ordering::Relaxed);
         let response = compute(&backend, &reader, &read, &is_abandoned)?;
@@ -279,15 +279,15 @@ async fn compute_on_a_thread<R: Read>(
         Ok((response, reserved))
     });
     let computed = computed.await;
-    drop(waiting);
+    drop(guard);
     computed
 }
 
-/// Tells a read, by being dropped, that nobody waits for its response any more.
+/// Marks a read as abandoned when it is dropped.
 #[derive(Default)]
-struct Waiting(Arc<AtomicBool>);
+struct AbandonOnDrop(Arc<AtomicBool>);
 
-impl Drop for Waiting {
+impl Drop for AbandonOnDrop {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -310,7 +310,7 @@ fn compute<R: Read>(
     compute_in(&view, backend, reader, read, is_abandoned)
 }
 
-/// Computes a read in a view that is there.
+/// Computes a read in an existing view.
 pub(super) fn compute_in<R: Read>(
     view: &View,
     backend: &Backend,
@@ -318,8 +318,8 @@ pub(super) fn compute_in<R: Read>(
     read: &R,
     is_abandoned: &dyn Fn() -> bool,
 ) -> Result<R::Response, RequestError> {
-    // The read may have waited for long.
-    reader.asker.decide_again(backend, reader.auth_revision, &view.access(), read.action())?;
+    // Permissions may have changed while the read was waiting.
+    reader.identity.reauthorize(backend, reader.auth_revision, &view.access(), read.action())?;
     let evaluated = read.evaluate(view, Visits::until(is_abandoned));
     let response = evaluated.map_err(|error| backend.raft.unreadable(&error))?;
     Ok(response.ok_or(RequestError::DeadlinePassed)??)
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_is_short_when_everything_in_it_is_and_that_is_little() {
+    fn a_transaction_is_short_if_it_reads_few_single_keys() {
         let of = |operations: Vec<TxnOperation>| TxnRequest {
             success: operations,
             ..TxnRequest::default()

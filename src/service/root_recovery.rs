@@ -1,12 +1,13 @@
-//! Gives the holder of the cluster key a new access key of the user root.
+//! Issues a new access key for the user root to the holder of the cluster key.
 //!
-//! `@node` may call it, besides joining and replacing itself. It consists of ordinary changes, which
-//! the cluster proposes in its own name, so members of every release apply them.
+//! This is the only call that `@node` may make, apart from joining and replacing itself. The
+//! recovery consists of ordinary changes that the cluster proposes as its own principal, so members
+//! of every release can apply them.
 //!
-//! # What must stay true
-//! - Each change is in the audit log under `@node`; the last one as `root_recover`.
-//! - No access key that works is removed, except a temporary one when root has all it may have.
-//! - Enabling root revives none of its old access keys.
+//! # Invariants
+//! - Each change is audited under `@node`, and the last one as `root_recover`.
+//! - No working access key is removed, except a temporary one when root has reached its limits.
+//! - Enabling root reactivates none of its old access keys.
 //!
 //! # On failure
 //! The next step follows from the tables alone, so a repeated call continues.
@@ -29,19 +30,20 @@ use crate::types::{
 };
 use crate::{clock, entropy};
 
-/// How long the key lasts that is issued when root has as many working ones as it may have.
+/// The lifetime of the temporary access key that is issued when root already has the maximum number
+/// of working ones.
 const TEMPORARY_SECONDS: u64 = 86_400;
 
 impl Session {
-    /// Returns whether `request` is the holder of the cluster key asking for root's access.
+    /// Returns whether `request` is a root recovery by the holder of the cluster key.
     pub(super) fn is_root_recovery(&self, request: &AccessRequest) -> bool {
         self.principal().is_joining_node()
             && matches!(request, AccessRequest::CreateKey { user, limits, .. }
                 if user == ROOT && *limits == KeyLimits::default())
     }
 
-    /// Makes root an enabled administrator, and creates an access key for it. It stops at the deadline
-    /// even if somebody keeps undoing its steps.
+    /// Makes root an enabled administrator, and creates an access key for it. It stops at the
+    /// deadline even if another client keeps undoing its steps.
     pub(super) async fn recover_root(
         &self,
         keyring: &Keyring,
@@ -57,7 +59,7 @@ impl Session {
             let is_last = matches!(step, AccessOperation::CreateKey { .. });
             let operation = Operation::Access(step);
             let action = Action::Operation(&operation);
-            let record = self.asker.record(None, action, Decision::Allowed, "unknown");
+            let record = self.identity.record(None, action, Decision::Allowed, "unknown");
             let action = if is_last { "root_recover" } else { record.action };
             let audited = Audited::begin(&self.backend.audit, AuditRecord { action, ..record });
             let write = ForwardedWrite::of_cluster(operation);
@@ -79,7 +81,7 @@ impl Session {
     }
 }
 
-/// Returns the next change on the way to root having `key`.
+/// Returns the next change that is needed to give root `key`.
 fn next_step(tables: &AccessTables, key: &AccessKey, now_seconds: u64) -> AccessOperation {
     let name = ROOT.to_owned();
     let Some(root) = tables.users.get(ROOT) else { return AccessOperation::AddUser { name } };
@@ -96,19 +98,20 @@ fn next_step(tables: &AccessTables, key: &AccessKey, now_seconds: u64) -> Access
         key: AccessKey { limits, ..key.clone() }.into(),
         now_seconds,
     };
-    let (temporary, lasting): (Vec<_>, Vec<_>) =
+    let (temporary, permanent): (Vec<_>, Vec<_>) =
         tables.keys_of(ROOT).partition(|key| key.limits.is_temporary);
-    if lasting.len() < KEYS_PER_USER_MAX {
+    if permanent.len() < KEYS_PER_USER_MAX {
         return create(KeyLimits::default());
     }
-    let mut dead = lasting.iter().filter(|key| !key.active || key.limits.is_over(now_seconds));
-    let first_to_end = temporary.iter().min_by_key(|key| key.limits.ends_seconds);
-    let in_the_way = first_to_end.filter(|_| temporary.len() >= TEMPORARY_KEYS_PER_USER_MAX);
+    let mut unusable =
+        permanent.iter().filter(|key| !key.active || key.limits.is_over(now_seconds));
+    let first_to_expire = temporary.iter().min_by_key(|key| key.limits.ends_seconds);
+    let to_evict = first_to_expire.filter(|_| temporary.len() >= TEMPORARY_KEYS_PER_USER_MAX);
     // The last administrator's key cannot be removed, even if it has expired.
     let is_spare = |key: &AccessKey| {
         tables.edited(0, &[AccessEdit::RemoveKey(key.id.clone())]).has_administrator()
     };
-    match dead.find(|key| is_spare(key)).or(in_the_way) {
+    match unusable.find(|key| is_spare(key)).or(to_evict) {
         Some(key) => AccessOperation::RemoveKey { id: key.id.clone() },
         None => {
             let ends_seconds = now_seconds + TEMPORARY_SECONDS;

@@ -1,5 +1,5 @@
-//! The requests of one caller, whichever way it reached the node. Each one is checked, authorised,
-//! executed and recorded in the audit log.
+//! The requests of one caller, on any front end. Each one is validated, authorized, executed and
+//! recorded in the audit log.
 //!
 //! The order is the same for every call: first everything that can be refused without the state
 //! ([`machine::validate`]), then authorisation, then the work. The deadline that came with the call
@@ -17,8 +17,8 @@ use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-use super::asker::{Asker, Origin, Reader};
 use super::audit::change::{Audited, action_name};
+use super::authorization::{CallerIdentity, Origin, Reader};
 use super::backend::Backend;
 use super::caller::Caller;
 use super::checks::{refuse_not_for_clients, validate_request_id};
@@ -42,21 +42,22 @@ use crate::types::{
     TxnRequest, TxnResponse, Written,
 };
 
-/// How often the clock is looked at while a key waits for its end: somebody may set it.
-const CLOCK_LOOK: Duration = Duration::from_secs(10);
+/// How often the wall clock is checked for the expiry of an access key. It is polled because it can
+/// be set.
+const CLOCK_POLL: Duration = Duration::from_secs(10);
 
 /// One caller: a connection or a signed request. Creating one is cheap.
 pub struct Session {
     pub(super) backend: Arc<Backend>,
     /// The user on whose behalf it calls.
-    pub(super) asker: Arc<Asker>,
+    pub(super) identity: Arc<CallerIdentity>,
     /// Limits how many reads over many keys this caller may have under way or waiting to be sent.
     pub(super) long_reads: Arc<Semaphore>,
-    /// Whether it may read what a member has that has not heard of a leader for long.
+    /// Whether serializable reads are served even after a long time without a leader.
     reads_stale: bool,
     /// What its requests may contain.
     pub(super) rules: Rules,
-    /// The first client id that it used, and what the log has for it. Most callers have one.
+    /// The first client ID that it used, and the derived ID for the log. Most callers use only one.
     client: OnceLock<(ClientId, ClientId)>,
     /// The pieces of the last long step of an import.
     pub(super) import_pieces: Mutex<Vec<u8>>,
@@ -88,11 +89,11 @@ impl Session {
         user: Option<SessionUser>,
         remote: Option<SocketAddr>,
     ) -> Self {
-        let asker = Arc::new(Asker::new(user, remote, Origin::Connection));
+        let identity = Arc::new(CallerIdentity::new(user, remote, Origin::Connection));
         let long_reads = Arc::new(Semaphore::new(CONNECTION_LONG_READS_MAX));
         Self {
             backend,
-            asker,
+            identity,
             long_reads,
             reads_stale: false,
             rules: Rules::DEFAULT,
@@ -112,31 +113,32 @@ impl Session {
     ) -> Self {
         let Caller { user, remote, request_id, signed: _ } = caller;
         let line_id = id_of_one_request(request_id);
-        let asker = Arc::new(Asker::new(user, Some(remote), Origin::FrontEnd { line_id }));
+        let identity =
+            Arc::new(CallerIdentity::new(user, Some(remote), Origin::FrontEnd { line_id }));
         let (client, import_pieces) = Default::default();
-        Self { backend, asker, long_reads, reads_stale, rules, client, import_pieces }
+        Self { backend, identity, long_reads, reads_stale, rules, client, import_pieces }
     }
 
     /// Returns when the caller's key or user is no longer active.
     pub fn revoked(&self) -> impl Future<Output = ()> + Send + 'static {
         let mut views = self.backend.auth.watch();
-        let (asker, key_ended) = (Arc::clone(&self.asker), self.key_ended());
+        let (identity, key_expired) = (Arc::clone(&self.identity), self.key_expired());
         async move {
-            let Some(access_key_id) = asker.access_key_id() else {
+            let Some(access_key_id) = identity.access_key_id() else {
                 return std::future::pending().await;
             };
             let is_revoked =
-                |view: &Arc<AuthView>| !view.is_active(access_key_id, asker.principal());
+                |view: &Arc<AuthView>| !view.is_active(access_key_id, identity.principal());
             tokio::select! {
                 // An error means that the node is stopping, which closes the connection as well.
                 _ = views.wait_for(is_revoked) => {}
-                () = key_ended => {}
+                () = key_expired => {}
             }
         }
     }
 
-    /// Returns when the caller's key has ended, and never for a key without an end.
-    pub(super) fn key_ended(&self) -> impl Future<Output = ()> + Send + 'static {
+    /// Completes when the caller's access key expires. Never completes for a key without an expiry.
+    pub(super) fn key_expired(&self) -> impl Future<Output = ()> + Send + 'static {
         let view = self.backend.auth.view();
         let limits = self.access_key_id().and_then(|id| view.limits_of(id));
         let ends_seconds = limits.map_or(0, |limits| limits.ends_seconds);
@@ -145,25 +147,25 @@ impl Session {
                 return std::future::pending().await;
             }
             while let Some(left @ 1..) = ends_seconds.checked_sub(clock::wall().as_secs()) {
-                sleep(Duration::from_secs(left).min(CLOCK_LOOK)).await;
+                sleep(Duration::from_secs(left).min(CLOCK_POLL)).await;
             }
         }
     }
 
     /// Returns the user on whose behalf it calls.
     pub fn principal(&self) -> &Principal {
-        self.asker.principal()
+        self.identity.principal()
     }
 
     /// Returns the key that signs its requests; none without authentication.
     pub(super) fn access_key_id(&self) -> Option<&str> {
-        self.asker.access_key_id()
+        self.identity.access_key_id()
     }
 
-    /// Makes the id of a write unique to its user. The first response to a write is kept under its
-    /// id and may contain pairs. Somebody who learns the id of another user's write, for example
-    /// from an audit line, must not receive that response.
-    fn own(&self, id: RequestId) -> RequestId {
+    /// Scopes a request ID to its user. The first response to a write is kept under its ID and may
+    /// contain pairs. Someone who learns the ID of another user's write, for example from an audit
+    /// line, must not receive that response.
+    fn scope_to_user(&self, id: RequestId) -> RequestId {
         if self.principal().is_builtin() {
             return id;
         }
@@ -182,41 +184,45 @@ impl Session {
         request_id: Option<RequestId>,
         action: Action<'_>,
     ) -> Result<Permit<'a>, RequestError> {
-        let auth_revision = self.asker.decide(&self.backend, request_id, action)?;
+        let auth_revision = self.identity.authorize(&self.backend, request_id, action)?;
         if action.is_administrative() {
             self.backend.audit.check()?;
         }
         let is_audited = action.is_mutation() || matches!(action, Action::Snapshot);
         let audited = is_audited.then(|| {
-            let record = self.asker.record(request_id, action, Decision::Allowed, "unknown");
+            let record = self.identity.record(request_id, action, Decision::Allowed, "unknown");
             Audited::begin(&self.backend.audit, record)
         });
         Ok(Permit { auth_revision, audited })
     }
 
-    /// Refuses a change of users, keys or members to a caller that lost the right to it, also where this
-    /// node has not applied that yet.
-    async fn know_rights(&self, action: Action<'_>, deadline: Instant) -> Result<(), RequestError> {
+    /// Authorizes an administrative change after a read barrier. This refuses a caller whose
+    /// permission was revoked, even if this node had not yet applied the revocation.
+    async fn authorize_after_barrier(
+        &self,
+        action: Action<'_>,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
         if !action.is_administrative() || self.access_key_id().is_none() {
             return Ok(());
         }
-        let decided_by = self.asker.decide(&self.backend, None, action)?;
+        let authorized_at = self.identity.authorize(&self.backend, None, action)?;
         self.backend.raft.read_barrier(deadline).await?;
-        self.asker.decide_again(&self.backend, decided_by, &self.backend.raft.access(), action)
+        self.identity.reauthorize(&self.backend, authorized_at, &self.backend.raft.access(), action)
     }
 
-    /// Whether the caller may do something. Not audited: nothing is refused.
+    /// Returns whether the caller may perform an action. This only queries, so it is not audited.
     pub(super) fn may(&self, action: Action<'_>) -> bool {
-        self.asker.may(&self.backend, action)
+        self.identity.may(&self.backend, action)
     }
 
-    /// Refuses what the caller may not do, before work that costs something. What may be done is
-    /// authorised again with the change.
-    pub(super) fn may_or_refuse(&self, action: Action<'_>) -> Result<(), RequestError> {
-        self.asker.decide(&self.backend, None, action).map(drop)
+    /// Refuses an unauthorized action before expensive work begins. A permitted change is
+    /// authorized again when it is proposed.
+    pub(super) fn check_permission(&self, action: Action<'_>) -> Result<(), RequestError> {
+        self.identity.authorize(&self.backend, None, action).map(drop)
     }
 
-    /// Applies an operation, only once for each request id.
+    /// Applies an operation once per request ID.
     pub async fn write(
         &self,
         request: WriteRequest,
@@ -231,18 +237,18 @@ impl Session {
     /// Lets the state drop the responses before `request_id`, by a write that changes nothing.
     pub(super) async fn acknowledge(&self, request_id: RequestId, deadline: Instant) {
         let write = ForwardedWrite {
-            request_id: Some(self.own(request_id).into()),
+            request_id: Some(self.scope_to_user(request_id).into()),
             principal: self.principal().clone(),
             auth_revision: self.backend.auth.view().revision(),
             operation: Operation::Txn(TxnRequest::default()).into(),
         };
-        // Otherwise they are dropped when the session is used again, or expires.
+        // On failure, they are dropped when the session is reused or expires.
         let _ = self.backend.raft.propose(&write, deadline).await;
     }
 
     /// Applies a write outside any session. A `signed` write is applied only once, however often it
     /// is sent. Any other write is applied again each time.
-    pub(super) async fn write_alone(
+    pub(super) async fn write_standalone(
         &self,
         signed: Option<SignedRequest>,
         operation: Operation,
@@ -260,7 +266,7 @@ impl Session {
         }
     }
 
-    /// Authorises a valid operation and has it applied. `action` is what the caller asked for, when
+    /// Validates, authorizes and proposes an operation. `action` is what the caller requested, when
     /// that differs from the operation.
     pub(super) async fn propose(
         &self,
@@ -269,11 +275,11 @@ impl Session {
         action: Option<Action<'_>>,
         deadline: Instant,
     ) -> Result<OperationResponse, RequestError> {
-        let name = request_id.map(|request_id| self.own(request_id).into());
+        let name = request_id.map(|request_id| self.scope_to_user(request_id).into());
         self.propose_as(request_id, name, operation, action, deadline).await
     }
 
-    /// Like [`propose`](Self::propose), with the id under which the log knows the write.
+    /// Like [`propose`](Self::propose), with the ID that identifies the write in the log.
     async fn propose_as(
         &self,
         request_id: Option<RequestId>,
@@ -285,7 +291,7 @@ impl Session {
         self.validate(&operation).await?;
         let action = action.unwrap_or(Action::of(&operation));
         self.backend.raft.trust().check_serves()?;
-        self.know_rights(action, deadline).await?;
+        self.authorize_after_barrier(action, deadline).await?;
         let permit = self.permit(request_id, action)?;
         let write = ForwardedWrite {
             request_id: name,
@@ -301,13 +307,13 @@ impl Session {
             }
             _ => self.backend.raft.propose(&write, deadline).await,
         };
-        self.asker.log_if_slow(self.backend.raft.slow_log(), began, what, (request_id, name));
+        self.identity.log_if_slow(self.backend.raft.slow_log(), began, what, (request_id, name));
         permit.settle(&response, OperationResponse::made_revision);
         response
     }
 
-    /// Reads a range, or what else there is to know of one. The read is linearizable unless the
-    /// request asks for a serializable one.
+    /// Reads a range, or something derived from one, such as its size. The read is linearizable
+    /// unless the request asks for a serializable one.
     pub async fn range<R: ReadRange>(
         &self,
         request: R,
@@ -320,7 +326,7 @@ impl Session {
         self.catch_up(range.serializable, deadline).await?;
         let reader = self.reader(auth_revision);
         let read = reads::run(&self.backend, &self.long_reads, reader, request).await;
-        self.asker.log_if_slow(self.backend.raft.slow_log(), began, "range", (None, None));
+        self.identity.log_if_slow(self.backend.raft.slow_log(), began, "range", (None, None));
         read
     }
 
@@ -343,7 +349,7 @@ impl Session {
     }
 
     pub(super) fn reader(&self, auth_revision: u64) -> Reader {
-        Reader { asker: Arc::clone(&self.asker), auth_revision }
+        Reader { identity: Arc::clone(&self.identity), auth_revision }
     }
 
     /// Waits until this node's state is recent enough for a read.
@@ -355,7 +361,7 @@ impl Session {
         if !serializable {
             return self.backend.raft.read_barrier(deadline).await;
         }
-        if self.reads_stale { Ok(()) } else { self.backend.check_hears_leader() }
+        if self.reads_stale { Ok(()) } else { self.backend.check_not_stale() }
     }
 
     /// Returns the status of this node.
@@ -370,7 +376,7 @@ impl Session {
         Ok(self.backend.members.members())
     }
 
-    /// Gives free room of this node's state back to its disk. It goes on when the deadline passes.
+    /// Reclaims unused disk space on this node. The work continues after the deadline passes.
     pub async fn defragment(&self) -> Result<Defragmented, RequestError> {
         let permit = self.permit(None, Action::Defragment)?;
         let done = self.backend.snapshots.defragment().await;
@@ -386,7 +392,7 @@ impl Session {
     ) -> Result<SnapshotOpened, RequestError> {
         let permit = self.permit(None, Action::Snapshot)?;
         let opened = async {
-            // A node that hears of nobody has missed who may not have it any more.
+            // An isolated node may have missed the revocation of the caller's permission.
             self.catch_up(request.least_index.is_some(), deadline).await?;
             self.backend.snapshots.open_download(request).await
         };
@@ -400,7 +406,7 @@ impl Session {
         &self,
         request: SnapshotReadRequest,
     ) -> Result<SnapshotPiece, RequestError> {
-        self.may_or_refuse(Action::Snapshot)?;
+        self.check_permission(Action::Snapshot)?;
         let SnapshotReadRequest { digest, offset_bytes } = request;
         self.backend.snapshots.read_download(digest, offset_bytes).await
     }
@@ -419,18 +425,18 @@ impl Session {
 
     /// Reads a piece of an open stream.
     pub async fn stream_read(&self, request: StreamRead) -> Result<StreamPiece, RequestError> {
-        self.may_or_refuse(Action::Snapshot)?;
+        self.check_permission(Action::Snapshot)?;
         self.backend.snapshots.read_client_stream(request).await
     }
 
-    /// Answers a question about members, or changes the membership.
+    /// Queries or changes the membership.
     pub async fn cluster(
         &self,
         request: ClusterRequest,
         deadline: Instant,
     ) -> Result<ClusterResponse, RequestError> {
         self.backend.raft.trust().check_serves()?;
-        self.know_rights(Action::Cluster(&request), deadline).await?;
+        self.authorize_after_barrier(Action::Cluster(&request), deadline).await?;
         let permit = self.permit(None, Action::Cluster(&request))?;
         let reply = self.backend.members.execute(request, deadline).await;
         permit.settle(&reply, |_| 0);
@@ -438,7 +444,7 @@ impl Session {
     }
 }
 
-/// Derives the client id that the log uses. It is the same on every node and different for every
+/// Derives the client ID that the log uses. It is the same on every node and different for every
 /// user.
 fn client_of(principal: &Principal, client: ClientId) -> ClientId {
     let digest = Sha256::new()
@@ -473,12 +479,12 @@ mod tests {
     }
 
     #[test]
-    fn a_client_of_one_user_is_none_of_another() {
+    fn client_ids_are_scoped_to_their_user() {
         let of = |name: &str, client| client_of(&Principal(name.to_owned()), ClientId(client));
         assert_eq!(of("ann", 1), of("ann", 1));
         let others = [of("ann", 2), of("bob", 1), of("an", 1), ClientId(1)];
         assert!(others.iter().all(|other| *other != of("ann", 1)));
-        // The derived id must be the same on all nodes and in all releases.
+        // The derived ID must be the same on all nodes and in all releases.
         assert_eq!(of("ann", 1), ClientId(0x8ef5_3629_134b_69fe_e21f_db43_e240_7450));
     }
 

@@ -1,4 +1,4 @@
-//! The response of a transaction that is too large for the log.
+//! Recomputes the response of a transaction when it is too large for the log.
 //!
 //! The state machine is pure, so one node can compute the response again from the revision before the
 //! transaction. Only that node holds it.
@@ -14,12 +14,12 @@ use crate::storage::StorageError;
 use crate::storage::state::View;
 use crate::types::{OperationError, RequestError, TxnRequest, TxnResponse};
 
-/// Asks which response a transaction gets. Nothing is written.
+/// A read that evaluates a transaction for its response. Nothing is written.
 #[derive(Clone, Debug)]
 pub struct WholeTxn {
     /// The transaction.
     pub request: TxnRequest,
-    /// The revision before it; none = the current one.
+    /// The revision before the transaction. `None` means the current one.
     pub after: Option<u64>,
     /// The largest response. A larger one is refused.
     pub bytes_max: usize,

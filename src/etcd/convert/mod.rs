@@ -1,4 +1,4 @@
-//! Between etcd's messages and the store's own types.
+//! Conversions between etcd's messages and the store's own types.
 
 mod request;
 mod response;
@@ -6,7 +6,7 @@ mod response;
 pub(super) use request::{key_range, request_of_put, request_of_range, request_of_txn};
 pub(super) use response::{event, pair, response_of_range, response_of_txn};
 
-/// Converts a number of a request that means nothing when it is negative.
+/// Converts a request field for which a negative value means the same as 0.
 pub(super) fn to_u64(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }

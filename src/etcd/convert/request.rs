@@ -1,4 +1,4 @@
-//! Requests, with what can be wrong with them before anybody looks at the state.
+//! Converts requests, and rejects those that are invalid regardless of the state.
 
 use bytes::Bytes;
 
@@ -61,7 +61,7 @@ pub(in crate::etcd) fn request_of_range(message: RangeMessage) -> Result<RangeRe
     })
 }
 
-/// The order asked for. A target without an order sorts ascending.
+/// Returns the requested order. A target without an order sorts ascending.
 fn sort(message: &RangeMessage) -> Option<Sort> {
     let target = match message.sort_target() {
         By::Key => SortTarget::Key,
@@ -78,8 +78,8 @@ fn sort(message: &RangeMessage) -> Option<Sort> {
     Some(Sort { target, order })
 }
 
-/// Converts a transaction. The nested ones share the operations that it may have.
-/// `operations_max`: how many there may be in each list.
+/// Converts a transaction. `operations_max` limits the length of each list. As in etcd, a nested
+/// transaction may use only what its parent's longest list leaves of that limit.
 pub(in crate::etcd) fn request_of_txn(
     message: TxnMessage,
     operations_max: usize,
@@ -107,14 +107,14 @@ fn operation(message: RequestOp, left: usize) -> Result<TxnOperation, Failure> {
     }
 }
 
-/// Returns a comparison with the same outcome whose number is not negative, as no version and no revision
-/// is.
+/// Returns an equivalent comparison with a non-negative number. Versions and revisions are never
+/// negative, so a comparison with a negative number has a constant result.
 fn with_number(number: i64, operator: CompareOperator) -> (u64, CompareOperator) {
     match (u64::try_from(number), operator) {
         (Ok(number), operator) => (number, operator),
-        // Never.
+        // Always false.
         (Err(_), CompareOperator::Equal | CompareOperator::Less) => (0, CompareOperator::Less),
-        // Always.
+        // Always true.
         (Err(_), CompareOperator::NotEqual | CompareOperator::Greater) => {
             (u64::MAX, CompareOperator::NotEqual)
         }
@@ -129,7 +129,7 @@ fn compare(message: CompareMessage) -> Result<Compare, Failure> {
         CompareResult::NotEqual => CompareOperator::NotEqual,
     };
     let target = message.target();
-    // What is not given, or is given for another field, is 0 or empty.
+    // An operand that is missing, or that belongs to another target, counts as 0 or empty.
     let (number, operator) = match (target, &message.target_union) {
         (Target::Version, Some(TargetUnion::Version(number)))
         | (Target::Create, Some(TargetUnion::CreateRevision(number)))

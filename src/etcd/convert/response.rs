@@ -1,4 +1,4 @@
-//! Responses and what they contain.
+//! Converts responses, pairs and events to etcd's messages.
 
 use crate::etcd::api::to_i64;
 use crate::etcd::wire::etcdserverpb::response_op::Response;
@@ -71,7 +71,7 @@ fn operation(response: TxnOperationResponse) -> ResponseOp {
     ResponseOp { response: Some(response) }
 }
 
-/// The header of a response within another one: the revision alone.
+/// Returns the header of a nested response, which contains only the revision.
 fn inner(revision: u64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision: to_i64(revision), ..ResponseHeader::default() })
 }

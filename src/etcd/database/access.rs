@@ -1,8 +1,10 @@
-//! Decides which users, roles and passwords go to etcd, and whether its authentication is on.
+//! Decides which users, roles and passwords are exported to etcd, and whether its authentication is
+//! enabled.
 //!
-//! # What must stay true
-//! - Authentication is off only if it is known to be off, or if the caller says so.
-//! - When it is on, the report names a way in for an administrator, or says that there is none.
+//! # Invariants
+//! - Authentication is disabled only if it is known to be disabled, or if the caller requests that.
+//! - When it is enabled, the report names an administrator who can log in, or states that there is
+//!   none.
 
 use std::collections::BTreeMap;
 
@@ -28,18 +30,18 @@ pub enum Authentication {
     Off,
 }
 
-/// What the caller knows and wants of users.
+/// The options for exporting users.
 #[derive(Clone, Debug)]
 pub struct AccessOptions {
     /// Whether etcd requires a user.
     pub authentication: Authentication,
-    /// Opens passwords and access keys.
+    /// Decrypts sealed passwords and access keys.
     pub cluster_key: Option<ClusterKey>,
     /// The password of root, who is created if necessary.
     pub root_password: Option<SecretKey>,
 }
 
-/// What became of the users.
+/// The outcome of exporting users and roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct AccessReport {
     /// Users in the database.
@@ -48,22 +50,22 @@ pub struct AccessReport {
     pub roles: usize,
     /// Whether etcd requires a user.
     pub auth_enabled: bool,
-    /// A user with the role root who has a password; none when authentication is off.
+    /// A user with the role root who has a password. `None` when authentication is off.
     pub administrator: Option<String>,
     /// The access key whose secret has become that password.
     pub administrator_access_key: Option<String>,
-    /// What etcd does not get.
+    /// The credentials and users that are not exported.
     pub omitted: Omitted,
 }
 
-/// What etcd does not get.
+/// The credentials and users that are not exported to etcd.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Omitted {
     /// The user of each access key, by its ID.
     pub access_keys: BTreeMap<String, String>,
     /// Users whose password is an Argon2 hash.
     pub argon2_passwords: Vec<String>,
-    /// Users whose password could not be opened.
+    /// Users whose password could not be decrypted.
     pub sealed_passwords: Vec<String>,
     /// Users who are disabled. etcd has no such state.
     pub disabled_users: Vec<String>,
@@ -162,8 +164,8 @@ impl Access {
         }
     }
 
-    /// Gives an administrator a password, preferably root: the one that the caller gives, the one
-    /// that it has, or the secret of its access key.
+    /// Ensures that one administrator, preferably root, has a password. The order of preference is
+    /// the password that the caller gives, the existing one, and the secret of an access key.
     fn admit_administrator(&mut self, tables: &AccessTables, options: &AccessOptions) {
         if let Some(password) = &options.root_password {
             let root = self.users.entry(ROOT.to_owned()).or_insert_with(|| UserRecord::new(ROOT));
@@ -193,7 +195,7 @@ impl Access {
     }
 }
 
-/// A password has no limits, so it must not be made of a key that has any.
+/// A password has no restrictions, so it must not be derived from an access key that has any.
 fn is_unrestricted(key: &AccessKey) -> bool {
     key.active && key.limits.is_none()
 }
@@ -238,7 +240,8 @@ mod tests {
         ClusterKey::generate("test", &mut entropy::source())
     }
 
-    /// root has an access key, ann an imported password, bob one of ours, and eve is disabled.
+    /// root has an access key, ann has an imported password, bob has a native one, and eve is
+    /// disabled.
     fn tables(key: &ClusterKey) -> AccessTables {
         let seal = |key_id: &str, secret: &str| {
             let of = SealedFor { cluster_id: key.cluster_id, key_id, version: 1 };
@@ -278,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn bcrypt_hashes_go_along_and_roots_secret_becomes_its_password() {
+    fn bcrypt_hashes_are_exported_and_roots_secret_becomes_its_password() {
         let key = cluster_key();
         let access = Access::of(&tables(&key), &options(Authentication::On, Some(&key)));
         assert_eq!(access.users.keys().collect::<Vec<_>>(), ["ann", "bob", ROOT]);
@@ -308,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn the_internal_role_enables_authentication_and_stays_behind() {
+    fn auth_enable_is_exported_without_internal_roles() {
         let key = cluster_key();
         let (tables, options) = (tables(&key), options(Authentication::AsEnabled, Some(&key)));
         let open = Access::of(&tables, &options);

@@ -9,11 +9,11 @@
 //!   leaf      flags u32 | position u32 | key bytes u32 | value bytes u32      (an element)
 //! ```
 //!
-//! Numbers are little-endian, and a position counts from its element. The meta pages come first but
-//! depend on everything else, so a database is written twice: to nowhere for its [`Layout`], and
-//! then to its output.
+//! Numbers are little-endian, and a position is relative to its element. The meta pages come first
+//! but depend on everything else, so a database is written twice: first to a sink to compute its
+//! [`Layout`], and then to its output.
 //!
-//! # What must stay true
+//! # Invariants
 //! - Every branch has two children or more; bbolt panics when it rebalances one with fewer.
 //! - Memory holds one unfinished node for each level of one tree.
 
@@ -36,7 +36,7 @@ const FREELIST: u16 = 0x10;
 pub(crate) const IS_BUCKET: u32 = 0x01;
 const FREELIST_PAGE: u64 = 2;
 
-/// What the meta pages say.
+/// The values in the meta pages that depend on the contents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Layout {
     root: u64,
@@ -50,7 +50,7 @@ impl Layout {
     }
 }
 
-/// See the module.
+/// Builds a bbolt database bottom-up, one bucket at a time.
 pub(super) struct BoltWriter<W> {
     output: W,
     next_page: u64,
@@ -94,7 +94,7 @@ impl<W: Write> BoltWriter<W> {
         self.push(0, Element { key: key.to_vec(), value })
     }
 
-    /// Makes the pairs since the last call the bucket `name`.
+    /// Ends the bucket `name`, which contains the pairs added since the last call.
     pub(super) fn end_bucket(&mut self, name: &str) -> io::Result<()> {
         let mut level = 0;
         while level + 1 < self.levels.len() {
@@ -124,10 +124,10 @@ impl<W: Write> BoltWriter<W> {
         let node = &mut self.levels[level];
         node.bytes += element.bytes();
         node.elements.push(element);
-        // The last elements stay, so that the last node of the level has enough.
+        // Hold back the last elements, so that the level's last node has enough children.
         let ready = node.elements.len().saturating_sub(CHILDREN_MIN);
         let kept_bytes: usize = node.elements[ready..].iter().map(Element::bytes).sum();
-        // Full is when one more element would not fit.
+        // A node is full when one more element would not fit.
         let with_next = PAGE_HEAD_BYTES + node.bytes - kept_bytes + node.elements[ready].bytes();
         if ready < CHILDREN_MIN || with_next <= NODE_BYTES {
             return Ok(());

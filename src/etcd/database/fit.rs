@@ -1,4 +1,4 @@
-//! What will not fit, found before anything is written.
+//! Checks etcd's data against Chainfire's limits before anything is written.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,11 @@ use crate::types::import::KeyChange;
 use crate::types::limits::{KEY_BYTES_MAX, LEASES_PER_USER_MAX, REQUEST_BYTES_CEILING};
 use crate::types::{AccessOperation, GrantLeaseRequest, LeaseId, Operation, PutRequest};
 
-/// Most bytes of a key that a message shows.
+/// The maximum number of a key's bytes that a message shows.
 const SHOWN_BYTES_MAX: usize = 200;
 
-/// Most bytes of a key and its value in an exact import: a command, less the step around them.
+/// The maximum size of a key and its value in an exact import: that of a command, minus the step's
+/// overhead.
 const EXACT_BYTES_MAX: usize = REQUEST_BYTES_CEILING - 128;
 
 /// Checks a pair for an exact import.
@@ -41,7 +42,8 @@ pub(super) fn sizes(pair: &KeyChange) -> Result<(), String> {
     Err(format!("key {}: {reason}", shown(&pair.key)))
 }
 
-/// Checks a pair for an ordinary put by a user with these grants; none = they are not known.
+/// Checks a pair for an ordinary put by a user with these grants. `None` means that the grants are
+/// unknown.
 pub fn plain_pair(pair: &KeyChange, rules: Rules, grants: Option<&Grants>) -> Result<(), String> {
     let KeyChange { key, value, .. } = pair.clone();
     let put = Operation::Put(PutRequest { key, value, ..PutRequest::default() });
@@ -58,7 +60,8 @@ pub fn plain_pair(pair: &KeyChange, rules: Rules, grants: Option<&Grants>) -> Re
     Err(format!("key {}: {reason}", shown(&pair.key)))
 }
 
-/// Returns the least space that a pair takes in a store: its key is stored twice, and with metadata.
+/// Returns the minimum space that a pair takes in a store, which holds its key twice and adds
+/// metadata.
 pub fn stored_bytes(key: &[u8], value: &[u8]) -> u32 {
     u32::try_from(2 * key.len() + value.len() + 100).unwrap_or(u32::MAX)
 }
@@ -93,7 +96,7 @@ pub fn accounts(accounts: &Accounts, rules: Rules) -> Vec<String> {
         let reason = reason.or(too_many("roles", user.roles.len(), ROLES_PER_USER_MAX));
         found.extend(reason.map(|reason| format!("user {name:?}: {reason}")));
     }
-    // Root and the reserved roles take places, too.
+    // Root and the reserved roles count toward the limits too.
     found.extend(too_many("users", accounts.users.len(), USERS_MAX - 1));
     found.extend(too_many("roles", accounts.roles.len(), ROLES_MAX - 2));
     found
@@ -103,7 +106,7 @@ fn too_many(what: &str, count: usize, max: usize) -> Option<String> {
     (count > max).then(|| format!("{count} {what}; at most {max} are allowed"))
 }
 
-/// Returns a key as a message shows it.
+/// Formats a key for a message.
 pub fn shown(key: &[u8]) -> String {
     let rest = if key.len() > SHOWN_BYTES_MAX { "..." } else { "" };
     format!("\"{}\"{rest}", key[..key.len().min(SHOWN_BYTES_MAX)].escape_ascii())

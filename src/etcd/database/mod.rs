@@ -1,5 +1,5 @@
-//! etcd's files. `read` reads them, `convert` turns them into a state, and this file writes a snapshot
-//! in etcd's format, which both etcd and Chainfire restore.
+//! etcd's files. `read` parses them, and `convert` turns them into a state. This file writes a
+//! snapshot in etcd's format, which both etcd and Chainfire can restore.
 //!
 //! ```text
 //!   file     bbolt database | our own snapshot | zeros up to a multiple of 4,096 | SHA-256 of all before
@@ -53,7 +53,7 @@ pub enum DatabaseError {
     /// The snapshot cannot be read.
     #[error(transparent)]
     Snapshot(#[from] StorageError),
-    /// The snapshot holds a part of an import. In etcd, nothing would show that.
+    /// The snapshot contains a partial import, which would go unnoticed in etcd.
     #[error("an import from etcd had not finished; finish or abandon it, and save again")]
     Importing,
     /// The output failed.
@@ -61,7 +61,7 @@ pub enum DatabaseError {
     Output(#[from] io::Error),
 }
 
-/// What a file holds.
+/// A summary of a file's contents.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
     /// The revision at which etcd resumes.
@@ -88,7 +88,7 @@ pub struct Database {
     report: Report,
 }
 
-/// etcd's `leasepb.Lease`. Without a remaining time, a lease starts with its whole time to live.
+/// etcd's `leasepb.Lease`. Without a remaining TTL, a lease starts with its full TTL.
 #[derive(Clone, PartialEq, Message)]
 struct LeaseRecord {
     #[prost(int64, tag = "1")]
@@ -98,11 +98,11 @@ struct LeaseRecord {
 }
 
 impl Database {
-    /// Reads a verified snapshot to lay the file out. `scratch` is as for [`CurrentPairs::find`].
-    /// Blocks.
+    /// Reads a verified snapshot to compute the file's layout. `scratch` is as for
+    /// [`CurrentPairs::find`]. Blocks.
     ///
     /// # Errors
-    /// The snapshot is damaged or holds an unfinished import, or `scratch` is full.
+    /// The snapshot is corrupt or contains an unfinished import, or `scratch` is full.
     pub fn plan(
         snapshot: &SnapshotFile,
         options: &AccessOptions,
@@ -129,7 +129,7 @@ impl Database {
         Ok(database)
     }
 
-    /// Returns what the file holds.
+    /// Returns a summary of the file's contents.
     pub fn report(&self) -> &Report {
         &self.report
     }

@@ -153,7 +153,7 @@ fn staged(revision: u64, range: KeyRange, lease: i64) -> StagedDelete {
 }
 
 #[test]
-fn only_current_pairs_and_the_deletes_of_the_last_revision_go_along() {
+fn only_current_pairs_and_the_deletes_of_the_last_revision_are_exported() {
     let put = Some(0);
     let changes = [(2, "b", put), (3, "c", put), (4, "a", put), (5, "c", None), (6, "b", put)];
     let (report, file) = convert(&snapshot(&[&changes[..], &[(7, "d", None)]].concat(), 7, vec![]));
@@ -162,7 +162,7 @@ fn only_current_pairs_and_the_deletes_of_the_last_revision_go_along() {
 }
 
 #[test]
-fn keys_under_a_staged_delete_stay_behind_and_its_revision_cannot_be_watched() {
+fn keys_under_a_staged_delete_are_omitted_and_its_revision_cannot_be_watched() {
     let changes = [(2, "a/1", Some(0)), (3, "b", Some(9)), (4, "c", Some(0)), (6, "a/2", Some(0))];
     let deletes = vec![staged(5, KeyRange::prefix("a/"), 0), staged(7, KeyRange::all(), 9)];
     let (report, file) = convert(&snapshot(&changes, 7, deletes));
@@ -181,11 +181,11 @@ fn the_file_holds_the_snapshot_and_converts_to_itself() {
 }
 
 #[test]
-fn damage_anywhere_is_found_and_not_taken_for_a_file_of_etcd() {
+fn corruption_anywhere_is_detected_and_not_mistaken_for_an_etcd_file() {
     let (report, file) = convert(&snapshot(&[(2, "a", Some(0))], 2, vec![]));
     let start = report.database_bytes as usize;
-    let places = (0..file.len()).step_by(997).chain([16, 25, 56, start + 9, file.len() - 32]);
-    for at in places {
+    let offsets = (0..file.len()).step_by(997).chain([16, 25, 56, start + 9, file.len() - 32]);
+    for at in offsets {
         let mut flipped = file.clone();
         flipped[at] ^= 1;
         for damaged in [&flipped[..], &file[..at]] {

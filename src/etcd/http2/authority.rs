@@ -75,7 +75,7 @@ fn integer(bytes: &mut &[u8], prefix_bits: u32) -> Option<usize> {
     None
 }
 
-/// Returns whether the next string has Huffman's code, and its bytes.
+/// Returns whether the next string is Huffman-encoded, and its bytes.
 fn string<'a>(bytes: &mut &'a [u8]) -> Option<(bool, &'a [u8])> {
     let is_coded = *bytes.first()? >= 0x80;
     let length = integer(bytes, 7)?;

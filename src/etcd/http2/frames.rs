@@ -1,7 +1,7 @@
-//! Follows the frames of a connection (RFC 9113, 4.1). Pure.
+//! Tracks the frames of a connection (RFC 9113, 4.1). Pure.
 //!
-//! Nothing is refused here. From the first thing that is not understood, all bytes pass unchanged,
-//! and h2 reports the error.
+//! Nothing is refused here. Once anything fails to parse, all further bytes pass unchanged, and h2
+//! reports the error.
 
 use super::authority::Authorities;
 
@@ -9,9 +9,9 @@ pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEAD_BYTES: usize = 9;
 /// The frame size that every endpoint accepts.
 const PAYLOAD_BYTES_MAX: usize = 16_384;
-/// The most that is held back for one header block. The server accepts less.
+/// The maximum number of bytes buffered for one header block. The server's own limit is lower.
 const HELD_BYTES_MAX: usize = 64 << 10;
-/// The most frames in one header block.
+/// The maximum number of frames in one header block.
 const FRAGMENTS_MAX: usize = 16;
 const PRIORITY_BYTES: usize = 5;
 
@@ -61,7 +61,7 @@ impl Incoming {
         self.preface_bytes == PREFACE.len()
     }
 
-    /// Returns what to deliver in place of the next bytes; none to deliver them as they are.
+    /// Returns the bytes to deliver in place of `bytes`, or `None` to deliver them unchanged.
     pub(in crate::etcd) fn filter(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
         if !self.is_http2() && self.passing_bytes == 0 {
             let expected = &PREFACE[self.preface_bytes..];

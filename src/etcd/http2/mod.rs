@@ -1,8 +1,9 @@
-//! What h2 has no option for, done on the bytes of a connection.
+//! Workarounds for options that h2 lacks, applied to the raw bytes of a connection.
 //!
-//! h2 resets a request whose `:authority` is not that of a URI, and gRPC clients send lists of
-//! endpoints, socket paths and whole URLs there. Such a value is replaced before h2 sees it. h2 also
-//! resets malformed requests without telling hyper, so protocol errors are read from its output.
+//! h2 resets a request whose `:authority` is not a valid URI authority, but gRPC clients send lists
+//! of endpoints, socket paths and whole URLs there. Such a value is replaced before h2 sees it. h2
+//! also resets malformed requests without notifying hyper, so protocol errors are detected in its
+//! output.
 
 mod authority;
 mod frames;
@@ -20,7 +21,7 @@ pub(super) use frames::Incoming;
 use frames::Outgoing;
 
 /// A connection that calls `F` with the code of each protocol error. HTTP/1 passes unchanged.
-pub(super) struct Tolerant<S, F> {
+pub(super) struct Http2Filter<S, F> {
     stream: S,
     incoming: Incoming,
     /// Filtered bytes that were not read yet.
@@ -29,14 +30,14 @@ pub(super) struct Tolerant<S, F> {
     on_error: F,
 }
 
-impl<S, F> Tolerant<S, F> {
+impl<S, F> Http2Filter<S, F> {
     pub(super) fn new(stream: S, on_error: F) -> Self {
         let (incoming, outgoing) = (Incoming::default(), Outgoing::default());
         Self { stream, incoming, unread: Bytes::new(), outgoing, on_error }
     }
 }
 
-impl<S: AsyncRead + Unpin, F: Unpin> AsyncRead for Tolerant<S, F> {
+impl<S: AsyncRead + Unpin, F: Unpin> AsyncRead for Http2Filter<S, F> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -57,7 +58,7 @@ impl<S: AsyncRead + Unpin, F: Unpin> AsyncRead for Tolerant<S, F> {
     }
 }
 
-impl<S: AsyncWrite + Unpin, F: Fn(u32) + Unpin> AsyncWrite for Tolerant<S, F> {
+impl<S: AsyncWrite + Unpin, F: Fn(u32) + Unpin> AsyncWrite for Http2Filter<S, F> {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -25,9 +25,9 @@ fn only_invalid_authorities_change_however_the_bytes_arrive() {
         same(headers(b"\x83\x41\x03a:1")),
         (headers(b"\x40\x0a:authority\x07a:1,b:2"), headers(b"\x40\x0a:authority\x07xxxxxxx")),
         same(headers(b"\x40\x01k\x01/\x0f\x2f\x01/")),
-        // By the name of the second dynamic entry.
+        // The name refers to the second entry of the dynamic table.
         (headers(b"\x0f\x30\x01/"), headers(b"\x0f\x30\x01x")),
-        // Four slashes in Huffman's code.
+        // Four slashes, Huffman-encoded.
         (headers(b"\x01\x83\x61\x86\x18"), headers(b"\x01\x04xxxx")),
         (headers(b"\x81\x83"), headers(b"\x83")),
         (long(b'/'), long(b'x')),
@@ -35,7 +35,7 @@ fn only_invalid_authorities_change_however_the_bytes_arrive() {
             [frame(1, 0x29, b"\x02\0\0\0\0\0\x01\x02/\0\0"), frame(9, 4, b"/\x83")].concat(),
             frame(1, 5, b"\x01\x02xx\x83"),
         ),
-        // Too long to hold back.
+        // Too long to buffer.
         same(b"\x10\0\0\x01\x04\0\0\0\x01\x01\x01/".to_vec()),
     ]
     .into_iter()

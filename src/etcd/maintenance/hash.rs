@@ -32,8 +32,9 @@ pub(in crate::etcd) async fn hash_kv(
     Ok(HashKvResponse { header: api.header(revision), hash, compact_revision, hash_revision })
 }
 
-/// Hashes every pair as it was at a revision, on this node; 0 = now. It is the same on every member,
-/// whatever each of them has compacted. Also returns the current revision and the hashed one.
+/// Hashes every pair on this node as of revision `at`, where 0 means the current one. The hash is
+/// the same on every member, however far each has compacted. Also returns the current revision and
+/// the hashed one.
 async fn hash_at(api: &Api, context: &Context, at: u64) -> Result<(u32, u64, u64), Failure> {
     api.administer(context)?;
     let mut hasher = Hasher::new();

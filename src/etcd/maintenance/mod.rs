@@ -1,4 +1,4 @@
-//! The state of a node, and what administrators do with it.
+//! etcd's Maintenance service: status, defragmentation, snapshots and leadership transfer.
 
 mod hash;
 mod portable;
@@ -49,7 +49,8 @@ pub(super) async fn status(
     })
 }
 
-/// Gives free room back to the disk, while the node goes on. Nobody has to: free room is used again.
+/// Reclaims unused disk space while the node keeps serving. This is optional, because free pages
+/// are reused.
 pub(super) async fn defragment(
     api: &Api,
     context: &Context,

@@ -1,6 +1,6 @@
 //! Snapshots in etcd's format, for `chainfire etcd`.
 //!
-//! The file is made while it is sent, and is never stored on the node.
+//! The file is generated while it is sent, and is never stored on the node.
 
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
@@ -19,14 +19,14 @@ use crate::etcd::database::{AccessOptions, Authentication, Database, DatabaseErr
 use crate::etcd::failure::Failure;
 use crate::runtime::blocking;
 
-/// Most files that are made at the same time. Each takes a thread. Others wait.
+/// The maximum number of concurrent conversions. Each takes a thread, and others wait.
 const CONVERSIONS_MAX: usize = 2;
-/// A client that takes nothing for this long loses its turn.
+/// A conversion is aborted if its client reads nothing for this long.
 const UNREAD_MAX: Duration = Duration::from_secs(60);
-/// Bytes that are passed on at a time.
+/// The size of the pieces that the conversion passes to the sender.
 const PIECE_BYTES: usize = 256 * 1_024;
 
-/// See the module.
+/// Converts snapshots to etcd's format and streams them.
 pub struct PortableSnapshots {
     snapshots: SnapshotHandle,
     options: AccessOptions,
@@ -35,7 +35,7 @@ pub struct PortableSnapshots {
 }
 
 impl PortableSnapshots {
-    /// `scratch` is a directory for temporary files without a name.
+    /// Creates the converter. `scratch` is a directory for anonymous temporary files.
     pub fn new(
         snapshots: SnapshotHandle,
         cluster_key: Option<ClusterKey>,
@@ -46,27 +46,28 @@ impl PortableSnapshots {
         Self { snapshots, options, scratch, conversions: Arc::new(Semaphore::new(CONVERSIONS_MAX)) }
     }
 
-    /// Converts the open snapshot with this digest. `send` gets each piece with the number of bytes
-    /// from its start to the end of the file, and returns whether the client is still there.
+    /// Converts the open snapshot with this digest. `send` receives each piece with the number of
+    /// bytes from its start to the end of the file, and returns whether the client is still
+    /// connected.
     pub(super) async fn send<Sent: Future<Output = Result<bool, Failure>>>(
         &self,
         digest: [u8; 32],
         send: impl Fn(Bytes, u64) -> Sent,
     ) -> Result<(), Failure> {
         let file = self.snapshots.download(&digest)?;
-        let turn = Arc::clone(&self.conversions).acquire_owned().await;
-        let turn = turn.expect("the semaphore is never closed");
+        let permit = Arc::clone(&self.conversions).acquire_owned().await;
+        let permit = permit.expect("the semaphore is never closed");
         let (options, scratch) = (self.options.clone(), self.scratch.clone());
         let (pieces, mut received) = mpsc::channel(1);
         let written = blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
 
             let mut database = Database::plan(&file, &options, &scratch)?;
             log(database.report());
             let output = Pieces { pieces, left_bytes: database.report().size_bytes };
             database.write(BufWriter::with_capacity(PIECE_BYTES, output))
         });
-        // The receiver goes with this future, and that stops the writer.
+        // This future owns the receiver. Dropping it stops the writer.
         let sent = async move {
             while let Some((piece, left_bytes)) = received.recv().await {
                 self.snapshots.pace(piece.len()).await;
@@ -94,7 +95,7 @@ impl PortableSnapshots {
     }
 }
 
-/// etcdctl has no way to show this.
+/// Logs the credentials that etcd cannot restore, because etcdctl cannot display a warning.
 fn log(report: &Report) {
     let (access, omitted) = (&report.access, &report.access.omitted);
     let passwords = omitted.argon2_passwords.len() + omitted.sealed_passwords.len();

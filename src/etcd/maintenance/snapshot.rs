@@ -1,11 +1,11 @@
-//! A copy of the whole store, as `etcdctl snapshot save` takes it.
+//! Streams a snapshot of the whole store for `etcdctl snapshot save`.
 //!
 //! ```text
 //!   file    our own snapshot | zeros up to a multiple of 4,096 bytes | SHA-256 of all before: 32 bytes
 //! ```
 //!
-//! etcdctl only looks at the length. The file is no database of etcd's; `chainfire snapshot` reads it.
-//! Under `chainfire etcd` it is one; see `portable`.
+//! etcdctl checks only the length. The file is not an etcd database, and `chainfire snapshot` reads
+//! it. Under `chainfire etcd`, it is an etcd database; see `portable`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,12 +29,12 @@ use crate::storage::snapshot::trailer::padding_bytes;
 
 /// Bytes in one message.
 const BLOB_BYTES: usize = 32 * 1_024;
-/// How long to wait until it is looked again whether the snapshot is written.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+/// How often to poll whether the snapshot has been written.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 type Sender = mpsc::Sender<Result<SnapshotResponse, Failure>>;
 
-/// Sends a snapshot. Nothing is read that the client has no room for.
+/// Streams a snapshot. It is read only as fast as the client accepts it.
 pub(in crate::etcd) fn snapshot(
     api: Arc<Api>,
     context: Context,
@@ -43,7 +43,7 @@ pub(in crate::etcd) fn snapshot(
     let (send, receive) = mpsc::channel(1);
     api.service.tasks().clone().run_request("etcd-snapshot", async move {
         if let Err(failure) = copy(&api, &context, &send).await {
-            // The client may have gone.
+            // The client may have disconnected.
             let _ = send.send(Err(failure)).await;
         }
     });
@@ -67,7 +67,7 @@ async fn send_file(
     if let Some(portable) = &api.portable_snapshots {
         let send_piece = |piece, mut left| async move {
             api.administer(context)?;
-            Ok(tell(send, piece, &mut left, None).await)
+            Ok(send_blobs(send, piece, &mut left, None).await)
         };
         return portable.send(digest, send_piece).await;
     }
@@ -83,19 +83,19 @@ async fn send_file(
         if piece.is_empty() {
             return Err(Failure::new(Code::DataLoss, "the snapshot is truncated; save it again"));
         }
-        if !tell(send, piece, &mut left, Some(&mut hasher)).await {
+        if !send_blobs(send, piece, &mut left, Some(&mut hasher)).await {
             return Ok(());
         }
     }
     let zeros = vec![0; usize::try_from(padding).unwrap_or_default()];
-    if tell(send, zeros.into(), &mut left, Some(&mut hasher)).await {
+    if send_blobs(send, zeros.into(), &mut left, Some(&mut hasher)).await {
         let hash = Bytes::copy_from_slice(&hasher.finish());
-        tell(send, hash, &mut left, None).await;
+        send_blobs(send, hash, &mut left, None).await;
     }
     Ok(())
 }
 
-/// Waits until a snapshot with everything acknowledged so far is there.
+/// Waits for a snapshot that contains every write acknowledged so far.
 async fn open(api: &Api, context: &Context) -> Result<SnapshotInfo, Failure> {
     let mut request = SnapshotOpenRequest::default();
     loop {
@@ -103,12 +103,12 @@ async fn open(api: &Api, context: &Context) -> Result<SnapshotInfo, Failure> {
             SnapshotOpened::Ready(info) => return Ok(info),
             SnapshotOpened::Writing { least_index } => request.least_index = Some(least_index),
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Sends bytes in messages of the usual size. Returns whether the client is still there.
-async fn tell(
+/// Sends bytes in messages of [`BLOB_BYTES`]. Returns whether the client is still connected.
+async fn send_blobs(
     send: &Sender,
     mut bytes: Bytes,
     left: &mut u64,

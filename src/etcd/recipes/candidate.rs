@@ -1,4 +1,4 @@
-//! A key that waits to be the first.
+//! A key in the queue for a lock or an election.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,26 +19,28 @@ use crate::types::{
     drawn_lease_id,
 };
 
-/// How long one question to the watcher may take. Then it is asked again.
-const ASK: Duration = Duration::from_secs(30);
-/// Bytes of events that are of interest: only that there are any.
+/// The timeout of one poll of the watcher, after which it is polled again.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// The size limit for one poll's events. It is small, because only their presence matters.
 const EVENTS_BYTES: usize = 4 * 1_024;
-/// The TTL of the lease that is granted for a client that brings none. The node does not renew it.
+/// The TTL of the lease that is granted for a client that provides none. The node does not renew
+/// it.
 const LEASE_SECONDS: i64 = 60;
 
-/// A key of one who wants to own something. Dropping it before it owns it removes the key.
+/// The key of a client that waits for a lock or for leadership. Dropping it before it wins removes
+/// the key.
 pub(super) struct Candidate {
     api: Arc<Api>,
-    /// With the time that one step may take.
+    /// The call's context, with the timeout of one step.
     context: Context,
     name: Bytes,
     pub(super) key: Bytes,
     pub(super) lease: i64,
     /// The revision at which the key was created: its place in the queue.
     pub(super) revision: u64,
-    /// The store's revision when it was entered.
+    /// The store's revision when it was enqueued.
     pub(super) entered_at: u64,
-    /// What the key had as its value before, when it was there already.
+    /// The key's previous value, if it already existed.
     pub(super) value_before: Option<Bytes>,
     /// Whether the client knows the lease, and so can find its place again.
     can_resume: bool,
@@ -46,7 +48,7 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
-    /// Enters the queue for `name`, or finds the place that the lease has in it already.
+    /// Enters the queue for `name`, or finds the lease's existing place in it.
     pub(super) async fn enter(
         api: &Arc<Api>,
         context: &Context,
@@ -54,8 +56,8 @@ impl Candidate {
         lease: i64,
         value: Bytes,
     ) -> Result<Self, Failure> {
-        // A client may go while its key is written. The task goes on until the key is known, and drops
-        // it then.
+        // The client may disconnect while its key is written. The task continues until the write
+        // completes, and then drops the candidate, which removes the key.
         let context = Context { within: api.timeout, ..context.clone() };
         let owned = Arc::clone(api);
         let entering = async move {
@@ -112,10 +114,11 @@ impl Candidate {
         })
     }
 
-    /// Waits until the key is the first. Returns the revision at which that was seen.
+    /// Waits until the key is first in the queue. Returns the revision at which that was observed.
     ///
-    /// A wait that this node cannot continue leaves the key in the queue. The client asks another
-    /// member and finds its place again; a removal from here might then take the key of a holder.
+    /// If this node cannot continue the wait, the key stays in the queue. The client retries on
+    /// another member and finds its place again. Removing the key from here could then release a
+    /// lock that the client holds.
     pub(super) async fn wait(&mut self) -> Result<u64, Failure> {
         let waited = interruptible(&Arc::clone(&self.api), self.wait_for_turn()).await;
 
@@ -127,21 +130,21 @@ impl Candidate {
     async fn wait_for_turn(&mut self) -> Result<u64, Failure> {
         self.api.service.await_revision(self.entered_at, self.context.within).await;
         loop {
-            let (before, seen_at) = self.one_before().await?;
+            let (before, seen_at) = self.predecessor().await?;
             let Some(before) = before else { break };
-            self.wait_for_end_of(before.key, seen_at).await?;
+            self.wait_for_delete(before.key, seen_at).await?;
         }
         let own = self.read(RangeRequest::new(KeyRange::single(self.key.clone()))).await?;
-        let is_there = own.kvs.first().is_some_and(|pair| pair.create_revision == self.revision);
+        let exists = own.kvs.first().is_some_and(|pair| pair.create_revision == self.revision);
         self.keeps_key = true;
-        match is_there {
+        match exists {
             true => Ok(own.revision),
             false => Err(Failure::told(Code::Unknown, "mutex: session is expired")),
         }
     }
 
-    /// The key that was created last before this one.
-    async fn one_before(&self) -> Result<(Option<KeyValue>, u64), Failure> {
+    /// Returns the preceding key in the queue, and the revision at which it was read.
+    async fn predecessor(&self) -> Result<(Option<KeyValue>, u64), Failure> {
         let Some(max_create_revision) = self.revision.checked_sub(1).filter(|max| *max > 0) else {
             return Ok((None, self.entered_at));
         };
@@ -157,8 +160,9 @@ impl Candidate {
         Ok((found.kvs.into_iter().next(), found.revision))
     }
 
-    /// Reads a revision that was current at some time during this call. Any from `entered_at` on was, so
-    /// a member that has applied it need not catch up, which on a slow disk would hold up the queue.
+    /// Reads a revision that was current at some time during this call. That holds for any revision
+    /// from `entered_at` on. A member that has applied it therefore needs no read barrier, which
+    /// would delay the queue on a slow disk.
     async fn read(&self, request: RangeRequest) -> Result<RangeResponse, Failure> {
         let (service, context) = (&self.api.service, &self.context);
         let request =
@@ -166,7 +170,7 @@ impl Candidate {
         Ok(service.range(context.caller()?, request, context.within).await?)
     }
 
-    async fn wait_for_end_of(&self, key: Bytes, seen_at: u64) -> Result<(), Failure> {
+    async fn wait_for_delete(&self, key: Bytes, seen_at: u64) -> Result<(), Failure> {
         let watcher = self.api.service.watcher(self.context.caller()?);
         let watch = CreateWatch {
             start_revision: seen_at + 1,
@@ -177,9 +181,10 @@ impl Candidate {
         if let Some(WatchUpdate::Ended { reason, .. }) = created.into_iter().next() {
             return Err(reason.into());
         }
-        // An ended watch is a reason to look again as well.
+        // If the watch ends, the caller checks the queue again too.
         let failure = |error| self.api.watcher_failure(error);
-        while watcher.next(ASK, EVENTS_BYTES).await.map_err(failure)?.updates.is_empty() {}
+        while watcher.next(WATCH_TIMEOUT, EVENTS_BYTES).await.map_err(failure)?.updates.is_empty() {
+        }
         Ok(())
     }
 }
@@ -207,8 +212,8 @@ pub(super) async fn interruptible<T>(
     tokio::select! {
         biased;
         result = step => result,
-        trouble = api.service.trouble(EndsOn::AnyTrouble) => {
-            Err(Failure::of_watcher(trouble.into(), Some(trouble)))
+        fault = api.service.wait_for_fault(EndsOn::AnyFault) => {
+            Err(Failure::of_watcher(fault.into(), Some(fault)))
         }
     }
 }
@@ -253,12 +258,13 @@ pub(super) fn created_at(range: KeyRange, revision: u64) -> Compare {
     Compare { range, target, operator }
 }
 
-/// Every key of those who want to own `name`.
+/// Returns the range of all candidates' keys for `name`.
 pub(super) fn candidates(name: &[u8]) -> KeyRange {
     KeyRange::prefix([name, b"/"].concat())
 }
 
-/// These services say `Unknown` for a lease that there is not, and clients expect it.
+/// Changes the code for a missing lease to `Unknown`, which etcd's lock and election services
+/// return and clients expect.
 pub(super) fn as_recipe(failure: Failure) -> Failure {
     match failure == Failure::LEASE_NOT_FOUND {
         true => Failure::told(Code::Unknown, failure.text()),

@@ -1,4 +1,4 @@
-//! Elections.
+//! etcd's Election service.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,12 +33,12 @@ const NO_LEADER: Failure = Failure::new(Code::Unknown, "election: no leader");
 const NOT_LEADER: Failure = Failure::new(Code::Unknown, "election: not leader");
 const NO_LEADER_GIVEN: Failure = Failure::new(Code::Unknown, "\"leader\" field must be provided");
 
-/// How long one question to the watcher may take. Then it is asked again.
-const ASK: Duration = Duration::from_secs(30);
+/// The timeout of one poll of the watcher, after which it is polled again.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// About how many bytes of changes are read at a time.
 const EVENTS_BYTES: usize = 64 * 1_024;
 
-/// Waits until the caller leads.
+/// Waits until the caller is the leader.
 pub(in crate::etcd) async fn campaign(
     api: &Arc<Api>,
     context: &Context,
@@ -56,7 +56,7 @@ pub(in crate::etcd) async fn campaign(
     Ok(CampaignResponse { header: api.header(candidate.entered_at), leader: Some(leader) })
 }
 
-/// Gives the leader's key another value.
+/// Updates the value of the leader's key.
 pub(in crate::etcd) async fn proclaim(
     api: &Api,
     context: &Context,
@@ -89,7 +89,7 @@ async fn proclaim_as(
     }
 }
 
-/// Gives leadership up. It is no error that somebody else leads already.
+/// Gives up leadership. It also succeeds if the caller is no longer the leader.
 pub(in crate::etcd) async fn resign(
     api: &Api,
     context: &Context,
@@ -110,7 +110,8 @@ pub(in crate::etcd) async fn leader(
     Ok(LeaderResponse { header: api.header(revision), kv: Some(pair(leader)) })
 }
 
-/// The key that was created first, and the revision at which that was read.
+/// Returns the oldest candidate's key, which is the leader's, and the revision at which it was
+/// read.
 async fn find(
     api: &Api,
     context: &Context,
@@ -127,7 +128,7 @@ async fn find(
     Ok((found.kvs.into_iter().next(), found.revision))
 }
 
-/// Tells who leads, and of every change of the leader or of what it proclaims.
+/// Streams the current leader, and every change of the leader or of its value.
 pub(in crate::etcd) fn observe(
     api: Arc<Api>,
     context: Context,
@@ -142,7 +143,7 @@ pub(in crate::etcd) fn observe(
             () = send.closed() => return,
         };
         if let Err(failure) = followed {
-            // The client may have gone.
+            // The client may have disconnected.
             let _ = send.send(Err(failure)).await;
         }
     });
@@ -155,9 +156,9 @@ async fn follow(
     name: &[u8],
     send: &mpsc::Sender<Result<LeaderResponse, Failure>>,
 ) -> Result<(), Failure> {
-    let tell = async |leader: KeyValue, revision| {
+    let send_leader = async |leader: KeyValue, revision| {
         let response = LeaderResponse { header: api.header(revision), kv: Some(pair(leader)) };
-        // Whoever has gone is noticed elsewhere.
+        // `observe` detects a disconnected client.
         let _ = send.send(Ok(response)).await;
     };
     let (mut leader, revision) = find(api, context, name).await?;
@@ -169,10 +170,10 @@ async fn follow(
         return Err(reason.into());
     }
     if let Some(leader) = &leader {
-        tell(leader.clone(), revision).await;
+        send_leader(leader.clone(), revision).await;
     }
     loop {
-        let next = watcher.next(ASK, EVENTS_BYTES).await;
+        let next = watcher.next(WATCH_TIMEOUT, EVENTS_BYTES).await;
         for update in next.map_err(|error| api.watcher_failure(error))?.updates {
             let events = match update {
                 WatchUpdate::Events { events, .. } => events,
@@ -191,7 +192,7 @@ async fn follow(
                 };
                 leader = next;
                 if let Some(leader) = &leader {
-                    tell(leader.clone(), read_at).await;
+                    send_leader(leader.clone(), read_at).await;
                 }
             }
         }

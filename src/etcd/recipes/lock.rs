@@ -1,4 +1,4 @@
-//! Locks.
+//! etcd's Lock service.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::etcd::failure::Failure;
 use crate::etcd::wire::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use crate::types::{DeleteRangeRequest, KeyRange, Operation, OperationResponse};
 
-/// Waits until the lock is free and takes it.
+/// Waits until the lock is free, and acquires it.
 pub(in crate::etcd) async fn lock(
     api: &Arc<Api>,
     context: &Context,
@@ -24,7 +24,7 @@ pub(in crate::etcd) async fn lock(
     Ok(LockResponse { header: api.header(revision), key: candidate.key.clone() })
 }
 
-/// Frees a lock, by its key.
+/// Releases a lock by deleting its key.
 pub(in crate::etcd) async fn unlock(
     api: &Api,
     context: &Context,

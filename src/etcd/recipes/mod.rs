@@ -1,8 +1,8 @@
-//! Locks and elections, as etcd's services do them for clients that bring no recipe of their own.
+//! etcd's server-side locks and elections, for clients that do not implement them.
 //!
-//! Whoever wants something called `name` creates a key `name/LEASE` that lives as long as its lease.
-//! The key that was created first owns it; every other one waits for the one before it to go. Clients
-//! that do this by themselves use the same keys, so all of them work together.
+//! Each contender for `name` creates a key `name/LEASE` that is attached to its lease. The oldest
+//! key is the owner, and every other one waits for its predecessor to be deleted. Client-side
+//! implementations use the same keys, so they interoperate with these services.
 
 mod candidate;
 mod election;

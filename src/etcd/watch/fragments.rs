@@ -1,14 +1,14 @@
-//! Cutting a response into messages of a size that every client takes.
+//! Splits a watch response into fragments that every client accepts.
 
 use prost::Message;
 
 use crate::etcd::wire::etcdserverpb::WatchResponse;
 
-/// Longest message of a watch whose client takes fragments, in bytes.
+/// The maximum size of a message for a watch that allows fragments.
 const FRAGMENT_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 
-/// Cuts a response between events. All parts but the last say that there is more.
-pub(super) fn cut(mut response: WatchResponse) -> Vec<WatchResponse> {
+/// Splits a response between events. Every part but the last has `fragment` set.
+pub(super) fn split_into_fragments(mut response: WatchResponse) -> Vec<WatchResponse> {
     if response.encoded_len() <= FRAGMENT_BYTES_MAX {
         return vec![response];
     }
@@ -40,7 +40,7 @@ mod tests {
         };
         let shape = |sizes: &[usize]| {
             let events = sizes.iter().map(|size| event(*size)).collect();
-            let parts = cut(WatchResponse { events, ..WatchResponse::default() });
+            let parts = split_into_fragments(WatchResponse { events, ..WatchResponse::default() });
             parts.iter().map(|part| (part.events.len(), part.fragment)).collect::<Vec<_>>()
         };
         assert_eq!(shape(&[1, 2]), [(2, false)]);

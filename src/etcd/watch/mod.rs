@@ -1,22 +1,23 @@
-//! Watches: one stream carries many.
+//! etcd's Watch service. One stream carries many watches.
 //!
 //! ```text
-//!   requests --> Conversation --> responses
+//!   requests --> WatchStream --> responses
 //!                 |       ^
-//!      create, end|       | updates, one batch at a time
+//!   create, cancel|       | updates, one batch at a time
 //!                 v       |
 //!              service::Watcher
 //! ```
 //!
-//! # What must stay true
-//! - Requests are answered in order, and no event of a watch comes before it was said to be created.
-//! - The events of one revision are in one response. If the client takes fragments, nothing else is
-//!   sent between those of a response.
-//! - A stream goes on when the client says that it will ask for nothing more.
-//! - What a client does not read is not read from the store either.
+//! # Invariants
+//! - Responses follow the order of requests, and no event of a watch precedes its `created`
+//!   response.
+//! - The events of one revision are in one response. If the client allows fragments, nothing else
+//!   is sent between the fragments of a response.
+//! - A stream stays open after the client closes its sending side.
+//! - Events are read from the store only as fast as the client reads them.
 
-mod conversation;
 mod fragments;
+mod stream;
 
 use std::sync::Arc;
 
@@ -28,10 +29,10 @@ use super::Api;
 use super::context::Context;
 use super::message::{Requests, Responses};
 use super::wire::etcdserverpb::{WatchRequest, WatchResponse};
-use conversation::Conversation;
+use stream::WatchStream;
 
-/// Responses that wait for the connection to take them.
-const WAITING_MAX: usize = 1;
+/// The number of responses that can be queued for the connection.
+const QUEUED_RESPONSES_MAX: usize = 1;
 
 /// Serves one stream.
 pub(super) fn watch(
@@ -39,9 +40,9 @@ pub(super) fn watch(
     context: Context,
     requests: Requests<WatchRequest>,
 ) -> Responses<WatchResponse> {
-    let (send, receive) = mpsc::channel(WAITING_MAX);
+    let (send, receive) = mpsc::channel(QUEUED_RESPONSES_MAX);
     api.service
         .tasks()
-        .run_request("etcd-watch", Conversation::new(api.clone(), context, send).hold(requests));
+        .run_request("etcd-watch", WatchStream::new(api.clone(), context, send).run(requests));
     unfold(receive, async |mut receive| Some((receive.recv().await?, receive))).boxed()
 }

@@ -12,19 +12,19 @@ use crate::auth::AuthError;
 use crate::budget::Reservation;
 use crate::types::limits::REQUEST_BYTES_MAX;
 
-/// What of a body is not base64: names of fields, other numbers.
-const AROUND_BYTES_MAX: usize = 64 * 1_024;
+/// The allowance for the parts of a body that are not base64, such as field names and numbers.
+const OVERHEAD_BYTES_MAX: usize = 64 * 1_024;
 
-/// Largest body: the largest request, in base64.
-pub(super) const BODY_BYTES_MAX: usize = REQUEST_BYTES_MAX.div_ceil(3) * 4 + AROUND_BYTES_MAX;
+/// The maximum size of a body, which fits the largest request in base64.
+pub(super) const BODY_BYTES_MAX: usize = REQUEST_BYTES_MAX.div_ceil(3) * 4 + OVERHEAD_BYTES_MAX;
 
 /// For how long the rest of a refused body is read and discarded, so that its sender gets to read
 /// the response.
 const DISCARD_MAX: Duration = Duration::from_millis(500);
 const DISCARD_BYTES_MAX: usize = 2 * BODY_BYTES_MAX;
 
-/// Reads a body to its end, and has `held` grow with it. When the body is refused, its rest stays in
-/// `body`.
+/// Reads a body to its end, and grows the reservation `held` with it. When the body is refused, its
+/// unread part stays in `body`.
 pub(super) async fn read(
     body: &mut Body,
     held: &mut Reservation,
@@ -51,16 +51,16 @@ pub(super) async fn read(
     }
 }
 
-/// Discards what a refused client goes on sending, for a short time.
+/// Discards, for a short time, what a refused client is still sending.
 pub(super) async fn discard(body: Body) {
     let mut stream = body.into_data_stream();
-    let read_on = async {
+    let drain = async {
         let mut left = DISCARD_BYTES_MAX;
         while let Some(Ok(piece)) = stream.next().await {
             let Some(rest) = left.checked_sub(piece.len()) else { return };
             left = rest;
         }
     };
-    // Either way the answer follows.
-    let _ = timeout(DISCARD_MAX, read_on).await;
+    // The response is sent whether or not this times out.
+    let _ = timeout(DISCARD_MAX, drain).await;
 }

@@ -1,27 +1,29 @@
 //! Signed requests that come through a forwarded port, such as an SSH tunnel or a container's.
 //!
-//! A browser sends the tunnel's address as `host` and lets no page change that. So the console signs the
-//! node's own address, and repeats it in [`SIGNED_HOST`], which then stands in for `host`.
+//! A browser sends the tunnel's address as `host`, and a page cannot override that. The console
+//! therefore signs the node's own address and repeats it in [`SIGNED_HOST`], which replaces `host`
+//! during verification.
 //!
-//! # What must stay true
-//! - The signature still covers an address of this node: no other node accepts the request.
-//! - It works only for `localhost` and IP addresses. A web page can point its own name at any address.
-//! - A node without authentication ignores it.
+//! # Invariants
+//! - The signature still covers an address of this node, so no other node accepts the request.
+//! - The replacement applies only when `host` is `localhost` or an IP address, because a web page
+//!   can point its own DNS name at any address.
+//! - A node without authentication ignores the header.
 
 use std::net::IpAddr;
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, header};
 
-/// The host that the request is signed for.
+/// The header with the host that the request is signed for.
 const SIGNED_HOST: &str = "x-chainfire-host";
 
-/// Returns what stands in for the `host` header when the signature is verified.
+/// Returns the value that replaces the `host` header when the signature is verified.
 pub(super) fn signed_host(headers: &HeaderMap) -> Option<&[u8]> {
     headers.get(SIGNED_HOST).filter(|_| literal_host(headers).is_some()).map(HeaderValue::as_bytes)
 }
 
-/// Returns the `host` header, if DNS has no say in where it leads.
+/// Returns the `host` header if it is `localhost` or an IP address, which DNS cannot redirect.
 pub(super) fn literal_host(headers: &HeaderMap) -> Option<&str> {
     let text = headers.get(header::HOST)?.to_str().ok()?;
     let authority: Authority = text.parse().ok().filter(|_| !text.contains('@'))?;

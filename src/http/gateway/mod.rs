@@ -6,14 +6,17 @@
 //!         -> routes (find the handler) -> etcd | keys | manage -> service::FrontEnd
 //! ```
 //!
-//! There are three APIs: etcd's JSON (`POST /v1/kv/...`); one path for each key (`/v1/keys/{key}`), where the
-//! body is the value and the entity tag is the modification revision; and what operators see and do (`manage`).
+//! There are three APIs:
+//! - etcd's JSON (`POST /v1/kv/...`).
+//! - One path for each key (`/v1/keys/{key}`). The body is the value, and the entity tag is the
+//!   modification revision.
+//! - The management API (`manage`).
 //!
-//! # What must stay true
-//! - There is one way in. Only the verifier can create a `Request`, and handlers read the method,
-//!   the target and the body from the verified value. Nothing is decoded twice.
+//! # Invariants
+//! - There is one entry point. Only the verifier can create a `Request`, and handlers read the
+//!   method, the target and the body from the verified value. Nothing is decoded twice.
 //! - A header that influences what is written (`If-Match`) must be signed.
-//! - A write is applied only once: its signature is its request id in the replicated state. The
+//! - A write is applied only once: its signature is its request ID in the replicated state. The
 //!   same request sent again, to any node, gets the first response, marked with
 //!   `x-chainfire-replayed`.
 //! - The memory for requests and responses is bounded by limits on bytes, time and connections.
@@ -22,21 +25,21 @@
 //! Every refusal is a `Problem`: a status, a code for programs, and a message for people.
 
 mod body;
-mod clause;
 mod etcd;
 mod forwarded;
+mod full_range;
 mod keys;
 mod manage;
+mod preconditions;
 mod problem;
 mod request;
 mod response;
 mod routes;
-mod shared;
+mod state;
 mod streams;
 mod values;
 mod verifier;
 mod watch;
-mod whole;
 
 #[cfg(fuzzing)]
 pub use etcd::fuzzing;
@@ -53,9 +56,9 @@ use tokio_util::task::TaskTracker;
 use problem::Problem;
 use request::{Origin, Request};
 use routes::Call;
-use shared::Shared;
-use streams::Streams;
-use verifier::BodyRoom;
+use state::GatewayState;
+use streams::StreamSlots;
+use verifier::BodyLimits;
 use verifier::Verifier;
 
 pub use routes::ROUTES;
@@ -72,39 +75,40 @@ use crate::service::{Caller, FrontEnd, RefusedRequest};
 /// The OpenAPI description of the routes.
 pub const OPENAPI: &str = include_str!("openapi.json");
 
-/// Every response has this header. Log entries about the request contain the same id.
+/// Every response has this header. Log entries about the request contain the same ID.
 const REQUEST_ID: &str = "x-chainfire-request-id";
 
-/// The share of the memory for requests and responses that unproven bodies may take, one in so many.
-const UNPROVEN_SHARE: usize = 4;
+/// Bodies of requests that are not yet authenticated may use 1/N of the memory for requests and
+/// responses.
+const UNAUTHENTICATED_SHARE: usize = 4;
 
-/// The share of the connections that may follow changes, one in so many.
+/// Watches may use 1/N of the connections.
 const STREAMS_SHARE: usize = 2;
 
-/// Says which pages may use a response.
+/// The header that restricts which origins may use a response.
 const RESOURCE_POLICY: &str = "cross-origin-resource-policy";
 
 /// Set to `true` when the response is that of an earlier attempt of the same request.
 const REPLAYED: &str = "x-chainfire-replayed";
 
-/// What a gateway is made of.
+/// The arguments for creating a [`Gateway`].
 pub struct GatewayParts {
-    /// What stands behind it.
+    /// The service that executes requests.
     pub service: FrontEnd,
     /// The keys with which requests are verified. None = no verification, on a loopback listener
     /// only.
     pub keyring: Option<Arc<Keyring>>,
-    /// What the `host` header may be.
+    /// The accepted values of the `host` header.
     pub authorities: Vec<String>,
 }
 
-/// See the module. Cheap to clone.
+/// The handler of all requests below `/v1`. It is cheap to clone.
 #[derive(Clone)]
 pub struct Gateway {
-    shared: Arc<Shared>,
+    state: Arc<GatewayState>,
 }
 
-/// Who is at the other end of a connection.
+/// The remote end of a connection.
 #[derive(Clone, Debug)]
 pub(super) struct Remote {
     pub(super) address: SocketAddr,
@@ -112,9 +116,10 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    /// The caller has proven who it is, or need not. Beyond its share its connections stay with those
-    /// of unknown callers, and are served as long as there is room.
-    fn becomes_known(&self, caller: &Caller) {
+    /// Counts the connection toward the quota of an authenticated caller, or of any caller if
+    /// authentication is off. Beyond that quota, it stays in the pool for unknown callers, and is
+    /// served while that pool has capacity.
+    fn admit(&self, caller: &Caller) {
         let _ = self.place.admit(&caller.holder());
     }
 }
@@ -126,44 +131,45 @@ impl Gateway {
         let connections = usize::try_from(config.connections_max).unwrap_or(usize::MAX);
         let streams_max = connections / STREAMS_SHARE;
         let bytes_max = usize::try_from(config.bytes_max).unwrap_or(usize::MAX);
-        let shared = Shared {
+        let state = GatewayState {
             service: Arc::new(parts.service),
             verifier: Verifier::new(parts.keyring, parts.authorities),
             memory: Budget::new(bytes_max),
-            unproven: Budget::new(bytes_max / UNPROVEN_SHARE),
+            unauthenticated: Budget::new(bytes_max / UNAUTHENTICATED_SHARE),
             timeout,
             in_flight: TaskTracker::new(),
-            streams: Streams::new(streams_max),
+            streams: StreamSlots::new(streams_max),
             console: config.console,
         };
-        Self { shared: Arc::new(shared) }
+        Self { state: Arc::new(state) }
     }
 
     /// Returns whether the console is served.
     pub(super) fn has_console(&self) -> bool {
-        cfg!(feature = "console") && self.shared.console
+        cfg!(feature = "console") && self.state.console
     }
 
-    /// Returns the address under which the console's requests are accepted; none when it is not served.
+    /// Returns the address at which the console's requests are accepted, or `None` if it is not
+    /// served.
     pub(super) fn console_authority(&self) -> Option<&str> {
-        self.has_console().then(|| self.shared.verifier.authority())
+        self.has_console().then(|| self.state.verifier.authority())
     }
 
-    /// Returns what the console has to know before anybody has signed in.
+    /// Returns the parameters that the console needs before a user signs in.
     #[cfg(feature = "console")]
     pub(super) fn cluster(&self, headers: &HeaderMap) -> ClusterJson {
-        let name = self.shared.verifier.cluster_name();
+        let name = self.state.verifier.cluster_name();
         ClusterJson {
             cluster_name: name.unwrap_or_default().to_owned(),
             authentication: name.is_some(),
-            authority: name.and(self.shared.verifier.authority_behind(headers)).map(str::to_owned),
+            authority: name.and(self.state.verifier.authority_behind(headers)).map(str::to_owned),
         }
     }
 
-    /// Accepts no more requests, and waits for those that are under way.
+    /// Stops accepting requests, and waits for those in flight.
     pub(super) async fn stop(&self, within: Duration) {
-        self.shared.in_flight.close();
-        if tokio::time::timeout(within, self.shared.in_flight.wait()).await.is_err() {
+        self.state.in_flight.close();
+        if tokio::time::timeout(within, self.state.in_flight.wait()).await.is_err() {
             tracing::warn!("HTTP requests did not finish in time");
         }
     }
@@ -177,7 +183,7 @@ pub(super) async fn serve(
 ) -> Response {
     let origin = Origin { remote: remote.address, request_id: entropy::draw() };
     let id = format!("{:032x}", origin.request_id);
-    let mut response = match gateway.shared.response(request, &remote, origin).await {
+    let mut response = match gateway.state.response(request, &remote, origin).await {
         Ok(response) => response,
         Err(problem) => problem.into_response(&id),
     };
@@ -185,13 +191,13 @@ pub(super) async fn serve(
     if let Ok(id) = HeaderValue::from_str(&id) {
         headers.insert(REQUEST_ID, id);
     }
-    // No page of others may take a value for a script or a picture.
+    // Prevent other sites from loading a value as a script or an image.
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
     response
 }
 
-impl Shared {
+impl GatewayState {
     async fn response(
         &self,
         request: axum::extract::Request,
@@ -204,13 +210,16 @@ impl Shared {
             return Err(Problem::stopping());
         }
         let (head, mut body) = request.into_parts();
-        if !self.verifier.can_tell() {
+        if !self.verifier.is_ready() {
             body::discard(body).await;
             return Err(Problem::not_ready());
         }
-        let room =
-            BodyRoom { proven: &self.memory, unproven: &self.unproven, within: self.timeout };
-        let opened = self.verifier.open(&head, &mut body, origin, &room).await;
+        let limits = BodyLimits {
+            authenticated: &self.memory,
+            unauthenticated: &self.unauthenticated,
+            within: self.timeout,
+        };
+        let opened = self.verifier.open(&head, &mut body, origin, &limits).await;
         let request = match opened {
             Ok(request) => request,
             Err(problem) => {
@@ -222,21 +231,21 @@ impl Shared {
                     path: head.uri.path(),
                     code: problem.code(),
                 });
-                // A client that asks first sends nothing unless it is told to.
-                let asks_first = head.headers.contains_key(header::EXPECT);
-                if !(asks_first && body.size_hint().exact().is_some()) {
+                // A client that sent `Expect` sends no body until it gets `100 Continue`.
+                let expects_continue = head.headers.contains_key(header::EXPECT);
+                if !(expects_continue && body.size_hint().exact().is_some()) {
                     body::discard(body).await;
                 }
                 return Err(problem);
             }
         };
-        remote.becomes_known(&request.caller());
-        let answered = self.dispatch(&request, &head.headers).await;
+        remote.admit(&request.caller());
+        let result = self.dispatch(&request, &head.headers).await;
         if !request.is_replayed() {
-            return answered;
+            return result;
         }
         let name = HeaderName::from_static(REPLAYED);
-        match answered {
+        match result {
             Ok(mut response) => {
                 response.headers_mut().insert(name, HeaderValue::from_static("true"));
                 Ok(response)
@@ -245,7 +254,8 @@ impl Shared {
         }
     }
 
-    /// `headers`: as they were sent, whether signed or not. Only what does not write looks at them.
+    /// Calls the route's handler. `headers` may be unsigned, so only handlers that do not write may
+    /// use them.
     async fn dispatch(&self, request: &Request, headers: &HeaderMap) -> Result<Response, Problem> {
         let (call, key) = routes::find(request.method(), request.target())?;
         let response = match call {
@@ -281,6 +291,6 @@ impl Shared {
             Call::PutKey => keys::put(self, request, key).await,
             Call::DeleteKey => keys::delete(self, request, key).await,
         }?;
-        Ok(self.held(response))
+        Ok(self.hold(response))
     }
 }

@@ -11,7 +11,7 @@ use crate::types::{OperationError, RequestError, WatchEnd};
 /// After how many seconds a refused client may try again, when the exact time is unknown or
 /// measured in minutes.
 const RETRY_AFTER_SECONDS: u64 = 1;
-/// See the module.
+/// An error response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Problem {
     status: StatusCode,
@@ -37,20 +37,20 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, "InvalidRequest", what)
     }
 
-    /// A path that nothing is at.
+    /// The path matches no route.
     pub(super) fn no_such_route() -> Self {
         let message = "nothing is served at this path; see /openapi.json";
         Self::new(StatusCode::NOT_FOUND, "NoSuchRoute", message)
     }
 
-    /// A method that is not for its path.
+    /// The route does not support the method.
     pub(super) fn method_not_allowed(allowed: &str) -> Self {
         let message = format!("this path takes {allowed}");
         Self::new(StatusCode::METHOD_NOT_ALLOWED, "MethodNotAllowed", message)
             .with(header::ALLOW, allowed)
     }
 
-    /// A key that is not there.
+    /// The key does not exist.
     pub(super) fn no_such_key() -> Self {
         Self::new(StatusCode::NOT_FOUND, "NoSuchKey", "the key does not exist")
     }
@@ -67,12 +67,12 @@ impl Problem {
         Self::new(StatusCode::REQUEST_TIMEOUT, "RequestTimeout", message)
     }
 
-    /// The node stops; others serve.
+    /// The node is stopping, and the client should try another.
     pub(super) fn stopping() -> Self {
         RequestError::Unavailable { reason: "the node is stopping".to_owned() }.into()
     }
 
-    /// The node knows no user yet.
+    /// The node has no users yet, so it cannot verify signatures.
     pub(super) fn not_ready() -> Self {
         let reason = "the node is not ready yet: it joins, or its cluster is being founded";
         RequestError::Unavailable { reason: reason.to_owned() }.into()
@@ -98,12 +98,12 @@ impl Problem {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", message)
     }
 
-    /// Returns the code and the message as one object of JSON, for what is told in a stream.
+    /// Returns the code and the message as a JSON object, for an error inside a stream.
     pub(super) fn in_stream(&self) -> String {
         serde_json::json!({ "code": self.code, "message": self.message }).to_string()
     }
 
-    /// With one more header.
+    /// Adds a header.
     pub(super) fn with(mut self, name: HeaderName, value: &str) -> Self {
         if let Ok(value) = HeaderValue::from_str(value) {
             self.headers.push((name, value));
@@ -121,7 +121,7 @@ impl Problem {
 
     pub(super) fn into_response(self, request_id: &str) -> Response {
         let body = ProblemJson { code: self.code, message: &self.message, request_id };
-        // A structure of three texts can be written.
+        // Serializing three strings cannot fail.
         let mut text = serde_json::to_vec(&body).unwrap_or_default();
         text.push(b'\n');
         let mut response = Response::new(Body::from(text));
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_have_been_done_and_what_was_not_are_told_apart() {
+    fn an_unknown_outcome_has_a_different_status_from_a_refusal() {
         let reason = || "r".to_owned();
         for (error, status, code, retry_after) in [
             (RequestError::OutcomeUnknown { reason: reason() }, 504, "OutcomeUnknown", None),

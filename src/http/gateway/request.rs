@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
-use super::clause::Clauses;
+use super::preconditions::Preconditions;
 use crate::auth::{Target, Verified};
 use crate::budget::Reservation;
 use crate::service::Caller;
@@ -15,13 +15,13 @@ use crate::service::Caller;
 pub(super) struct Request {
     content: Content,
     caller: Caller,
-    clauses: Clauses,
+    preconditions: Preconditions,
     /// Whether its response is that of an earlier attempt.
     replayed: AtomicBool,
     _held: Reservation,
 }
 
-/// The address of a request's sender, and the id of the request.
+/// The address of a request's sender, and the ID of the request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Origin {
     pub(super) remote: SocketAddr,
@@ -40,13 +40,13 @@ impl Request {
     pub(super) fn verified(
         verified: Verified,
         caller: Caller,
-        clauses: Clauses,
+        preconditions: Preconditions,
         held: Reservation,
     ) -> Self {
         Self {
             content: Content::Verified(verified),
             caller,
-            clauses,
+            preconditions,
             replayed: AtomicBool::new(false),
             _held: held,
         }
@@ -56,7 +56,7 @@ impl Request {
         method: String,
         target: Target,
         body: Bytes,
-        clauses: Clauses,
+        preconditions: Preconditions,
         origin: Origin,
         held: Reservation,
     ) -> Self {
@@ -64,18 +64,18 @@ impl Request {
         Self {
             content: Content::Open { method, target, body },
             caller: Caller { user: None, remote, request_id, signed: None },
-            clauses,
+            preconditions,
             replayed: AtomicBool::new(false),
             _held: held,
         }
     }
 
-    /// On whose behalf it is.
+    /// Returns the caller.
     pub(super) fn caller(&self) -> Caller {
         self.caller.clone()
     }
 
-    /// It is answered as an earlier one was.
+    /// Records that the response is that of an earlier attempt.
     pub(super) fn note_replayed(&self) {
         self.replayed.store(true, Ordering::Relaxed);
     }
@@ -105,8 +105,8 @@ impl Request {
         }
     }
 
-    /// Its `If-Match` and `If-None-Match`.
-    pub(super) fn clauses(&self) -> &Clauses {
-        &self.clauses
+    /// Returns its `If-Match` and `If-None-Match` headers.
+    pub(super) fn preconditions(&self) -> &Preconditions {
+        &self.preconditions
     }
 }

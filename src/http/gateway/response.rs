@@ -1,4 +1,4 @@
-//! What is answered to a request that was done.
+//! Successful responses.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use bytes::Bytes;
@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::problem::Problem;
 
-/// An answer, before its bytes are counted.
+/// A response whose body is not yet counted against the memory limit.
 #[derive(Clone, Debug)]
 pub(super) struct ApiResponse {
     pub(super) status: StatusCode,
@@ -15,13 +15,13 @@ pub(super) struct ApiResponse {
 }
 
 impl ApiResponse {
-    /// Bytes as they are.
+    /// Creates a response with raw bytes.
     pub(super) fn bytes(body: Bytes) -> Self {
         let reply = Self { status: StatusCode::OK, headers: HeaderMap::new(), body };
         reply.with(header::CONTENT_TYPE, "application/octet-stream")
     }
 
-    /// JSON, in one line.
+    /// Creates a response with one line of JSON.
     pub(super) fn json(value: &impl Serialize) -> Result<Self, Problem> {
         let mut text = serde_json::to_vec(value).map_err(|_| Problem::unexpected_response())?;
         text.push(b'\n');
@@ -29,13 +29,13 @@ impl ApiResponse {
         Ok(reply.with(header::CONTENT_TYPE, "application/json"))
     }
 
-    /// That whoever asks has it already.
+    /// Creates a `304 Not Modified` response.
     pub(super) fn not_modified() -> Self {
         let status = StatusCode::NOT_MODIFIED;
         Self { status, headers: HeaderMap::new(), body: Bytes::new() }
     }
 
-    /// With one more header.
+    /// Adds a header.
     pub(super) fn with(mut self, name: HeaderName, value: &str) -> Self {
         if let Ok(value) = HeaderValue::from_str(value) {
             self.headers.insert(name, value);
@@ -43,13 +43,13 @@ impl ApiResponse {
         self
     }
 
-    /// With the entity tag of a pair.
+    /// Adds the entity tag of a pair.
     pub(super) fn with_tag(self, mod_revision: u64) -> Self {
         self.with(header::ETAG, &tag(mod_revision))
     }
 }
 
-/// A modification revision as an entity tag.
+/// Formats a modification revision as an entity tag.
 pub(super) fn tag(mod_revision: u64) -> String {
     format!("\"{mod_revision}\"")
 }

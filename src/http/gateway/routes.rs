@@ -3,7 +3,7 @@
 use super::problem::Problem;
 use crate::auth::Target;
 
-/// What there is to ask.
+/// The handler of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Call {
     Range,
@@ -39,10 +39,10 @@ pub(super) enum Call {
     Leases,
 }
 
-/// The path of one key, before the key.
+/// The route pattern for one key, and the part of its path before the key.
 const KEYS: &str = "/v1/keys/{key}";
 const KEY_PREFIX: &[u8] = b"/v1/keys/";
-/// The path of all keys.
+/// The path that lists keys.
 const KEY_LIST: &[u8] = b"/v1/keys";
 
 const TABLE: &[(&str, &str, Call)] = &[
@@ -90,8 +90,8 @@ pub const ROUTES: [(&str, &str); TABLE.len()] = {
     routes
 };
 
-/// Returns whether a parameter names the key in place of the path, which cannot name every key: not
-/// those with a NUL byte, or with an empty, `.` or `..` part between slashes.
+/// Returns whether the key is given by a parameter instead of the path. A path cannot express keys
+/// with a NUL byte, or with an empty, `.` or `..` segment between slashes.
 pub(super) fn names_key(target: &Target) -> bool {
     target.path() == KEY_LIST && target.parameter("key").is_some_and(|key| !key.is_empty())
 }
@@ -110,11 +110,11 @@ pub(super) fn find<'a>(method: &str, target: &'a Target) -> Result<(Call, &'a [u
         None => pattern.as_bytes() == path,
     };
     let mut allowed = Vec::new();
-    for (taken, _, call) in TABLE.iter().filter(|(_, pattern, _)| is_at(pattern)) {
-        if *taken == method {
+    for (route_method, _, call) in TABLE.iter().filter(|(_, pattern, _)| is_at(pattern)) {
+        if *route_method == method {
             return Ok((*call, key.unwrap_or_default()));
         }
-        allowed.push(*taken);
+        allowed.push(*route_method);
     }
     match &allowed[..] {
         [] => Err(Problem::no_such_route()),
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_and_what_is_not_taken_are_told_apart() {
+    fn unknown_paths_and_unsupported_methods_have_different_errors() {
         for target in ["/v1", "/v1/kv", "/v1/kv/range/x", "/v2/keys/a", "/", "/v1/KV/range"] {
             assert_eq!(found("POST", target), Err("NoSuchRoute"), "{target}");
         }

@@ -1,42 +1,42 @@
-//! Places for responses that do not end.
+//! Slots for streaming responses.
 //!
-//! A holder has no more of them than it leaves free. So whoever has a link that only reads cannot keep others
-//! from watching.
+//! No credential may hold more slots than it leaves free. The holder of a read-only link therefore
+//! cannot prevent others from watching.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// The places of one gateway.
+/// The stream slots of one gateway.
 #[derive(Debug)]
-pub(super) struct Streams {
+pub(super) struct StreamSlots {
     max: usize,
-    /// How many places each holder has; nobody is there without one.
+    /// The number of slots of each holder. Holders without a slot have no entry.
     held: Mutex<HashMap<String, usize>>,
 }
 
-/// A place. Dropping it frees it.
+/// One slot. Dropping it releases it.
 #[derive(Debug)]
-pub(super) struct StreamPlace {
-    streams: Arc<Streams>,
+pub(super) struct StreamSlot {
+    streams: Arc<StreamSlots>,
     holder: String,
 }
 
-impl Streams {
+impl StreamSlots {
     pub(super) fn new(max: usize) -> Arc<Self> {
         Arc::new(Self { max, held: Mutex::default() })
     }
 
-    /// Takes a place; none when the holder has as many as it may have now.
-    pub(super) fn enter(self: &Arc<Self>, holder: String) -> Option<StreamPlace> {
+    /// Takes a slot, or returns `None` if the holder already has its fair share.
+    pub(super) fn acquire(self: &Arc<Self>, holder: String) -> Option<StreamSlot> {
         let mut held = self.lock();
         let free = self.max.saturating_sub(held.values().sum());
         if held.get(&holder).copied().unwrap_or(0) >= free {
             return None;
         }
         *held.entry(holder.clone()).or_default() += 1;
-        Some(StreamPlace { streams: Arc::clone(self), holder })
+        Some(StreamSlot { streams: Arc::clone(self), holder })
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, usize>> {
@@ -44,7 +44,7 @@ impl Streams {
     }
 }
 
-impl Drop for StreamPlace {
+impl Drop for StreamSlot {
     fn drop(&mut self) {
         let mut held = self.streams.lock();
         match held.get_mut(&self.holder) {
@@ -59,14 +59,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_takes_what_others_need() {
-        let streams = Streams::new(8);
+    fn a_holder_leaves_as_many_slots_free_as_it_takes() {
+        let streams = StreamSlots::new(8);
         let take = |holder: &str| {
-            let mut places = Vec::new();
-            while let Some(place) = streams.enter(holder.to_owned()) {
-                places.push(place);
+            let mut slots = Vec::new();
+            while let Some(slot) = streams.acquire(holder.to_owned()) {
+                slots.push(slot);
             }
-            places
+            slots
         };
         let greedy = take("link");
         assert_eq!(greedy.len(), 4);
@@ -74,6 +74,6 @@ mod tests {
         drop(greedy);
         assert_eq!(take("root").len(), 4);
         assert!(streams.lock().is_empty());
-        assert!(Streams::new(1).enter("one".to_owned()).is_some());
+        assert!(StreamSlots::new(1).acquire("one".to_owned()).is_some());
     }
 }

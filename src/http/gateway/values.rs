@@ -10,7 +10,7 @@ pub(super) fn number(name: &str, value: &[u8]) -> Result<u64, Problem> {
     number.ok_or_else(|| Problem::invalid(format!("{name} must be a number")))
 }
 
-/// Parses a switch. One without a value is on.
+/// Parses a boolean parameter. An empty value means true.
 pub(super) fn flag(name: &str, value: &[u8]) -> Result<bool, Problem> {
     match value {
         b"" | b"true" => Ok(true),
@@ -19,7 +19,8 @@ pub(super) fn flag(name: &str, value: &[u8]) -> Result<bool, Problem> {
     }
 }
 
-/// The refusal of a parameter that has no effect: whoever sends it expects one.
+/// Returns the error for an unknown parameter. It is not ignored, because the client expects it to
+/// have an effect.
 pub(super) fn unknown_parameter(name: &[u8]) -> Problem {
     let name: String = String::from_utf8_lossy(name).chars().take(64).collect();
     Problem::invalid(format!("the parameter {name:?} is not known here"))

@@ -14,8 +14,8 @@ use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use bytes::Bytes;
 
 use super::body::{self, BODY_BYTES_MAX};
-use super::clause::{self, Clauses};
 use super::forwarded;
+use super::preconditions::{self, Preconditions};
 use super::problem::Problem;
 use super::request::{Origin, Request};
 use crate::actors::Keyring;
@@ -28,19 +28,19 @@ use crate::clock;
 use crate::service::Caller;
 use crate::types::access::KEY_ID_BYTES_MAX;
 
-/// What a body may take.
-pub(super) struct BodyRoom<'a> {
-    /// Of requests whose head proves who sent them.
-    pub(super) proven: &'a Budget,
-    /// Of all others.
-    pub(super) unproven: &'a Budget,
+/// The memory and time limits for reading a body.
+pub(super) struct BodyLimits<'a> {
+    /// The budget for requests that their head alone authenticates.
+    pub(super) authenticated: &'a Budget,
+    /// The budget for all other requests.
+    pub(super) unauthenticated: &'a Budget,
     /// How long a body may take to arrive.
     pub(super) within: Duration,
 }
 
-/// See the module.
+/// Authenticates the requests of one gateway.
 pub(super) struct Verifier {
-    /// None: nothing is verified.
+    /// `None` when authentication is off.
     keyring: Option<Arc<Keyring>>,
     rules: VerifyRules,
 }
@@ -52,7 +52,7 @@ impl Verifier {
         Self { keyring, rules }
     }
 
-    /// Returns the address that requests are best sent to.
+    /// Returns the preferred address for requests.
     pub(super) fn authority(&self) -> &str {
         self.rules.authorities.last().map_or("", String::as_str)
     }
@@ -65,7 +65,7 @@ impl Verifier {
         (!is_ours).then(|| self.authority())
     }
 
-    /// Returns the name of the cluster, which requests are signed for; none when they need not be signed.
+    /// Returns the cluster name that requests are signed for, or `None` when authentication is off.
     #[cfg(feature = "console")]
     pub(super) fn cluster_name(&self) -> Option<&str> {
         self.keyring.as_ref().map(|keyring| keyring.cluster_name())
@@ -73,7 +73,7 @@ impl Verifier {
 
     /// Returns whether the node knows which keys are valid: it has at least one user, or does not
     /// verify requests.
-    pub(super) fn can_tell(&self) -> bool {
+    pub(super) fn is_ready(&self) -> bool {
         self.keyring.as_ref().is_none_or(|keyring| keyring.has_users())
     }
 
@@ -83,19 +83,19 @@ impl Verifier {
         head: &Parts,
         body: &mut Body,
         origin: Origin,
-        room: &BodyRoom<'_>,
+        limits: &BodyLimits<'_>,
     ) -> Result<Request, Problem> {
-        let BodyRoom { proven, unproven, within } = *room;
+        let BodyLimits { authenticated, unauthenticated, within } = *limits;
         let target = origin_form(&head.uri)?;
         let Some(keyring) = &self.keyring else {
-            let target = self.open_head(head, target)?;
-            let clauses = Clauses::read(&head.headers)?;
-            let (bytes, held) = read(body, proven, within).await?;
+            let target = self.check_unauthenticated_head(head, target)?;
+            let preconditions = Preconditions::read(&head.headers)?;
+            let (bytes, held) = read(body, authenticated, within).await?;
             return Ok(Request::open(
                 head.method.to_string(),
                 target,
                 bytes,
-                clauses,
+                preconditions,
                 origin,
                 held,
             ));
@@ -105,20 +105,23 @@ impl Verifier {
             let request = RequestHead { method: head.method.as_str(), target, headers: &headers };
             check_head(&keyring.in_force(), keyring.cache(), &self.rules, &request, now())?
         };
-        let clauses = Clauses::read(&head.headers)?;
-        // Where the signature covers the hash of what arrives, nothing is proven before it is there.
-        let memory = if checked.is_proven() { proven } else { unproven };
+        let preconditions = Preconditions::read(&head.headers)?;
+        // If the signature needs the hash of the received body, the request is unauthenticated
+        // until the body has arrived.
+        let memory = if checked.is_proven() { authenticated } else { unauthenticated };
         let (bytes, held) = read(body, memory, within).await?;
         let verified = checked.with_body(bytes)?;
-        refuse_unsigned_clauses(&verified, &head.headers)?;
+        refuse_unsigned_preconditions(&verified, &head.headers)?;
         let caller = Caller::of(&verified, now(), origin.remote, origin.request_id);
-        Ok(Request::verified(verified, caller, clauses, held))
+        Ok(Request::verified(verified, caller, preconditions, held))
     }
 
-    /// Without authentication, everybody who reaches this address may do everything, including web
-    /// pages in a browser on this machine. Their requests say so, or name a host that is not ours, and are
-    /// refused. The console is a page of our own.
-    fn open_head(&self, head: &Parts, target: &str) -> Result<Target, Problem> {
+    /// Checks the head of a request when authentication is off.
+    ///
+    /// Anyone who can reach this address then has full access, including web pages in a browser on
+    /// this machine. Their requests are recognized by their browser headers or by a foreign `host`,
+    /// and are refused. The console has this node's own origin, so it passes.
+    fn check_unauthenticated_head(&self, head: &Parts, target: &str) -> Result<Target, Problem> {
         let mut hosts = head.headers.get_all(header::HOST).iter();
         let is_ours = |host: &[u8]| {
             self.rules.authorities.iter().any(|a| a.as_bytes().eq_ignore_ascii_case(host))
@@ -139,8 +142,8 @@ impl Verifier {
     }
 }
 
-/// Returns the access key id that a request claims, for the audit log. The claim is not verified.
-/// Returns an empty text when there is no valid id.
+/// Returns the access key ID that a request claims, for the audit log. The claim is not verified.
+/// Returns an empty string when there is no valid ID.
 pub(super) fn claimed_key_id(head: &Parts) -> &str {
     let header = head.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let (text, field) = match header {
@@ -189,11 +192,14 @@ async fn read(
     Ok((body::read(body, &mut held, within).await?, held))
 }
 
-/// Otherwise somebody between client and node could turn a conditional write into an unconditional
-/// one, or the reverse. For reads this does not matter, because such a person could replace the
-/// response anyway.
-fn refuse_unsigned_clauses(verified: &Verified, headers: &HeaderMap) -> Result<(), AuthError> {
-    let is_unsigned = clause::NAMES
+/// Refuses a write with unsigned preconditions. Otherwise an intermediary could turn a conditional
+/// write into an unconditional one, or the reverse. This does not matter for reads, because an
+/// intermediary could replace the response anyway.
+fn refuse_unsigned_preconditions(
+    verified: &Verified,
+    headers: &HeaderMap,
+) -> Result<(), AuthError> {
+    let is_unsigned = preconditions::NAMES
         .iter()
         .any(|name| headers.contains_key(name) && !verified.signs_header(name.as_str()));
     if is_unsigned && verified.method() != "GET" {

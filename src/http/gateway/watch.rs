@@ -1,14 +1,15 @@
-//! `GET /v1/watch`: the changes of some keys in a response that does not end.
+//! `GET /v1/watch`: streams the changes to a key or a prefix.
 //!
 //! ```text
-//! {"revision":"7","events":[{"kv":{...}}]}        a line for each update, or, when asked for,
+//! {"revision":"7","events":[{"kv":{...}}]}        a line for each update, or, on request,
 //!
 //! data: {"kv":{...}}                              Server-Sent Events, one for each change;
-//! id: 7                                           the last one of a revision has its number
+//! id: 7                                           the last event of a revision has it as ID
 //! ```
 //!
-//! `Last-Event-ID` names the last revision that the client has. A browser sends it by itself when it
-//! connects again, so nothing is missed. It need not be signed: it decides only from where to read.
+//! `Last-Event-ID` is the last revision that the client has received. A browser sends it
+//! automatically when it reconnects, so no event is missed. It need not be signed, because it only
+//! sets the start revision.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -23,8 +24,8 @@ use serde::Serialize;
 use super::etcd::{EventJson, Number};
 use super::problem::Problem;
 use super::request::Request;
-use super::shared::Shared;
-use super::streams::StreamPlace;
+use super::state::GatewayState;
+use super::streams::StreamSlot;
 use super::values::{flag, number};
 use crate::auth::Target;
 use crate::budget::Budget;
@@ -32,20 +33,20 @@ use crate::rpc::api::WatchResponse;
 use crate::service::Watcher;
 use crate::types::{CreateWatch, KeyRange, WatchEvent, WatchUpdate};
 
-/// How long the client hears nothing when nothing happens. Then it is told how far the store is.
-const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// How long a stream may be idle before it sends a progress notification.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Bytes of changes in one piece of the response, about.
-const PIECE_BYTES: usize = 256 * 1_024;
+/// The approximate size of the changes in one chunk of the response.
+const CHUNK_BYTES: usize = 256 * 1_024;
 
-/// Names the one watch of a request.
+/// The ID of a request's only watch.
 const WATCH: u64 = 0;
 
 const LAST_EVENT_ID: &str = "last-event-id";
 const EVENT_STREAM: &str = "text/event-stream";
 const LINES: &str = "application/x-ndjson";
 
-/// How changes are written.
+/// The encoding of the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Format {
     Lines,
@@ -59,7 +60,7 @@ struct UpdateJson {
     events: Vec<EventJson>,
 }
 
-/// What is asked for, in the query and the headers.
+/// Parses the watch and its format from the query and the headers.
 fn read(target: &Target, headers: &HeaderMap) -> Result<(CreateWatch, Format), Problem> {
     let mut range = None;
     let (mut start_revision, mut prev_kv) = (0, false);
@@ -92,34 +93,35 @@ fn read(target: &Target, headers: &HeaderMap) -> Result<(CreateWatch, Format), P
     Ok((CreateWatch { start_revision, prev_kv, ..CreateWatch::new(WATCH, range) }, format))
 }
 
-/// See the module.
+/// Starts a watch and returns its streaming response.
 pub(super) async fn follow(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     let (create, format) = read(request.target(), headers)?;
-    let place = gateway.streams.enter(request.caller().credential().into_owned());
-    let place = place.ok_or_else(Problem::no_memory)?;
+    let slot = gateway.streams.acquire(request.caller().credential().into_owned());
+    let slot = slot.ok_or_else(Problem::no_memory)?;
     let starts_in_past = create.start_revision > 0;
-    // What lies before the start is not wanted after a reconnection either.
-    let told = create.start_revision.saturating_sub(1);
+    // A client that reconnects must not receive revisions before its start either.
+    let sent_revision = create.start_revision.saturating_sub(1);
     let watching = gateway.service.watch(request.caller(), create, gateway.timeout).await?;
     let (watcher, mut first) = watching;
     if starts_in_past && !first.updates.iter().any(|it| matches!(it, WatchUpdate::Ended { .. })) {
-        // What cannot be told is refused with a status, while there is one to give.
-        first = watcher.next(Duration::ZERO, PIECE_BYTES).await?;
+        // Read the first update now, so that an error such as a compacted revision still gets an
+        // HTTP status.
+        first = watcher.next(Duration::ZERO, CHUNK_BYTES).await?;
     }
     if let Some(WatchUpdate::Ended { reason, .. }) = first.updates.first() {
         return Err(reason.clone().into());
     }
     let memory = gateway.memory.clone();
-    let stream = Stream { watcher, format, memory, told, _place: place };
+    let stream = Stream { watcher, format, memory, sent_revision, _slot: slot };
     let stream = unfold(Some((stream, Some(first))), |state| async {
         let (mut stream, first) = state?;
-        let (piece, goes_on) = stream.piece(first).await;
-        let piece = stream.memory.hold(piece.into());
-        Some((Ok::<_, Infallible>(piece), goes_on.then_some((stream, None))))
+        let (chunk, has_more) = stream.chunk(first).await;
+        let chunk = stream.memory.hold(chunk.into());
+        Some((Ok::<_, Infallible>(chunk), has_more.then_some((stream, None))))
     });
     let mut response = Response::new(Body::from_stream(stream));
     let kind = match format {
@@ -131,63 +133,66 @@ pub(super) async fn follow(
     Ok(response)
 }
 
-/// The response on its way.
+/// The state of a streaming response.
 struct Stream {
     watcher: Watcher,
     format: Format,
     memory: Budget,
-    /// The revision up to which everything was told.
-    told: u64,
-    _place: StreamPlace,
+    /// The revision up to which every event was sent.
+    sent_revision: u64,
+    _slot: StreamSlot,
 }
 
 impl Stream {
-    /// The next piece of the response, and whether there will be more.
-    async fn piece(&mut self, first: Option<WatchResponse>) -> (String, bool) {
+    /// Returns the next chunk of the response, and whether more will follow.
+    async fn chunk(&mut self, first: Option<WatchResponse>) -> (String, bool) {
         let response = match first {
             Some(first) => Ok(first),
-            None => self.watcher.next(SILENCE_MAX, PIECE_BYTES).await,
+            None => self.watcher.next(PROGRESS_INTERVAL, CHUNK_BYTES).await,
         };
         let response = match response {
             Ok(response) => response,
             Err(error) => return (self.format.problem(&error.into()), false),
         };
-        let mut piece = String::new();
+        let mut chunk = String::new();
         for update in response.updates {
             match update {
-                WatchUpdate::Created { revision, .. } => self.told = self.told.max(revision),
+                WatchUpdate::Created { revision, .. } => {
+                    self.sent_revision = self.sent_revision.max(revision)
+                }
                 WatchUpdate::Events { events, is_part, .. } => {
                     let last = events.last().map_or(0, |event| event.kv.mod_revision);
-                    self.told = self.told.max(last - u64::from(is_part && last > 0));
-                    piece += &self.format.events(&events, self.told);
+                    self.sent_revision =
+                        self.sent_revision.max(last - u64::from(is_part && last > 0));
+                    chunk += &self.format.events(&events, self.sent_revision);
                 }
                 WatchUpdate::Ended { reason, .. } => {
-                    piece += &self.format.problem(&reason.into());
-                    return (piece, false);
+                    chunk += &self.format.problem(&reason.into());
+                    return (chunk, false);
                 }
             }
         }
-        if piece.is_empty() {
-            self.told = response.progress_revision.unwrap_or(0).max(self.told);
-            piece = self.format.progress(self.told);
+        if chunk.is_empty() {
+            self.sent_revision = response.progress_revision.unwrap_or(0).max(self.sent_revision);
+            chunk = self.format.progress(self.sent_revision);
         }
-        (piece, true)
+        (chunk, true)
     }
 }
 
 impl Format {
-    /// `told`: the last revision that is whole.
-    fn events(self, events: &[WatchEvent], told: u64) -> String {
+    /// Encodes events. `sent_revision` is the last complete revision.
+    fn events(self, events: &[WatchEvent], sent_revision: u64) -> String {
         if self == Self::Lines {
             let events = events.iter().map(EventJson::from).collect();
-            return line(&UpdateJson { revision: Number(told), events });
+            return line(&UpdateJson { revision: Number(sent_revision), events });
         }
         let mut text = String::new();
         for (at, event) in events.iter().enumerate() {
             let revision = event.kv.mod_revision;
             text += &format!("data: {}", line(&EventJson::from(event)));
             let is_last = events.get(at + 1).is_none_or(|next| next.kv.mod_revision > revision);
-            if is_last && revision <= told {
+            if is_last && revision <= sent_revision {
                 text += &format!("id: {revision}\n");
             }
             text.push('\n');
@@ -195,11 +200,14 @@ impl Format {
         text
     }
 
-    /// Nothing has happened. For an event stream this is no event: it moves the id alone.
-    fn progress(self, told: u64) -> String {
+    /// Encodes a progress notification. In an event stream, it only advances the ID and dispatches
+    /// no event.
+    fn progress(self, sent_revision: u64) -> String {
         match self {
-            Self::Lines => line(&UpdateJson { revision: Number(told), events: Vec::new() }),
-            Self::EventStream => format!("id: {told}\n\n"),
+            Self::Lines => {
+                line(&UpdateJson { revision: Number(sent_revision), events: Vec::new() })
+            }
+            Self::EventStream => format!("id: {sent_revision}\n\n"),
         }
     }
 
@@ -212,7 +220,7 @@ impl Format {
 }
 
 fn line(value: &impl Serialize) -> String {
-    // These structures of texts can be written.
+    // Serializing these structures of strings cannot fail.
     let mut line = serde_json::to_string(value).unwrap_or_default();
     line.push('\n');
     line

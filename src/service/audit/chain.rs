@@ -1,11 +1,12 @@
-//! The chain that ties each line of the audit log to the one before.
+//! The hash chain that links each line of the audit log to the previous one.
 //!
 //! ```text
 //!   chain 0 = 32 zero bytes      chain n = SHA-256(chain n-1, line n without its chain)
 //! ```
 //!
-//! A line that is changed, removed or put in breaks the chain from there on. Who can write the file can
-//! also compute a new chain for all of it, so note the last value elsewhere from time to time.
+//! Changing, removing or inserting a line breaks the chain at that point. Anyone who can write the
+//! file can also recompute the whole chain, so operators should regularly record the last hash
+//! elsewhere.
 
 use std::fmt::Write;
 use std::io::{self, BufRead};
@@ -15,19 +16,19 @@ use crate::auth::hex;
 use crate::bounded::{Bounded, is_too_long};
 use crate::sha256::Sha256;
 
-/// The longest line that is verified. A line names only a few keys, and shortens them.
+/// The longest line that is verified. A valid line lists only a few keys, and truncates them.
 const LINE_BYTES_MAX: u64 = 16 << 20;
-/// What stands between a line and its chain.
+/// The text between a line's content and its hash.
 const FIELD: &str = ",\"chain\":\"";
-/// What stands after it.
+/// The text after the hash.
 const END: &str = "\"}";
 
-/// The value that a line leaves to the next.
+/// The hash of a line, which the hash of the next line covers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Chain([u8; 32]);
 
 impl Chain {
-    /// Completes `out[begin..]`, an object of JSON without its closing brace, and returns its value.
+    /// Completes `out[begin..]`, a JSON object without its closing brace, and returns its hash.
     pub(super) fn close(self, out: &mut String, begin: usize) -> Self {
         let next = self.after(&out[begin..]);
         // Writing to a string cannot fail.
@@ -42,13 +43,13 @@ impl Chain {
         Self(hash.finish())
     }
 
-    /// Splits a complete line into what the chain covers and its value.
+    /// Splits a complete line into the hashed content and the hash.
     fn split(line: &str) -> Option<(&str, Self)> {
         let (covered, value) = line.strip_suffix(END)?.rsplit_once(FIELD)?;
         Some((covered, Self(hex::decode(value.as_bytes())?)))
     }
 
-    /// Returns the value of a complete line; none when it has none.
+    /// Returns the hash of a complete line, if it has one.
     pub(super) fn of(line: &str) -> Option<Self> {
         Self::split(line).map(|(_, chain)| chain)
     }
@@ -63,12 +64,12 @@ impl std::fmt::Display for Chain {
 /// Where the chain of a log is broken.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
-    /// A line is none of an audit log, or was cut off.
+    /// A line is truncated, or is not an audit record.
     #[error("{}, line {line}: this is no complete line of an audit log", file.display())]
-    NoLine {
+    InvalidLine {
         /// The file.
         file: PathBuf,
-        /// Its number, from 1.
+        /// The line number, starting at 1.
         line: u64,
     },
     /// A line is longer than any that a node writes.
@@ -76,20 +77,20 @@ pub enum Broken {
     TooLong {
         /// The file.
         file: PathBuf,
-        /// Its number, from 1.
+        /// The line number, starting at 1.
         line: u64,
     },
-    /// A line does not follow from the one before.
+    /// A line's hash does not match the previous line and its own content.
     #[error("{}, line {line}: it does not follow from the line before; one of them was changed, or lines between them are missing", file.display())]
-    NoLink {
+    HashMismatch {
         /// The file.
         file: PathBuf,
-        /// Its number, from 1.
+        /// The line number, starting at 1.
         line: u64,
     },
 }
 
-/// Follows the chain through the lines of one file after the other, the oldest file first.
+/// Verifies the chain across consecutive files, starting with the oldest.
 #[derive(Debug, Default)]
 pub struct Follower {
     last: Option<Chain>,
@@ -101,7 +102,7 @@ impl Follower {
     /// Checks every line of `file`, whose contents are `input`, in bounded memory.
     ///
     /// # Errors
-    /// The outer error is that of reading; the inner one names the first damaged line.
+    /// The outer error is an I/O error. The inner one identifies the first corrupt line.
     pub fn read(&mut self, file: &Path, mut input: impl BufRead) -> io::Result<Result<(), Broken>> {
         let mut bytes = Vec::new();
         for line in 1.. {
@@ -111,7 +112,7 @@ impl Follower {
                     Ok(0) => break,
                     Ok(_) => match str::from_utf8(&bytes) {
                         Ok(text) => self.check(file, line, text.lines().next().unwrap_or_default()),
-                        Err(_) => Err(Broken::NoLine { file: file.to_owned(), line }),
+                        Err(_) => Err(Broken::InvalidLine { file: file.to_owned(), line }),
                     },
                     Err(error) if is_too_long(&error) => {
                         Err(Broken::TooLong { file: file.to_owned(), line })
@@ -125,8 +126,8 @@ impl Follower {
         Ok(Ok(()))
     }
 
-    /// Checks the next line of `file`. The first line of all is only trusted: what was before it is
-    /// not there.
+    /// Checks the next line of `file`. The very first line is trusted, because its predecessor is
+    /// not available.
     ///
     /// # Errors
     /// [`Broken`].
@@ -135,14 +136,14 @@ impl Follower {
         let Some((covered, chain)) = Chain::split(line) else {
             let is_record = line.starts_with("{\"time\":") && line.ends_with('}');
             if self.lines == 0 && is_record && !line.contains(FIELD) {
-                // The first release wrote no chain. It starts from zero after such lines.
+                // The first release wrote no hashes. The chain starts from zero after such lines.
                 (self.last, self.unchained) = (Some(Chain::default()), self.unchained + 1);
                 return Ok(());
             }
-            return Err(Broken::NoLine { file, line: line_number });
+            return Err(Broken::InvalidLine { file, line: line_number });
         };
         if self.last.is_some_and(|last| last.after(covered) != chain) {
-            return Err(Broken::NoLink { file, line: line_number });
+            return Err(Broken::HashMismatch { file, line: line_number });
         }
         (self.last, self.lines) = (Some(chain), self.lines + 1);
         Ok(())
@@ -153,7 +154,7 @@ impl Follower {
         self.unchained
     }
 
-    /// Returns how many lines were checked, and the value of the last one.
+    /// Returns how many lines were verified, and the hash of the last one.
     pub fn end(&self) -> (u64, Chain) {
         (self.lines, self.last.unwrap_or_default())
     }
@@ -173,31 +174,31 @@ mod tests {
         out.lines().map(str::to_owned).collect()
     }
 
-    fn follow(lines: &[String]) -> Result<u64, Broken> {
-        let mut follower = Follower::default();
-        follower.read(Path::new("log"), lines.join("\n").as_bytes()).unwrap()?;
-        Ok(follower.end().0)
+    fn verify(lines: &[String]) -> Result<u64, Broken> {
+        let mut verifier = Follower::default();
+        verifier.read(Path::new("log"), lines.join("\n").as_bytes()).unwrap()?;
+        Ok(verifier.end().0)
     }
 
     #[test]
     fn the_limit_is_for_each_line_and_not_for_the_file() {
         let long = format!("{{\"a\":\"{}\"", "x".repeat(9 << 20));
-        assert_eq!(follow(&log(&[&long, &long])), Ok(2));
+        assert_eq!(verify(&log(&[&long, &long])), Ok(2));
         let lines = log(&["{\"a\":1", &long.repeat(2)]);
-        assert_eq!(follow(&lines), Err(Broken::TooLong { file: "log".into(), line: 2 }));
+        assert_eq!(verify(&lines), Err(Broken::TooLong { file: "log".into(), line: 2 }));
     }
 
     #[test]
-    fn whatever_is_changed_shows() {
+    fn any_modification_breaks_the_chain() {
         let whole = log(&["{\"a\":1", "{\"a\":2", "{\"a\":3"]);
         let expected = "{\"a\":1,\"chain\":\"b3ed6e6d\"}";
         assert_eq!(whole[0].len(), expected.len() + 56);
-        assert_eq!(follow(&whole), Ok(3));
-        assert_eq!(follow(&whole[1..]), Ok(2), "older lines may be gone");
-        let broken = |line| Err(Broken::NoLink { file: "log".into(), line });
-        assert_eq!(follow(&[whole[0].clone(), whole[2].clone()]), broken(2));
-        assert_eq!(follow(&[whole[0].clone(), whole[1].replace('2', "4")]), broken(2));
+        assert_eq!(verify(&whole), Ok(3));
+        assert_eq!(verify(&whole[1..]), Ok(2), "older lines may be gone");
+        let broken = |line| Err(Broken::HashMismatch { file: "log".into(), line });
+        assert_eq!(verify(&[whole[0].clone(), whole[2].clone()]), broken(2));
+        assert_eq!(verify(&[whole[0].clone(), whole[1].replace('2', "4")]), broken(2));
         let cut = whole[1][..whole[1].len() - 1].to_owned();
-        assert_eq!(follow(&[cut]), Err(Broken::NoLine { file: "log".into(), line: 1 }));
+        assert_eq!(verify(&[cut]), Err(Broken::InvalidLine { file: "log".into(), line: 1 }));
     }
 }

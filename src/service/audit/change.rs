@@ -10,15 +10,15 @@ use crate::types::{
     AccessOperation, AccessRequest, ClusterRequest, Operation, OperationError, RequestError,
 };
 
-/// Most permissions that one line names. A transaction may require hundreds.
-const NEEDS_SHOWN_MAX: usize = 8;
+/// The maximum number of permissions listed in one line. A transaction may require hundreds.
+const PERMISSIONS_SHOWN_MAX: usize = 8;
 
 /// The reason in the record when a command was authorised on arrival but refused when it was
 /// applied.
 const REVOKED: &str = "revoked";
 
-/// A change that is under way. When it is dropped without [`settle`](Self::settle), because its
-/// deadline passed or the client has gone, the record says that the outcome is unknown.
+/// A change in progress. If it is dropped without [`settle`](Self::settle), because its deadline
+/// passed or the client disconnected, its outcome is recorded as unknown.
 pub(in crate::service) struct Audited<'a> {
     log: &'a AuditLog,
     record: Option<AuditRecord>,
@@ -102,12 +102,12 @@ pub(in crate::service) fn action_name(action: Action<'_>) -> &'static str {
 }
 
 /// Returns whether an action, by its name, is routine work on keys or leases.
-pub(super) fn is_of_data(action: &str) -> bool {
+pub(super) fn is_data_action(action: &str) -> bool {
     matches!(action, "put" | "delete_range" | "txn" | "continue_delete" | "compact")
         || action.starts_with("lease")
 }
 
-/// Quotes a name that would be taken for several words.
+/// Quotes a name that contains whitespace or quotes.
 fn word(name: &str) -> String {
     match name.contains(|it: char| it.is_whitespace() || it == '"') {
         true => format!("{name:?}"),
@@ -195,10 +195,10 @@ pub(in crate::service) fn target(action: Action<'_>) -> String {
 }
 
 fn keys(action: Action<'_>) -> String {
-    // Room for one permission on a key of usual length.
+    // This fits one permission on a key of typical length.
     let (mut text, mut count) = (String::with_capacity(64), 0);
     let visited = visit_required_permissions(action, &mut |required| {
-        if !matches!(required, RequiredPermission::Administer) && count < NEEDS_SHOWN_MAX {
+        if !matches!(required, RequiredPermission::Administer) && count < PERMISSIONS_SHOWN_MAX {
             let comma = if count == 0 { "" } else { ", " };
             let _ = write!(text, "{comma}{required}");
         }
@@ -206,8 +206,8 @@ fn keys(action: Action<'_>) -> String {
         Ok::<(), std::convert::Infallible>(())
     });
     let Ok(()) = visited;
-    if count > NEEDS_SHOWN_MAX {
-        let _ = write!(text, " and {} more", count - NEEDS_SHOWN_MAX);
+    if count > PERMISSIONS_SHOWN_MAX {
+        let _ = write!(text, " and {} more", count - PERMISSIONS_SHOWN_MAX);
     }
     text
 }

@@ -9,7 +9,7 @@ use crate::types::calendar::date_of_day;
 
 const SECONDS_A_DAY: u64 = 86_400;
 
-/// Appends the line without its end: what comes last depends on the file.
+/// Appends the line without its closing brace, because the last field depends on the file.
 pub(super) fn write(out: &mut String, at: Duration, record: &AuditRecord) {
     let AuditRecord { caller, request_id, action, target, decision, outcome, revision } = record;
     let (decision, reason) = match decision {
@@ -39,8 +39,14 @@ pub(super) fn write(out: &mut String, at: Duration, record: &AuditRecord) {
     let _ = write!(out, "\"revision\":{revision}");
 }
 
-/// Appends a line that stands for `times` refusals.
-pub(super) fn write_sum(out: &mut String, at: Duration, action: &str, reason: &str, times: u64) {
+/// Appends a line that summarizes `times` refusals.
+pub(super) fn write_summary(
+    out: &mut String,
+    at: Duration,
+    action: &str,
+    reason: &str,
+    times: u64,
+) {
     out.push('{');
     let time = time(at);
     let fields =
@@ -48,7 +54,7 @@ pub(super) fn write_sum(out: &mut String, at: Duration, action: &str, reason: &s
     for (name, value) in fields {
         field(out, name, value);
     }
-    // As above.
+    // Writing to a string cannot fail.
     let _ = writeln!(out, "\"times\":{times}}}");
 }
 
@@ -65,8 +71,8 @@ fn quote(out: &mut String, text: &str) {
     let is_escaped = |byte| byte < b' ' || matches!(byte, b'"' | b'\\');
     out.push('"');
     let mut rest = text;
-    // Usually nothing needs escaping, and the whole text is copied at once. Looking at every byte lets
-    // the compiler look at many together.
+    // Usually nothing needs escaping, and the whole text is copied at once. The fold has no early
+    // exit, which lets the compiler vectorize it.
     let has_escaped = text.bytes().fold(false, |found, byte| found | is_escaped(byte));
     while has_escaped && let Some(at) = rest.bytes().position(is_escaped) {
         out.push_str(&rest[..at]);
@@ -111,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_quoted_so_that_nobody_can_end_a_line() {
+    fn quoted_text_cannot_end_a_line() {
         let mut out = String::new();
         quote(&mut out, "a\"b\\c\nd\u{1}é");
         assert_eq!(out, r#""a\"b\\c\u000ad\u0001é""#);

@@ -1,29 +1,29 @@
 //! The audit log: one line of JSON for each request that changes something, and for each refusal.
 //!
 //! ```text
-//!   request --record--+--> queue --a thread--> changes: chained lines, synced each second
-//!                     +--> queue --a thread--> administration: a copy of the changes that are not of data
-//!                     +--> queue --a thread--> refusals: summed up when there are many; also tracing
+//!   request --record--+--> queue --thread--> changes: hash-chained, synced each second
+//!                     +--> queue --thread--> administration: a copy of non-data changes
+//!                     +--> queue --thread--> refusals: summarized in floods; also logged
 //! ```
 //!
-//! # What must stay true
-//! - Refusals never displace changes: they have a queue, a thread and files of their own. Anybody can
-//!   be refused, so what they cost in lines and bytes is limited in time.
-//! - Writes never displace administrators' changes, which are copied to files with a chain of their own.
-//! - A request never waits for the log. When a queue is full, or the disk refuses a line, the line is
-//!   lost and counted (`chainfire_audit_lost_total`). An operator may have administrators' changes
-//!   refused for as long as that is so ([`AuditLog::check`]).
-//! - A line contains names, ids and keys, but never a value or a secret.
-//! - A collector at a socket gets what was written to the files, and can hold up neither.
+//! # Invariants
+//! - Refusals never displace changes: they have their own queue, thread and files. Anyone can cause
+//!   a refusal, so their lines and bytes are rate-limited.
+//! - Writes never displace administrative changes, which are copied to files with their own chain.
+//! - A request never waits for the log. When a queue is full or a write fails, the line is dropped
+//!   and counted (`chainfire_audit_lost_total`). An operator can choose to refuse administrative
+//!   changes while writes fail ([`AuditLog::check`]).
+//! - A line contains names, IDs and keys, but never a value or a secret.
+//! - A collector on a socket receives what was written to the files, and cannot stall them.
 //!
 //! # On failure
-//! When a file cannot be written, the next lines are tried again, and only the first of several
-//! failures is logged. When a file was moved away, as log rotation does, it is created anew. The disk
-//! space is bounded: there are at most two files of a configured size of each kind.
+//! After a failed write, later lines are still attempted, and only the first of consecutive
+//! failures is logged. A file that was moved away, as by log rotation, is recreated. Disk use is
+//! bounded: each kind has at most two files of a configured size.
 
 pub mod chain;
+mod chained_file;
 pub(super) mod change;
-mod changes;
 mod file;
 #[cfg(fuzzing)]
 pub mod fuzzing;
@@ -39,7 +39,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use changes::Changes;
+use chained_file::ChainedFile;
 use queue::Queue;
 pub use record::{AuditCaller, AuditRecord, Decision, id_of_one_request};
 use refusals::Refusals;
@@ -50,9 +50,9 @@ use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
 use crate::types::RequestError;
 
-/// What the name of the file of refusals has in addition to that of changes.
+/// The suffix that turns the name of the file of changes into that of refusals.
 const REFUSED: &str = "-refused";
-/// The same for the file of administrators' changes.
+/// The suffix for the file of administrative changes.
 const ADMIN: &str = "-admin";
 
 /// One of the logs.
@@ -66,14 +66,14 @@ pub enum AuditKind {
     Refusals,
 }
 
-/// The audit log of one node. It is cheap to clone. Dropping the last clone writes out the queues.
+/// The audit log of one node. It is cheap to clone. Dropping the last clone flushes the queues.
 #[derive(Clone)]
 pub struct AuditLog {
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    /// Where the changes go.
+    /// The path of the file of changes.
     file: PathBuf,
     changes: Queue,
     /// None when its file cannot be opened.
@@ -84,8 +84,8 @@ struct Inner {
 }
 
 impl AuditLog {
-    /// Starts the log. Changes are written to `file`, and the other kinds beside it: those of `audit.log`
-    /// to `audit-admin.log` and `audit-refused.log`.
+    /// Starts the log. Changes are written to `file`, and the other kinds next to it. For
+    /// `audit.log`, those are `audit-admin.log` and `audit-refused.log`.
     ///
     /// # Errors
     /// When a file cannot be opened or a thread cannot be started.
@@ -96,12 +96,12 @@ impl AuditLog {
         tasks: &Tasks,
     ) -> io::Result<Self> {
         let refusals = Refusals::open(beside(&file, REFUSED), config)?;
-        let changes = Changes::open(file.clone(), config)?;
+        let changes = ChainedFile::open(file.clone(), config)?;
         let changes = Queue::start("audit", changes, metrics.clone(), tasks)?;
         let refusals = Queue::start("audit-refused", refusals, metrics.clone(), tasks)?;
-        // A collector gets each line once.
+        // These lines are copies, and a collector must get each line only once.
         let (path, unsent) = (beside(&file, ADMIN), AuditConfig { socket: None, ..config.clone() });
-        let administration = match Changes::open(path.clone(), &unsent) {
+        let administration = match ChainedFile::open(path.clone(), &unsent) {
             Ok(sink) => Some(Queue::start("audit-admin", sink, metrics.clone(), tasks)?),
             // A node that may write only the two files of earlier releases still starts.
             Err(error) => {
@@ -119,7 +119,7 @@ impl AuditLog {
     pub fn record(&self, record: AuditRecord) {
         match record.decision {
             Decision::Allowed => {
-                if !change::is_of_data(record.action)
+                if !change::is_data_action(record.action)
                     && let Some(administration) = &self.inner.administration
                 {
                     administration.add(record.clone());
@@ -133,8 +133,8 @@ impl AuditLog {
         }
     }
 
-    /// Reads lines from the end of the files. What was recorded in the last second may not be there yet.
-    /// Blocks for as long as the disk takes.
+    /// Reads lines from the end of the files. Records from the last second may still be missing.
+    /// Blocks on disk I/O.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -153,7 +153,7 @@ impl AuditLog {
         tail::read(&file, query, lines_max)
     }
 
-    /// Refuses when changes can be made only with their line, and lines cannot be written.
+    /// Fails if `audit.required` is set and lines cannot be written.
     ///
     /// # Errors
     /// [`RequestError::Unavailable`].
@@ -167,7 +167,7 @@ impl AuditLog {
     }
 }
 
-/// Returns where another kind of lines goes when the changes go to `file`.
+/// Returns the path for another kind of lines, given the path of the file of changes.
 fn beside(file: &Path, kind: &str) -> PathBuf {
     let mut name = OsString::from(file.file_stem().unwrap_or_default());
     name.push(kind);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn every_line_is_in_the_file_when_the_log_is_gone() {
+    fn dropping_the_log_flushes_every_line() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
         let log = AuditLog::start(
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_moved_away_is_made_anew() {
+    fn a_file_that_was_moved_away_is_recreated() {
         let directory = tempfile::tempdir().unwrap();
         let (path, old) = (directory.path().join("audit.log"), directory.path().join("old.log"));
         let mut file = AuditFile::open(path.clone(), &AuditConfig::default()).unwrap();
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_have_files_of_their_own_and_changes_may_need_theirs() {
+    fn refusals_have_their_own_file_and_a_required_log_blocks_changes() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.jsonl");
         let config = AuditConfig { required: true, ..AuditConfig::default() };
@@ -270,7 +270,7 @@ mod tests {
         let read = |name: &str| std::fs::read_to_string(directory.path().join(name)).unwrap();
         assert!(read("audit.jsonl").contains("\"y\"") && !read("audit.jsonl").contains("unsigned"));
         assert!(read("audit-refused.jsonl").contains("unsigned"));
-        // Nothing can be written while a directory has taken the place of the file.
+        // Writes fail while a directory occupies the file's path.
         let path = directory.path().join("replaced.log");
         let log = AuditLog::start(path.clone(), &config, NodeMetrics::new(), &Default::default())
             .unwrap();

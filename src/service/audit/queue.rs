@@ -13,11 +13,11 @@ use crate::clock;
 use crate::runtime::{Tasks, panic_point};
 use crate::telemetry::NodeMetrics;
 
-/// Most lines in a queue, and most bytes that name what they are about.
+/// The maximum number of lines in a queue, and the maximum total size of their targets.
 const LINES_MAX: usize = 16_384;
 const TARGET_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 /// How long the thread collects lines after the first one, so that it wakes once for many requests.
-const GATHER: Duration = Duration::from_millis(10);
+const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// A record with the wall-clock time at which it was made.
 pub(super) struct Stamped(pub(super) Duration, pub(super) AuditRecord);
@@ -29,23 +29,23 @@ pub(super) struct Lost {
     pub(super) error: io::Error,
 }
 
-/// Where the thread writes to.
+/// The destination of a queue's lines.
 pub(super) trait Sink: Send + 'static {
-    /// Writes lines in their order.
+    /// Writes lines in order.
     fn write(&mut self, lines: &[Stamped]) -> Result<(), Lost>;
-    /// Does what is due when no line waits. `is_last`: nothing comes after it.
-    fn rest(&mut self, is_last: bool) -> io::Result<()>;
-    /// Returns when [`rest`](Self::rest) is due; none = when a line was written.
-    fn rests_within(&self) -> Option<Duration>;
+    /// Writes or syncs whatever is due. `is_last` means that no more lines will follow.
+    fn flush(&mut self, is_last: bool) -> io::Result<()>;
+    /// Returns the time until [`flush`](Self::rest) is due, or `None` if nothing is pending.
+    fn flush_due_in(&self) -> Option<Duration>;
 }
 
-/// See the module. Dropping it writes out the queue.
+/// A bounded queue with its writer thread. Dropping it flushes the remaining lines.
 pub(super) struct Queue {
-    pub(super) shared: Arc<Shared>,
+    pub(super) state: Arc<QueueState>,
     pub(super) thread: Option<JoinHandle<()>>,
 }
 
-pub(super) struct Shared {
+pub(super) struct QueueState {
     metrics: NodeMetrics,
     waiting: Mutex<Waiting>,
     filled: Condvar,
@@ -67,39 +67,39 @@ impl Queue {
         metrics: NodeMetrics,
         tasks: &Tasks,
     ) -> io::Result<Self> {
-        let shared = Arc::new(Shared::new(metrics));
-        let writer = Arc::clone(&shared);
+        let state = Arc::new(QueueState::new(metrics));
+        let writer = Arc::clone(&state);
         let thread = tasks.run_thread(name, move || writer.write_all(sink))?;
-        Ok(Self { shared, thread: Some(thread) })
+        Ok(Self { state, thread: Some(thread) })
     }
 
     /// Returns whether the last line could not be written.
     pub(super) fn is_failing(&self) -> bool {
-        self.shared.is_failing.load(Ordering::Relaxed)
+        self.state.is_failing.load(Ordering::Relaxed)
     }
 
-    /// Adds a line. When there is no room, it is lost and counted.
+    /// Adds a line. If the queue is full, the line is dropped and counted.
     pub(super) fn add(&self, record: AuditRecord) {
-        let mut waiting = self.shared.waiting();
+        let mut waiting = self.state.waiting();
         let target_bytes = waiting.target_bytes + record.target.len();
         if waiting.lines.len() >= LINES_MAX || target_bytes > TARGET_BYTES_MAX {
             drop(waiting);
-            return self.shared.metrics.audit_lost(1);
+            return self.state.metrics.audit_lost(1);
         }
         waiting.target_bytes = target_bytes;
         waiting.lines.push(Stamped(clock::wall(), record));
         let is_first = waiting.lines.len() == 1;
         drop(waiting);
         if is_first {
-            self.shared.filled.notify_one();
+            self.state.filled.notify_one();
         }
     }
 }
 
 impl Drop for Queue {
     fn drop(&mut self) {
-        self.shared.waiting().closed = true;
-        self.shared.filled.notify_one();
+        self.state.waiting().closed = true;
+        self.state.filled.notify_one();
         if let Some(thread) = self.thread.take() {
             // A panic of the thread is already in the log.
             let _ = thread.join();
@@ -107,7 +107,7 @@ impl Drop for Queue {
     }
 }
 
-impl Shared {
+impl QueueState {
     fn new(metrics: NodeMetrics) -> Self {
         let (waiting, filled) = (Mutex::default(), Condvar::new());
         Self { metrics, waiting, filled, is_failing: AtomicBool::new(false) }
@@ -117,8 +117,8 @@ impl Shared {
         self.waiting.lock()
     }
 
-    /// Waits for lines, but no longer than `within`, and takes all of them. Also returns whether more
-    /// may come.
+    /// Waits up to `within` for lines, and takes all of them. Also returns whether the queue is
+    /// still open.
     fn take(&self, within: Option<Duration>) -> (Vec<Stamped>, bool) {
         let is_idle = |waiting: &mut Waiting| waiting.lines.is_empty() && !waiting.closed;
         let mut waiting = self.waiting();
@@ -127,7 +127,7 @@ impl Shared {
             None => self.filled.wait_while(&mut waiting, is_idle),
         }
         if !waiting.lines.is_empty() {
-            self.filled.wait_while_for(&mut waiting, |waiting| !waiting.closed, GATHER);
+            self.filled.wait_while_for(&mut waiting, |waiting| !waiting.closed, BATCH_DELAY);
         }
         waiting.target_bytes = 0;
         (mem::take(&mut waiting.lines), !waiting.closed)
@@ -136,10 +136,10 @@ impl Shared {
     fn write_all(&self, mut sink: impl Sink) {
         loop {
             panic_point();
-            let (lines, goes_on) = self.take(sink.rests_within());
+            let (lines, is_open) = self.take(sink.flush_due_in());
             let written = if lines.is_empty() { Ok(()) } else { sink.write(&lines) };
-            let rested = sink.rest(!goes_on).map_err(|error| Lost { lines: 0, error });
-            match written.and(rested) {
+            let flushed = sink.flush(!is_open).map_err(|error| Lost { lines: 0, error });
+            match written.and(flushed) {
                 Ok(()) if lines.is_empty() => {}
                 Ok(()) => self.is_failing.store(false, Ordering::Relaxed),
                 Err(Lost { lines, error }) => {
@@ -149,7 +149,7 @@ impl Shared {
                     }
                 }
             }
-            if !goes_on {
+            if !is_open {
                 return;
             }
         }
@@ -164,12 +164,12 @@ mod tests {
     #[test]
     fn a_full_queue_loses_lines_and_counts_them() {
         let metrics = NodeMetrics::new();
-        let queue = Queue { shared: Arc::new(Shared::new(metrics.clone())), thread: None };
+        let queue = Queue { state: Arc::new(QueueState::new(metrics.clone())), thread: None };
         for _ in 0..LINES_MAX + 3 {
             queue.add(record("write \"k\""));
         }
         assert!(metrics.render().contains("\nchainfire_audit_lost_total 3\n"));
-        let long = Queue { shared: Arc::new(Shared::new(metrics.clone())), thread: None };
+        let long = Queue { state: Arc::new(QueueState::new(metrics.clone())), thread: None };
         for _ in 0..17 {
             long.add(record(&"x".repeat(1_024 * 1_024)));
         }

@@ -1,4 +1,4 @@
-//! What a line of the audit log says.
+//! The content of one audit line.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -28,9 +28,9 @@ pub enum Decision {
 /// One line of the audit log.
 #[derive(Clone, Debug)]
 pub struct AuditRecord {
-    /// Who asked.
+    /// The caller.
     pub caller: Arc<AuditCaller>,
-    /// The id of the write, if it has one.
+    /// The request ID of the write, if it has one.
     pub request_id: Option<RequestId>,
     /// The requested action, in one word.
     pub action: &'static str,
@@ -45,7 +45,7 @@ pub struct AuditRecord {
     pub revision: u64,
 }
 
-/// Returns the id that audit lines show for a request outside any session.
+/// Returns the ID that audit lines show for a request outside any session.
 pub fn id_of_one_request(request_id: u128) -> RequestId {
     let client = ClientId(request_id);
     RequestId { client, sequence: 0, lowest_unanswered: 0, begun_ms: 0, window_ms: 0 }

@@ -1,5 +1,5 @@
-//! The file of refusals. Anybody can be refused, as often as they like, so it has a bound in time too:
-//! what goes beyond is summed up.
+//! The audit file for refusals. Anyone can cause any number of refusals, so their lines are
+//! rate-limited. The excess is counted and written as summary lines.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -14,35 +14,35 @@ use super::{AuditRecord, Decision};
 use crate::clock::{self, monotonic};
 use crate::config::AuditConfig;
 
-/// How long refusals are counted before sums are written.
+/// How long refusals are counted before summaries are written.
 const WINDOW: Duration = Duration::from_secs(10);
-/// Refusals that get a line of their own in a window, in all and for each address.
+/// The maximum number of individual lines in a window, in total and for each address.
 const LINES_MAX: usize = 1_000;
-const LINES_OF_ONE_MAX: usize = 100;
+const LINES_PER_ADDRESS_MAX: usize = 100;
 
-/// See the module.
+/// A rate-limited sink for refusals.
 pub(super) struct Refusals {
     file: AuditFile,
     window: Window,
 }
 
-/// What happened since `begun`.
+/// The refusals since `begun`.
 #[derive(Default)]
 struct Window {
     begun: Option<Instant>,
     written: usize,
     by_address: HashMap<Option<IpAddr>, usize>,
-    /// By action and reason, both of which are words of ours: there are few.
+    /// Counts by action and reason. Both come from a small fixed set, so the map is bounded.
     summed: BTreeMap<(&'static str, &'static str), u64>,
 }
 
 impl Window {
-    /// Returns whether a refusal gets a line of its own. Else it is summed up.
+    /// Returns whether a refusal gets its own line. Otherwise it is counted for the summary.
     fn count(&mut self, record: &AuditRecord) -> bool {
         self.begun.get_or_insert_with(monotonic);
         let address = record.caller.peer.map(|peer| peer.ip());
         let of_one = self.by_address.get(&address).copied().unwrap_or_default();
-        if self.written < LINES_MAX && of_one < LINES_OF_ONE_MAX {
+        if self.written < LINES_MAX && of_one < LINES_PER_ADDRESS_MAX {
             self.written += 1;
             self.by_address.insert(address, of_one + 1);
             return true;
@@ -87,19 +87,19 @@ impl Sink for Refusals {
         }
     }
 
-    fn rest(&mut self, is_last: bool) -> io::Result<()> {
+    fn flush(&mut self, is_last: bool) -> io::Result<()> {
         if !is_last && !self.window.is_over() {
             return Ok(());
         }
         let ended = std::mem::take(&mut self.window);
         let mut text = String::new();
         for ((action, reason), times) in ended.summed {
-            line::write_sum(&mut text, clock::wall(), action, reason, times);
+            line::write_summary(&mut text, clock::wall(), action, reason, times);
         }
         if text.is_empty() { Ok(()) } else { self.append(&text) }
     }
 
-    fn rests_within(&self) -> Option<Duration> {
+    fn flush_due_in(&self) -> Option<Duration> {
         self.window.begun.map(|begun| WINDOW.saturating_sub(begun.elapsed()))
     }
 }
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_is_summed_up() {
+    fn a_flood_is_summarized() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("refused.log");
         let mut refusals = Refusals::open(path.clone(), &AuditConfig::default()).unwrap();
@@ -125,11 +125,11 @@ mod tests {
         refusals.write(&flood).expect("written");
         refusals.write(&[from(2)]).expect("another address has its own lines");
         refusals.write(&(3..5_000).map(from).collect::<Vec<_>>()).expect("written");
-        refusals.rest(false).expect("nothing is due");
-        refusals.rest(true).expect("the end");
+        refusals.flush(false).expect("nothing is due");
+        refusals.flush(true).expect("the end");
         let text = std::fs::read_to_string(&path).unwrap();
         assert_eq!(text.lines().count(), LINES_MAX + 1);
-        assert_eq!(text.matches("\"peer\":\"0.0.0.1:1\"").count(), LINES_OF_ONE_MAX);
+        assert_eq!(text.matches("\"peer\":\"0.0.0.1:1\"").count(), LINES_PER_ADDRESS_MAX);
         assert!(text.contains("\"peer\":\"0.0.0.2:1\""));
         let last: serde_json::Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
         let summed = 20_000 + 1 + 4_997 - LINES_MAX;

@@ -1,4 +1,4 @@
-//! A Unix socket that gets every line besides the file, for a collector on the same machine.
+//! A Unix socket that receives a copy of every line, for a collector on the same machine.
 
 use std::io::{self, Write as _};
 use std::os::unix::net::UnixStream;
@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use crate::clock::monotonic;
 
-/// How long a collector may take for lines. The file waits meanwhile.
+/// The timeout for a write to the collector. Writes to the file wait meanwhile.
 const SEND_MAX: Duration = Duration::from_millis(200);
-/// How long a collector that failed is left alone.
+/// How long to wait after a failure before the collector is tried again.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// See the module. It never fails: the file has every line, and the hashes in it tell a collector
-/// which ones it missed.
+/// A connection to the collector. Errors are not propagated: the file has every line, and the
+/// collector can detect missed lines from the hashes.
 pub(super) struct AuditSocket {
     path: PathBuf,
     stream: Option<UnixStream>,
@@ -21,12 +21,12 @@ pub(super) struct AuditSocket {
 }
 
 impl AuditSocket {
-    /// Connects when there is something to send.
+    /// Creates the socket, which connects on the first send.
     pub(super) fn new(path: PathBuf) -> Self {
         Self { path, stream: None, failed_at: None }
     }
 
-    /// Sends complete lines, unless the collector failed a moment ago.
+    /// Sends complete lines, unless the collector failed recently.
     pub(super) fn send(&mut self, lines: &[u8]) {
         if self.failed_at.is_some_and(|at| at.elapsed() < PAUSE) {
             return;
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_collector_gets_the_lines_and_a_slow_one_holds_nobody_up() {
+    fn a_collector_receives_lines_and_a_slow_one_is_disconnected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("socket");
         let mut nobody = AuditSocket::new(path.clone());
@@ -77,7 +77,7 @@ mod tests {
         let collector = BufReader::new(listener.accept().unwrap().0);
         let lines: Vec<_> = collector.lines().take(2).map(Result::unwrap).collect();
         assert_eq!(lines, ["one", "two"]);
-        // Nobody reads these, and the second is not even tried.
+        // The collector stops reading, so the first send times out and the second is skipped.
         let much = vec![b'x'; 16 * 1_024 * 1_024];
         socket.send(&much);
         socket.send(&much);

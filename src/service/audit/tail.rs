@@ -1,7 +1,7 @@
-//! Reading the audit log from its end, for people who look at it.
+//! Reads the audit log backwards from its end, for display.
 //!
-//! A position is a number of bytes from the beginning of both files, the full one and the current one. When
-//! a file is replaced meanwhile, a page begins somewhere else, but always with a whole line.
+//! A position is a byte offset into the rotated file followed by the current one. If the files are
+//! rotated between two reads, a page starts elsewhere, but always at the start of a line.
 
 use std::fs::File;
 use std::io;
@@ -10,33 +10,34 @@ use std::path::Path;
 
 use serde::Deserialize;
 
-use super::file::{LAST_LINE_BYTES_MAX, before};
+use super::file::{LAST_LINE_BYTES_MAX, rotated_path};
 
-/// So much is read at a time to find a revision.
-const NEARBY_BYTES: u64 = 256 * 1_024;
+/// The size of the chunks that are read to find a revision.
+const CHUNK_BYTES: u64 = 256 * 1_024;
 
-/// Lines are written in about the order of their revisions: so many pieces with later ones are searched too.
-const LATER_PIECES: u32 = 2;
+/// Lines are only roughly ordered by revision, so the search continues through this many chunks
+/// with later revisions.
+const LATER_CHUNKS: u32 = 2;
 
 /// What to read of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuditQuery {
-    /// The last lines before a position; none = before the end.
+    /// The last lines before a position, or before the end if there is none.
     Before(Option<u64>),
-    /// The lines of the change that made this revision of the store.
+    /// The lines of the change that created this revision of the store.
     Revision(u64),
 }
 
 /// Lines of the log, the newest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditLines {
-    /// The lines, each an object of JSON.
+    /// The lines, each a JSON object.
     pub lines: Vec<String>,
-    /// The position of the last of them; none when nothing is before it.
+    /// The position of the oldest line, or `None` if nothing precedes it.
     pub before: Option<u64>,
 }
 
-/// What tells which revision a line is about.
+/// The fields that identify a line's revision.
 #[derive(Deserialize)]
 struct LineJson<'a> {
     #[serde(borrow)]
@@ -45,7 +46,7 @@ struct LineJson<'a> {
     revision: u64,
 }
 
-/// Reads up to `lines_max` lines of the log at `path`. Blocks for as long as the disk takes.
+/// Reads up to `lines_max` lines of the log at `path`. Blocks on disk I/O.
 pub(super) fn read(path: &Path, query: AuditQuery, lines_max: usize) -> io::Result<AuditLines> {
     let files = Files::open(path)?;
     match query {
@@ -67,21 +68,21 @@ pub(super) fn read(path: &Path, query: AuditQuery, lines_max: usize) -> io::Resu
     }
 }
 
-/// Returns the revision of the store that the change of a line made. Users, roles and keys count their
-/// own.
-fn written(line: &str) -> Option<u64> {
+/// Returns the store revision that a line's change created. Changes to users, roles and access keys
+/// have separate revisions, and return `None`.
+fn store_revision(line: &str) -> Option<u64> {
     let LineJson { action, revision } = serde_json::from_str(line).ok()?;
     let is_of_store = ["put", "delete_range", "txn", "lease_revoke"].contains(&&*action);
     (is_of_store && revision > 0).then_some(revision)
 }
 
-/// The full file and the current one, one after the other.
+/// The rotated file and the current one, concatenated.
 struct Files(Vec<(File, u64)>);
 
 impl Files {
     fn open(path: &Path) -> io::Result<Self> {
         let mut files = Vec::new();
-        for path in [before(path), path.to_owned()] {
+        for path in [rotated_path(path), path.to_owned()] {
             match File::open(path) {
                 Ok(file) => {
                     let bytes = file.metadata()?.len();
@@ -98,9 +99,9 @@ impl Files {
         self.0.iter().map(|(_, bytes)| bytes).sum()
     }
 
-    /// Returns the whole lines between two positions, each with its own.
+    /// Returns the complete lines between two positions, each with its position.
     fn lines(&self, from: u64, end: u64) -> io::Result<Vec<(u64, String)>> {
-        // The byte before says whether a line begins here.
+        // The preceding byte shows whether a line starts at `from`.
         let begin = from.saturating_sub(1);
         let (mut text, mut file_begin) = (Vec::new(), 0);
         for (file, bytes) in &self.0 {
@@ -114,8 +115,8 @@ impl Files {
         }
         let (mut lines, mut at) = (Vec::new(), begin);
         for line in text.split_inclusive(|byte| *byte == b'\n') {
-            let is_whole = (at > begin || from == 0) && line.ends_with(b"}\n");
-            if is_whole {
+            let is_complete = (at > begin || from == 0) && line.ends_with(b"}\n");
+            if is_complete {
                 lines.push((at, String::from_utf8_lossy(line).trim_end().to_owned()));
             }
             at += line.len() as u64;
@@ -123,36 +124,37 @@ impl Files {
         Ok(lines)
     }
 
-    /// Returns the first revision of the store that a line tells from `from` on, however far it is.
+    /// Returns the first store revision in any line between `from` and `end`.
     fn next_revision(&self, mut from: u64, end: u64) -> io::Result<Option<u64>> {
         while from < end {
-            let lines = self.lines(from, end.min(from + NEARBY_BYTES))?;
-            if let Some(found) = lines.iter().find_map(|(_, line)| written(line)) {
+            let lines = self.lines(from, end.min(from + CHUNK_BYTES))?;
+            if let Some(found) = lines.iter().find_map(|(_, line)| store_revision(line)) {
                 return Ok(Some(found));
             }
-            from = behind(&lines, from);
+            from = position_after(&lines, from);
         }
         Ok(None)
     }
 
-    /// Returns the lines of the change that made a revision, the newest first.
+    /// Returns the lines of the change that created a revision, the newest first.
     fn of_revision(&self, revision: u64) -> io::Result<Vec<String>> {
         let (mut low, mut high) = (0, self.bytes());
-        while high - low > NEARBY_BYTES {
+        while high - low > CHUNK_BYTES {
             let middle = low + (high - low) / 2;
             match self.next_revision(middle, high)? {
                 Some(found) if found < revision => low = middle,
                 _ => high = middle,
             }
         }
-        // Lines change places with their neighbours, and many may be of other things.
-        let (mut found, mut at, mut later) = (Vec::new(), low.saturating_sub(NEARBY_BYTES), 0);
-        while at < self.bytes() && later < LATER_PIECES {
-            let lines = self.lines(at, at + NEARBY_BYTES)?;
-            at = behind(&lines, at);
-            let is_later = |(_, line): &(u64, String)| written(line) > Some(revision);
+        // Neighbouring lines may be out of order, and many lines may have no store revision.
+        let (mut found, mut at, mut later) = (Vec::new(), low.saturating_sub(CHUNK_BYTES), 0);
+        while at < self.bytes() && later < LATER_CHUNKS {
+            let lines = self.lines(at, at + CHUNK_BYTES)?;
+            at = position_after(&lines, at);
+            let is_later = |(_, line): &(u64, String)| store_revision(line) > Some(revision);
             later += u32::from(lines.iter().any(is_later));
-            let of_it = lines.into_iter().filter(|(_, line)| written(line) == Some(revision));
+            let of_it =
+                lines.into_iter().filter(|(_, line)| store_revision(line) == Some(revision));
             found.extend(of_it.map(|(_, line)| line));
         }
         found.reverse();
@@ -160,9 +162,9 @@ impl Files {
     }
 }
 
-/// Returns the position behind the last of some lines that were read from `from` on.
-fn behind(lines: &[(u64, String)], from: u64) -> u64 {
-    lines.last().map_or(from + NEARBY_BYTES, |(at, line)| at + line.len() as u64 + 1)
+/// Returns the position after the last of `lines`, which were read starting at `from`.
+fn position_after(lines: &[(u64, String)], from: u64) -> u64 {
+    lines.last().map_or(from + CHUNK_BYTES, |(at, line)| at + line.len() as u64 + 1)
 }
 
 #[cfg(test)]
@@ -176,7 +178,8 @@ mod tests {
         format!("{{\"action\":\"put\",\"target\":\"{filler}\",\"revision\":{revision}}}")
     }
 
-    /// Two files with the revisions from 2 to 20,001. Some lines are of users, or changed places.
+    /// Creates two files with the revisions from 2 to 20,001. Some lines are about users, and
+    /// neighbours are swapped.
     fn log() -> (tempfile::TempDir, std::path::PathBuf) {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
@@ -189,7 +192,7 @@ mod tests {
                     .unwrap();
             }
         }
-        std::fs::write(before(&path), old).unwrap();
+        std::fs::write(rotated_path(&path), old).unwrap();
         std::fs::write(&path, new + "{\"action\":\"cut o").unwrap();
         (directory, path)
     }
@@ -222,11 +225,11 @@ mod tests {
             let found = read(&path, AuditQuery::Revision(revision), 10).unwrap();
             assert_eq!(found.lines, [line(revision)]);
         }
-        // Many lines that are of no revision of the store.
-        let mut text = std::fs::read_to_string(before(&path)).unwrap();
+        // Insert many lines without a store revision.
+        let mut text = std::fs::read_to_string(rotated_path(&path)).unwrap();
         let filler = "{\"action\":\"lease_grant\",\"revision\":0}\n".repeat(40_000);
         text.insert_str(text.find(&line(9_001)).unwrap(), &filler);
-        std::fs::write(before(&path), text).unwrap();
+        std::fs::write(rotated_path(&path), text).unwrap();
         for revision in [8_998, 8_999, 9_000, 9_001, 9_002, 3, 20_001] {
             let found = read(&path, AuditQuery::Revision(revision), 10).unwrap();
             assert_eq!(found.lines, [line(revision)]);

@@ -1,22 +1,22 @@
 //! The watches of one caller.
 //!
-//! A caller takes what there is to tell when it wants to: nothing is pushed at it, and what it does
-//! not take is no more than a few numbers in memory. Watches that have something to tell take turns.
+//! The caller pulls updates. Nothing is pushed to it, and undelivered updates cost only a few
+//! numbers in memory. Watches with pending events are served in turn.
 //!
-//! # What must stay true
-//! - Each watch is told of every change of its keys that its filters let through, once, in the order
-//!   of revisions. A revision that does not fit one update goes on in the next one of the watch,
+//! # Invariants
+//! - Each watch receives every change to its keys that passes its filters, once and in revision
+//!   order. A revision that does not fit into one update continues in the watch's next update,
 //!   unless the caller asks for whole revisions.
-//! - The right to read is asked again before each update, and whenever users or roles change, also
-//!   while the caller does not wait.
-//! - A response has a bounded size, whatever was there before each change: it holds one change at
-//!   least, and no more than fit.
-//! - A caller does not wait on a node that is in trouble (`service::trouble`).
-//! - An update that was made and did not reach the caller is lost with all its watches: a caller that
-//!   gave up on a call makes them anew, from where each was.
+//! - Read permission is checked again before each update, and after every change to users or roles,
+//!   even one that happens while the caller is not waiting.
+//! - A response has a bounded size, however large the previous values are. It holds at least one
+//!   change, and otherwise no more than fit.
+//! - A caller does not wait on a faulty node (`service::faults`).
+//! - If an update is built but not delivered, all watches of the caller are lost. A caller that
+//!   abandons a call must recreate them, each from its last position.
 
+mod events;
 mod reading;
-mod telling;
 mod whole_revisions;
 
 use std::collections::HashMap;
@@ -29,11 +29,11 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::backend::Backend;
+use super::faults::EndsOn;
 use super::limits::{
     WATCH_RESPONSE_BYTES, WATCH_WAIT_MAX, WATCHES_ENDED_AT_ONCE_MAX, WATCHES_PER_CALLER_MAX,
 };
 use super::session::Session;
-use super::trouble::EndsOn;
 use crate::access::Action;
 use crate::actors::AuthView;
 use crate::actors::watch::{ReadyWatches, Watch};
@@ -43,25 +43,26 @@ use crate::types::import::IN_PROGRESS;
 use crate::types::{
     CreateWatch, KeyRange, RangeRequest, RequestError, WatchEnd, WatchId, WatchUpdate,
 };
-use telling::{Room, Step};
+use events::{ResponseSpace, WatchStep};
 use whole_revisions::WholeRevisions;
 
-/// How long updates are gathered at a time. Meanwhile no watch is added or ended, and one that reads a long
-/// history must not keep the others silent.
+/// How long updates are collected at a time. No watch can be added or cancelled meanwhile, and a
+/// watch that reads a long history must not starve the others.
 const TURN_MAX: Duration = Duration::from_millis(100);
 
-/// See the module. Made by [`Session::watcher`].
+/// The watches of one caller. Created by [`Session::watcher`].
 pub struct Watcher {
     session: Arc<Session>,
     ready: Arc<ReadyWatches>,
-    /// Never held while there is nothing to tell: watches are added and ended meanwhile.
+    /// Never held while waiting for events, so that watches can be added and cancelled meanwhile.
     watches: Mutex<Watches>,
-    /// Held by the one call that waits: which users and roles the watches were last checked against.
+    /// The access view against which the watches were last checked. The one waiting call holds this
+    /// lock.
     waiting: Mutex<watch::Receiver<Arc<AuthView>>>,
-    /// Whether that call is to answer at once.
-    report_asked: AtomicBool,
+    /// Whether the waiting call must return at once with a progress report.
+    report_requested: AtomicBool,
     ends_on: EndsOn,
-    /// How many revisions automatic compaction keeps; none = a watch never skips a compaction.
+    /// How many revisions automatic compaction keeps. If `None`, a watch never skips a compaction.
     kept_revisions: Option<u64>,
     opened: Instant,
 }
@@ -69,36 +70,36 @@ pub struct Watcher {
 #[derive(Default)]
 struct Watches {
     by_id: HashMap<WatchId, Arc<Watch>>,
-    /// Whether updates were being made when the caller gave up.
+    /// Whether the caller abandoned a call while updates were being built.
     is_broken: bool,
     /// Present when no update may end within a revision.
     whole: Option<WholeRevisions>,
 }
 
 impl Watches {
-    /// The watch whose revision is being joined, and that revision.
+    /// Returns the watch whose revision is being assembled, and that revision.
     fn pending(&self) -> Option<(Arc<Watch>, u64)> {
         self.whole.as_ref()?.pending()
     }
 
-    /// Whether the watch has not ended.
-    fn knows(&self, watch: &Arc<Watch>) -> bool {
+    /// Returns whether the watch is still active.
+    fn is_active(&self, watch: &Arc<Watch>) -> bool {
         self.by_id.get(&watch.id).is_some_and(|known| Arc::ptr_eq(known, watch))
     }
 }
 
 impl Session {
-    /// Something to watch with, for this caller.
+    /// Creates a watcher for this caller.
     pub fn watcher(self: &Arc<Self>) -> Watcher {
-        let mut rights = self.backend.auth.watch();
-        rights.mark_unchanged();
+        let mut auth_views = self.backend.auth.watch();
+        auth_views.mark_unchanged();
         Watcher {
             session: Arc::clone(self),
             ready: Arc::new(ReadyWatches::of(self.principal().clone())),
             watches: Mutex::default(),
-            waiting: Mutex::new(rights),
-            report_asked: AtomicBool::new(false),
-            ends_on: EndsOn::AnyTrouble,
+            waiting: Mutex::new(auth_views),
+            report_requested: AtomicBool::new(false),
+            ends_on: EndsOn::AnyFault,
             kept_revisions: None,
             opened: Instant::now(),
         }
@@ -127,14 +128,14 @@ impl Watcher {
         self
     }
 
-    /// Sets which trouble fails a wait for updates. Default: any.
+    /// Sets which faults fail a wait for updates. By default, all do.
     #[must_use]
     pub fn ending_on(mut self, ends_on: EndsOn) -> Self {
         self.ends_on = ends_on;
         self
     }
 
-    /// Does what a caller asks over a connection.
+    /// Handles a watch request from a native connection.
     ///
     /// # Errors
     /// As for [`create`](Self::create) and [`next`](Self::next).
@@ -159,11 +160,11 @@ impl Watcher {
         Ok(WatchResponse { updates, progress_revision: None })
     }
 
-    /// Adds watches, and says of each that it stands or why not, in the order given. One without a
-    /// start tells of everything after what was acknowledged before the call.
+    /// Adds watches, and confirms or rejects each in the order given. A watch without a start
+    /// revision receives every change after those acknowledged before the call.
     ///
     /// # Errors
-    /// The node does not know how far the store is. No watch was added.
+    /// The node cannot confirm that it is up to date. No watch was added.
     pub async fn create(
         &self,
         create: Vec<CreateWatch>,
@@ -172,7 +173,7 @@ impl Watcher {
         let may_watch = |create: &CreateWatch| {
             self.session.may(Action::Range(&RangeRequest::new(create.range.clone())))
         };
-        // A node that lags may have missed that the caller may.
+        // A lagging node may not have applied the caller's permission yet.
         if create.iter().any(|create| create.start_revision == 0 || !may_watch(create)) {
             self.backend().raft.read_barrier(deadline).await?;
         } else {
@@ -183,7 +184,8 @@ impl Watcher {
         Ok(create.into_iter().map(|create| self.add(&mut watches, create, revision)).collect())
     }
 
-    /// Adds one watch. `revision`: the store's, after which a watch without a start begins.
+    /// Adds one watch. `revision` is the store's, after which a watch without a start revision
+    /// begins.
     fn add(&self, watches: &mut Watches, mut create: CreateWatch, revision: u64) -> WatchUpdate {
         let id = create.id;
         if create.start_revision == 0 {
@@ -205,9 +207,9 @@ impl Watcher {
         }
     }
 
-    /// Has the call that waits answer at once, with how far every watch is.
+    /// Makes the waiting call return at once, with the progress of the watches.
     pub fn report(&self) {
-        self.report_asked.store(true, Ordering::Relaxed);
+        self.report_requested.store(true, Ordering::Relaxed);
         self.ready.came.notify_one();
     }
 
@@ -223,14 +225,15 @@ impl Watcher {
         }
         machine::validate_range(&RangeRequest::new(create.range.clone()))
             .map_err(|error| WatchEnd::InvalidRange { reason: error.to_string() })?;
-        self.check_right(&create.range).map(drop)
+        self.authorize_range(&create.range).map(drop)
     }
 
-    /// Returns the revision of the access tables by which the caller may read a range.
-    fn check_right(&self, range: &KeyRange) -> Result<u64, WatchEnd> {
+    /// Authorizes reading a range, and returns the revision of the access tables.
+    fn authorize_range(&self, range: &KeyRange) -> Result<u64, WatchEnd> {
         let request = RangeRequest::new(range.clone());
         let permitted = self.session.permit(None, Action::Range(&request));
-        // Not even for an administrator: an import writes some revisions in parts.
+        // An import writes some revisions in parts, so even an administrator may not watch during
+        // one.
         let backend = self.backend();
         if permitted.is_ok() && backend.auth.is_importing() && backend.raft.access().is_importing()
         {
@@ -239,7 +242,7 @@ impl Watcher {
         permitted.map(|permit| permit.auth_revision).map_err(|error| denied(&error))
     }
 
-    /// Ends a watch. Returns whether there was one.
+    /// Cancels a watch. Returns whether it existed.
     pub async fn cancel(&self, id: WatchId) -> bool {
         self.end(&mut *self.watches.lock().await, id)
     }
@@ -251,77 +254,78 @@ impl Watcher {
             if let Some(whole) = &mut watches.whole {
                 whole.forget(watch);
             }
-            self.ready.forget_ended(watches.by_id.len(), |ready| watches.knows(ready));
+            self.ready.forget_ended(watches.by_id.len(), |ready| watches.is_active(ready));
         }
         watch.is_some()
     }
 
-    /// The main revision up to which every change was told to every watch; none while there is more
-    /// to tell.
+    /// Returns the main revision up to which every watch has received every change, or `None` while
+    /// events are pending.
     fn progress(&self) -> Option<u64> {
-        // Before it is looked whether there is more: what is seen was marked by then.
+        // Read this first: every watch that a seen revision affects is already marked as ready.
         let seen = self.backend().watches.seen();
         self.ready.is_empty().then_some(seen)
     }
 
-    /// What there is to tell, about `bytes_max` of it; waits for it until `wait` has passed.
+    /// Returns about `bytes_max` of pending updates, and waits up to `wait` for some.
     ///
     /// # Errors
-    /// The node is in trouble; the state cannot be read; another call of the caller waits already; or
-    /// an earlier call was given up while it took updates: then the watches must be made anew.
+    /// The node has a fault, the state cannot be read, or another call of this caller is already
+    /// waiting. It also fails if an earlier call was abandoned while it built updates, and the
+    /// watches must then be recreated.
     pub async fn next(
         &self,
         wait: Duration,
         bytes_max: usize,
     ) -> Result<WatchResponse, RequestError> {
-        let mut rights = self.waiting.try_lock().map_err(|_| RequestError::Invalid {
+        let mut auth_views = self.waiting.try_lock().map_err(|_| RequestError::Invalid {
             reason: "another call of this connection waits for its watches".to_owned(),
         })?;
-        let give_up = Instant::now() + wait;
-        self.session.catch_up(true, give_up).await?;
-        let (mut key_ended, mut has_ended) = (pin!(self.session.key_ended()), false);
-        let mut trouble = pin!(Arc::clone(self.backend()).trouble(self.ends_on, self.opened));
+        let deadline = Instant::now() + wait;
+        self.session.catch_up(true, deadline).await?;
+        let (mut key_expired, mut has_expired) = (pin!(self.session.key_expired()), false);
+        let mut fault = pin!(Arc::clone(self.backend()).wait_for_fault(self.ends_on, self.opened));
         loop {
             let mut watches = self.watches.lock().await;
-            if rights.has_changed().unwrap_or(false) {
-                rights.mark_unchanged();
-                let updates = self.end_without_right(&mut watches);
+            if auth_views.has_changed().unwrap_or(false) {
+                auth_views.mark_unchanged();
+                let updates = self.end_unauthorized(&mut watches);
                 if updates.len() == WATCHES_ENDED_AT_ONCE_MAX {
-                    // There may be more.
-                    rights.mark_changed();
+                    // More watches may have lost their permission.
+                    auth_views.mark_changed();
                 }
                 if !updates.is_empty() {
                     return Ok(WatchResponse { updates, progress_revision: None });
                 }
             }
             let updates = self.take(&mut watches, bytes_max).await?;
-            // While nobody can add a watch or end one.
+            // Read this under the lock, so that no watch is added or cancelled in between.
             let progress_revision = self.progress();
             drop(watches);
-            if !updates.is_empty() || self.report_asked.swap(false, Ordering::Relaxed) {
+            if !updates.is_empty() || self.report_requested.swap(false, Ordering::Relaxed) {
                 return Ok(WatchResponse { updates, progress_revision });
             }
             tokio::select! {
                 () = self.ready.came.notified() => {}
-                Ok(()) = rights.changed() => rights.mark_changed(),
-                () = &mut key_ended, if !has_ended => {
-                    has_ended = true;
-                    rights.mark_changed();
+                Ok(()) = auth_views.changed() => auth_views.mark_changed(),
+                () = &mut key_expired, if !has_expired => {
+                    has_expired = true;
+                    auth_views.mark_changed();
                 }
-                trouble = &mut trouble => return Err(trouble.into()),
-                () = sleep_until(give_up) => {
+                fault = &mut fault => return Err(fault.into()),
+                () = sleep_until(deadline) => {
                     return Ok(WatchResponse { updates, progress_revision });
                 }
             }
         }
     }
 
-    /// Ends watches of keys that the caller may not read any more, some at a time.
-    fn end_without_right(&self, watches: &mut Watches) -> Vec<WatchUpdate> {
+    /// Cancels a bounded number of the watches whose read permission was revoked.
+    fn end_unauthorized(&self, watches: &mut Watches) -> Vec<WatchUpdate> {
         let denied: Vec<(WatchId, WatchEnd)> = watches
             .by_id
             .values()
-            .filter_map(|watch| Some((watch.id, self.check_right(&watch.range).err()?)))
+            .filter_map(|watch| Some((watch.id, self.authorize_range(&watch.range).err()?)))
             .take(WATCHES_ENDED_AT_ONCE_MAX)
             .collect();
         let end = |(id, reason)| {
@@ -331,7 +335,7 @@ impl Watcher {
         denied.into_iter().map(end).collect()
     }
 
-    /// What the ready watches have to tell, in turns.
+    /// Collects updates from the ready watches in turn.
     async fn take(
         &self,
         watches: &mut Watches,
@@ -342,35 +346,35 @@ impl Watcher {
                 "updates of these watches were lost; watch anew from the last one".to_owned();
             return Err(RequestError::Unavailable { reason });
         }
-        let (mut updates, mut room) = (Vec::new(), Room::new(bytes_max));
+        let (mut updates, mut space) = (Vec::new(), ResponseSpace::new(bytes_max));
         let turn_ends = Instant::now() + TURN_MAX;
-        while room.is_left() && Instant::now() < turn_ends {
+        while space.has_space() && Instant::now() < turn_ends {
             // A pending watch also stays in the queue, so no progress is reported past it.
-            let (watch, step_room, to) = match watches.pending() {
-                Some((watch, revision)) => (watch, Room::new(bytes_max), revision),
+            let (watch, step_space, to) = match watches.pending() {
+                Some((watch, revision)) => (watch, ResponseSpace::new(bytes_max), revision),
                 None => match self.ready.take() {
-                    Some(watch) => (watch, room, u64::MAX),
+                    Some(watch) => (watch, space, u64::MAX),
                     None => break,
                 },
             };
             let id = watch.id;
-            if !watches.knows(&watch) {
+            if !watches.is_active(&watch) {
                 continue;
             }
-            let mut step = self.step(&watch, step_room, to).await?;
+            let mut step = self.step(&watch, step_space, to).await?;
             if let Some(whole) = &mut watches.whole {
                 step = whole.join(&watch, step);
             }
             match step {
-                Step::Nothing => {}
-                Step::Full => break,
-                Step::Tell(events, is_part) => {
-                    room.take_all(&events);
+                WatchStep::Nothing => {}
+                WatchStep::Full => break,
+                WatchStep::Events(events, is_part) => {
+                    space.take_all(&events);
                     updates.push(WatchUpdate::Events { id, events, is_part });
                 }
-                Step::End(reason) => {
+                WatchStep::End(reason) => {
                     self.end(watches, id);
-                    room.take_end();
+                    space.take_end();
                     updates.push(WatchUpdate::Ended { id, reason });
                 }
             }
@@ -383,22 +387,27 @@ impl Watcher {
         Ok(updates)
     }
 
-    /// Takes a watch a bounded step further, if its caller may read its keys. History is read up
-    /// to main revision `to` at most.
-    async fn step(&self, watch: &Arc<Watch>, room: Room, to: u64) -> Result<Step, RequestError> {
-        let decided_by = match self.check_right(&watch.range) {
+    /// Advances a watch by a bounded step, if its caller may read its keys. History is read up to
+    /// main revision `to` at most.
+    async fn step(
+        &self,
+        watch: &Arc<Watch>,
+        space: ResponseSpace,
+        to: u64,
+    ) -> Result<WatchStep, RequestError> {
+        let authorized_at = match self.authorize_range(&watch.range) {
             Ok(auth_revision) => auth_revision,
-            Err(denied) => return Ok(Step::End(denied)),
+            Err(denied) => return Ok(WatchStep::End(denied)),
         };
-        let step = self.advance(watch, room, to).await?;
-        if !matches!(step, Step::Tell(..)) {
+        let step = self.advance(watch, space, to).await?;
+        if !matches!(step, WatchStep::Events(..)) {
             return Ok(step);
         }
-        // What it tells may have been written after the right was taken away.
+        // The events may have been written after the permission was revoked.
         let (backend, request) = (self.backend(), RangeRequest::new(watch.range.clone()));
         let (tables, action) = (backend.raft.access(), Action::Range(&request));
-        let still = self.session.asker.decide_again(backend, decided_by, &tables, action);
-        Ok(still.map_or_else(|error| Step::End(denied(&error)), |()| step))
+        let still = self.session.identity.reauthorize(backend, authorized_at, &tables, action);
+        Ok(still.map_or_else(|error| WatchStep::End(denied(&error)), |()| step))
     }
 }
 

@@ -1,10 +1,10 @@
-//! Where a watch finds its next changes: among the recent events, or in the history.
+//! Reads a watch's next changes, from the recent events or from the history.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Watcher;
-use super::telling::{Room, Step, tell, tell_page};
+use super::events::{ResponseSpace, WatchStep, select_events, select_from_history};
 use crate::actors::RaftHandle;
 use crate::actors::watch::{Trouble, Watch};
 use crate::machine::{self, StateView as _};
@@ -13,8 +13,9 @@ use crate::storage::state::View;
 use crate::types::{CreateWatch, RangeRequest, RequestError, Revision, WatchEnd};
 
 impl Watcher {
-    /// Returns the revision from which a watch can go on although automatic compaction has passed its
-    /// start: it watches one key, which has not changed from before the start until that revision.
+    /// Returns the revision from which a watch can continue although automatic compaction has
+    /// passed its start. That is possible if it watches a single key that has not changed since
+    /// before the start.
     pub(super) fn start_after_compaction(&self, create: &CreateWatch) -> Option<u64> {
         let (raft, kept_revisions) = (&self.backend().raft, self.kept_revisions?);
         if !create.range.is_single() || create.start_revision >= raft.compact_revision() {
@@ -22,7 +23,7 @@ impl Watcher {
         }
         let view = raft.view().ok()?;
         let revision = view.compact_revision();
-        // A client has asked for any later compaction, and expects the error.
+        // A more recent compaction was requested by a client, which expects the error.
         let is_automatic = view.revision() - revision >= kept_revisions;
         let read =
             RangeRequest { revision, keys_only: true, ..RangeRequest::new(create.range.clone()) };
@@ -33,57 +34,58 @@ impl Watcher {
     pub(super) async fn advance(
         &self,
         watch: &Arc<Watch>,
-        room: Room,
+        space: ResponseSpace,
         to: u64,
-    ) -> Result<Step, RequestError> {
+    ) -> Result<WatchStep, RequestError> {
         if let Some(from) = watch.behind() {
-            return self.read_history(watch, from, to, room).await;
+            return self.read_history(watch, from, to, space).await;
         }
         let (hub, raft) = (&self.backend().watches, &self.backend().raft);
-        let Some(revision) = watch.next_touched() else { return Ok(Step::Nothing) };
+        let Some(revision) = watch.next_touched() else { return Ok(WatchStep::Nothing) };
         watch.stay_ready();
         let Some(events) = hub.recent(revision) else {
             watch.fall_behind(Revision::new(revision, 0));
-            return Ok(Step::Nothing);
+            return Ok(WatchStep::Nothing);
         };
         let view = if watch.prev_kv { Some(view_for(raft, watch, revision)?) } else { None };
-        let told = tell(watch, view.as_ref(), events.iter(), room);
-        let told = told.map_err(|error| raft.unreadable(&error))?;
-        if let Some(next) = told.next {
+        let selected = select_events(watch, view.as_ref(), events.iter(), space);
+        let selected = selected.map_err(|error| raft.unreadable(&error))?;
+        if let Some(next) = selected.next {
             watch.fall_behind(next);
         }
-        Ok(told.into())
+        Ok(selected.into())
     }
 
-    /// Reads some of the history, on a thread of its own and not too many at a time.
+    /// Reads one page of history on a blocking thread, under a long-read permit.
     async fn read_history(
         &self,
         watch: &Arc<Watch>,
         from: Revision,
         to: u64,
-        room: Room,
-    ) -> Result<Step, RequestError> {
+        space: ResponseSpace,
+    ) -> Result<WatchStep, RequestError> {
         let (hub, raft) = (self.backend().watches.clone(), self.backend().raft.clone());
         let seen = hub.seen().min(to);
         if from.main > seen {
             hub.catch_up(watch, from.main - 1);
-            return Ok(Step::Nothing);
+            return Ok(WatchStep::Nothing);
         }
-        let place = self.backend().long_reads.clone().acquire_owned().await;
-        let place = place.map_err(|_| Trouble::Stopping)?;
+        let permit = self.backend().long_reads.clone().acquire_owned().await;
+        let permit = permit.map_err(|_| Trouble::Stopping)?;
         let watch = Arc::clone(watch);
         let read = blocking(move || {
-            let _place = place;
+            let _permit = permit;
             let view = view_for(&raft, &watch, from.main)?;
             if from.main < view.compact_revision() {
                 let compact_revision = raft.compact_revision();
-                return Ok(Step::End(WatchEnd::Compacted { compact_revision }));
+                return Ok(WatchStep::End(WatchEnd::Compacted { compact_revision }));
             }
-            let told = tell_page(&view, &watch, from, seen.min(view.settled_revision()), room);
-            let told = told.map_err(|error| raft.unreadable(&error))?;
-            watch.read_to(told.next.unwrap_or(Revision::new(seen + 1, 0)));
+            let selected =
+                select_from_history(&view, &watch, from, seen.min(view.settled_revision()), space);
+            let selected = selected.map_err(|error| raft.unreadable(&error))?;
+            watch.read_to(selected.next.unwrap_or(Revision::new(seen + 1, 0)));
             watch.stay_ready();
-            Ok(told.into())
+            Ok(selected.into())
         });
         read.await
     }

@@ -3,20 +3,20 @@
 //! An etcd client resumes after the revision of the last event that it received. If a connection
 //! breaks between two responses of one revision, it silently misses the rest.
 //!
-//! # What must stay true
+//! # Invariants
 //! - A revision is delivered whole, or its watch ends with an error.
 //! - A caller has at most one revision in memory, however many watches it has: the others wait
 //!   until that revision is complete.
 
 use std::sync::Arc;
 
-use super::telling::Step;
+use super::events::WatchStep;
 use crate::actors::watch::Watch;
 use crate::rpc::sizes::WireSize as _;
 use crate::telemetry::NodeMetrics;
 use crate::types::{WatchEnd, WatchEvent};
 
-/// See the module.
+/// Buffers the parts of one revision until it is complete.
 pub(super) struct WholeRevisions {
     bytes_max: usize,
     metrics: NodeMetrics,
@@ -49,29 +49,29 @@ impl WholeRevisions {
     }
 
     /// Takes a step of `watch`, and returns the step to deliver in its place.
-    pub(super) fn join(&mut self, watch: &Arc<Watch>, step: Step) -> Step {
+    pub(super) fn join(&mut self, watch: &Arc<Watch>, step: WatchStep) -> WatchStep {
         let (mut pending, events) = match (self.pending.take(), step) {
-            (None, Step::Tell(events, true)) => {
+            (None, WatchStep::Events(events, true)) => {
                 let revision = events.last().map_or(0, |event| event.kv.mod_revision);
                 let watch = Arc::clone(watch);
                 (Pending { watch, revision, events: Vec::new(), bytes: 0 }, events)
             }
-            (None, step) | (_, step @ Step::End(_)) => return step,
-            (Some(pending), Step::Tell(events, _)) => (pending, events),
-            (Some(pending), Step::Nothing | Step::Full) => (pending, Vec::new()),
+            (None, step) | (_, step @ WatchStep::End(_)) => return step,
+            (Some(pending), WatchStep::Events(events, _)) => (pending, events),
+            (Some(pending), WatchStep::Nothing | WatchStep::Full) => (pending, Vec::new()),
         };
         let revision = pending.revision;
         let added = events.iter().filter(|event| event.kv.mod_revision == revision);
         pending.bytes += added.map(|event| event.wire_bytes()).sum::<usize>();
         if pending.bytes > self.bytes_max {
-            return Step::End(self.too_large(revision));
+            return WatchStep::End(self.too_large(revision));
         }
         pending.events.extend(events);
         if watch.behind().is_none_or(|next| next.main > revision) {
-            return Step::Tell(pending.events, false);
+            return WatchStep::Events(pending.events, false);
         }
         self.pending = Some(pending);
-        Step::Nothing
+        WatchStep::Nothing
     }
 
     fn too_large(&self, revision: u64) -> WatchEnd {

@@ -1,8 +1,9 @@
-//! Turns etcd's database and the rest of its log into a state. Everything here blocks.
+//! Converts etcd's database and the unapplied part of its WAL into a Chainfire state. Everything
+//! here blocks.
 //!
-//! # What must stay true
+//! # Invariants
 //! - The result is the state that etcd has after it has applied its whole log.
-//! - Nothing is left out or guessed: what does not fit, or is not understood, is an error.
+//! - Nothing is omitted or guessed. Data that exceeds a limit or is not understood is an error.
 
 mod permission;
 mod replay;
@@ -40,10 +41,10 @@ const BATCH_BYTES: usize = 1 << 20;
 /// How many problems are listed.
 const LISTED_MAX: usize = 100;
 
-/// What is converted.
+/// The etcd data to convert.
 pub struct Source<'a> {
     pub database: &'a File,
-    /// For messages.
+    /// The path of the database, for error messages.
     pub path: &'a Path,
     pub backend: &'a Backend,
     pub wal: &'a Wal,
@@ -51,13 +52,13 @@ pub struct Source<'a> {
     pub members: Vec<Member>,
 }
 
-/// What the state holds.
+/// A summary of the converted state.
 #[derive(Clone, Debug)]
 pub struct Converted {
     pub revision: u64,
     /// Versions and deletes in the database.
     pub versions: u64,
-    /// Requests that only the log had.
+    /// Requests that were replayed from the WAL.
     pub replayed: u64,
     pub state_bytes: u64,
     pub peers: BTreeMap<NodeId, String>,
@@ -81,15 +82,15 @@ pub enum ConvertError {
 
 struct Converter {
     state: StateStore,
-    /// Follows the log.
+    /// etcd's metadata, which is updated as the WAL is replayed.
     backend: Backend,
     /// The last entry of the state. It continues etcd's term and index, which clients see.
     log_id: LogId,
     unfit: Vec<String>,
 }
 
-/// Writes the state of an empty directory. `progress` gets the bytes that were read, and returns
-/// whether to continue.
+/// Writes the state into an empty directory. `progress` receives the number of bytes read, and
+/// returns whether to continue.
 pub fn convert(
     source: &Source<'_>,
     into: &DataDir,
@@ -97,7 +98,7 @@ pub fn convert(
     key: &ClusterKey,
     progress: &dyn Fn(u64) -> bool,
 ) -> Result<Converted, ConvertError> {
-    // Each flush rewrites much of the index, so a large database gets large ones.
+    // Each flush rewrites much of the index, so a large database uses larger flushes.
     let database_bytes = source.database.metadata().map_err(ReadError::from)?.len();
     let flush_bytes = (database_bytes / 8).clamp(8 << 20, 64 << 20) as usize;
     let options = StateOptions {
@@ -155,7 +156,8 @@ impl Converter {
         }
     }
 
-    /// A store that starts full would refuse writes, and the disk must not fill up under etcd.
+    /// Fails if the state is over its space limit. A store that starts full would refuse writes,
+    /// and the conversion must not fill the disk that etcd uses.
     fn check_space(&mut self) -> Result<(), ConvertError> {
         let is_full = || {
             let space = self.state.space(0);
@@ -261,7 +263,7 @@ impl Converter {
         if self.unfit.is_empty() { self.apply(vec![change], None) } else { Ok(()) }
     }
 
-    /// Returns their peer addresses.
+    /// Adds the members, and returns their peer addresses.
     fn add_members(
         &mut self,
         members: &[Member],
@@ -304,7 +306,7 @@ impl Converter {
     }
 }
 
-/// A lease starts with its whole TTL, as after an election in etcd.
+/// Grants a lease with its full TTL, as after an election in etcd.
 fn grant(id: LeaseId, ttl_seconds: i64) -> Change {
     let ttl_ms = ttl_seconds.max(LEASE_TTL_SECONDS_MIN).unsigned_abs().saturating_mul(1_000);
     Change::SetLease {

@@ -1,4 +1,5 @@
-//! Whether etcd lets a logged write take effect. It decides that in apply, by permissions and alarms.
+//! Determines whether etcd lets a logged write take effect. etcd decides that at apply time, from
+//! permissions and alarms.
 
 use crate::access::{Action, Grants};
 use crate::etcd::database::read::Backend;
@@ -11,7 +12,7 @@ use crate::types::{
     TxnRequest,
 };
 
-/// The state in which an entry is applied, and its caller's rights.
+/// The state in which an entry is applied, and its caller's permissions.
 pub(super) struct Checker<'a> {
     view: &'a View,
     backend: &'a Backend,
@@ -41,7 +42,8 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Returns none if that depends on etcd's patch release, which its files do not tell.
+    /// Returns whether etcd applies the operation, or `None` if that depends on etcd's patch
+    /// release, which its files do not record.
     pub(super) fn allows(mut self, operation: &Operation) -> Option<bool> {
         let is_allowed = self.is_allowed(operation, true);
         let before = self.is_allowed(operation, false);

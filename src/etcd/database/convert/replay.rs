@@ -135,7 +135,8 @@ fn execute(view: View, mut operation: Operation) -> Result<Applied, StorageError
     machine::apply_in(COMMAND_FORMAT_VERSION, &view, &command, &limits)
 }
 
-/// A read stays, because its revision can make the transaction fail.
+/// Minimizes the response of a transaction. Reads are kept, because their revision can make the
+/// transaction fail.
 fn drop_responses(txn: &mut TxnRequest) {
     for operation in txn.success.iter_mut().chain(&mut txn.failure) {
         match operation {

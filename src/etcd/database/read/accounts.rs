@@ -1,4 +1,4 @@
-//! etcd's users and roles in our terms.
+//! Converts etcd's users and roles to Chainfire's model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::etcd::wire::authpb::permission::Type;
 use crate::types::access::{AccessTables, ROOT, Role, User};
 use crate::types::{KeyRange, Permission, PermissionKind};
 
-/// See the module.
+/// etcd's users and roles, converted.
 #[derive(Clone, Default)]
 pub struct Accounts {
     /// Whether etcd requires authentication.
@@ -29,7 +29,7 @@ pub struct Accounts {
 #[derive(Clone, Default)]
 pub struct Account {
     pub roles: BTreeSet<String>,
-    /// bcrypt's text.
+    /// The bcrypt hash of the password.
     pub hash: Option<String>,
 }
 
@@ -78,7 +78,7 @@ impl Accounts {
         }
     }
 
-    /// The roles come first. One that does not exist grants nothing.
+    /// Adds a user. Roles must be added first, because a role that does not exist is dropped.
     pub fn add_user(
         &mut self,
         name: String,
@@ -90,7 +90,7 @@ impl Accounts {
     }
 }
 
-/// Returns none for a permission on no key, which older releases of etcd accept.
+/// Returns `None` for a permission on an empty range, which older releases of etcd accept.
 fn permission_of(permission: authpb::Permission) -> Option<Permission> {
     let kind = match permission.perm_type() {
         Type::Read => PermissionKind::Read,

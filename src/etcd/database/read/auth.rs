@@ -140,7 +140,7 @@ impl AuthStore {
                 self.roles.remove(name).is_some()
             }
             (GRANT_PERMISSION, Some(granted)) => {
-                // Only some releases refuse a permission on no key.
+                // Only some releases refuse a permission on an empty range.
                 let has_keys = |it: &Permission| {
                     !it.key.is_empty()
                         && !KeyRange::between(it.key.clone(), it.range_end.clone()).is_empty()

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   key               main u64 | "_" | sub u64 | "t" for a delete -> the pair
-//!   lease             ID -> the time that it was granted for
+//!   lease             ID -> the granted TTL
 //!   meta              consistent_index, finishedCompactRev, scheduledCompactRev
 //!   alarm             the alarm -> nothing
 //!   members           ID in hex -> the member, as JSON
@@ -72,17 +72,17 @@ impl Backend {
             backend.leases.insert(id, ttl_seconds);
             Ok::<_, ReadError>(())
         })?;
-        database.visit_if_there(b"alarm", |alarm, _| {
+        database.visit_if_exists(b"alarm", |alarm, _| {
             let alarm = AlarmMember::decode(alarm)?;
             backend.alarms.extend(alarm_of(alarm.alarm()).map(|kind| (kind, alarm.member_id)));
             Ok(())
         })?;
-        database.visit_if_there(b"members", |_, member| {
+        database.visit_if_exists(b"members", |_, member| {
             let member = Member::parse(member)?;
             backend.members.insert(member.id, member);
             Ok(())
         })?;
-        database.visit_if_there(b"members_removed", |id, _| {
+        database.visit_if_exists(b"members_removed", |id, _| {
             backend.removed_members.extend(u64::from_str_radix(&String::from_utf8_lossy(id), 16));
             Ok(())
         })?;

@@ -8,12 +8,13 @@
 //!   leaf      flags u32 | position u32 | key bytes u32 | value bytes u32      (an element)
 //! ```
 //!
-//! All numbers are little-endian. A position counts from the beginning of its element. A bucket is a leaf
-//! element whose value begins with its root page and a sequence; when that page is 0, the page itself
-//! follows.
+//! All numbers are little-endian. A position is relative to the start of its element. A bucket is a
+//! leaf element whose value starts with its root page and a sequence. If the root page is 0, the
+//! bucket is inline, and its page follows.
 //!
-//! # What must stay true
-//! - Nothing in a file makes this read without end, or take more memory than a page that the file has.
+//! # Invariants
+//! - No file can make the reader loop forever, or allocate more than the size of a page in that
+//!   file.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -26,12 +27,12 @@ use crate::etcd::database::bolt::{
 use crate::storage::snapshot::BOLT_MAGIC;
 
 const BUCKET_HEAD_BYTES: usize = 16;
-/// What of a meta page its checksum covers.
+/// The length of the part of a meta page that its checksum covers.
 const META_BYTES: usize = 56;
 const PAGE_SIZES: [u64; 5] = [4_096, 8_192, 16_384, 32_768, 65_536];
 /// Deeper trees do not fit into any file.
 const DEPTH_MAX: usize = 32;
-/// Longest page with its overflow. etcd's longest value is 1.5 MiB, unless somebody has changed that.
+/// The maximum size of a page with its overflow. etcd's default limit on a value is 1.5 MiB.
 const PAGE_BYTES_MAX: u64 = 256 * 1_024 * 1_024;
 
 const NO_BUCKET: &str = "a bucket is missing";
@@ -44,15 +45,16 @@ pub(super) struct Bolt<'a> {
     root: u64,
 }
 
-/// The elements of a page, or what is wrong.
+/// The flags, key and value of each element of a leaf page.
 type Elements<'a> = Vec<(u32, &'a [u8], &'a [u8])>;
 
 impl<'a> Bolt<'a> {
-    /// Opens a file, by the newer of its two meta pages.
+    /// Opens a file, using the newer of its two meta pages.
     pub(super) fn open(file: &'a File) -> Result<Self, ReadError> {
         let bytes = file.metadata()?.len();
         let mut newest: Option<(u64, u64, u64)> = None;
-        // The second one says where it is only when the first is whole.
+        // The second meta page's offset is the page size. The first may be corrupt, so try every
+        // size.
         for at in [0].into_iter().chain(PAGE_SIZES) {
             let mut page = [0; PAGE_HEAD_BYTES + META_BYTES + 8];
             if at + page.len() as u64 > bytes {
@@ -104,7 +106,7 @@ impl<'a> Bolt<'a> {
     }
 
     /// Like [`visit`](Self::visit), for a bucket that not every database has.
-    pub(super) fn visit_if_there(
+    pub(super) fn visit_if_exists(
         &mut self,
         bucket: &[u8],
         visit: impl FnMut(&[u8], &[u8]) -> Result<(), ReadError>,
@@ -121,9 +123,9 @@ impl<'a> Bolt<'a> {
         root: u64,
         visit: &mut impl FnMut(u32, &[u8], &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        // Pages to come, the next one last, with how deep they are.
+        // A stack of the pages still to visit, each with its depth.
         let mut next = vec![(root, 0)];
-        // Every page of a tree is visited once.
+        // Each page of a tree is visited once, so more visits than pages indicate a cycle.
         let mut left = self.bytes / self.page_bytes;
         while let Some((id, depth)) = next.pop() {
             left = left.checked_sub(1).ok_or(ReadError::Damaged("its pages form a cycle"))?;
@@ -152,7 +154,7 @@ impl<'a> Bolt<'a> {
         Ok(())
     }
 
-    /// Reads a page with those that it flows over into.
+    /// Reads a page with its overflow pages.
     fn read(&mut self, id: u64) -> Result<Vec<u8>, ReadError> {
         let outside = ReadError::Damaged("a page lies outside the file");
         let Some(at) = id.checked_mul(self.page_bytes) else { return Err(outside) };
@@ -176,12 +178,12 @@ impl<'a> Bolt<'a> {
     }
 }
 
-/// Returns page size, root page and transaction of a meta page that is valid.
+/// Returns the page size, root page and transaction ID of a valid meta page.
 fn meta(meta: &[u8]) -> Option<(u64, u64, u64)> {
-    let is_ours = u32_at(meta, 0).ok()? == BOLT_MAGIC && u32_at(meta, 4).ok()? == VERSION;
-    let is_whole = u64_at(meta, META_BYTES).ok()? == fnv_1a(&meta[..META_BYTES]);
+    let is_bbolt = u32_at(meta, 0).ok()? == BOLT_MAGIC && u32_at(meta, 4).ok()? == VERSION;
+    let is_checksum_valid = u64_at(meta, META_BYTES).ok()? == fnv_1a(&meta[..META_BYTES]);
     let page_bytes = u64::from(u32_at(meta, 8).ok()?);
-    let is_valid = is_ours && is_whole && PAGE_SIZES.contains(&page_bytes);
+    let is_valid = is_bbolt && is_checksum_valid && PAGE_SIZES.contains(&page_bytes);
     is_valid.then_some((page_bytes, u64_at(meta, 16).ok()?, u64_at(meta, 48).ok()?))
 }
 

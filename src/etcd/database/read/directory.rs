@@ -13,7 +13,7 @@ use crate::types::LogId;
 /// Only keys of the v2 API make a `.snap` file larger than a few KiB.
 const SNAP_BYTES_MAX: u64 = 64 << 20;
 
-/// etcd cannot start while this exists.
+/// An open member directory. It holds etcd's file lock, so etcd cannot start while it exists.
 pub struct MemberDirectory {
     pub database: File,
     pub database_path: PathBuf,

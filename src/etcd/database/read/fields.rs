@@ -1,6 +1,7 @@
 //! The top-level fields of a protobuf message, without its schema.
 
-/// etcd's messages have about ten. Parsed, a field of two bytes takes 32.
+/// The maximum number of fields. etcd's messages have about ten, and a field of two bytes takes 32
+/// once parsed.
 const FIELDS_MAX: usize = 1_024;
 
 /// A field: its number, and its value as a number or as bytes. The other form is 0 or empty.

@@ -1,4 +1,5 @@
-//! The fuzz targets' entry points into etcd's files. Any outcome is right; a panic is not.
+//! The fuzz targets' entry points into etcd's files. Any result is acceptable; only a panic is a
+//! failure.
 
 use std::io::Write;
 

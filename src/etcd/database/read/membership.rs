@@ -53,7 +53,7 @@ impl Member {
 }
 
 impl Membership {
-    /// Parses a `.snap` file; none if it is damaged.
+    /// Parses a `.snap` file. Returns `None` if it is corrupt.
     pub(super) fn of_snapshot(file: &[u8]) -> Option<Self> {
         let file = fields(file)?;
         let (checksum, snapshot) = (field(&file, 1).0, field(&file, 2).1);
@@ -82,7 +82,8 @@ impl Membership {
         Some(membership)
     }
 
-    /// Sets a member's name and client URLs. Without them it is only no target for clients.
+    /// Sets a member's name and client URLs. A failure is harmless: clients are just not directed
+    /// to that member.
     pub(super) fn publish(&mut self, request: &[u8]) -> Option<()> {
         let (request, text) =
             (fields(request)?, |bytes| String::from_utf8_lossy(bytes).into_owned());
@@ -111,8 +112,8 @@ impl Membership {
         self.members.values().filter(|it| !it.is_learner).map(|it| it.id).collect()
     }
 
-    /// Applies a change unless etcd refuses it; none if it is malformed. `admits` gets the ID of a new
-    /// learner and the number of learners.
+    /// Applies a change unless etcd refuses it. Returns `None` if it is malformed. `admits`
+    /// receives the ID of a new learner and the number of learners.
     pub(super) fn apply(
         &mut self,
         change: &[u8],

@@ -161,10 +161,10 @@ impl Wal {
                 return Err(damaged());
             }
             offset += 8;
-            let is_whole = read(&mut frame, length + padding)?;
+            let is_complete = read(&mut frame, length + padding)?;
             let record = frame.get(..length as usize).and_then(|record| verify(record, checksum));
             let Some((kind, data)) = record else {
-                self.is_torn = !is_whole || has_unwritten_sector(&frame, offset);
+                self.is_torn = !is_complete || has_unwritten_sector(&frame, offset);
                 return if self.is_torn { Ok(()) } else { Err(damaged()) };
             };
             self.add(kind, data, offset, length as usize).ok_or_else(damaged)?;
@@ -206,7 +206,8 @@ fn verify<'a>(record: &'a [u8], checksum: &mut Option<u32>) -> Option<(u64, &'a 
     (crc32c::crc32c_append(before, data) == stored).then_some((kind, data))
 }
 
-/// This is how etcd tells an interrupted write from damage.
+/// Returns whether a frame has a sector of zeros. This is how etcd distinguishes a torn write from
+/// corruption.
 fn has_unwritten_sector(frame: &[u8], offset: u64) -> bool {
     let (first, rest) =
         frame.split_at(frame.len().min((SECTOR_BYTES - offset % SECTOR_BYTES) as usize));

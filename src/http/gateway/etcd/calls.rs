@@ -1,17 +1,17 @@
 //! The handlers of etcd's routes: read the body, call the service, write the response.
 
 use super::requests::{
-    self, CompactionJson, DeleteRangeJson, MemberListJson, NothingJson, PutJson, RangeJson, TxnJson,
+    self, CompactionJson, DeleteRangeJson, EmptyJson, MemberListJson, PutJson, RangeJson, TxnJson,
 };
 use super::responses::{
     DeleteRangeResponseJson, EmptyResponseJson, HeaderJson, MemberListResponseJson,
     PutResponseJson, RangeResponseJson, StatusResponseJson, TxnResponseJson,
 };
+use crate::http::gateway::full_range;
 use crate::http::gateway::problem::Problem;
 use crate::http::gateway::request::Request;
 use crate::http::gateway::response::ApiResponse;
-use crate::http::gateway::shared::Shared;
-use crate::http::gateway::whole;
+use crate::http::gateway::state::GatewayState;
 use crate::types::{
     DeleteRangeResponse, Operation, OperationResponse, PutResponse, RangeRequest, RangeResponse,
     TxnRequest,
@@ -24,7 +24,7 @@ pub(super) fn read<'a, T: serde::Deserialize<'a>>(request: &'a Request) -> Resul
     if !request.target().query().is_empty() {
         return Err(Problem::invalid("this path takes no parameters, only a body"));
     }
-    if !request.clauses().is_empty() {
+    if !request.preconditions().is_empty() {
         return Err(Problem::invalid(
             "If-Match and If-None-Match are for /v1/keys; compare in a txn",
         ));
@@ -32,19 +32,19 @@ pub(super) fn read<'a, T: serde::Deserialize<'a>>(request: &'a Request) -> Resul
     requests::read(request.body())
 }
 
-pub(super) fn header(gateway: &Shared, revision: u64) -> HeaderJson {
+pub(super) fn header(gateway: &GatewayState, revision: u64) -> HeaderJson {
     HeaderJson::new(&gateway.service.header(), revision)
 }
 
 /// `POST /v1/kv/range`
-pub(in crate::http::gateway) async fn range(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn range(gateway: &GatewayState, request: &Request) -> Outcome {
     let read: RangeRequest = read::<RangeJson>(request)?.into();
-    let whole = whole::read(gateway, request, read).await?;
-    range_response(gateway, &whole.response)
+    let full_range = full_range::read(gateway, request, read).await?;
+    range_response(gateway, &full_range.response)
 }
 
 /// `POST /v1/kv/put`
-pub(in crate::http::gateway) async fn put(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn put(gateway: &GatewayState, request: &Request) -> Outcome {
     let put = read::<PutJson>(request)?.into();
     match gateway.write(request, Operation::Put(put)).await? {
         OperationResponse::Put(response) => put_response(gateway, &response),
@@ -53,7 +53,10 @@ pub(in crate::http::gateway) async fn put(gateway: &Shared, request: &Request) -
 }
 
 /// `POST /v1/kv/deleterange`
-pub(in crate::http::gateway) async fn delete_range(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn delete_range(
+    gateway: &GatewayState,
+    request: &Request,
+) -> Outcome {
     let delete = read::<DeleteRangeJson>(request)?.into();
     match gateway.write(request, Operation::DeleteRange(delete)).await? {
         OperationResponse::DeleteRange(response) => delete_range_response(gateway, &response),
@@ -62,7 +65,7 @@ pub(in crate::http::gateway) async fn delete_range(gateway: &Shared, request: &R
 }
 
 /// `POST /v1/kv/txn`. A transaction that cannot write is executed as a read.
-pub(in crate::http::gateway) async fn txn(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn txn(gateway: &GatewayState, request: &Request) -> Outcome {
     let txn: TxnRequest = read::<TxnJson>(request)?.try_into()?;
     let response = if txn.is_read_only() {
         gateway.service.read_txn(request.caller(), txn, gateway.timeout).await?
@@ -76,7 +79,10 @@ pub(in crate::http::gateway) async fn txn(gateway: &Shared, request: &Request) -
 }
 
 /// `POST /v1/kv/compaction`
-pub(in crate::http::gateway) async fn compaction(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn compaction(
+    gateway: &GatewayState,
+    request: &Request,
+) -> Outcome {
     let compact = read::<CompactionJson>(request)?.into();
     match gateway.write(request, Operation::Compact(compact)).await? {
         OperationResponse::Compact(response) => {
@@ -87,41 +93,47 @@ pub(in crate::http::gateway) async fn compaction(gateway: &Shared, request: &Req
 }
 
 /// `POST /v1/cluster/member/list`
-pub(in crate::http::gateway) async fn member_list(gateway: &Shared, request: &Request) -> Outcome {
-    let asked = read::<MemberListJson>(request)?;
-    if asked.linearizable.unwrap_or_default() {
+pub(in crate::http::gateway) async fn member_list(
+    gateway: &GatewayState,
+    request: &Request,
+) -> Outcome {
+    let list = read::<MemberListJson>(request)?;
+    if list.linearizable.unwrap_or_default() {
         // An empty transaction reads nothing, but waits until everything acknowledged before is
         // applied.
         gateway.service.read_txn(request.caller(), TxnRequest::default(), gateway.timeout).await?;
     }
     let members = gateway.service.members(request.caller(), gateway.timeout).await?;
-    // As etcd's: no revision.
+    // As in etcd, this header has no revision.
     ApiResponse::json(&MemberListResponseJson::new(header(gateway, 0), &members))
 }
 
 /// `POST /v1/maintenance/status`
-pub(in crate::http::gateway) async fn status(gateway: &Shared, request: &Request) -> Outcome {
-    let NothingJson {} = read(request)?;
+pub(in crate::http::gateway) async fn status(gateway: &GatewayState, request: &Request) -> Outcome {
+    let EmptyJson {} = read(request)?;
     let status = gateway.service.status(request.caller(), gateway.timeout).await?;
     ApiResponse::json(&StatusResponseJson::new(header(gateway, status.revision), &status))
 }
 
-/// The answer to a range.
+/// Encodes the response to a range.
 pub(in crate::http::gateway) fn range_response(
-    gateway: &Shared,
+    gateway: &GatewayState,
     response: &RangeResponse,
 ) -> Outcome {
     ApiResponse::json(&RangeResponseJson::new(header(gateway, response.revision), response))
 }
 
-/// The answer to a put.
-pub(in crate::http::gateway) fn put_response(gateway: &Shared, response: &PutResponse) -> Outcome {
+/// Encodes the response to a put.
+pub(in crate::http::gateway) fn put_response(
+    gateway: &GatewayState,
+    response: &PutResponse,
+) -> Outcome {
     ApiResponse::json(&PutResponseJson::new(header(gateway, response.revision), response))
 }
 
-/// The answer to a delete.
+/// Encodes the response to a delete.
 pub(in crate::http::gateway) fn delete_range_response(
-    gateway: &Shared,
+    gateway: &GatewayState,
     response: &DeleteRangeResponse,
 ) -> Outcome {
     ApiResponse::json(&DeleteRangeResponseJson::new(header(gateway, response.revision), response))

@@ -11,7 +11,7 @@ pub fn body(bytes: &[u8]) {
     fn parsed<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Option<T> {
         read(bytes).ok()
     }
-    // Any outcome is right; a panic is not.
+    // Any result is acceptable; only a panic is a failure.
     if let Some(range) = parsed::<RangeJson>(bytes) {
         let _ = machine::validate_range(&range.into());
     }

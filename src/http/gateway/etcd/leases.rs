@@ -1,24 +1,24 @@
-//! `POST /v1/lease/...`: etcd's calls about leases.
+//! `POST /v1/lease/...`: etcd's lease calls.
 
 use serde::{Deserialize, Serialize};
 
 use super::calls::{Outcome, header, read};
-use super::requests::NothingJson;
+use super::requests::EmptyJson;
 use super::responses::{EmptyResponseJson, HeaderJson};
 use super::scalars::{Blob, Number};
 use crate::entropy;
 use crate::http::gateway::problem::Problem;
 use crate::http::gateway::request::Request;
 use crate::http::gateway::response::ApiResponse;
-use crate::http::gateway::shared::Shared;
+use crate::http::gateway::state::GatewayState;
 use crate::rpc::api::{LeaseRequest, LeaseResponse};
 use crate::types::{GrantLeaseRequest, LeaseId, Operation, OperationResponse, drawn_lease_id};
 
-/// Bytes that one lease takes in the response to `leases` and while that is made.
+/// The memory that one lease takes in the response to `leases`, both before and after encoding.
 const LISTED_LEASE_BYTES: usize =
-    size_of::<LeaseNameJson>() + r#"{"ID":"9223372036854775807"},"#.len();
+    size_of::<LeaseIdJson>() + r#"{"ID":"9223372036854775807"},"#.len();
 
-/// What etcd answers for the time to live of a lease that does not exist.
+/// The TTL that etcd reports for a lease that does not exist.
 const NO_LEASE: i64 = -1;
 
 #[derive(Debug, Default, Deserialize)]
@@ -45,7 +45,7 @@ struct TimeToLiveJson {
     keys: Option<bool>,
 }
 
-/// The answer to everything about one lease.
+/// The response to a grant, renewal or query of one lease.
 #[derive(Debug, Serialize)]
 struct LeaseResponseJson {
     header: HeaderJson,
@@ -59,7 +59,7 @@ struct LeaseResponseJson {
     keys: Vec<Blob>,
 }
 
-/// What etcd's gateway makes of a stream's message.
+/// The envelope in which etcd's gateway wraps each message of a stream.
 #[derive(Debug, Serialize)]
 struct ResultJson<T> {
     result: T,
@@ -69,11 +69,11 @@ struct ResultJson<T> {
 struct LeasesResponseJson {
     header: HeaderJson,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    leases: Vec<LeaseNameJson>,
+    leases: Vec<LeaseIdJson>,
 }
 
 #[derive(Debug, Serialize)]
-struct LeaseNameJson {
+struct LeaseIdJson {
     #[serde(rename = "ID")]
     id: Number<LeaseId>,
 }
@@ -90,7 +90,10 @@ fn seconds(seconds: u64) -> i64 {
 }
 
 /// `POST /v1/lease/grant`
-pub(in crate::http::gateway) async fn lease_grant(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn lease_grant(
+    gateway: &GatewayState,
+    request: &Request,
+) -> Outcome {
     let GrantJson { ttl, id } = read(request)?;
     let id = match id.0 {
         0 => drawn_lease_id(entropy::draw()),
@@ -107,7 +110,10 @@ pub(in crate::http::gateway) async fn lease_grant(gateway: &Shared, request: &Re
 }
 
 /// `POST /v1/lease/revoke`
-pub(in crate::http::gateway) async fn lease_revoke(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn lease_revoke(
+    gateway: &GatewayState,
+    request: &Request,
+) -> Outcome {
     let LeaseJson { id } = read(request)?;
     match gateway.write(request, Operation::RevokeLease { id: id.0 }).await? {
         OperationResponse::RevokeLease { revision } => {
@@ -119,14 +125,14 @@ pub(in crate::http::gateway) async fn lease_revoke(gateway: &Shared, request: &R
 
 /// `POST /v1/lease/keepalive`
 pub(in crate::http::gateway) async fn lease_keep_alive(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
 ) -> Outcome {
     let LeaseJson { id } = read(request)?;
     match gateway.lease(request, LeaseRequest::KeepAlive { ids: vec![id.0] }).await? {
         LeaseResponse::KeptAlive(ttl_seconds) => {
             let ttl_seconds = ttl_seconds.first().copied().unwrap_or(0);
-            let result = LeaseResponseJson::new(present_header(gateway), id.0, ttl_seconds);
+            let result = LeaseResponseJson::new(current_header(gateway), id.0, ttl_seconds);
             ApiResponse::json(&ResultJson { result })
         }
         _ => Err(Problem::unexpected_response()),
@@ -135,14 +141,14 @@ pub(in crate::http::gateway) async fn lease_keep_alive(
 
 /// `POST /v1/lease/timetolive`
 pub(in crate::http::gateway) async fn lease_time_to_live(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
 ) -> Outcome {
     let TimeToLiveJson { id, keys } = read(request)?;
     let keys = keys.unwrap_or_default();
     match gateway.lease(request, LeaseRequest::TimeToLive { id: id.0, keys }).await? {
         LeaseResponse::TimeToLive(status) => {
-            let mut response = LeaseResponseJson::new(present_header(gateway), id.0, 0);
+            let mut response = LeaseResponseJson::new(current_header(gateway), id.0, 0);
             match status {
                 None => response.ttl = Number(NO_LEASE),
                 Some(status) => {
@@ -157,10 +163,13 @@ pub(in crate::http::gateway) async fn lease_time_to_live(
     }
 }
 
-/// `POST /v1/lease/leases`. There may be a million, so their bytes are reserved before the response
-/// is made.
-pub(in crate::http::gateway) async fn lease_list(gateway: &Shared, request: &Request) -> Outcome {
-    let NothingJson {} = read(request)?;
+/// `POST /v1/lease/leases`. There may be a million leases, so their memory is reserved before the
+/// response is built.
+pub(in crate::http::gateway) async fn lease_list(
+    gateway: &GatewayState,
+    request: &Request,
+) -> Outcome {
+    let EmptyJson {} = read(request)?;
     let (mut leases, mut after) = (Vec::new(), 0);
     let mut reserved = Vec::new();
     loop {
@@ -170,9 +179,9 @@ pub(in crate::http::gateway) async fn lease_list(gateway: &Shared, request: &Req
                 let is_last = !more || ids.is_empty();
                 let held = gateway.memory.try_reserve(ids.len() * LISTED_LEASE_BYTES);
                 reserved.push(held.ok_or_else(Problem::no_memory)?);
-                leases.extend(ids.into_iter().map(|id| LeaseNameJson { id: Number(id) }));
+                leases.extend(ids.into_iter().map(|id| LeaseIdJson { id: Number(id) }));
                 if is_last {
-                    let header = present_header(gateway);
+                    let header = current_header(gateway);
                     return ApiResponse::json(&LeasesResponseJson { header, leases });
                 }
             }
@@ -181,7 +190,7 @@ pub(in crate::http::gateway) async fn lease_list(gateway: &Shared, request: &Req
     }
 }
 
-/// The header of what belongs to no revision of its own.
-fn present_header(gateway: &Shared) -> HeaderJson {
+/// Returns a header with the current revision, for responses that have no revision of their own.
+fn current_header(gateway: &GatewayState) -> HeaderJson {
     header(gateway, gateway.service.revision())
 }

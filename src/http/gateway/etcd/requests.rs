@@ -10,7 +10,8 @@ use crate::types::{
     PutRequest, RangeRequest, Sort, SortOrder, SortTarget, TxnOperation, TxnRequest,
 };
 
-/// Most JSON objects in a body: the largest transaction has two objects for each operation.
+/// The maximum number of JSON objects in a body. The largest transaction has two for each
+/// operation.
 const OBJECTS_MAX: usize = 2 * TXN_TOTAL_MAX + 1;
 
 /// Parses a body. An empty body means `{}`.
@@ -72,7 +73,7 @@ impl Names for SortTarget {
 
 fn sort(target: SortTarget, order: SortOrder) -> Option<Sort> {
     match (target, order) {
-        // As the store answers anyway.
+        // This is the store's default order.
         (SortTarget::Key, SortOrder::Ascending) => None,
         _ => Some(Sort { target, order }),
     }
@@ -169,7 +170,7 @@ pub(super) struct MemberListJson {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct NothingJson {}
+pub(super) struct EmptyJson {}
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]

@@ -1,4 +1,4 @@
-//! What is written means what etcd's gateway makes of it.
+//! Checks that requests are parsed as etcd's gateway parses them.
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn txn(text: &str) -> Result<TxnRequest, String> {
 }
 
 #[test]
-fn a_range_in_either_spelling() {
+fn a_range_accepts_both_field_spellings() {
     let expected = RangeRequest {
         limit: 5,
         revision: 7,
@@ -37,8 +37,8 @@ fn a_range_in_either_spelling() {
 }
 
 #[test]
-fn what_is_not_known_is_refused_by_name() {
-    for (text, said) in [
+fn an_invalid_body_is_refused_with_its_cause() {
+    for (text, expected) in [
         (r#"{"kye":"YQ=="}"#, "unknown field `kye`"),
         (r#"{"key":"YQ==","key":"Yg=="}"#, "duplicate field"),
         (r#"{"range_end":"YQ==","rangeEnd":"Yg=="}"#, "duplicate field"),
@@ -55,12 +55,12 @@ fn what_is_not_known_is_refused_by_name() {
         ("\u{0}", "expected value"),
     ] {
         let error = range(text).expect_err(text);
-        assert!(error.contains(said), "{text}: {error}");
+        assert!(error.contains(expected), "{text}: {error}");
     }
 }
 
 #[test]
-fn a_transaction_with_everything() {
+fn a_transaction_accepts_every_compare_and_operation() {
     let text = r#"{
         "compare": [
             {"key":"YQ==","target":"MOD","result":"GREATER","mod_revision":"3"},
@@ -94,7 +94,7 @@ fn a_transaction_with_everything() {
 }
 
 #[test]
-fn an_operation_is_one_thing_and_a_compare_of_one_field() {
+fn an_operation_has_one_kind_and_a_compare_one_target() {
     for text in [
         r#"{"success":[{}]}"#,
         r#"{"success":[null]}"#,
@@ -110,7 +110,7 @@ fn an_operation_is_one_thing_and_a_compare_of_one_field() {
 }
 
 #[test]
-fn what_expands_in_memory_is_not_read() {
+fn a_body_with_too_many_or_too_deep_objects_is_refused() {
     let many = format!(r#"{{"success":[{}{{}}]}}"#, "{},".repeat(OBJECTS_MAX));
     assert!(txn(&many).expect_err("too many").contains("objects"));
     let deep = r#"{"success":[{"request_txn":"#.repeat(500);

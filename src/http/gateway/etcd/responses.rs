@@ -1,4 +1,4 @@
-//! Answers as they are written.
+//! The JSON form of responses.
 
 use serde::Serialize;
 
@@ -9,25 +9,25 @@ use crate::types::{
     RangeResponse, TxnOperationResponse, TxnResponse, WatchEvent,
 };
 
-type Whole = Number<u64>;
+type Unsigned = Number<u64>;
 
 /// The header of every response. Inside a transaction's response it contains only the revision.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct HeaderJson {
     #[serde(skip_serializing_if = "Number::is_default")]
-    cluster_id: Whole,
+    cluster_id: Unsigned,
     #[serde(skip_serializing_if = "Number::is_default")]
-    member_id: Whole,
+    member_id: Unsigned,
     #[serde(skip_serializing_if = "Number::is_default")]
-    revision: Whole,
+    revision: Unsigned,
     #[serde(skip_serializing_if = "Number::is_default")]
-    raft_term: Whole,
+    raft_term: Unsigned,
 }
 
 impl HeaderJson {
     pub(super) fn new(node: &NodeHeader, revision: u64) -> Self {
         Self {
-            // etcd's cluster ids have 64 bits: the first half of ours.
+            // etcd's cluster IDs have 64 bits, so this is the upper half of ours.
             cluster_id: Number((node.cluster_id.0 >> 64) as u64),
             member_id: Number(node.node_id),
             revision: Number(revision),
@@ -44,10 +44,10 @@ impl HeaderJson {
 struct PairJson {
     key: Blob,
     #[serde(skip_serializing_if = "Number::is_default")]
-    create_revision: Whole,
-    mod_revision: Whole,
+    create_revision: Unsigned,
+    mod_revision: Unsigned,
     #[serde(skip_serializing_if = "Number::is_default")]
-    version: Whole,
+    version: Unsigned,
     #[serde(skip_serializing_if = "is_empty")]
     value: Blob,
     #[serde(skip_serializing_if = "Number::is_default")]
@@ -79,7 +79,7 @@ fn pairs(pairs: &[KeyValue]) -> Vec<PairJson> {
     pairs.iter().map(PairJson::from).collect()
 }
 
-/// A change, as etcd's watches tell it: a put has no type.
+/// A watch event in etcd's format, in which a put has no `type`.
 #[derive(Debug, Serialize)]
 pub(in crate::http::gateway) struct EventJson {
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
@@ -107,7 +107,7 @@ pub(super) struct RangeResponseJson {
     #[serde(skip_serializing_if = "is_false")]
     more: bool,
     #[serde(skip_serializing_if = "Number::is_default")]
-    count: Whole,
+    count: Unsigned,
 }
 
 impl RangeResponseJson {
@@ -134,7 +134,7 @@ impl PutResponseJson {
 pub(super) struct DeleteRangeResponseJson {
     header: HeaderJson,
     #[serde(skip_serializing_if = "Number::is_default")]
-    deleted: Whole,
+    deleted: Unsigned,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     prev_kvs: Vec<PairJson>,
 }
@@ -214,7 +214,7 @@ pub(super) struct MemberListResponseJson<'a> {
 #[derive(Debug, Serialize)]
 struct MemberJson<'a> {
     #[serde(rename = "ID")]
-    id: Whole,
+    id: Unsigned,
     name: &'a str,
     #[serde(rename = "peerURLs")]
     peer_urls: [&'a str; 1],
@@ -245,12 +245,12 @@ impl<'a> MemberListResponseJson<'a> {
 pub(super) struct StatusResponseJson<'a> {
     header: HeaderJson,
     version: &'a str,
-    db_size: Whole,
+    db_size: Unsigned,
     #[serde(skip_serializing_if = "Number::is_default")]
-    leader: Whole,
-    raft_index: Whole,
-    raft_term: Whole,
-    raft_applied_index: Whole,
+    leader: Unsigned,
+    raft_index: Unsigned,
+    raft_term: Unsigned,
+    raft_applied_index: Unsigned,
     #[serde(skip_serializing_if = "is_false")]
     is_learner: bool,
 }
@@ -284,7 +284,7 @@ mod tests {
         r#""header":{"cluster_id":"5","member_id":"1","revision":"9","raft_term":"2"}"#;
 
     #[test]
-    fn answers_have_the_shapes_of_etcds_gateway() {
+    fn responses_match_etcds_gateway() {
         let pair = KeyValue {
             key: "key".into(),
             value: "value".into(),

@@ -12,7 +12,7 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// In requests base64 may lack its padding, and be that for URLs, as JSON for proto3 allows.
+/// As the JSON mapping of proto3 allows, base64 in requests may omit padding and may be URL-safe.
 const ANY_PADDING: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
 const STANDARD_ANY: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, ANY_PADDING);
@@ -53,11 +53,11 @@ impl<'de> Deserialize<'de> for Blob {
     }
 }
 
-/// Up to here every whole number is one of 64-bit floating point.
+/// The bound up to which an `f64` represents every integer exactly.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
-/// A 64-bit number: a string in JSON; requests may also contain a number, and write it `1.0` or `1e0`.
-/// Where a negative number means nothing, it counts as 0, as for etcd.
+/// A 64-bit integer, encoded as a JSON string. Requests may also send a JSON number, including
+/// forms such as `1.0` or `1e0`. As in etcd, a negative value for an unsigned field counts as 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::http::gateway) struct Number<T>(pub(in crate::http::gateway) T);
 
@@ -108,7 +108,7 @@ where
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Number<T>, E> {
         let is_exact = number.fract() == 0.0 && number.abs() <= EXACT_MAX;
-        // Every whole number within this bound has an integer of the same value.
+        // Within this bound, the conversion to an integer is exact.
         #[expect(clippy::cast_possible_truncation, reason = "it was just checked")]
         let number = is_exact.then_some(number as i64);
         self.visit_i64(number.ok_or_else(|| E::custom("this is no whole number of 64 bits"))?)

@@ -5,11 +5,11 @@ use crate::http::gateway::problem::Problem;
 use crate::http::gateway::routes::names_key;
 use crate::http::gateway::values::{flag, number, unknown_parameter};
 
-/// What a query asks of a read.
+/// The query parameters of a read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Parameters<'a> {
     pub(super) prefix: Option<&'a [u8]>,
-    /// Only keys behind this one.
+    /// Restricts a listing to the keys after this one.
     pub(super) after: Option<&'a [u8]>,
     pub(super) limit: Option<u64>,
     pub(super) revision: u64,
@@ -28,7 +28,7 @@ impl<'a> Parameters<'a> {
                 b"limit" => parameters.limit = Some(number("limit", value)?),
                 b"revision" => parameters.revision = number("revision", value)?,
                 b"serializable" => parameters.serializable = flag("serializable", value)?,
-                // It has named the key already.
+                // The router has already taken the key from this parameter.
                 b"key" if names_key(target) => {}
                 // Parameters of a presigned URL; the verifier has checked them.
                 name if name.starts_with(b"X-Amz-") => {}
@@ -52,7 +52,7 @@ pub(super) fn none(target: &Target) -> Result<(), Problem> {
 mod tests {
     use super::*;
 
-    /// The parameters as text.
+    /// Parses a target and formats its parameters.
     fn read(target: &str) -> Result<String, Problem> {
         let target = Target::parse(target).expect("a target");
         let Parameters { prefix, limit, revision, serializable, .. } = Parameters::read(&target)?;
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_what_they_say() {
+    fn valid_parameters_are_parsed_and_others_refused() {
         assert_eq!(read("/?X-Amz-Date=x"), Ok("None None 0 false".to_owned()));
         let all = read("/?prefix=a%2F&limit=2&revision=7&serializable");
         assert_eq!(all, Ok(r#"Some("a/") Some(2) 7 true"#.to_owned()));

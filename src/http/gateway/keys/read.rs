@@ -7,15 +7,15 @@ use bytes::Bytes;
 use super::parameters::Parameters;
 use crate::auth::{Part, aws_uri_encode};
 use crate::http::gateway::etcd;
+use crate::http::gateway::full_range;
 use crate::http::gateway::problem::Problem;
 use crate::http::gateway::request::Request;
 use crate::http::gateway::response::{ApiResponse, tag};
-use crate::http::gateway::shared::Shared;
+use crate::http::gateway::state::GatewayState;
 use crate::http::gateway::values::flag;
-use crate::http::gateway::whole;
 use crate::types::{KeyRange, KeyValue, RangeRequest, RangeResponse};
 
-/// What else there is to know of a pair.
+/// The response headers that carry a pair's metadata.
 const REVISION: HeaderName = HeaderName::from_static("x-chainfire-revision");
 const CREATE_REVISION: HeaderName = HeaderName::from_static("x-chainfire-create-revision");
 const VERSION: HeaderName = HeaderName::from_static("x-chainfire-version");
@@ -24,7 +24,7 @@ const LEASE: HeaderName = HeaderName::from_static("x-chainfire-lease");
 /// `GET /v1/keys/{key}`: returns the value. With `?prefix`, returns every pair whose key starts
 /// with it.
 pub(in crate::http::gateway) async fn get(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
     key: &[u8],
 ) -> Result<ApiResponse, Problem> {
@@ -43,7 +43,7 @@ pub(in crate::http::gateway) async fn get(
 
 /// `GET /v1/keys?prefix=`: returns every pair whose key starts with the prefix.
 pub(in crate::http::gateway) async fn list(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
     _key: &[u8],
 ) -> Result<ApiResponse, Problem> {
@@ -56,12 +56,12 @@ pub(in crate::http::gateway) async fn list(
 }
 
 async fn list_range(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
     range: KeyRange,
     parameters: &Parameters<'_>,
 ) -> Result<ApiResponse, Problem> {
-    if !request.clauses().is_empty() {
+    if !request.preconditions().is_empty() {
         return Err(Problem::invalid("If-Match and If-None-Match are for one key"));
     }
     let prefix = range.key.clone();
@@ -76,8 +76,8 @@ async fn list_range(
         ..RangeRequest::new(range)
     };
     let RangeResponse { kvs, revision, more, count } =
-        whole::read(gateway, request, read).await?.response;
-    // A response names the newest revision, also when it shows an older one.
+        full_range::read(gateway, request, read).await?.response;
+    // A response carries the current revision, even when it was read at an older one.
     let shown = if parameters.revision == 0 { revision } else { parameters.revision };
     let next = kvs.last().filter(|_| more).map(|last| next_page(&prefix, last, shown, parameters));
     let response = etcd::range_response(gateway, &RangeResponse { kvs, revision, more, count })?;
@@ -91,13 +91,13 @@ async fn list_range(
 fn next_page(prefix: &[u8], last: &KeyValue, revision: u64, parameters: &Parameters<'_>) -> String {
     let [prefix, after] = [prefix, &last.key].map(|text| aws_uri_encode(text, Part::Query));
     let limit = parameters.limit.unwrap_or(0);
-    // In the order in which parameters are signed.
+    // The parameters are in the canonical order for signing.
     let query = format!("after={after}&limit={limit}&prefix={prefix}&revision={revision}");
     format!("</v1/keys?{query}>; rel=\"next\"")
 }
 
 async fn get_one(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
     key: Bytes,
     parameters: &Parameters<'_>,
@@ -110,14 +110,14 @@ async fn get_one(
     let response = gateway.service.range(request.caller(), read, gateway.timeout).await?;
     let pair = response.kvs.into_iter().next();
     let mod_revision = pair.as_ref().map_or(0, |pair| pair.mod_revision);
-    let clauses = request.clauses();
-    if clauses.fails(mod_revision) {
+    let preconditions = request.preconditions();
+    if preconditions.fails(mod_revision) {
         return Err(
             Problem::precondition_failed().with(axum::http::header::ETAG, &tag(mod_revision))
         );
     }
     let pair = pair.ok_or_else(Problem::no_such_key)?;
-    let reply = match clauses.has(mod_revision) {
+    let reply = match preconditions.has(mod_revision) {
         true => ApiResponse::not_modified(),
         false => ApiResponse::bytes(pair.value.clone()),
     };

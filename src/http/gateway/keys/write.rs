@@ -8,7 +8,7 @@ use crate::http::gateway::etcd;
 use crate::http::gateway::problem::Problem;
 use crate::http::gateway::request::Request;
 use crate::http::gateway::response::{ApiResponse, tag};
-use crate::http::gateway::shared::Shared;
+use crate::http::gateway::state::GatewayState;
 use crate::types::{
     DeleteRangeRequest, KeyRange, Operation, OperationResponse, PutRequest, RangeRequest,
     TxnOperation, TxnOperationResponse, TxnRequest, TxnResponse,
@@ -16,7 +16,7 @@ use crate::types::{
 
 /// `PUT /v1/keys/{key}`: the body is the value.
 pub(in crate::http::gateway) async fn put(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
     key: &[u8],
 ) -> Result<ApiResponse, Problem> {
@@ -25,7 +25,7 @@ pub(in crate::http::gateway) async fn put(
         value: request.body().clone(),
         ..PutRequest::default()
     };
-    let response = if request.clauses().is_empty() {
+    let response = if request.preconditions().is_empty() {
         match write(gateway, request, Operation::Put(put)).await? {
             OperationResponse::Put(response) => response,
             _ => return Err(Problem::unexpected_response()),
@@ -36,13 +36,13 @@ pub(in crate::http::gateway) async fn put(
             _ => return Err(Problem::unexpected_response()),
         }
     };
-    // A put is the last change of its key.
+    // The revision of the put is now the key's modification revision.
     Ok(etcd::put_response(gateway, &response)?.with_tag(response.revision))
 }
 
 /// `DELETE /v1/keys/{key}`.
 pub(in crate::http::gateway) async fn delete(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
     key: &[u8],
 ) -> Result<ApiResponse, Problem> {
@@ -51,7 +51,7 @@ pub(in crate::http::gateway) async fn delete(
     }
     let range = KeyRange::single(Bytes::copy_from_slice(key));
     let delete = DeleteRangeRequest { range, prev_kv: false };
-    let response = if request.clauses().is_empty() {
+    let response = if request.preconditions().is_empty() {
         match write(gateway, request, Operation::DeleteRange(delete)).await? {
             OperationResponse::DeleteRange(response) => response,
             _ => return Err(Problem::unexpected_response()),
@@ -69,7 +69,7 @@ pub(in crate::http::gateway) async fn delete(
 }
 
 async fn write(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
     operation: Operation,
 ) -> Result<OperationResponse, Problem> {
@@ -80,7 +80,7 @@ async fn write(
 /// Executes `operation` in a transaction if the request's conditions hold. Otherwise returns the
 /// current entity tag.
 async fn swap(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
     key: &[u8],
     operation: TxnOperation,
@@ -90,7 +90,7 @@ async fn swap(
         ..RangeRequest::new(KeyRange::single(Bytes::copy_from_slice(key)))
     };
     let txn = TxnRequest {
-        compares: request.clauses().compares(key)?,
+        compares: request.preconditions().compares(key)?,
         success: vec![operation],
         failure: vec![TxnOperation::Range(current)],
     };

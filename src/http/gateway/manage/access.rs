@@ -8,7 +8,7 @@ use crate::clock;
 use crate::http::gateway::problem::Problem;
 use crate::http::gateway::request::Request;
 use crate::http::gateway::response::ApiResponse;
-use crate::http::gateway::shared::Shared;
+use crate::http::gateway::state::GatewayState;
 use crate::json::{KeyJson, RangeJson, RoleJson, UserJson, WhoAmIJson};
 use crate::types::access::{AccessPage, KeyLimits, Listing, Network, ROOT};
 use crate::types::{
@@ -33,27 +33,27 @@ fn page<'a, R, T: From<&'a R> + Serialize>(page: &'a AccessPage<R>) -> Outcome {
     })
 }
 
-/// Asks a question, which has no name of its own.
-async fn ask(
-    gateway: &Shared,
+/// Runs a read-only request, which needs no request ID.
+async fn query(
+    gateway: &GatewayState,
     request: &Request,
-    question: AccessRequest,
+    access_request: AccessRequest,
 ) -> Result<AccessResponse, Problem> {
-    let question = |_: RequestId| question.clone();
-    Ok(gateway.service.access(request.caller(), question, gateway.timeout).await?)
+    let access_request = |_: RequestId| access_request.clone();
+    Ok(gateway.service.access(request.caller(), access_request, gateway.timeout).await?)
 }
 
 /// `GET /v1/whoami`
-pub(in crate::http::gateway) async fn whoami(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn whoami(gateway: &GatewayState, request: &Request) -> Outcome {
     parameters::none(request)?;
-    let AccessResponse::WhoAmI(who) = ask(gateway, request, AccessRequest::WhoAmI).await? else {
+    let AccessResponse::WhoAmI(who) = query(gateway, request, AccessRequest::WhoAmI).await? else {
         return Err(Problem::unexpected_response());
     };
     let mut granted = Vec::new();
-    // The role root grants everything, and is no record.
+    // The role root grants everything, and has no record.
     for name in who.roles.iter().filter(|name| *name != ROOT) {
         let listing = Listing { of: Some(name.clone()), after: String::new() };
-        match ask(gateway, request, AccessRequest::Roles(listing)).await? {
+        match query(gateway, request, AccessRequest::Roles(listing)).await? {
             AccessResponse::Roles(page) => granted.extend(page.records),
             _ => return Err(Problem::unexpected_response()),
         }
@@ -62,28 +62,31 @@ pub(in crate::http::gateway) async fn whoami(gateway: &Shared, request: &Request
 }
 
 /// `GET /v1/users`
-pub(in crate::http::gateway) async fn users(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn users(gateway: &GatewayState, request: &Request) -> Outcome {
     let after = Parameters::read(request, &["after"])?.text("after")?.unwrap_or_default();
-    match ask(gateway, request, AccessRequest::Users(Listing { of: None, after })).await? {
+    match query(gateway, request, AccessRequest::Users(Listing { of: None, after })).await? {
         AccessResponse::Users(users) => page::<_, UserJson<'_>>(&users),
         _ => Err(Problem::unexpected_response()),
     }
 }
 
 /// `GET /v1/roles`
-pub(in crate::http::gateway) async fn roles(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn roles(gateway: &GatewayState, request: &Request) -> Outcome {
     let after = Parameters::read(request, &["after"])?.text("after")?.unwrap_or_default();
-    match ask(gateway, request, AccessRequest::Roles(Listing { of: None, after })).await? {
+    match query(gateway, request, AccessRequest::Roles(Listing { of: None, after })).await? {
         AccessResponse::Roles(roles) => page::<_, RoleJson<'_>>(&roles),
         _ => Err(Problem::unexpected_response()),
     }
 }
 
 /// `GET /v1/access-keys`
-pub(in crate::http::gateway) async fn access_keys(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn access_keys(
+    gateway: &GatewayState,
+    request: &Request,
+) -> Outcome {
     let parameters = Parameters::read(request, &["user", "after"])?;
     let (of, after) = (parameters.text("user")?, parameters.text("after")?.unwrap_or_default());
-    match ask(gateway, request, AccessRequest::Keys(Listing { of, after })).await? {
+    match query(gateway, request, AccessRequest::Keys(Listing { of, after })).await? {
         AccessResponse::Keys(keys) => page::<_, KeyJson<'_>>(&keys),
         _ => Err(Problem::unexpected_response()),
     }
@@ -153,7 +156,7 @@ struct DoneJson {
 
 /// `POST /v1/access`
 pub(in crate::http::gateway) async fn change_access(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
 ) -> Outcome {
     let operation = AccessOperation::from(read::<AccessChangeJson>(request)?);
@@ -166,12 +169,12 @@ pub(in crate::http::gateway) async fn change_access(
     }
 }
 
-/// A key to make.
+/// A request to create an access key.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NewKeyJson {
     user: String,
-    /// It is temporary when it ends.
+    /// If set, the access key is temporary and expires after this time.
     #[serde(default, deserialize_with = "given")]
     ends_in_seconds: Option<u64>,
     #[serde(default)]
@@ -180,7 +183,8 @@ struct NewKeyJson {
     only_reads: Option<RangeJson>,
 }
 
-/// Reads a limit that is there. A null is refused: a client that lost a limit must not get a key without it.
+/// Parses an optional restriction. `null` is refused, so that a client that lost the value by
+/// mistake does not get an unrestricted access key.
 fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(value: D) -> Result<Option<T>, D::Error> {
     T::deserialize(value).map(Some)
 }
@@ -195,7 +199,7 @@ struct CreatedJson<'a> {
 
 /// `POST /v1/access-keys`. The secret is in this response and nowhere else.
 pub(in crate::http::gateway) async fn create_access_key(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
 ) -> Outcome {
     let NewKeyJson { user, ends_in_seconds, networks, only_reads } = read(request)?;

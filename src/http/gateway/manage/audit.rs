@@ -1,4 +1,4 @@
-//! The audit log of the asked node.
+//! The audit log of the node that receives the request.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -8,23 +8,23 @@ use super::parameters::Parameters;
 use crate::http::gateway::problem::Problem;
 use crate::http::gateway::request::Request;
 use crate::http::gateway::response::ApiResponse;
-use crate::http::gateway::shared::Shared;
+use crate::http::gateway::state::GatewayState;
 use crate::service::audit::{AuditKind, AuditQuery};
 
-/// Lines of a page, and the most there may be.
+/// The default and the maximum number of lines in a page.
 const LINES: usize = 100;
 const LINES_MAX: usize = 1_000;
 
 #[derive(Debug, Serialize)]
 struct AuditJson {
-    /// As they are in the file, the newest first.
+    /// The lines exactly as in the file, the newest first.
     lines: Vec<Box<RawValue>>,
-    /// For the page before; null = there is none.
+    /// The position from which to read the next older page, or null if there is none.
     before: Option<u64>,
 }
 
 /// `GET /v1/audit`
-pub(in crate::http::gateway) async fn audit(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn audit(gateway: &GatewayState, request: &Request) -> Outcome {
     let parameters = Parameters::read(request, &["kind", "before", "revision", "limit"])?;
     let kind = match parameters.bytes("kind") {
         None | Some(b"changes") => AuditKind::Changes,

@@ -1,4 +1,4 @@
-//! Nodes, what they did, and members that come and go.
+//! Node status, request rates and membership changes.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,21 +8,22 @@ use crate::actors::NodeReport;
 use crate::http::gateway::problem::Problem;
 use crate::http::gateway::request::Request;
 use crate::http::gateway::response::ApiResponse;
-use crate::http::gateway::shared::Shared;
+use crate::http::gateway::state::GatewayState;
 use crate::json::{JoinJson, MemberJson, StatusJson};
 use crate::types::{
     ClusterRequest, ClusterResponse, JoinTarget, NodeId, RATE_STEP_SECONDS, RateSample,
     RequestError,
 };
 
-/// A member, and what it says of itself.
+/// A member and the status that it reports.
 #[derive(Debug, Serialize)]
 struct NodeJson<'a> {
     #[serde(flatten)]
     member: MemberJson<'a>,
-    /// Null when it does not answer.
+    /// Null when it does not respond.
     status: Option<StatusJson<'a>>,
-    /// How long ago the leader heard of it, in milliseconds; null when this node does not know.
+    /// The time since the leader last heard from it, in milliseconds. Null when this node does not
+    /// know.
     unheard_ms: Option<u64>,
     /// Null when it takes no scheduled backups, or does not report them.
     backup: Option<BackupJson<'a>>,
@@ -56,20 +57,23 @@ impl<'a> From<&'a NodeReport> for NodeJson<'a> {
 }
 
 /// `GET /v1/archive`
-pub(in crate::http::gateway) async fn archive(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn archive(
+    gateway: &GatewayState,
+    request: &Request,
+) -> Outcome {
     parameters::none(request)?;
     let conditions = gateway.service.conditions(request.caller(), gateway.timeout).await?;
     ApiResponse::json(&conditions.archive.as_slice())
 }
 
 /// `GET /v1/nodes`
-pub(in crate::http::gateway) async fn nodes(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn nodes(gateway: &GatewayState, request: &Request) -> Outcome {
     parameters::none(request)?;
     let reports = gateway.service.nodes(request.caller(), gateway.timeout).await?;
     ApiResponse::json(&reports.iter().map(NodeJson::from).collect::<Vec<_>>())
 }
 
-/// What a node did in the last hour.
+/// A node's request rates over the last hour.
 #[derive(Debug, Serialize)]
 struct RatesJson {
     node_id: NodeId,
@@ -81,7 +85,7 @@ struct RatesJson {
 struct SampleJson {
     /// In seconds since 1970.
     at: u64,
-    /// A second, as the following two.
+    /// Per second, like the next two fields.
     writes: f64,
     reads: f64,
     failures: f64,
@@ -94,15 +98,15 @@ struct SampleJson {
 
 impl From<&RateSample> for SampleJson {
     fn from(sample: &RateSample) -> Self {
-        let a_second = |count: u64| {
-            // To a hundredth: a longer number says no more.
+        let per_second = |count: u64| {
+            // Round to two decimal places, because more digits are only noise.
             (count as f64 * 100_000.0 / sample.length_ms.max(1) as f64).round() / 100.0
         };
         Self {
             at: sample.at_seconds,
-            writes: a_second(sample.writes),
-            reads: a_second(sample.reads),
-            failures: a_second(sample.failures),
+            writes: per_second(sample.writes),
+            reads: per_second(sample.reads),
+            failures: per_second(sample.failures),
             write_p50_us: sample.write_p50_us,
             write_p99_us: sample.write_p99_us,
             read_p50_us: sample.read_p50_us,
@@ -113,7 +117,7 @@ impl From<&RateSample> for SampleJson {
 }
 
 /// `GET /v1/rates`
-pub(in crate::http::gateway) async fn rates(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn rates(gateway: &GatewayState, request: &Request) -> Outcome {
     let node_id = Parameters::read(request, &["node"])?.number("node")?;
     let node_id = node_id.unwrap_or_else(|| gateway.service.header().node_id);
     let samples = gateway.service.rates(request.caller(), node_id, gateway.timeout).await?;
@@ -122,7 +126,7 @@ pub(in crate::http::gateway) async fn rates(gateway: &Shared, request: &Request)
 }
 
 /// `GET /v1/joins`
-pub(in crate::http::gateway) async fn joins(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn joins(gateway: &GatewayState, request: &Request) -> Outcome {
     parameters::none(request)?;
     match gateway.service.cluster(request.caller(), ClusterRequest::Joins, gateway.timeout).await? {
         ClusterResponse::Joins(joins) => {
@@ -132,7 +136,7 @@ pub(in crate::http::gateway) async fn joins(gateway: &Shared, request: &Request)
     }
 }
 
-/// A change of the members. Nodes are named by id or by name.
+/// A membership change. Nodes are identified by ID or by name.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "change", rename_all = "kebab-case", deny_unknown_fields)]
 enum MemberChangeJson {
@@ -199,10 +203,10 @@ struct DoneJson {
     node_id: NodeId,
 }
 
-/// `POST /v1/members`. A change may be asked for again in a newly signed request: what is done already is
-/// answered the same.
+/// `POST /v1/members`. A change can be retried in a newly signed request. If it is already done,
+/// the response is the same.
 pub(in crate::http::gateway) async fn change_member(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
 ) -> Outcome {
     let mut change: ClusterRequest = read::<MemberChangeJson>(request)?.into();

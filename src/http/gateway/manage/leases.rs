@@ -7,17 +7,17 @@ use super::parameters::Parameters;
 use crate::http::gateway::problem::Problem;
 use crate::http::gateway::request::Request;
 use crate::http::gateway::response::ApiResponse;
-use crate::http::gateway::shared::Shared;
+use crate::http::gateway::state::GatewayState;
 use crate::json::Base64;
 use crate::rpc::api::{LeaseRequest, LeaseResponse};
 use crate::types::LeaseId;
 
-/// Leases of a page, and the most there may be.
+/// The default and the maximum number of leases in a page.
 const LEASES: usize = 50;
 const LEASES_MAX: usize = 200;
-/// Keys that are named of one lease.
+/// The maximum number of keys listed for one lease.
 const KEYS_MAX: usize = 100;
-/// Bytes of keys after which a page ends, whatever its limit is.
+/// The total size of keys after which a page ends, regardless of its limit.
 const PAGE_BYTES_MAX: usize = 1_024 * 1_024;
 
 #[derive(Debug, Serialize)]
@@ -29,18 +29,18 @@ struct LeasesJson {
 
 #[derive(Debug, Serialize)]
 struct LeaseJson {
-    /// As text: half of the numbers are beyond what JavaScript counts exactly.
+    /// A string, because JavaScript numbers cannot represent every 64-bit integer.
     id: String,
     ttl_seconds: u64,
     granted_ttl_seconds: u64,
-    /// The first of its keys.
+    /// Its first keys.
     keys: Vec<Base64>,
     /// Whether it has more of them.
     keys_more: bool,
 }
 
 /// `GET /v1/leases`
-pub(in crate::http::gateway) async fn leases(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn leases(gateway: &GatewayState, request: &Request) -> Outcome {
     let parameters = Parameters::read(request, &["after", "limit"])?;
     let after = parameters.number("after")?.unwrap_or(0);
     let after = LeaseId::try_from(after)
@@ -71,7 +71,7 @@ pub(in crate::http::gateway) async fn leases(gateway: &Shared, request: &Request
                     keys_more,
                 });
             }
-            // It has ended meanwhile.
+            // The lease has expired or been revoked since it was listed.
             LeaseResponse::TimeToLive(None) => {}
             _ => return Err(Problem::unexpected_response()),
         }

@@ -1,7 +1,8 @@
-//! What operators see and do: nodes and members, users and keys, the audit log, and the store as a tree.
+//! The management API: nodes and members, users and access keys, the audit log, and the store as a
+//! tree.
 //!
-//! The shapes are those of the command line (`-o json`): plain numbers, and bytes in base64. A change is one
-//! object that names itself in `change`.
+//! The JSON matches that of the command line (`-o json`): plain numbers, and bytes in base64. A
+//! change is one object whose `change` field gives its kind.
 
 mod access;
 mod audit;

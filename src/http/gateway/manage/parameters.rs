@@ -1,4 +1,4 @@
-//! The parameters of these routes.
+//! The query parameters of the management routes.
 
 use crate::http::gateway::problem::Problem;
 use crate::http::gateway::request::Request;
@@ -9,11 +9,11 @@ use crate::http::gateway::values::{number, unknown_parameter};
 pub(super) struct Parameters<'a>(&'a [(Vec<u8>, Vec<u8>)]);
 
 impl<'a> Parameters<'a> {
-    /// Reads the parameters, of which there may be those in `known`.
+    /// Reads the parameters, and refuses any that is not in `known`.
     pub(super) fn read(request: &'a Request, known: &[&str]) -> Result<Self, Problem> {
         let query = request.target().query();
         let is_unknown = |(name, _): &&(Vec<u8>, Vec<u8>)| {
-            // Those of a presigned URL were checked by the verifier.
+            // Parameters of a presigned URL; the verifier has checked them.
             !name.starts_with(b"X-Amz-") && !known.iter().any(|known| known.as_bytes() == &name[..])
         };
         if let Some((name, _)) = query.iter().find(is_unknown) {
@@ -22,27 +22,27 @@ impl<'a> Parameters<'a> {
         Ok(Self(query))
     }
 
-    /// Returns the bytes of a parameter; none when it is not there.
+    /// Returns the bytes of a parameter, if it is present.
     pub(super) fn bytes(&self, name: &str) -> Option<&'a [u8]> {
         let found = self.0.iter().find(|(known, _)| known == name.as_bytes());
         found.map(|(_, value)| &value[..])
     }
 
-    /// Returns a parameter that is text.
+    /// Returns a parameter as UTF-8 text.
     pub(super) fn text(&self, name: &str) -> Result<Option<String>, Problem> {
         let text = self.bytes(name).map(|value| String::from_utf8(value.to_vec())).transpose();
         text.map_err(|_| Problem::invalid(format!("{name} must be text")))
     }
 
-    /// Returns a parameter that is a number.
+    /// Returns a parameter as a number.
     pub(super) fn number(&self, name: &str) -> Result<Option<u64>, Problem> {
         self.bytes(name).map(|value| number(name, value)).transpose()
     }
 
-    /// Returns how many entries a page may have: `limit`, or `usual` when it is not there.
-    pub(super) fn limit(&self, usual: usize, max: usize) -> Result<usize, Problem> {
+    /// Returns the page size: the parameter `limit`, or `default` if it is absent.
+    pub(super) fn limit(&self, default: usize, max: usize) -> Result<usize, Problem> {
         match self.number("limit")? {
-            None => Ok(usual),
+            None => Ok(default),
             Some(limit) => usize::try_from(limit)
                 .ok()
                 .filter(|limit| (1..=max).contains(limit))

@@ -1,4 +1,4 @@
-//! What lies directly under a prefix.
+//! Lists the direct children of a prefix.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -7,19 +7,19 @@ use super::Outcome;
 use super::parameters::Parameters;
 use crate::http::gateway::request::Request;
 use crate::http::gateway::response::ApiResponse;
-use crate::http::gateway::shared::Shared;
+use crate::http::gateway::state::GatewayState;
 use crate::json::Base64;
 use crate::machine::{FolderEntry, FolderRequest};
 use crate::types::{KeyRange, RangeRequest};
 
-/// Entries of a page, and the most there may be.
+/// The default and the maximum number of entries in a page.
 const ENTRIES: usize = 200;
 const ENTRIES_MAX: usize = 1_000;
 
 #[derive(Debug, Serialize)]
 struct TreeJson {
     revision: u64,
-    /// The oldest revision at which it can be read.
+    /// The oldest readable revision.
     compact_revision: u64,
     /// Whether there are more entries after the last one.
     more: bool,
@@ -34,12 +34,12 @@ enum EntryJson {
     },
     Key {
         key: Base64,
-        /// Of the value.
+        /// The length of the value.
         bytes: usize,
         create_revision: u64,
         mod_revision: u64,
         version: u64,
-        /// As text: half of the numbers are beyond what JavaScript counts exactly.
+        /// A string, because JavaScript numbers cannot represent every 64-bit integer.
         lease: String,
     },
 }
@@ -61,7 +61,7 @@ impl From<FolderEntry> for EntryJson {
 }
 
 /// `GET /v1/tree`
-pub(in crate::http::gateway) async fn tree(gateway: &Shared, request: &Request) -> Outcome {
+pub(in crate::http::gateway) async fn tree(gateway: &GatewayState, request: &Request) -> Outcome {
     let known = ["prefix", "separator", "after", "limit", "revision"];
     let parameters = Parameters::read(request, &known)?;
     let bytes = |name| Bytes::copy_from_slice(parameters.bytes(name).unwrap_or_default());

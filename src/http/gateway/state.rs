@@ -1,4 +1,4 @@
-//! What every handler of the gateway works with.
+//! The state that the gateway's handlers share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,32 +10,33 @@ use tokio_util::task::TaskTracker;
 use super::problem::Problem;
 use super::request::Request;
 use super::response::ApiResponse;
-use super::streams::Streams;
+use super::streams::StreamSlots;
 use super::verifier::Verifier;
 use crate::budget::Budget;
 use crate::rpc::api::{LeaseRequest, LeaseResponse};
 use crate::service::FrontEnd;
 use crate::types::{Operation, OperationResponse};
 
-/// See the module. One for each gateway.
-pub(super) struct Shared {
+/// The service, verifier and limits of one gateway.
+pub(super) struct GatewayState {
     pub(super) service: Arc<FrontEnd>,
     pub(super) verifier: Verifier,
-    /// A body counts as it arrives. A response counts even beyond the limit, because its work is done.
+    /// The budget for bodies and responses. A body counts as it arrives. A response counts even
+    /// beyond the limit, because its work is already done.
     pub(super) memory: Budget,
-    /// For bodies that arrive before anything of their request is proven.
-    pub(super) unproven: Budget,
+    /// The budget for bodies that arrive before their request is authenticated.
+    pub(super) unauthenticated: Budget,
     pub(super) timeout: Duration,
     pub(super) in_flight: TaskTracker,
-    /// One for each watch: some connections are left for everything else.
-    pub(super) streams: Arc<Streams>,
+    /// One slot for each watch. The limit leaves connections free for other requests.
+    pub(super) streams: Arc<StreamSlots>,
     /// Whether the console is served.
     pub(super) console: bool,
 }
 
-impl Shared {
+impl GatewayState {
     /// Counts a response against the memory limit until the socket has accepted all of it.
-    pub(super) fn held(&self, reply: ApiResponse) -> Response {
+    pub(super) fn hold(&self, reply: ApiResponse) -> Response {
         let bytes = self.memory.hold(reply.body);
         let mut response = Response::new(Body::from(bytes));
         *response.status_mut() = reply.status;
@@ -43,16 +44,16 @@ impl Shared {
         response
     }
 
-    /// Keeps leases alive, or tells of them.
+    /// Renews or queries leases.
     pub(super) async fn lease(
         &self,
         request: &Request,
-        question: LeaseRequest,
+        lease_request: LeaseRequest,
     ) -> Result<LeaseResponse, Problem> {
-        Ok(self.service.lease(request.caller(), question, self.timeout).await?)
+        Ok(self.service.lease(request.caller(), lease_request, self.timeout).await?)
     }
 
-    /// Has a write applied once.
+    /// Applies a write, and records on the request whether it was a replay.
     pub(super) async fn write(
         &self,
         request: &Request,

@@ -1,4 +1,4 @@
-//! On whose behalf requests are made, and what that user may do.
+//! The identity behind a session's requests, and their authorization.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use crate::telemetry::{SlowLog, SlowPart};
 use crate::types::import::{IN_PROGRESS, is_held_back};
 use crate::types::{AccessTables, Principal, RequestError, RequestId, RequestName};
 
-/// A user at the other end of a connection, or the one that signed a request.
-pub(super) struct Asker {
+/// The user at the other end of a connection, or the one that signed a request.
+pub(super) struct CallerIdentity {
     principal: Principal,
     /// The access key that signs its requests; none without authentication.
     access_key_id: Option<String>,
@@ -36,7 +36,7 @@ pub(super) enum Origin {
     },
 }
 
-impl Asker {
+impl CallerIdentity {
     pub(super) fn new(
         user: Option<SessionUser>,
         remote: Option<SocketAddr>,
@@ -68,16 +68,16 @@ impl Asker {
         self.access_key_id().map(|access_key_id| Credential { access_key_id, from })
     }
 
-    /// Authorises an action and returns the revision of the access tables that it was checked
-    /// against. Records a refusal.
-    pub(super) fn decide(
+    /// Authorizes an action and returns the revision of the access tables that it was checked
+    /// against. A refusal is audited.
+    pub(super) fn authorize(
         &self,
         backend: &Backend,
         request_id: Option<RequestId>,
         action: Action<'_>,
     ) -> Result<u64, RequestError> {
-        let decided = backend.auth.authorise(&self.principal, self.credential(), action);
-        let revision = decided.map_err(|denial| {
+        let authorized = backend.auth.authorise(&self.principal, self.credential(), action);
+        let revision = authorized.map_err(|denial| {
             let refused = Decision::Refused(denial.name());
             backend.audit.record(self.record(request_id, action, refused, ""));
             RequestError::from(denial)
@@ -96,8 +96,8 @@ impl Asker {
         }
     }
 
-    /// Keeps a half-imported store from everybody but an administrator's native client, which may
-    /// read it.
+    /// Refuses access to a partly imported store. Only an administrator's native client may read
+    /// it.
     fn refuse_during_import(
         &self,
         backend: &Backend,
@@ -118,33 +118,34 @@ impl Asker {
         Ok(())
     }
 
-    /// Authorises a read again if users, roles or keys have changed between `decided_by`, their
-    /// revision when it was first authorised, and `tables`, as they are in what it reads.
-    pub(super) fn decide_again(
+    /// Authorizes a read again if the access tables have changed. `authorized_at` is their revision at
+    /// the first authorization, and `tables` come from the view that is being read.
+    pub(super) fn reauthorize(
         &self,
         backend: &Backend,
-        decided_by: u64,
+        authorized_at: u64,
         tables: &Arc<AccessTables>,
         action: Action<'_>,
     ) -> Result<(), RequestError> {
-        if tables.revision <= decided_by {
+        if tables.revision <= authorized_at {
             return Ok(());
         }
-        let decided = backend.auth.authorise_at(tables, &self.principal, self.credential(), action);
-        decided.map_err(|denial| {
+        let authorized =
+            backend.auth.authorise_at(tables, &self.principal, self.credential(), action);
+        authorized.map_err(|denial| {
             backend.audit.record(self.record(None, action, Decision::Refused("revoked"), ""));
             RequestError::from(denial)
         })?;
         self.refuse_during_import(backend, tables, action)
     }
 
-    /// Whether the user may do something. Not audited: nothing is refused.
+    /// Returns whether the user may perform an action. This only queries, so it is not audited.
     pub(super) fn may(&self, backend: &Backend, action: Action<'_>) -> bool {
         backend.auth.authorise(&self.principal, self.credential(), action).is_ok()
     }
 
-    /// Logs a request that took long, with two ids: the one that its client and the audit log know, and the
-    /// one that the replicated log knows.
+    /// Logs a slow request with both of its IDs: the one that the client and the audit log use, and
+    /// the one in the replicated log.
     pub(super) fn log_if_slow(
         &self,
         slow: &SlowLog,
@@ -159,7 +160,7 @@ impl Asker {
         slow.write(part, format_args!("user={user:?} request_id={id}"));
     }
 
-    /// Begins an audit line.
+    /// Creates an audit record for this caller.
     pub(super) fn record(
         &self,
         request_id: Option<RequestId>,
@@ -179,10 +180,10 @@ impl Asker {
     }
 }
 
-/// A user whose read was authorised.
+/// A user whose read was authorized.
 #[derive(Clone)]
 pub(super) struct Reader {
-    pub(super) asker: Arc<Asker>,
-    /// The revision of the access tables by which it was authorised.
+    pub(super) identity: Arc<CallerIdentity>,
+    /// The revision of the access tables against which it was authorized.
     pub(super) auth_revision: u64,
 }

@@ -1,4 +1,4 @@
-//! What one watch is told of some changes: those that it wants, as many as fit a response.
+//! Selects the events for one watch: those that match it, as many as fit into a response.
 
 use bytes::Bytes;
 
@@ -12,40 +12,40 @@ use crate::types::{
     Event, EventKind, KeyRange, KeyValue, RangeRequest, Revision, WatchEnd, WatchEvent,
 };
 
-/// What the end of a watch counts, in bytes: about its longest reason.
+/// The size counted for the end of a watch, which is about that of its longest reason.
 const END_BYTES: usize = 256;
 
-/// Pages in which the next wanted change of one revision is looked for.
+/// How many pages are searched for the next matching change within one revision.
 const PAGES_LOOKED_AHEAD: usize = 16;
 
-/// How much fits a response. The first change always does.
+/// The space in a response. The first event always fits.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Room {
+pub(super) struct ResponseSpace {
     bytes: usize,
     bytes_max: usize,
 }
 
-impl Room {
+impl ResponseSpace {
     pub(super) fn new(bytes_max: usize) -> Self {
         Self { bytes: 0, bytes_max }
     }
 
-    /// Whether anything more can fit.
-    pub(super) fn is_left(&self) -> bool {
+    /// Returns whether any space is left.
+    pub(super) fn has_space(&self) -> bool {
         self.bytes < self.bytes_max
     }
 
-    /// Takes the room of these changes, which fit.
+    /// Counts events that are known to fit.
     pub(super) fn take_all(&mut self, events: &[WatchEvent]) {
         self.bytes += events.iter().map(|event| event.wire_bytes()).sum::<usize>();
     }
 
-    /// Takes the room of a watch's end.
+    /// Counts the end of a watch.
     pub(super) fn take_end(&mut self) {
         self.bytes += END_BYTES;
     }
 
-    /// Takes the room of a change, if it fits.
+    /// Counts an event if it fits, and returns whether it does.
     fn take(&mut self, event: &WatchEvent) -> bool {
         let bytes = event.wire_bytes();
         let fits = self.bytes == 0 || self.bytes + bytes <= self.bytes_max;
@@ -54,39 +54,39 @@ impl Room {
     }
 }
 
-/// What a watch is told, and how far that takes it.
+/// The events selected for a watch, and the position after them.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct Selection {
     pub(super) events: Vec<WatchEvent>,
-    /// Where to go on; none when all that was there was looked at.
+    /// Where to continue, or `None` if all available changes were examined.
     pub(super) next: Option<Revision>,
     /// Whether the change at `next` did not fit.
     pub(super) is_full: bool,
 }
 
-impl Told {
-    /// Whether the last revision goes on.
+impl Selection {
+    /// Returns whether the last revision has more events.
     pub(super) fn is_part(&self) -> bool {
         let last = self.events.last().map(|event| event.kv.mod_revision);
         self.next.is_some_and(|next| next.sub > 0 && last == Some(next.main))
     }
 }
 
-/// What one watch had to tell.
-pub(super) enum Step {
-    Tell(Vec<WatchEvent>, bool),
+/// The result of advancing one watch.
+pub(super) enum WatchStep {
+    Events(Vec<WatchEvent>, bool),
     Nothing,
-    /// What comes next does not fit the response.
+    /// The next event does not fit into the response.
     Full,
     End(WatchEnd),
 }
 
-impl From<Told> for Step {
-    fn from(told: Told) -> Self {
-        match (told.events.is_empty(), told.is_full) {
+impl From<Selection> for WatchStep {
+    fn from(selected: Selection) -> Self {
+        match (selected.events.is_empty(), selected.is_full) {
             (false, _) => {
-                let is_part = told.is_part();
-                Self::Tell(told.events, is_part)
+                let is_part = selected.is_part();
+                Self::Events(selected.events, is_part)
             }
             (true, true) => Self::Full,
             (true, false) => Self::Nothing,
@@ -94,54 +94,63 @@ impl From<Told> for Step {
     }
 }
 
-/// What a watch is told of these changes. `view` is needed for what was there before.
-pub(super) fn tell<'a>(
+/// Selects a watch's events from `events`. `view` is needed to read previous values.
+pub(super) fn select_events<'a>(
     watch: &Watch,
     view: Option<&View>,
     events: impl Iterator<Item = &'a Event>,
-    mut room: Room,
-) -> Result<Told, StorageError> {
-    let mut told = Vec::new();
-    for event in events.filter(|event| wants(watch, event)) {
-        let mut change = told_event(event);
-        // One at a time: together they may be thousands of times as large as the changes.
+    mut space: ResponseSpace,
+) -> Result<Selection, StorageError> {
+    let mut selected = Vec::new();
+    for event in events.filter(|event| matches_watch(watch, event)) {
+        let mut change = to_watch_event(event);
+        // Read these one at a time, because together they may be thousands of times larger than the
+        // changes.
         if let Some(view) = view.filter(|_| watch.prev_kv) {
             change.prev_kv = previous(view, &change)?;
         }
-        if !room.take(&change) {
-            return Ok(Told { events: told, next: Some(place_of(event)), is_full: true });
+        if !space.take(&change) {
+            return Ok(Selection {
+                events: selected,
+                next: Some(revision_of(event)),
+                is_full: true,
+            });
         }
-        told.push(change);
+        selected.push(change);
     }
-    Ok(Told { events: told, next: None, is_full: false })
+    Ok(Selection { events: selected, next: None, is_full: false })
 }
 
-/// What a watch is told of one page of the history from `from` to the end of main revision `to`.
-pub(super) fn tell_page(
+/// Selects a watch's events from one page of history, between `from` and the end of main revision
+/// `to`.
+pub(super) fn select_from_history(
     view: &View,
     watch: &Watch,
     from: Revision,
     to: u64,
-    room: Room,
-) -> Result<Told, StorageError> {
+    space: ResponseSpace,
+) -> Result<Selection, StorageError> {
     let page = view.events(from, to, WATCH_READ_BYTES)?;
-    let mut told = tell(watch, Some(view), page.events.iter().map(|(_, event)| event), room)?;
-    if !told.is_full {
-        told.next = page.next;
-        if told.is_part() {
-            told.next = page.next.map(|next| next_wanted(view, watch, next)).transpose()?;
+    let mut selected =
+        select_events(watch, Some(view), page.events.iter().map(|(_, event)| event), space)?;
+    if !selected.is_full {
+        selected.next = page.next;
+        if selected.is_part() {
+            selected.next = page.next.map(|next| next_matching(view, watch, next)).transpose()?;
         }
     }
-    Ok(told)
+    Ok(selected)
 }
 
-/// The next change that a watch wants in the main revision of `from`, or the beginning of the next
-/// revision. A revision is then told as whole as soon as it is.
-fn next_wanted(view: &View, watch: &Watch, mut from: Revision) -> Result<Revision, StorageError> {
+/// Returns the next matching change in the main revision of `from`, or the start of the next
+/// revision. This lets a revision be marked complete with its last matching event.
+fn next_matching(view: &View, watch: &Watch, mut from: Revision) -> Result<Revision, StorageError> {
     for _ in 0..PAGES_LOOKED_AHEAD {
         let page = view.events(from, from.main, WATCH_READ_BYTES)?;
-        if let Some((place, _)) = page.events.iter().find(|(_, event)| wants(watch, event)) {
-            return Ok(*place);
+        if let Some((position, _)) =
+            page.events.iter().find(|(_, event)| matches_watch(watch, event))
+        {
+            return Ok(*position);
         }
         match page.next {
             Some(next) => from = next,
@@ -151,7 +160,7 @@ fn next_wanted(view: &View, watch: &Watch, mut from: Revision) -> Result<Revisio
     Ok(from)
 }
 
-fn wants(watch: &Watch, event: &Event) -> bool {
+fn matches_watch(watch: &Watch, event: &Event) -> bool {
     let skipped = match event.kind {
         EventKind::Put { .. } => watch.skip_puts,
         EventKind::Delete { .. } => watch.skip_deletes,
@@ -159,14 +168,14 @@ fn wants(watch: &Watch, event: &Event) -> bool {
     !skipped && watch.range.contains(&event.key)
 }
 
-fn place_of(event: &Event) -> Revision {
+fn revision_of(event: &Event) -> Revision {
     match &event.kind {
         EventKind::Put { meta, .. } => meta.mod_revision,
         EventKind::Delete { revision } => *revision,
     }
 }
 
-fn told_event(event: &Event) -> WatchEvent {
+fn to_watch_event(event: &Event) -> WatchEvent {
     let key = event.key.clone();
     match &event.kind {
         EventKind::Put { meta, value } => {
@@ -194,7 +203,8 @@ fn told_event(event: &Event) -> WatchEvent {
     }
 }
 
-/// What was there before a change; none when there was nothing, or it is compacted.
+/// Returns the pair before a change, or `None` if the key did not exist or that version is
+/// compacted.
 fn previous(view: &View, event: &WatchEvent) -> Result<Option<KeyValue>, StorageError> {
     if !event.is_delete && event.kv.version == 1 {
         return Ok(None);
@@ -202,7 +212,7 @@ fn previous(view: &View, event: &WatchEvent) -> Result<Option<KeyValue>, Storage
     let revision = event.kv.mod_revision - 1;
     let range = KeyRange::single(event.kv.key.clone());
     let before = RangeRequest { revision, ..RangeRequest::new(range) };
-    // A refusal means that it is compacted.
+    // A refusal means that the revision is compacted.
     let before = machine::range(view, &before)?.ok();
     Ok(before.and_then(|before| before.kvs.into_iter().next()))
 }

@@ -1,4 +1,4 @@
-//! The response to a client that speaks HTTP to a port for HTTPS.
+//! The response to a client that sends plain HTTP to an HTTPS port.
 
 use std::io;
 
@@ -15,13 +15,13 @@ const PLAIN_REFUSED: &[u8] = b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/pl
 /// Sends the response, and closes the connection when the client has read it, or at `until`.
 pub(super) async fn refuse_plain(socket: TcpStream, until: Instant) {
     // A client that has already gone needs no response.
-    let _ = timeout_at(until, tell(socket)).await;
+    let _ = timeout_at(until, send_refusal(socket)).await;
 }
 
-async fn tell(mut socket: TcpStream) -> io::Result<()> {
+async fn send_refusal(mut socket: TcpStream) -> io::Result<()> {
     socket.write_all(PLAIN_REFUSED).await?;
     socket.shutdown().await?;
-    // Reads on, so that a connection reset does not overtake the response.
+    // Keep reading, so that a connection reset does not overtake the response.
     tokio::io::copy(&mut socket, &mut tokio::io::sink()).await?;
     Ok(())
 }

@@ -1,7 +1,8 @@
-//! How much a user may ask in a second.
+//! Per-user rate limits.
 //!
-//! Each request moves a point in time ahead by what it costs. A user may be a second ahead, so short
-//! bursts pass. Whoever is further ahead is told when to come back.
+//! Each request advances a virtual clock by its cost. That clock may be up to one second ahead of
+//! real time, so short bursts pass. A user that is further ahead is refused, with the time after
+//! which to retry.
 
 use std::time::{Duration, Instant};
 
@@ -11,18 +12,18 @@ use super::limits::RETRY_AFTER_MS;
 use crate::clock::monotonic;
 use crate::types::RequestError;
 
-/// How far ahead of its pace a user may be.
+/// How far a user's virtual clock may be ahead of real time.
 const BURST: Duration = Duration::from_secs(1);
 
 /// A request that is not admitted now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NotAdmitted {
-    /// When there may be room for it, in milliseconds.
+    /// How long to wait before a retry, in milliseconds.
     pub(crate) retry_after_ms: u64,
 }
 
 impl NotAdmitted {
-    /// There is no room.
+    /// A budget is exhausted.
     pub(super) const FULL: Self = Self { retry_after_ms: RETRY_AFTER_MS };
 }
 
@@ -32,7 +33,7 @@ impl From<NotAdmitted> for RequestError {
     }
 }
 
-/// What a user may ask in a second; 0 = as much as it likes.
+/// The rate limits of one user. 0 means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pace {
     /// Requests.
@@ -41,11 +42,11 @@ pub struct Pace {
     pub bytes_per_second: u64,
 }
 
-/// Until when a user has used up its pace: by requests, and by bytes.
+/// A user's two virtual clocks: one for requests and one for bytes.
 #[derive(Debug, Default)]
-pub(super) struct Paced(Mutex<[Option<Instant>; 2]>);
+pub(super) struct RateLimiter(Mutex<[Option<Instant>; 2]>);
 
-impl Paced {
+impl RateLimiter {
     /// Counts a request. Refuses it, and counts nothing, when the user is too far ahead.
     pub(super) fn take(
         &self,
@@ -80,7 +81,7 @@ impl Paced {
         Ok(())
     }
 
-    /// Counts bytes that were not known before.
+    /// Counts bytes that were unknown at admission.
     pub(super) fn add_bytes(&self, pace: Pace, bytes: usize) {
         if pace.bytes_per_second > 0 && bytes > 0 {
             let mut until = self.0.lock();
@@ -101,25 +102,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_passes_and_then_the_pace_counts() {
-        let (paced, begin) = (Paced::default(), monotonic());
+    fn a_burst_passes_and_then_the_rate_limit_applies() {
+        let (limiter, begin) = (RateLimiter::default(), monotonic());
         let pace = Pace { requests_per_second: 100, bytes_per_second: 0 };
-        let served =
-            |now| (0..10_000).take_while(|_| paced.take_at(now, pace, 1, 1 << 30).is_ok()).count();
+        let served = |now| {
+            (0..10_000).take_while(|_| limiter.take_at(now, pace, 1, 1 << 30).is_ok()).count()
+        };
         assert_eq!(served(begin), 101);
-        let refused = paced.take_at(begin, pace, 1, 1).expect_err("too fast");
+        let refused = limiter.take_at(begin, pace, 1, 1).expect_err("too fast");
         assert_eq!(refused, NotAdmitted { retry_after_ms: 10 });
         assert_eq!(served(begin + Duration::from_millis(500)), 50);
         assert_eq!(served(begin + Duration::from_secs(3_600)), 101, "rest is not saved up");
     }
 
     #[test]
-    fn bytes_have_a_pace_of_their_own() {
-        let (paced, now) = (Paced::default(), monotonic());
+    fn bytes_have_their_own_rate_limit() {
+        let (limiter, now) = (RateLimiter::default(), monotonic());
         let pace = Pace { requests_per_second: 0, bytes_per_second: 1_000 };
-        paced.take_at(now, pace, 1, 5_000).expect("a large one passes when nothing came before");
-        let refused = paced.take_at(now, pace, 1, 0).expect_err("too fast");
+        limiter.take_at(now, pace, 1, 5_000).expect("a large one passes when nothing came before");
+        let refused = limiter.take_at(now, pace, 1, 0).expect_err("too fast");
         assert_eq!(refused, NotAdmitted { retry_after_ms: 4_000 });
-        paced.take_at(now + Duration::from_secs(4), pace, 1, 0).expect("as it was told");
+        limiter.take_at(now + Duration::from_secs(4), pace, 1, 0).expect("as it was told");
     }
 }

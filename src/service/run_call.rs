@@ -1,4 +1,4 @@
-//! How a front end runs one call: it admits it, limits its time and counts it.
+//! Runs one call of a front end, with admission, a deadline and metrics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::admission::{Cost, Permit, Share};
 use super::front_end::FrontEnd;
 use super::observer::RequestObserver as _;
-use super::pace::NotAdmitted;
+use super::rate_limit::NotAdmitted;
 use super::session::Session;
 use crate::rpc::message::Method;
 use crate::rpc::sizes::{MESSAGE_BYTES, WireSize};
 use crate::types::RequestError;
 
-/// How often the first of a user's waiting calls asks for admission.
+/// How often the first of a user's waiting calls retries admission.
 const ADMISSION_POLL: Duration = Duration::from_millis(2);
 
 impl FrontEnd {

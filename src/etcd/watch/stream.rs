@@ -1,4 +1,4 @@
-//! What is said on one stream.
+//! The requests and responses of one watch stream.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::fragments::cut;
+use super::fragments::split_into_fragments;
 use crate::etcd::Api;
 use crate::etcd::api::to_i64;
 use crate::etcd::context::Context;
@@ -23,70 +23,70 @@ use crate::rpc::api;
 use crate::service::{Caller, EndsOn, Watcher};
 use crate::types::{CreateWatch, KeyRange, RequestError, WatchEnd, WatchEvent, WatchUpdate};
 
-/// About how much is read for one response, in bytes.
+/// The approximate number of bytes that are read for one response.
 const UPDATE_BYTES: usize = 4 * 1_024 * 1_024;
 
-/// How long nothing happens until it is looked whether anybody is to be told so.
-const QUIET: Duration = Duration::from_secs(30);
+/// The longest idle time before checking whether a progress notification is due.
+const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// The id that means none, or all.
+/// The watch ID that means no watch, or all watches.
 const NO_WATCH: i64 = -1;
 
-/// See the module.
-pub(super) struct Conversation {
+/// The state of one watch stream.
+pub(super) struct WatchStream {
     api: Arc<Api>,
-    /// None: who asks is not known, for this reason.
+    /// The watcher, or why the caller could not be authenticated.
     watcher: Result<Arc<Watcher>, Failure>,
     caller: Option<Caller>,
     timeout: Duration,
-    /// After which time without events a watch is told how far it is, if it asked for that.
+    /// The idle time after which a watch gets a progress notification, if it requested them.
     progress_every: Duration,
     send: mpsc::Sender<Result<WatchResponse, Failure>>,
-    watches: HashMap<i64, Watching>,
-    /// The id for the next watch whose client names none.
+    watches: HashMap<i64, WatchState>,
+    /// The ID for the next watch whose client specifies none.
     next_id: i64,
-    /// Whether the client waits to hear how far all watches are.
-    is_progress_asked: bool,
+    /// Whether the client is waiting for the response to a progress request.
+    is_progress_requested: bool,
 }
 
 /// A watch of the stream.
-struct Watching {
-    /// The first revision that it is told of.
+struct WatchState {
+    /// Its start revision.
     from: u64,
-    /// The store's revision when it was created. What lies before is told from history.
+    /// The store's revision when it was created. Earlier events come from the history.
     created_at: u64,
-    /// Whether its id was drawn here, not chosen by the client.
-    is_id_drawn: bool,
-    takes_fragments: bool,
+    /// Whether its ID was assigned here rather than chosen by the client.
+    is_id_assigned: bool,
+    allows_fragments: bool,
     wants_progress: bool,
-    /// When it was last sent something.
-    told: Instant,
+    /// When it last received a response.
+    last_sent: Instant,
 }
 
-/// The client has gone.
-struct Gone;
+/// The stream has closed.
+struct StreamClosed;
 
-/// What the watcher did at a client's request.
-enum Done {
-    /// It has created a watch with this id, or says why not.
-    Created(Watching, i64, Result<Vec<WatchUpdate>, RequestError>),
-    /// It has ended the watch with this id.
+/// The result of a request that the watcher executed.
+enum Completed {
+    /// The watch with this ID was created or rejected.
+    Created(WatchState, i64, Result<Vec<WatchUpdate>, RequestError>),
+    /// The watch with this ID was cancelled.
     Cancelled(i64),
 }
 
-/// Something that the watcher does at a client's request.
-type Doing = BoxFuture<'static, Done>;
+/// A request that the watcher is executing.
+type PendingRequest = BoxFuture<'static, Completed>;
 
-impl Conversation {
+impl WatchStream {
     pub(super) fn new(
         api: Arc<Api>,
         context: Context,
         send: mpsc::Sender<Result<WatchResponse, Failure>>,
     ) -> Self {
-        // On etcd a watch outlasts the loss of the quorum, and programs rely on that. One that asks
-        // for a leader is ended by `interruption`, in the words that it expects.
-        let moves_unnoticed = context.resumes_watches && !context.needs_leader;
-        let ends_on = if moves_unnoticed { EndsOn::AnyTrouble } else { EndsOn::Lag };
+        // In etcd, a watch survives the loss of quorum, and applications rely on that. A stream
+        // with `hasleader` is ended by `interruption`, with the error text that its client expects.
+        let resumes_transparently = context.resumes_watches && !context.needs_leader;
+        let ends_on = if resumes_transparently { EndsOn::AnyFault } else { EndsOn::Lag };
         let watcher = context.caller().map(|caller| api.service.watcher(caller).ending_on(ends_on));
         let watcher = watcher.map(|watcher| watcher.with_whole_revisions(api.held_bytes_max()));
         let watcher = watcher.map(|it| Arc::new(it.skipping_compactions(api.kept_revisions)));
@@ -99,38 +99,38 @@ impl Conversation {
             send,
             watches: HashMap::new(),
             next_id: 0,
-            is_progress_asked: false,
+            is_progress_requested: false,
         }
     }
 
-    /// Goes on until the client hangs up or the node stops.
-    pub(super) async fn hold(mut self, mut requests: Requests<WatchRequest>) {
+    /// Runs until the client disconnects or the node stops.
+    pub(super) async fn run(mut self, mut requests: Requests<WatchRequest>) {
         let mut is_open = true;
-        let mut doing: OptionFuture<Doing> = None.into();
-        let mut is_doing = false;
+        let mut pending: OptionFuture<PendingRequest> = None.into();
+        let mut is_pending = false;
         let mut updates = self.updates();
-        let gone = self.send.clone();
+        let sender = self.send.clone();
         loop {
-            // All of them go on at the same time: the watcher may wait for the one that adds or ends a
-            // watch, and that one for the watcher. First things first, so that events follow the
-            // creation.
-            let said = tokio::select! {
+            // These futures must be polled concurrently, because an update and a creation or
+            // cancellation can each wait for the other's lock. The order is biased so that a
+            // watch's events follow its creation.
+            let sent = tokio::select! {
                 biased;
-                () = gone.closed() => return,
-                Some(done) = &mut doing, if is_doing => {
-                    is_doing = false;
-                    self.on_done(done).await
+                () = sender.closed() => return,
+                Some(completed) = &mut pending, if is_pending => {
+                    is_pending = false;
+                    self.on_completed(completed).await
                 }
-                request = requests.next(), if is_open && !is_doing => match request {
+                request = requests.next(), if is_open && !is_pending => match request {
                     Some(Ok(request)) => match self.on_request(request).await {
                         Ok(Some(begun)) => {
-                            (doing, is_doing) = (Some(begun).into(), true);
+                            (pending, is_pending) = (Some(begun).into(), true);
                             Ok(())
                         }
                         Ok(None) => Ok(()),
-                        Err(gone) => Err(gone),
+                        Err(closed) => Err(closed),
                     },
-                    // What comes after a broken request cannot be read.
+                    // The stream cannot be read past a malformed request.
                     Some(Err(failure)) => self.end(failure).await,
                     None => {
                         is_open = false;
@@ -138,40 +138,43 @@ impl Conversation {
                     }
                 },
                 updated = &mut updates => {
-                    let said = self.on_updated(updated).await;
+                    let sent = self.on_updated(updated).await;
                     updates = self.updates();
-                    said
+                    sent
                 }
             };
-            if said.is_err() {
+            if sent.is_err() {
                 return;
             }
         }
     }
 
-    /// The next updates of the watches.
+    /// Returns a future for the next updates of the watches.
     fn updates(&self) -> BoxFuture<'static, Result<api::WatchResponse, RequestError>> {
         match &self.watcher {
             Ok(watcher) => {
-                let (watcher, wait) = (Arc::clone(watcher), QUIET.min(self.progress_every / 4));
+                let (watcher, wait) = (Arc::clone(watcher), IDLE_MAX.min(self.progress_every / 4));
                 Box::pin(async move { watcher.next(wait, UPDATE_BYTES).await })
             }
             Err(_) => Box::pin(std::future::pending()),
         }
     }
 
-    async fn say(&self, response: WatchResponse) -> Result<(), Gone> {
-        self.send.send(Ok(response)).await.map_err(|_| Gone)
+    async fn send_response(&self, response: WatchResponse) -> Result<(), StreamClosed> {
+        self.send.send(Ok(response)).await.map_err(|_| StreamClosed)
     }
 
-    /// Does what can be done at once, and returns what takes the watcher.
-    async fn on_request(&mut self, request: WatchRequest) -> Result<Option<Doing>, Gone> {
+    /// Handles a request as far as possible at once, and returns the part that needs the watcher.
+    async fn on_request(
+        &mut self,
+        request: WatchRequest,
+    ) -> Result<Option<PendingRequest>, StreamClosed> {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => self.on_create(create).await,
             Some(RequestUnion::CancelRequest(cancel)) => Ok(self.on_cancel(cancel.watch_id)),
             Some(RequestUnion::ProgressRequest(_)) => {
                 if let Ok(watcher) = &self.watcher {
-                    self.is_progress_asked = true;
+                    self.is_progress_requested = true;
                     watcher.report();
                 }
                 Ok(None)
@@ -180,17 +183,26 @@ impl Conversation {
         }
     }
 
-    async fn on_done(&mut self, done: Done) -> Result<(), Gone> {
-        match done {
-            Done::Created(watching, id, created) => self.on_created(watching, id, created).await,
-            Done::Cancelled(watch_id) => {
+    async fn on_completed(&mut self, completed: Completed) -> Result<(), StreamClosed> {
+        match completed {
+            Completed::Created(state, id, created) => self.on_created(state, id, created).await,
+            Completed::Cancelled(watch_id) => {
                 let (header, canceled) = (self.api.header_now(), true);
-                self.say(WatchResponse { header, watch_id, canceled, ..Default::default() }).await
+                self.send_response(WatchResponse {
+                    header,
+                    watch_id,
+                    canceled,
+                    ..Default::default()
+                })
+                .await
             }
         }
     }
 
-    async fn on_create(&mut self, create: WatchCreateRequest) -> Result<Option<Doing>, Gone> {
+    async fn on_create(
+        &mut self,
+        create: WatchCreateRequest,
+    ) -> Result<Option<PendingRequest>, StreamClosed> {
         let watcher = match &self.watcher {
             Ok(watcher) => Arc::clone(watcher),
             Err(failure) => return self.refuse(rpc_error(failure)).await.map(|()| None),
@@ -198,8 +210,8 @@ impl Conversation {
         if create.start_revision < 0 {
             return self.refuse(Failure::COMPACTED.text().to_owned()).await.map(|()| None);
         }
-        let is_id_drawn = create.watch_id == 0;
-        let id = if is_id_drawn { self.draw_id() } else { create.watch_id };
+        let is_id_assigned = create.watch_id == 0;
+        let id = if is_id_assigned { self.assign_id() } else { create.watch_id };
         if self.watches.contains_key(&id) {
             let reason = Failure::from(WatchEnd::DuplicateId);
             return self.refuse(reason.text().to_owned()).await.map(|()| None);
@@ -214,22 +226,22 @@ impl Conversation {
             skip_puts: filters.contains(&FilterType::Noput),
             skip_deletes: filters.contains(&FilterType::Nodelete),
         };
-        let watching = Watching {
+        let state = WatchState {
             from: request.start_revision,
             created_at: 0,
-            is_id_drawn,
-            takes_fragments: create.fragment,
+            is_id_assigned,
+            allows_fragments: create.fragment,
             wants_progress: create.progress_notify,
-            told: Instant::now(),
+            last_sent: Instant::now(),
         };
         let deadline = Instant::now() + self.timeout;
         Ok(Some(Box::pin(async move {
-            Done::Created(watching, id, watcher.create(vec![request], deadline).await)
+            Completed::Created(state, id, watcher.create(vec![request], deadline).await)
         })))
     }
 
-    /// The next id that no watch of the stream has.
-    fn draw_id(&mut self) -> i64 {
+    /// Returns the next ID that no watch of the stream uses.
+    fn assign_id(&mut self) -> i64 {
         loop {
             let id = self.next_id;
             self.next_id += 1;
@@ -241,35 +253,41 @@ impl Conversation {
 
     async fn on_created(
         &mut self,
-        watching: Watching,
+        state: WatchState,
         id: i64,
         created: Result<Vec<WatchUpdate>, RequestError>,
-    ) -> Result<(), Gone> {
+    ) -> Result<(), StreamClosed> {
         let created = created.map(|mut created| created.pop());
         match created {
             Ok(Some(WatchUpdate::Ended { reason, .. })) => {
                 self.on_refused(&reason).await?;
-                // The number of a watch that does not exist is free again.
-                if watching.is_id_drawn {
+                // The watch was not created, so its ID can be reused.
+                if state.is_id_assigned {
                     self.next_id = id;
                 }
                 self.refuse(reason_of(reason)).await
             }
             Ok(Some(WatchUpdate::Created { revision, .. })) => {
                 let created_at = revision;
-                self.watches.insert(id, Watching { created_at, ..watching });
+                self.watches.insert(id, WatchState { created_at, ..state });
                 let header = self.api.header(revision);
                 let (watch_id, created) = (id, true);
-                self.say(WatchResponse { header, watch_id, created, ..Default::default() }).await
+                self.send_response(WatchResponse {
+                    header,
+                    watch_id,
+                    created,
+                    ..Default::default()
+                })
+                .await
             }
             Ok(Some(WatchUpdate::Events { .. }) | None) => Ok(()),
             Err(error) => self.end(self.api.watcher_failure(error)).await,
         }
     }
 
-    /// Counts a limit. Ends the stream if the client would get the watch after logging in again, which it
-    /// does when it opens the next one.
-    async fn on_refused(&self, reason: &WatchEnd) -> Result<(), Gone> {
+    /// Counts the refusal if a limit caused it. Ends the stream if a new login would allow the
+    /// watch, because the client logs in again when it opens the next stream.
+    async fn on_refused(&self, reason: &WatchEnd) -> Result<(), StreamClosed> {
         self.api.note_limit(&reason.clone().into());
         match (reason, &self.caller) {
             (WatchEnd::PermissionDenied { .. }, Some(caller))
@@ -281,9 +299,9 @@ impl Conversation {
         }
     }
 
-    /// Says that a watch was not created.
-    async fn refuse(&self, cancel_reason: String) -> Result<(), Gone> {
-        self.say(WatchResponse {
+    /// Reports that a watch was not created.
+    async fn refuse(&self, cancel_reason: String) -> Result<(), StreamClosed> {
+        self.send_response(WatchResponse {
             header: self.api.header_now(),
             watch_id: NO_WATCH,
             created: true,
@@ -294,19 +312,19 @@ impl Conversation {
         .await
     }
 
-    fn on_cancel(&mut self, id: i64) -> Option<Doing> {
+    fn on_cancel(&mut self, id: i64) -> Option<PendingRequest> {
         let watcher = Arc::clone(self.watcher.as_ref().ok()?);
         self.watches.remove(&id)?;
         Some(Box::pin(async move {
             watcher.cancel(id.cast_unsigned()).await;
-            Done::Cancelled(id)
+            Completed::Cancelled(id)
         }))
     }
 
     async fn on_updated(
         &mut self,
         updated: Result<api::WatchResponse, RequestError>,
-    ) -> Result<(), Gone> {
+    ) -> Result<(), StreamClosed> {
         let api::WatchResponse { updates, progress_revision } = match updated {
             Ok(response) => response,
             Err(error) => return self.end(self.api.watcher_failure(error)).await,
@@ -314,7 +332,7 @@ impl Conversation {
         for update in updates {
             match update {
                 WatchUpdate::Events { id, events, .. } => {
-                    self.tell_events(id.cast_signed(), events, progress_revision).await?;
+                    self.send_events(id.cast_signed(), events, progress_revision).await?;
                 }
                 WatchUpdate::Ended { id, reason } => {
                     self.on_ended(id.cast_signed(), reason).await?;
@@ -326,19 +344,19 @@ impl Conversation {
         self.on_progress(revision).await
     }
 
-    /// Tells a watch the events of some whole revisions. `reached`: the revision up to which every
-    /// watch knows everything with them, if there is nothing more.
-    async fn tell_events(
+    /// Sends a watch the events of one or more complete revisions. If no further events are
+    /// pending, `reached` is the revision up to which all watches are then in sync.
+    async fn send_events(
         &mut self,
         id: i64,
         events: Vec<WatchEvent>,
         reached: Option<u64>,
-    ) -> Result<(), Gone> {
-        // A watch that was cancelled meanwhile is told nothing more.
-        let Some(watching) = self.watches.get_mut(&id) else { return Ok(()) };
-        watching.told = Instant::now();
+    ) -> Result<(), StreamClosed> {
+        // The watch may have been cancelled meanwhile.
+        let Some(state) = self.watches.get_mut(&id) else { return Ok(()) };
+        state.last_sent = Instant::now();
         let last = events.last().map_or(0, |event| event.kv.mod_revision);
-        let is_history = last < watching.created_at;
+        let is_history = last < state.created_at;
         let revision = reached.filter(|_| is_history).unwrap_or(last);
         let response = WatchResponse {
             header: self.api.header(revision),
@@ -346,23 +364,23 @@ impl Conversation {
             events: events.into_iter().map(convert::event).collect(),
             ..Default::default()
         };
-        if !watching.takes_fragments {
-            return self.say(response).await;
+        if !state.allows_fragments {
+            return self.send_response(response).await;
         }
-        for part in cut(response) {
-            self.say(part).await?;
+        for part in split_into_fragments(response) {
+            self.send_response(part).await?;
         }
         Ok(())
     }
 
-    async fn on_ended(&mut self, id: i64, reason: WatchEnd) -> Result<(), Gone> {
+    async fn on_ended(&mut self, id: i64, reason: WatchEnd) -> Result<(), StreamClosed> {
         if self.watches.remove(&id).is_none() {
             return Ok(());
         }
         self.on_refused(&reason).await?;
         let mut response = WatchResponse { watch_id: id, canceled: true, ..Default::default() };
         match reason {
-            // Clients look at the revision, and etcd says nothing else.
+            // Clients check `compact_revision`, and etcd sends no reason.
             WatchEnd::Compacted { compact_revision } => {
                 response.header = self.api.header(0);
                 response.compact_revision = to_i64(compact_revision);
@@ -372,47 +390,48 @@ impl Conversation {
                 response.cancel_reason = reason_of(other);
             }
         }
-        self.say(response).await
+        self.send_response(response).await
     }
 
-    /// Every watch knows everything up to `revision`.
-    async fn on_progress(&mut self, revision: u64) -> Result<(), Gone> {
+    /// Sends the progress notifications that are due. Every watch is in sync up to `revision`.
+    async fn on_progress(&mut self, revision: u64) -> Result<(), StreamClosed> {
         let header = self.api.header(revision);
-        let all_begun = self.watches.values().all(|watching| watching.from <= revision + 1);
-        if std::mem::take(&mut self.is_progress_asked) && all_begun && !self.watches.is_empty() {
+        let all_begun = self.watches.values().all(|state| state.from <= revision + 1);
+        if std::mem::take(&mut self.is_progress_requested) && all_begun && !self.watches.is_empty()
+        {
             let watch_id = NO_WATCH;
-            self.say(WatchResponse { header, watch_id, ..Default::default() }).await?;
+            self.send_response(WatchResponse { header, watch_id, ..Default::default() }).await?;
         }
         let (now, every) = (Instant::now(), self.progress_every);
-        let is_due = |watching: &Watching| {
-            watching.wants_progress
-                && watching.from <= revision + 1
-                && now.duration_since(watching.told) >= every
+        let is_due = |state: &WatchState| {
+            state.wants_progress
+                && state.from <= revision + 1
+                && now.duration_since(state.last_sent) >= every
         };
-        let due = self.watches.iter_mut().filter(|(_, watching)| is_due(watching));
-        let due: Vec<i64> = due.map(|(id, watching)| (watching.told = now, *id).1).collect();
+        let due = self.watches.iter_mut().filter(|(_, state)| is_due(state));
+        let due: Vec<i64> = due.map(|(id, state)| (state.last_sent = now, *id).1).collect();
         for watch_id in due {
-            self.say(WatchResponse { header, watch_id, ..Default::default() }).await?;
+            self.send_response(WatchResponse { header, watch_id, ..Default::default() }).await?;
         }
         Ok(())
     }
 
-    /// Ends the stream. Clients watch anew from where each watch was.
-    async fn end(&self, failure: Failure) -> Result<(), Gone> {
-        // The client may have gone first.
+    /// Ends the stream. Clients recreate each watch from its last revision.
+    async fn end(&self, failure: Failure) -> Result<(), StreamClosed> {
+        // The client may already have disconnected.
         let _ = self.send.send(Err(failure)).await;
-        Err(Gone)
+        Err(StreamClosed)
     }
 }
 
-/// The text with which etcd refuses a watch. Clients search in it.
+/// Returns the text with which etcd refuses a watch. Clients match on substrings of it.
 fn reason_of(end: WatchEnd) -> String {
     let is_denied = matches!(end, WatchEnd::PermissionDenied { .. });
     let failure = Failure::from(end);
     if is_denied { rpc_error(&failure) } else { failure.text().to_owned() }
 }
 
-/// An error as Go prints it.
+/// Formats an error as Go's gRPC does.
 fn rpc_error(failure: &Failure) -> String {
     format!("rpc error: code = {:?} desc = {}", failure.code(), failure.text())
 }

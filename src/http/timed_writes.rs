@@ -13,11 +13,11 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// See the module.
+/// A stream that fails if a response is not written within `limit`.
 pub(super) struct TimedWrites<S> {
     stream: S,
     limit: Duration,
-    /// Runs while something waits to be taken.
+    /// Runs from the first blocked write until the next successful flush.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
@@ -26,7 +26,7 @@ impl<S> TimedWrites<S> {
         Self { stream, limit, timer: None }
     }
 
-    /// Looks at the clock when a write has to wait.
+    /// Starts or checks the timer when a write is pending.
     fn timed<T>(&mut self, cx: &mut Context<'_>, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if poll.is_ready() {
             return poll;
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_that_is_taken_too_slowly_ends_the_connection() {
+    async fn a_slow_reader_is_disconnected() {
         let (ours, mut theirs) = tokio::io::duplex(8);
         let mut timed = TimedWrites::new(ours, Duration::from_secs(1));
         let writing = tokio::spawn(async move { timed.write_all(&[0; 100]).await });
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn time_counts_for_each_answer() {
+    async fn the_time_limit_applies_to_each_response() {
         let (ours, mut theirs) = tokio::io::duplex(8);
         let mut timed = TimedWrites::new(ours, Duration::from_secs(1));
         let reading = tokio::spawn(async move {

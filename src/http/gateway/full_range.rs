@@ -1,40 +1,40 @@
-//! Reads ranges to their end. The store answers in pages of at most 2 MiB, and whoever asks for a range
-//! without a limit expects all of it: a response that is cut short looks like a complete one.
+//! Reads a range to its end. The store returns pages of at most 2 MiB. A client that sets no limit
+//! expects the whole range, and would mistake a truncated response for a complete one.
 
 use super::problem::Problem;
 use super::request::Request;
-use super::shared::Shared;
+use super::state::GatewayState;
 use crate::budget::Reservation;
 use crate::rpc::sizes::WireSize as _;
 use crate::service::Pages;
 use crate::types::{RangeRequest, RangeResponse};
 
-/// Largest response, in bytes of its keys and values.
-const WHOLE_BYTES_MAX: usize = 16 * 1_024 * 1_024;
+/// The maximum size of the keys and values in one response.
+const RANGE_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
-/// A range as it was asked for, and its place in the memory for responses.
-pub(super) struct Whole {
+/// A complete range, with its memory reservation.
+pub(super) struct FullRange {
     pub(super) response: RangeResponse,
-    /// Dropped when the response has been encoded, which has a place of its own.
+    /// Dropped once the response is encoded. The encoded form is counted separately.
     _held: Reservation,
 }
 
 /// Reads a range up to its limit.
 pub(super) async fn read(
-    gateway: &Shared,
+    gateway: &GatewayState,
     request: &Request,
     read: RangeRequest,
-) -> Result<Whole, Problem> {
+) -> Result<FullRange, Problem> {
     let mut pages = Pages::new(&gateway.service, request.caller(), gateway.timeout, read);
     let mut response = pages.next().await?.unwrap_or_default();
     let mut held = gateway.memory.reserve(0);
     let mut bytes = 0;
     let mut grow = |page: &RangeResponse| {
         bytes += page.wire_bytes();
-        match bytes <= WHOLE_BYTES_MAX {
+        match bytes <= RANGE_BYTES_MAX {
             true if held.grow(page.wire_bytes()) => Ok(()),
             true => Err(Problem::no_memory()),
-            false => Err(Problem::range_too_long(WHOLE_BYTES_MAX)),
+            false => Err(Problem::range_too_long(RANGE_BYTES_MAX)),
         }
     };
     grow(&response)?;
@@ -43,5 +43,5 @@ pub(super) async fn read(
         response.more = page.more;
         response.kvs.extend(page.kvs);
     }
-    Ok(Whole { response, _held: held })
+    Ok(FullRange { response, _held: held })
 }

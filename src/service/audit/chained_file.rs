@@ -1,4 +1,4 @@
-//! The file of changes. Each line is tied to the one before, and is on the disk within a second.
+//! The audit file for changes. Its lines are hash-chained, and are synced within a second.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,26 +11,28 @@ use super::queue::{Lost, Sink, Stamped};
 use crate::clock::monotonic;
 use crate::config::AuditConfig;
 
-/// Most bytes that are written at once: a file grows beyond its bound by no more than that.
+/// The size at which buffered lines are written. A file exceeds its size limit by no more than
+/// this.
 const PART_BYTES: usize = 256 * 1_024;
 
-/// How long a line may wait for the disk.
+/// How long a line may remain unsynced.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
 
-/// So many bytes are synced without waiting longer: a large sync would hold up the log on the same disk.
+/// The amount of unsynced data that triggers a sync at once. A larger sync would delay the Raft log
+/// on the same disk.
 const SYNC_BYTES: usize = 1_024 * 1_024;
 
-/// See the module.
-pub(super) struct Changes {
+/// A sink that appends hash-chained lines to a file.
+pub(super) struct ChainedFile {
     file: AuditFile,
     chain: Chain,
     text: String,
-    /// Since when something waits for the disk.
+    /// When the oldest unsynced line was written.
     unsynced: Option<Instant>,
     unsynced_bytes: usize,
 }
 
-impl Changes {
+impl ChainedFile {
     pub(super) fn open(path: PathBuf, config: &AuditConfig) -> io::Result<Self> {
         let mut file = AuditFile::open(path, config)?;
         let chain = file.last_line()?.and_then(|line| Chain::of(&line)).unwrap_or_default();
@@ -46,7 +48,7 @@ impl Changes {
     }
 }
 
-impl Sink for Changes {
+impl Sink for ChainedFile {
     fn write(&mut self, lines: &[Stamped]) -> Result<(), Lost> {
         let (mut chain, mut written) = (self.chain, 0);
         self.text.clear();
@@ -64,7 +66,7 @@ impl Sink for Changes {
         Ok(())
     }
 
-    fn rest(&mut self, is_last: bool) -> io::Result<()> {
+    fn flush(&mut self, is_last: bool) -> io::Result<()> {
         let is_due = |since: Instant| is_last || since.elapsed() >= SYNC_EVERY;
         if self.unsynced.is_some_and(is_due) || self.unsynced_bytes >= SYNC_BYTES {
             self.file.sync()?;
@@ -73,7 +75,7 @@ impl Sink for Changes {
         Ok(())
     }
 
-    fn rests_within(&self) -> Option<Duration> {
+    fn flush_due_in(&self) -> Option<Duration> {
         self.unsynced.map(|since| SYNC_EVERY.saturating_sub(since.elapsed()))
     }
 }
@@ -86,67 +88,67 @@ mod tests {
     use super::super::tests::record;
     use super::*;
 
-    fn follow(path: &Path) -> u64 {
-        let mut follower = Follower::default();
+    fn verify(path: &Path) -> u64 {
+        let mut verifier = Follower::default();
         for file in [path.with_extension("log.1"), path.to_owned()] {
             let text = std::fs::read_to_string(&file).unwrap_or_default();
             for (number, line) in (1..).zip(text.lines()) {
-                follower.check(&file, number, line).expect("unbroken");
+                verifier.check(&file, number, line).expect("unbroken");
             }
         }
-        follower.end().0
+        verifier.end().0
     }
 
     #[test]
-    fn the_chain_goes_on_over_files_restarts_and_a_line_that_was_cut_off() {
+    fn the_chain_survives_rotation_restarts_and_a_truncated_line() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
         let config = AuditConfig { file_bytes_max: 2_000, ..AuditConfig::default() };
         let line = |number: u64| Stamped(Duration::from_secs(number), record("x"));
-        let mut changes = Changes::open(path.clone(), &config).unwrap();
+        let mut changes = ChainedFile::open(path.clone(), &config).unwrap();
         for number in 0..7 {
             changes.write(&[line(number)]).expect("written");
         }
         assert!(path.with_extension("log.1").exists(), "a second file was begun");
-        assert_eq!(follow(&path), 7);
+        assert_eq!(verify(&path), 7);
         drop(changes);
         let mut cut = std::fs::read(&path).unwrap();
         cut.extend_from_slice(b"{\"time\":\"2026");
         std::fs::write(&path, cut).unwrap();
-        let mut changes = Changes::open(path.clone(), &config).unwrap();
+        let mut changes = ChainedFile::open(path.clone(), &config).unwrap();
         changes.write(&[line(8), line(9)]).expect("written");
-        changes.rest(true).expect("synced");
-        assert!(changes.rests_within().is_none());
-        assert!(follow(&path) >= 4);
+        changes.flush(true).expect("synced");
+        assert!(changes.flush_due_in().is_none());
+        assert!(verify(&path) >= 4);
     }
 
     #[test]
-    fn many_lines_are_synced_before_their_time() {
+    fn a_large_backlog_is_synced_early() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
-        let mut changes = Changes::open(path.clone(), &AuditConfig::default()).unwrap();
-        // The time is not up, however slow the machine is.
+        let mut changes = ChainedFile::open(path.clone(), &AuditConfig::default()).unwrap();
+        // The timer must not fire, however slow the machine is.
         changes.unsynced = Some(monotonic() + Duration::from_secs(3_600));
         while path.metadata().unwrap().len() < SYNC_BYTES as u64 {
-            assert!(changes.rests_within().is_some());
+            assert!(changes.flush_due_in().is_some());
             changes.write(&[Stamped(Duration::ZERO, record("x"))]).expect("written");
-            changes.rest(false).expect("synced");
+            changes.flush(false).expect("synced");
         }
-        assert_eq!((changes.rests_within(), changes.unsynced_bytes), (None, 0));
+        assert_eq!((changes.flush_due_in(), changes.unsynced_bytes), (None, 0));
     }
 
     #[test]
-    fn the_chain_goes_on_when_the_file_was_moved_away_before_a_restart() {
+    fn the_chain_continues_if_the_file_was_rotated_before_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.log");
         let line = |number: u64| Stamped(Duration::from_secs(number), record("x"));
         for number in 0..2 {
-            let mut changes = Changes::open(path.clone(), &AuditConfig::default()).unwrap();
+            let mut changes = ChainedFile::open(path.clone(), &AuditConfig::default()).unwrap();
             changes.write(&[line(number)]).expect("written");
             if number == 0 {
                 std::fs::rename(&path, path.with_extension("log.1")).expect("moved");
             }
         }
-        assert_eq!(follow(&path), 2);
+        assert_eq!(verify(&path), 2);
     }
 }

@@ -1,8 +1,8 @@
-//! The body of a request with one message, within limits of memory and time.
+//! Reads the body of a unary request within limits on memory and time.
 //!
-//! A request is read whole before anybody looks at it. So a client that sends much and never ends
-//! would fill the memory, on thousands of streams of one connection. So would calls that wait for
-//! admission, which is why a request counts until its call ends.
+//! A request is buffered completely before it is decoded. Without a limit, a client could exhaust
+//! the memory with unfinished requests on thousands of streams of one connection. So could calls
+//! that wait for admission, which is why a request counts until its call ends.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,47 +17,47 @@ use tonic::Code;
 
 use super::failure::Failure;
 
-/// A request of up to this many bytes is small. Small ones alone may use the last eighth of the memory,
-/// so that large ones keep no other caller out.
+/// The size up to which a request counts as small. The last eighth of the memory is reserved for
+/// small requests, so that large ones cannot lock other callers out.
 pub(super) const SMALL_MESSAGE_BYTES: usize = 16 * 1_024;
 
-/// What a call counts besides its message.
+/// The overhead that is counted for each call, in addition to its message.
 const CALL_BYTES: usize = 4 * 1_024;
 
-/// The memory for requests that arrive. Clones share it.
+/// The memory budget for incoming requests. Clones share it.
 #[derive(Clone)]
-pub(super) struct Arrivals {
+pub(super) struct RequestBudget {
     bytes: Arc<Semaphore>,
-    /// What large requests leave free.
+    /// The part that is reserved for small requests.
     reserved_bytes: usize,
     /// How long a request may take to arrive.
     within: Duration,
 }
 
-/// See the module.
-pub(super) struct Received<B = Incoming> {
+/// A request body that counts against the budget and has a timeout.
+pub(super) struct LimitedBody<B = Incoming> {
     body: B,
-    arrivals: Arrivals,
+    request_budget: RequestBudget,
     held: Option<OwnedSemaphorePermit>,
-    /// Runs from the first time that there was nothing to read.
+    /// Starts when a read first has to wait.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-impl Arrivals {
+impl RequestBudget {
     pub(super) fn new(bytes_max: usize, within: Duration) -> Self {
         Self { bytes: Arc::new(Semaphore::new(bytes_max)), reserved_bytes: bytes_max / 8, within }
     }
 
-    /// Returns the body with limits. Its bytes count until it is dropped.
-    pub(super) fn limit<B>(&self, body: B) -> Received<B> {
-        Received { body, arrivals: self.clone(), held: None, timer: None }
+    /// Applies the limits to a body. Its bytes count until it is dropped.
+    pub(super) fn limit<B>(&self, body: B) -> LimitedBody<B> {
+        LimitedBody { body, request_budget: self.clone(), held: None, timer: None }
     }
 }
 
-impl<B> Received<B> {
+impl<B> LimitedBody<B> {
     /// Counts more bytes of the request.
     pub(super) fn take(&mut self, bytes: usize) -> Result<(), Failure> {
-        let Arrivals { bytes: free, reserved_bytes, .. } = &self.arrivals;
+        let RequestBudget { bytes: free, reserved_bytes, .. } = &self.request_budget;
         let held = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let bytes = bytes + if held == 0 { CALL_BYTES } else { 0 };
         let is_large = held + bytes > CALL_BYTES + SMALL_MESSAGE_BYTES;
@@ -74,7 +74,7 @@ impl<B> Received<B> {
     }
 }
 
-impl<B: Body<Data = Bytes, Error = hyper::Error> + Unpin> Body for Received<B> {
+impl<B: Body<Data = Bytes, Error = hyper::Error> + Unpin> Body for LimitedBody<B> {
     type Data = Bytes;
     type Error = Failure;
 
@@ -92,7 +92,7 @@ impl<B: Body<Data = Bytes, Error = hyper::Error> + Unpin> Body for Received<B> {
             }
             Poll::Ready(None) => Poll::Ready(None),
             Poll::Pending => {
-                let within = self.arrivals.within;
+                let within = self.request_budget.within;
                 let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(within)));
                 timer.as_mut().poll(cx).map(|()| Some(Err(Failure::TIMED_OUT)))
             }

@@ -1,8 +1,9 @@
-//! Requests that were made each for itself and travel in one call. Each is authorised, executed and
-//! recorded for itself, and its outcome concerns it alone.
+//! Batched requests. Each one is authorized, executed and audited separately, and has its own
+//! outcome.
 //!
-//! What must stay true: the response leaves before the deadline, also when some requests hang. Whoever
-//! was refused must not take it for a write whose outcome is unknown.
+//! # Invariants
+//! The response is sent before the deadline, even if some requests hang. Otherwise a client whose
+//! write was refused would have to treat its outcome as unknown.
 
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,16 +23,16 @@ use crate::rpc::sizes::WireSize;
 use crate::types::limits::{ANSWER_BYTES_MAX, SHARING_MAX};
 use crate::types::{OperationResponse, RangeRequest, RangeResponse, RequestError};
 
-/// The outcome of each request, in their order.
+/// The outcome of each request, in request order.
 type Outcomes<T> = Vec<Result<T, RequestError>>;
 
-/// The part of a call's time in which its response reaches the client. Shorter than what a write that
-/// finds no leader keeps, so that it can still say that it was not applied.
-const ANSWER_MARGIN: Duration = Duration::from_millis(20);
+/// The time reserved for the response to reach the client. It is shorter than the margin of a write
+/// that finds no leader, so such a write can still report that it was not applied.
+const RESPONSE_MARGIN: Duration = Duration::from_millis(20);
 
 impl Session {
-    /// Reads some keys, all at the same moment. The last responses are missing when they would take
-    /// more than [`ANSWER_BYTES_MAX`] together; there is always one.
+    /// Reads several keys from one view. Trailing responses are omitted once the total would exceed
+    /// [`ANSWER_BYTES_MAX`], but there is always at least one.
     pub async fn ranges(
         &self,
         requests: Vec<RangeRequest>,
@@ -39,10 +40,11 @@ impl Session {
     ) -> Result<Outcomes<RangeResponse>, RequestError> {
         check(&requests, |request| request.range.is_single())?;
         let began = clock::monotonic();
-        let permitted: Outcomes<u64> = requests.iter().map(|read| self.may_read(read)).collect();
+        let permitted: Outcomes<u64> =
+            requests.iter().map(|read| self.authorize_read(read)).collect();
         let serializable = requests.iter().all(|request| request.serializable);
         let view = match permitted.iter().any(Result::is_ok) {
-            true => self.catch_up(serializable, answer_by(deadline)).await,
+            true => self.catch_up(serializable, respond_by(deadline)).await,
             false => Ok(()),
         };
         let view = view.and_then(|()| self.backend.raft.view());
@@ -61,17 +63,17 @@ impl Session {
             }
             responses.push(response);
         }
-        self.asker.log_if_slow(self.backend.raft.slow_log(), began, "ranges", (None, None));
+        self.identity.log_if_slow(self.backend.raft.slow_log(), began, "ranges", (None, None));
         Ok(responses)
     }
 
-    /// Returns the revision of the access tables by which the caller may read.
-    fn may_read(&self, request: &RangeRequest) -> Result<u64, RequestError> {
+    /// Validates and authorizes a read, and returns the revision of the access tables.
+    fn authorize_read(&self, request: &RangeRequest) -> Result<u64, RequestError> {
         machine::validate_range(request)?;
         Ok(self.permit(None, Action::Range(request))?.auth_revision)
     }
 
-    /// Applies some operations, as [`write`](Self::write) does.
+    /// Applies several operations, each as [`write`](Self::write) does.
     pub async fn writes(
         &self,
         requests: Vec<WriteRequest>,
@@ -79,24 +81,25 @@ impl Session {
     ) -> Result<Outcomes<OperationResponse>, RequestError> {
         check(&requests, |request| request.operation.is_brief())?;
         let writes = requests.into_iter().map(|request| self.write(request, deadline));
-        Ok(outcomes(writes, answer_by(deadline)).await)
+        Ok(outcomes(writes, respond_by(deadline)).await)
     }
 }
 
-/// Returns what became of each write until `latest`. A panic of one concerns no other.
+/// Returns the outcome of each write as of `latest`. A panic in one write does not affect the
+/// others.
 async fn outcomes<T>(
     writes: impl Iterator<Item = impl Future<Output = Result<T, RequestError>>>,
     latest: Instant,
 ) -> Outcomes<T> {
-    let numbered = writes.enumerate().map(|(place, write)| {
-        AssertUnwindSafe(write).catch_unwind().map(move |outcome| (place, outcome))
+    let numbered = writes.enumerate().map(|(index, write)| {
+        AssertUnwindSafe(write).catch_unwind().map(move |outcome| (index, outcome))
     });
-    let mut under_way: FuturesUnordered<_> = numbered.collect();
+    let mut in_flight: FuturesUnordered<_> = numbered.collect();
     let mut outcomes: Vec<Option<_>> = Vec::new();
-    outcomes.resize_with(under_way.len(), || None);
+    outcomes.resize_with(in_flight.len(), || None);
     let all = async {
-        while let Some((place, outcome)) = under_way.next().await {
-            outcomes[place] =
+        while let Some((index, outcome)) = in_flight.next().await {
+            outcomes[index] =
                 Some(outcome.unwrap_or_else(|_panic| Err(unknown("its handler failed"))));
         }
     };
@@ -105,10 +108,10 @@ async fn outcomes<T>(
     outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(late)).collect()
 }
 
-/// When the response has to leave.
-fn answer_by(deadline: Instant) -> Instant {
+/// Returns the time by which the response must be sent.
+fn respond_by(deadline: Instant) -> Instant {
     let left = deadline.saturating_duration_since(Instant::now());
-    deadline - ANSWER_MARGIN.min(left / 4)
+    deadline - RESPONSE_MARGIN.min(left / 4)
 }
 
 fn unknown(reason: &str) -> RequestError {
@@ -119,10 +122,11 @@ fn failed_read() -> RequestError {
     RequestError::Unavailable { reason: "the read failed on this node".to_owned() }
 }
 
-/// Refuses what would hold up the others, or make the response large, and too many requests.
-fn check<R>(requests: &[R], may_share: impl Fn(&R) -> bool) -> Result<(), RequestError> {
+/// Refuses a batch with too many requests, or with one that could delay the others or make the
+/// response large.
+fn check<R>(requests: &[R], is_batchable: impl Fn(&R) -> bool) -> Result<(), RequestError> {
     let reason = match requests.len() {
-        1..=SHARING_MAX if requests.iter().all(may_share) => return Ok(()),
+        1..=SHARING_MAX if requests.iter().all(is_batchable) => return Ok(()),
         1..=SHARING_MAX => "only single keys, without previous pairs, may share a call".to_owned(),
         count => format!("{count} requests in one call; send 1 to {SHARING_MAX}"),
     };
@@ -155,10 +159,10 @@ mod tests {
     }
 
     #[test]
-    fn a_response_leaves_in_time_and_not_at_once() {
+    fn a_response_is_due_shortly_before_the_deadline() {
         for left in [Duration::from_millis(4), Duration::from_secs(2)] {
             let deadline = Instant::now() + left;
-            let by = answer_by(deadline);
+            let by = respond_by(deadline);
             assert!(by < deadline && by >= deadline - left / 2, "{left:?}");
         }
     }

@@ -5,30 +5,30 @@ use axum::http::{HeaderMap, HeaderName, header};
 use super::problem::Problem;
 use crate::types::{Compare, CompareOperator, CompareTarget, KeyRange};
 
-/// Most entity tags in one header. A cache lists all versions that it has.
+/// The maximum number of entity tags in one header. A cache lists every version that it has.
 const TAGS_MAX: usize = 16;
 
-/// What one of the two headers names.
+/// The value of one of the two headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Tags {
-    /// `*`: any pair there is.
+    /// `*`, which matches if the key exists.
     Any,
     /// Modification revisions.
     Revisions(Vec<u64>),
 }
 
-/// The two headers of a request.
+/// The `If-Match` and `If-None-Match` headers of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Clauses {
+pub(super) struct Preconditions {
     if_match: Option<Tags>,
     if_none_match: Option<Tags>,
 }
 
-/// The two headers, by name.
+/// The names of the two headers.
 pub(super) const NAMES: [HeaderName; 2] = [header::IF_MATCH, header::IF_NONE_MATCH];
 
-impl Clauses {
-    /// Reads them.
+impl Preconditions {
+    /// Parses both headers.
     pub(super) fn read(headers: &HeaderMap) -> Result<Self, Problem> {
         let [if_match, if_none_match] = NAMES.map(|name| read_header(headers, &name));
         Ok(Self { if_match: if_match?, if_none_match: if_none_match? })
@@ -113,7 +113,7 @@ fn read_header(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Tags>, P
     }
 }
 
-/// Parses `"12"`, or `W/"12"`, which compressing proxies make of it.
+/// Parses `"12"`, or the weak form `W/"12"` that compressing proxies turn it into.
 fn read_tag(text: &str) -> Option<u64> {
     let text = text.trim();
     let text = text.strip_prefix("W/").unwrap_or(text);
@@ -127,19 +127,19 @@ fn read_tag(text: &str) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn read(lines: &[(HeaderName, &'static str)]) -> Result<Clauses, Problem> {
+    fn read(lines: &[(HeaderName, &'static str)]) -> Result<Preconditions, Problem> {
         let mut headers = HeaderMap::new();
         for (name, value) in lines {
             headers.append(name, value.parse().expect("a value"));
         }
-        Clauses::read(&headers)
+        Preconditions::read(&headers)
     }
 
     #[test]
     fn a_tag_is_a_revision_in_quotes() {
-        let clauses = read(&[(header::IF_NONE_MATCH, "\"7\", W/\"8\"")]).expect("two tags");
-        assert_eq!([6, 7, 8].map(|revision| clauses.has(revision)), [false, true, true]);
-        assert!(!clauses.fails(1));
+        let preconditions = read(&[(header::IF_NONE_MATCH, "\"7\", W/\"8\"")]).expect("two tags");
+        assert_eq!([6, 7, 8].map(|revision| preconditions.has(revision)), [false, true, true]);
+        assert!(!preconditions.fails(1));
         for value in ["7", "\"\"", "\"x\"", "\"0\"", "\"-1\"", "\"+1\"", "", "\"1\",", "\"1\" *"] {
             assert!(read(&[(header::IF_MATCH, value)]).is_err(), "{value}");
         }
@@ -148,10 +148,10 @@ mod tests {
     }
 
     #[test]
-    fn any_means_that_there_is_a_pair() {
-        let clauses = read(&[(header::IF_MATCH, "*")]).expect("read");
-        assert_eq!([0, 7].map(|revision| clauses.fails(revision)), [true, false]);
-        assert_eq!(clauses.compares(b"k").expect("one").len(), 1);
+    fn a_wildcard_matches_an_existing_key() {
+        let preconditions = read(&[(header::IF_MATCH, "*")]).expect("read");
+        assert_eq!([0, 7].map(|revision| preconditions.fails(revision)), [true, false]);
+        assert_eq!(preconditions.compares(b"k").expect("one").len(), 1);
         assert!(read(&[]).expect("none").is_empty());
     }
 }
