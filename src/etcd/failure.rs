@@ -93,7 +93,7 @@ impl Failure {
     /// Clients retry after this error, but not after
     /// [`TOO_MANY_REQUESTS`](Self::TOO_MANY_REQUESTS).
     pub(super) const TOO_MANY_LOGINS: Self =
-        Self::new(Code::Unavailable, "too many log in at the same time; try again");
+        Self::new(Code::Unavailable, "too many concurrent logins; try again");
     /// A write may have been applied.
     pub(super) const OUTCOME_UNKNOWN: Self =
         Self::new(Code::DeadlineExceeded, "context deadline exceeded");

@@ -189,7 +189,8 @@ impl Api {
             remote,
         });
         if self.may_log_refusal() {
-            let or = if self.is_open() { "; ETCD_TRUST_NETWORK=true serves everybody" } else { "" };
+            let or =
+                if self.is_open() { "; ETCD_TRUST_NETWORK=true serves all clients" } else { "" };
             tracing::warn!(
                 %remote, reason,
                 "refused an etcd client; it needs a user name and password, or a client certificate{or}"

@@ -66,7 +66,7 @@ impl EtcdServer {
     /// node is stopping.
     pub async fn stop(self, within: Duration) {
         if !self.listening.stop(within).await {
-            tracing::debug!("requests of etcd's clients were cut off");
+            tracing::debug!("etcd client requests in flight were aborted");
         }
     }
 }
@@ -135,7 +135,7 @@ impl Protocol for EtcdProtocol {
             if error.downcast_ref().is_some_and(hyper::Error::is_parse) {
                 self.api.note_protocol_error(remote, &format_args!("{error}{hint}"));
             }
-            tracing::debug!(%remote, %error, "a connection of an etcd client ended badly");
+            tracing::debug!(%remote, %error, "an etcd client connection closed with an error");
         }
     }
 

@@ -96,7 +96,7 @@ async fn read(body: &mut LimitedBody, bytes_max: usize, is_gzip: bool) -> Result
     }
     let (is_compressed, length) = (message.get_u8() != 0, message.get_u32() as usize);
     if message.len() < length {
-        return Err(malformed("the request message is cut off"));
+        return Err(malformed("the request message is truncated"));
     }
     if !is_compressed {
         return Ok(message);

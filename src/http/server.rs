@@ -107,7 +107,7 @@ impl HttpServer {
     pub async fn stop(self) {
         self.readiness.stop();
         if !self.listening.stop(self.request_max).await {
-            tracing::warn!("HTTP requests in flight were cut off");
+            tracing::warn!("HTTP requests in flight were aborted");
         }
     }
 }
@@ -155,7 +155,7 @@ impl Protocol for HttpProtocol {
                 self.metrics.connection_refused(self.name, "malformed");
             }
             Err(error) if is_late(&error) => self.metrics.connection_refused(self.name, "timeout"),
-            Err(error) => tracing::debug!(%error, "an HTTP connection ended badly"),
+            Err(error) => tracing::debug!(%error, "an HTTP connection closed with an error"),
         }
     }
 

@@ -34,7 +34,7 @@ impl<S> TimedWrites<S> {
         let deadline = Instant::now() + self.limit;
         let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
         ready!(timer.as_mut().poll(cx));
-        let reason = "the answer was not taken in time";
+        let reason = "the client did not read the response in time";
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, reason)))
     }
 }

@@ -146,7 +146,7 @@ impl Session {
             OperationResponse::Access(response) => Ok(response),
             // The same request ID was used for a different write before.
             _ => Err(RequestError::Invalid {
-                reason: "the request id is that of a write of another kind".to_owned(),
+                reason: "the request ID was already used for a different kind of write".to_owned(),
             }),
         }
     }
@@ -166,8 +166,9 @@ impl Session {
             self.change(request_id, operation, action, deadline).await?;
         if key_id != credentials.access_key_id {
             let reason = format!(
-                "an earlier attempt made key {key_id}, and its secret was lost with the answer; \
-                 remove it with 'chainfire key remove {key_id}' and make another"
+                "an earlier attempt created access key {key_id}, but the response with its \
+                 secret was lost; remove it with 'chainfire key remove {key_id}' and create \
+                 another"
             );
             return Err(RequestError::Refused { reason });
         }
@@ -187,7 +188,8 @@ fn check_password_length(new: &NewPassword) -> Result<(), RequestError> {
     if bytes <= PASSWORD_BYTES_MAX {
         return Ok(());
     }
-    let reason = format!("the password has {bytes} bytes; it may have {PASSWORD_BYTES_MAX}");
+    let reason =
+        format!("the password has {bytes} bytes; at most {PASSWORD_BYTES_MAX} are allowed");
     Err(RequestError::Invalid { reason })
 }
 
@@ -227,7 +229,9 @@ fn refuse_internal_operation(operation: &AccessOperation) -> Result<(), RequestE
             | AccessOperation::Reseal { .. }
             | AccessOperation::NoteUse { .. }
     ) {
-        let reason = "keys are made by a call of their own, which draws the secret".to_owned();
+        let reason = "only nodes may propose this operation; use the dedicated call to create an \
+             access key or set a password"
+            .to_owned();
         return Err(RequestError::Invalid { reason });
     }
     Ok(())

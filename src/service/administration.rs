@@ -125,8 +125,8 @@ impl Session {
         let view = self.backend.raft.view()?;
         let known = view.signature(&key).map_err(|error| self.backend.raft.unreadable(&error))?;
         if known.is_some() {
-            let reason = "this signed request was made before; look at what became of it, and sign it again \
-                          to repeat it"
+            let reason = "this signed request was already applied; check its result, and sign it \
+                 again to repeat it"
                 .to_owned();
             return Err(RequestError::Refused { reason });
         }
@@ -146,7 +146,11 @@ impl Session {
         }
         let nothing = Operation::Txn(TxnRequest::default());
         if let Err(error) = self.write_standalone(signed, nothing, deadline).await {
-            tracing::warn!(%error, "a signed request could be replayed for some minutes");
+            tracing::warn!(
+                %error,
+                "cannot record the signature of a change; the request can be replayed for a few \
+                 minutes"
+            );
         }
     }
 }

@@ -126,5 +126,5 @@ fn is_session_limit(error: &RequestError) -> bool {
 }
 
 fn unknown() -> RequestError {
-    RequestError::OutcomeUnknown { reason: "no answer in time".to_owned() }
+    RequestError::OutcomeUnknown { reason: "no response before the deadline".to_owned() }
 }

@@ -83,8 +83,8 @@ impl Backend {
             return Ok(());
         }
         let reason = format!(
-            "this node has heard of no leader for {} s, and what it holds may be old; ask another \
-             node, or allow it with --stale-reads",
+            "this node has had no leader for {} s, so its data may be stale; use another \
+             node, or allow stale reads with --stale-reads",
             without.as_secs()
         );
         Err(RequestError::Unavailable { reason })

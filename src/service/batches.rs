@@ -104,7 +104,7 @@ async fn outcomes<T>(
         }
     };
     let _ = timeout_at(latest, all).await;
-    let late = || Err(unknown("the deadline passed while the write was under way"));
+    let late = || Err(unknown("the deadline passed while the write was in flight"));
     outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(late)).collect()
 }
 
@@ -127,7 +127,7 @@ fn failed_read() -> RequestError {
 fn check<R>(requests: &[R], is_batchable: impl Fn(&R) -> bool) -> Result<(), RequestError> {
     let reason = match requests.len() {
         1..=SHARING_MAX if requests.iter().all(is_batchable) => return Ok(()),
-        1..=SHARING_MAX => "only single keys, without previous pairs, may share a call".to_owned(),
+        1..=SHARING_MAX => "only single-key requests without prev_kv can be batched".to_owned(),
         count => format!("{count} requests in one call; send 1 to {SHARING_MAX}"),
     };
     Err(RequestError::Invalid { reason })

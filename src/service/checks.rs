@@ -27,8 +27,8 @@ impl Session {
             return Ok(());
         }
         let reason = format!(
-            "{refusal}; the limit is wider once every member is upgraded and 'chainfire upgrade \
-             finish' has run"
+            "{refusal}; the limit is higher once every member is upgraded and 'chainfire \
+             upgrade finish' has run"
         );
         Err(RequestError::Refused { reason })
     }
@@ -50,7 +50,8 @@ pub(super) fn validate_request_id(id: &RequestId) -> Result<(), RequestError> {
         return Ok(());
     }
     Err(RequestError::Invalid {
-        reason: "the request id's sequence lies below its lowest unanswered one".to_owned(),
+        reason: "invalid request ID: its sequence is below its lowest unanswered sequence"
+            .to_owned(),
     })
 }
 
@@ -59,13 +60,15 @@ pub(super) fn validate_request_id(id: &RequestId) -> Result<(), RequestError> {
 pub(super) fn refuse_not_for_clients(operation: &Operation) -> Result<(), RequestError> {
     match operation {
         Operation::Access(_) => Err(RequestError::Invalid {
-            reason: "users, roles and keys are changed by calls of their own".to_owned(),
+            reason: "users, roles and access keys cannot be changed by a write; use their \
+                 dedicated calls"
+                .to_owned(),
         }),
         Operation::ContinueDelete { .. } => Err(RequestError::Invalid {
-            reason: "the cluster goes on with a delete by itself".to_owned(),
+            reason: "only the cluster may continue a staged delete".to_owned(),
         }),
         Operation::RegisterMember { .. } | Operation::Cluster(_) => Err(RequestError::Invalid {
-            reason: "only nodes publish what they are; use 'chainfire member'".to_owned(),
+            reason: "only nodes may change member records; use 'chainfire member'".to_owned(),
         }),
         Operation::Put(_)
         | Operation::DeleteRange(_)
@@ -75,7 +78,8 @@ pub(super) fn refuse_not_for_clients(operation: &Operation) -> Result<(), Reques
         | Operation::RevokeLease { .. } => Ok(()),
         Operation::RenewLeases { .. } | Operation::ExpireLease { .. } => {
             Err(RequestError::Invalid {
-                reason: "leases are renewed by a call of their own".to_owned(),
+                reason: "leases cannot be renewed or expired by a write; use the keep-alive call"
+                    .to_owned(),
             })
         }
     }

@@ -88,7 +88,7 @@ impl PeerCalls {
         if is_open_to_non_members(request) || self.members.admits(node).await {
             return None;
         }
-        let reason = format!("node {node} is no member of this cluster, and does not join it");
+        let reason = format!("node {node} is not a member of this cluster, and is not joining it");
         // `Unavailable` makes that node's clients retry on other nodes.
         let refused = RequestError::Unavailable { reason };
         Some(PeerResponse::refusal(request.method_number(), refused))

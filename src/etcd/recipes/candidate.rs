@@ -198,7 +198,10 @@ impl Drop for Candidate {
         let (key, revision) = (self.key.clone(), self.revision);
         self.api.service.tasks().run_request("etcd-resign", async move {
             if let Err(error) = remove(&api, &context, key, revision).await {
-                tracing::debug!(%error, "a waiting key stays until its lease ends");
+                tracing::debug!(
+                    %error,
+                    "cannot remove a waiter's key; it remains until its lease expires"
+                );
             }
         });
     }

@@ -37,7 +37,7 @@ pub(super) async fn read(
         let next = timeout_at(deadline, stream.next()).await;
         match next.map_err(|_elapsed| Problem::body_timeout(within))? {
             None => return Ok(read.freeze()),
-            Some(Err(_)) => return Err(Problem::invalid("the body was cut off")),
+            Some(Err(_)) => return Err(Problem::invalid("the body is truncated")),
             Some(Ok(piece)) if read.len() + piece.len() > BODY_BYTES_MAX => {
                 *body = Body::from_stream(stream);
                 return Err(AuthError::EntityTooLarge { max: BODY_BYTES_MAX }.into());

@@ -64,7 +64,9 @@ impl Preconditions {
             }
             Some(Tags::Revisions(revisions)) => {
                 let [revision] = revisions[..] else {
-                    return Err(Problem::invalid("If-Match on a write names one entity tag"));
+                    return Err(Problem::invalid(
+                        "If-Match on a write must have exactly one entity tag",
+                    ));
                 };
                 let target = CompareTarget::ModRevision(revision);
                 compares.push(compare(target, CompareOperator::Equal));
@@ -108,7 +110,8 @@ fn read_header(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Tags>, P
     match revisions {
         Some(revisions) if revisions.len() <= TAGS_MAX => Ok(Some(Tags::Revisions(revisions))),
         _ => Err(Problem::invalid(
-            "If-Match and If-None-Match are `*` or modification revisions in quotes: \"12\"",
+            "If-Match and If-None-Match must be `*` or modification revisions in quotes: \
+             \"12\"",
         )),
     }
 }

@@ -74,15 +74,15 @@ impl Problem {
 
     /// The node has no users yet, so it cannot verify signatures.
     pub(super) fn not_ready() -> Self {
-        let reason = "the node is not ready yet: it joins, or its cluster is being founded";
+        let reason = "the node is not ready yet: it is joining, or its cluster is bootstrapping";
         RequestError::Unavailable { reason: reason.to_owned() }.into()
     }
 
     /// A range whose pairs do not fit one response.
     pub(super) fn range_too_long(max: usize) -> Self {
         let message = format!(
-            "the range has more than {max} bytes; give a limit, and read on behind the last key at the \
-             same revision"
+            "the range has more than {max} bytes; set a limit, and continue after the last \
+             key at the same revision"
         );
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, "ResponseTooLarge", message)
     }
@@ -94,7 +94,7 @@ impl Problem {
 
     /// The service returned a response of the wrong kind, which is a bug in the server.
     pub(super) fn unexpected_response() -> Self {
-        let message = "the store answered something else than was asked";
+        let message = "the store returned an unexpected type of response";
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "InternalError", message)
     }
 

@@ -23,5 +23,5 @@ pub(super) fn flag(name: &str, value: &[u8]) -> Result<bool, Problem> {
 /// have an effect.
 pub(super) fn unknown_parameter(name: &[u8]) -> Problem {
     let name: String = String::from_utf8_lossy(name).chars().take(64).collect();
-    Problem::invalid(format!("the parameter {name:?} is not known here"))
+    Problem::invalid(format!("unknown parameter {name:?}"))
 }

@@ -135,7 +135,7 @@ impl Verifier {
         }
         let header = |name| head.headers.get(name).map(HeaderValue::as_bytes);
         if is_foreign(header, &self.rules.authorities) {
-            let reason = "requests of web pages are not served without authentication";
+            let reason = "requests from web pages are not served without authentication";
             return Err(AuthError::AccessDenied { reason }.into());
         }
         Ok(Target::parse(target)?)
@@ -203,7 +203,7 @@ fn refuse_unsigned_preconditions(
         .iter()
         .any(|name| headers.contains_key(name) && !verified.signs_header(name.as_str()));
     if is_unsigned && verified.method() != "GET" {
-        let reason = "If-Match and If-None-Match decide what is written; sign them";
+        let reason = "If-Match and If-None-Match affect what is written; sign them";
         return Err(AuthError::AccessDenied { reason });
     }
     Ok(())

@@ -68,7 +68,7 @@ fn read(target: &Target, headers: &HeaderMap) -> Result<(CreateWatch, Format), P
         let key = Bytes::copy_from_slice(value);
         match &name[..] {
             b"prefix" | b"key" if range.is_some() => {
-                return Err(Problem::invalid("give one key or one prefix"));
+                return Err(Problem::invalid("specify only one key or one prefix"));
             }
             b"prefix" => range = Some(KeyRange::prefix(key)),
             b"key" => range = Some(KeyRange::single(key)),
@@ -80,7 +80,7 @@ fn read(target: &Target, headers: &HeaderMap) -> Result<(CreateWatch, Format), P
         }
     }
     let Some(range) = range else {
-        return Err(Problem::invalid("give a key, or a prefix; ?prefix= follows every key"));
+        return Err(Problem::invalid("key or prefix is required; ?prefix= watches every key"));
     };
     if let Some(last) = headers.get(LAST_EVENT_ID) {
         start_revision = number("Last-Event-ID", last.as_bytes())?.saturating_add(1);

@@ -65,7 +65,7 @@ impl std::fmt::Display for Chain {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Broken {
     /// A line is truncated, or is not an audit record.
-    #[error("{}, line {line}: this is no complete line of an audit log", file.display())]
+    #[error("{}, line {line}: not a complete audit log line", file.display())]
     InvalidLine {
         /// The file.
         file: PathBuf,
@@ -73,7 +73,8 @@ pub enum Broken {
         line: u64,
     },
     /// A line is longer than any that a node writes.
-    #[error("{}, line {line}: no line end within {LINE_BYTES_MAX} bytes; the file is damaged from here on, or is not an audit log", file.display())]
+    #[error("{}, line {line}: no line end within {LINE_BYTES_MAX} bytes; the file is corrupt from \
+         here on, or is not an audit log", file.display())]
     TooLong {
         /// The file.
         file: PathBuf,
@@ -81,7 +82,8 @@ pub enum Broken {
         line: u64,
     },
     /// A line's hash does not match the previous line and its own content.
-    #[error("{}, line {line}: it does not follow from the line before; one of them was changed, or lines between them are missing", file.display())]
+    #[error("{}, line {line}: hash chain mismatch; this line or the previous one was changed, or \
+         lines between them are missing", file.display())]
     HashMismatch {
         /// The file.
         file: PathBuf,

@@ -46,7 +46,7 @@ impl AuditFile {
         let (line, complete_bytes) = last_line(&self.file)?;
         let partial_bytes = self.file.metadata()?.len().saturating_sub(complete_bytes);
         if partial_bytes >= LAST_LINE_BYTES_MAX {
-            tracing::warn!(path = %self.path.display(), "the end of the audit log is damaged");
+            tracing::warn!(path = %self.path.display(), "the end of the audit log is corrupt");
             self.file.write_all(b"\n")?;
         } else if partial_bytes > 0 {
             self.file.set_len(complete_bytes)?;

@@ -106,7 +106,12 @@ impl AuditLog {
             // A node that may write only the two files of earlier releases still starts.
             Err(error) => {
                 let path = path.display();
-                tracing::error!(%path, %error, "administrators' changes are not kept separately");
+                tracing::error!(
+                    %path,
+                    %error,
+                    "cannot open the audit log for administrative changes; they are recorded only \
+                     in the main audit log"
+                );
                 None
             }
         };
@@ -160,7 +165,7 @@ impl AuditLog {
     pub fn check(&self) -> Result<(), RequestError> {
         if self.inner.is_required && self.inner.changes.is_failing() {
             let reason = "the audit log cannot be written, and audit.required forbids changes \
-                          without it; the log of the node says why";
+                 without it; see the node's log for the cause";
             return Err(RequestError::Unavailable { reason: reason.to_owned() });
         }
         Ok(())

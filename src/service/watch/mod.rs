@@ -279,7 +279,8 @@ impl Watcher {
         bytes_max: usize,
     ) -> Result<WatchResponse, RequestError> {
         let mut auth_views = self.waiting.try_lock().map_err(|_| RequestError::Invalid {
-            reason: "another call of this connection waits for its watches".to_owned(),
+            reason: "another call on this connection is already waiting for watch updates"
+                .to_owned(),
         })?;
         let deadline = Instant::now() + wait;
         self.session.catch_up(true, deadline).await?;
@@ -342,8 +343,9 @@ impl Watcher {
         bytes_max: usize,
     ) -> Result<Vec<WatchUpdate>, RequestError> {
         if std::mem::replace(&mut watches.is_broken, true) {
-            let reason =
-                "updates of these watches were lost; watch anew from the last one".to_owned();
+            let reason = "updates of these watches were lost; recreate the watches from the last \
+                     update received"
+                .to_owned();
             return Err(RequestError::Unavailable { reason });
         }
         let (mut updates, mut space) = (Vec::new(), ResponseSpace::new(bytes_max));

@@ -47,7 +47,9 @@ impl Accounts {
             let (name, hash) =
                 (text(name), Some(text(&user.password)).filter(|hash| !hash.is_empty()));
             if hash.as_deref().is_some_and(|hash| !is_bcrypt(hash)) {
-                accounts.unreadable.push(format!("user {name:?}: its password is no bcrypt hash"));
+                accounts
+                    .unreadable
+                    .push(format!("user {name:?}: its password is not a bcrypt hash"));
             }
             accounts.add_user(name, user.roles.iter().map(text), hash);
         }

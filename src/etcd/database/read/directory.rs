@@ -93,7 +93,7 @@ impl MemberDirectory {
                     || index > backend.applied_index && learners < learners_max
             };
             let unknown =
-                || ReadError::invalid(format!("WAL entry {index} is an unknown change of members"));
+                || ReadError::invalid(format!("WAL entry {index} is an unknown membership change"));
             membership.apply(&wal.data(entry)?, admits).ok_or_else(unknown)?;
             if index <= wal.commit_index.max(backend.applied_index) {
                 voter_sets.clear();

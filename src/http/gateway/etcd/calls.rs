@@ -26,7 +26,7 @@ pub(super) fn read<'a, T: serde::Deserialize<'a>>(request: &'a Request) -> Resul
     }
     if !request.preconditions().is_empty() {
         return Err(Problem::invalid(
-            "If-Match and If-None-Match are for /v1/keys; compare in a txn",
+            "If-Match and If-None-Match apply only to /v1/keys; use a compare in a txn",
         ));
     }
     requests::read(request.body())

@@ -225,8 +225,8 @@ impl TryFrom<OperationJson> for TxnOperation {
             (None, None, Some(delete), None) => Ok(Self::DeleteRange(delete.0.into())),
             (None, None, None, Some(txn)) => Ok(Self::Txn(txn.0.try_into()?)),
             _ => Err(Problem::invalid(
-                "each operation of a transaction is one of request_range, request_put, \
-                 request_delete_range and request_txn",
+                "each operation of a transaction must be exactly one of request_range, \
+                 request_put, request_delete_range and request_txn",
             )),
         }
     }
@@ -291,7 +291,7 @@ impl TryFrom<CompareJson> for Compare {
         ];
         if given.iter().any(|(is_given, field)| *is_given && *field != json.target.0) {
             return Err(Problem::invalid(
-                "a compare has a value for another field than its target",
+                "a compare has a value for a field other than its target",
             ));
         }
         let or_zero = |number: Option<Number<u64>>| number.unwrap_or_default().0;

@@ -95,7 +95,7 @@ where
     type Value = Number<T>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a whole number, as a number or a string, not below its least")
+        f.write_str("a whole number of 64 bits, as a number or a string")
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<Number<T>, E> {
@@ -111,7 +111,7 @@ where
         // Within this bound, the conversion to an integer is exact.
         #[expect(clippy::cast_possible_truncation, reason = "it was just checked")]
         let number = is_exact.then_some(number as i64);
-        self.visit_i64(number.ok_or_else(|| E::custom("this is no whole number of 64 bits"))?)
+        self.visit_i64(number.ok_or_else(|| E::custom("this is not a whole number of 64 bits"))?)
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Number<T>, E> {
@@ -120,7 +120,7 @@ where
         match (text.parse(), text.parse()) {
             (Ok(number), _) if begins => Ok(Number(number)),
             (_, Ok(number)) if begins => self.visit_f64(number),
-            _ => Err(E::custom("this string is not such a number")),
+            _ => Err(E::custom("this string is not a valid integer")),
         }
     }
 

@@ -35,7 +35,7 @@ pub(in crate::http::gateway) async fn get(
             list_range(gateway, request, KeyRange::prefix(key), &parameters).await
         }
         _ if parameters.limit.is_some() => {
-            Err(Problem::invalid("limit is for a list: add prefix, or leave it out"))
+            Err(Problem::invalid("limit applies only to a list; add prefix, or remove limit"))
         }
         _ => get_one(gateway, request, key, &parameters).await,
     }
@@ -49,7 +49,7 @@ pub(in crate::http::gateway) async fn list(
 ) -> Result<ApiResponse, Problem> {
     let parameters = Parameters::read(request.target())?;
     let Some(prefix) = parameters.prefix else {
-        return Err(Problem::invalid("give the keys' prefix; ?prefix= lists every key"));
+        return Err(Problem::invalid("prefix is required; ?prefix= lists every key"));
     };
     let range = KeyRange::prefix(Bytes::copy_from_slice(prefix));
     list_range(gateway, request, range, &parameters).await
@@ -62,7 +62,7 @@ async fn list_range(
     parameters: &Parameters<'_>,
 ) -> Result<ApiResponse, Problem> {
     if !request.preconditions().is_empty() {
-        return Err(Problem::invalid("If-Match and If-None-Match are for one key"));
+        return Err(Problem::invalid("If-Match and If-None-Match apply only to a single key"));
     }
     let prefix = range.key.clone();
     let range = match parameters.after {

@@ -47,7 +47,7 @@ pub(in crate::http::gateway) async fn delete(
     key: &[u8],
 ) -> Result<ApiResponse, Problem> {
     if !request.body().is_empty() {
-        return Err(Problem::invalid("a DELETE has no body"));
+        return Err(Problem::invalid("a DELETE must not have a body"));
     }
     let range = KeyRange::single(Bytes::copy_from_slice(key));
     let delete = DeleteRangeRequest { range, prev_kv: false };

@@ -36,7 +36,7 @@ pub(in crate::http::gateway) async fn audit(gateway: &GatewayState, request: &Re
     };
     let query = match (parameters.number("revision")?, parameters.number("before")?) {
         (Some(_), Some(_)) => {
-            return Err(Problem::invalid("give revision or before, not both"));
+            return Err(Problem::invalid("specify revision or before, not both"));
         }
         (Some(revision), None) => AuditQuery::Revision(revision),
         (None, before) => AuditQuery::Before(before),

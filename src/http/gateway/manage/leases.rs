@@ -43,8 +43,8 @@ struct LeaseJson {
 pub(in crate::http::gateway) async fn leases(gateway: &GatewayState, request: &Request) -> Outcome {
     let parameters = Parameters::read(request, &["after", "limit"])?;
     let after = parameters.number("after")?.unwrap_or(0);
-    let after = LeaseId::try_from(after)
-        .map_err(|_| Problem::invalid("after must be the id of a lease"))?;
+    let after =
+        LeaseId::try_from(after).map_err(|_| Problem::invalid("after must be a lease ID"))?;
     let limit = parameters.limit(LEASES, LEASES_MAX)?;
     let LeaseResponse::List(ids, more) =
         gateway.lease(request, LeaseRequest::List { after }).await?
