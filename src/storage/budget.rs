@@ -1,4 +1,4 @@
-//! The rule for space. Pure.
+//! The disk budget: pure functions that divide a disk among the files of a node.
 //!
 //! ```text
 //! | other files | margin | audit | log | copied pages | state | state | state |
@@ -10,10 +10,10 @@
 //!    defragmentation takes one copy, and so do the tombstones of a delete of everything.
 //! 2. The leader refuses writes that add data once its state reaches its own limit or that of the
 //!    strictest other member.
-//! 3. History gives way before that, but only when its size says that this helps
+//! 3. History is compacted before that point, but only if it is large enough for this to help
 //!    (`history_to_keep`).
 //!
-//! Database files never shrink, so free pages serve only the database that has them.
+//! Database files never shrink, so a free page can be reused only by the database that holds it.
 
 use crate::types::{NodeId, SpaceUse};
 
@@ -24,12 +24,12 @@ const COPIED_PAGES_BYTES_MAX: u64 = 256 << 20;
 /// Less than this share of the limit is not worth a compaction or an early flush.
 pub(crate) const NEGLIGIBLE_PARTS: u64 = 256;
 
-/// What was measured and configured, in bytes.
+/// The measured sizes and the configured limits, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     /// The size of the file system.
     pub(crate) total: u64,
-    /// What this process may still take of it.
+    /// The free space that is available to this process.
     pub(crate) free: u64,
     /// The pages of the state that are in use.
     pub(crate) state_used: u64,
@@ -39,9 +39,9 @@ pub(crate) struct Usage {
     pub(crate) state_files: u64,
     /// The log's files.
     pub(crate) log_file: u64,
-    /// What they take beside the entries.
+    /// The part of the log's files that holds no entries.
     pub(crate) log_overhead: u64,
-    /// The reserve, which does not grow.
+    /// The reserve file, which does not grow.
     pub(crate) fixed_files: u64,
     /// The audit files.
     pub(crate) audit_files: u64,
@@ -58,16 +58,16 @@ pub(crate) struct Usage {
 /// How a disk is divided. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Budget {
-    /// The limit that this member would have with the disk to itself.
+    /// The limit of the state if this member had the disk to itself.
     pub capacity: u64,
-    /// The limit that it has beside the other files on its disk.
+    /// The limit of the state, given the other files on the disk.
     pub limit: u64,
-    /// From this size on, the log is purged whoever lacks the entries.
+    /// From this size on, the log is purged even if a follower still needs the entries.
     pub log_max: u64,
 
     /// How much the state can grow by deletes, which the limit does not stop.
     pub growable: u64,
-    /// How much may still be written before the member takes no more entries.
+    /// How much may still be written before the member stops accepting entries.
     pub writable: u64,
 }
 
@@ -76,8 +76,8 @@ pub(crate) fn divide(usage: &Usage) -> Budget {
     let Usage { total, free, state_used, state_files, log_file, fixed_files, .. } = *usage;
     let (margin, reserve) = (margin(total), reserve_file(total));
     let audit = |written: u64| usage.audit_max.saturating_sub(written).min(total / 8);
-    // Returns the log's limit and the state's share. The log also has entries that wait
-    // to be purged.
+    // Returns the log's limit and the state's share. The log's share includes the entries that are
+    // waiting to be purged.
     let split = |usable: u64, log_file: u64| {
         let log_max =
             usage.log_max.min((usable.saturating_sub(usage.log_overhead) / 8).max(margin / 4));
@@ -93,7 +93,7 @@ pub(crate) fn divide(usage: &Usage) -> Budget {
     let growable = free.saturating_add(free_pages).saturating_sub(reserve / 4 * 3);
     Budget {
         capacity,
-        // Free pages of the state do not help the log.
+        // The log cannot use the free pages of the state.
         limit: if free < margin / 2 { 0 } else { capacity.min(limit_of(share)) },
         log_max,
 
@@ -121,12 +121,13 @@ pub(crate) fn strictest(peers: &[Peer], voters: usize) -> Option<Peer> {
     needed.chain(full).min_by_key(|peer| peer.space.limit_bytes).copied()
 }
 
-/// Returns how many bytes of history to keep, or none to keep all. `history` is the part of `used`
-/// that a compaction at the current revision would free.
+/// Returns how many bytes of history to keep, or `None` to keep all of it. `history` is the part of
+/// `used` that a compaction at the current revision would free.
 ///
-/// History may take three quarters of what current data leave of `limit`, and is then cut to half.
-/// When current data exceed the limit, no compaction lets writes resume, and history stays. The
-/// exception is a state beyond `capacity` that is mostly history, as after a large delete.
+/// History may take three quarters of the space that the current data leave below `limit`. It is
+/// then compacted to half of that space. If the current data alone exceed the limit, no compaction
+/// lets writes resume, so the history is kept. The exception is a state beyond `capacity` that is
+/// mostly history, as after a large delete.
 pub(crate) fn history_to_keep(used: u64, history: u64, limit: u64, capacity: u64) -> Option<u64> {
     let current = used.saturating_sub(history);
     let within = |limit: u64| {
@@ -137,34 +138,37 @@ pub(crate) fn history_to_keep(used: u64, history: u64, limit: u64, capacity: u64
     within(limit.min(capacity)).or(within(capacity)).or(is_mostly_history.then_some(0))
 }
 
-/// Whether a state is close enough to a limit that its history is counted.
+/// Returns whether a state is close enough to its limit for its history to be measured.
 pub(crate) fn is_near(used: u64, limit: u64) -> bool {
     used >= limit / 2
 }
 
-/// The most that the delete of one key adds to the state: a tombstone, and a longer record that
+/// Returns the most that deleting one key adds to the state: a tombstone, and a longer record that
 /// splits its page.
 pub(crate) fn delete_growth(key_bytes: usize) -> u64 {
     COPIES * (key_bytes as u64 + 80)
 }
 
-/// The same for all keys of a state, in which each key is stored at least twice.
+/// Returns the most that deleting all keys adds to a state. Each key is stored in it at least
+/// twice.
 pub(crate) fn delete_growth_max(used: u64) -> u64 {
     used / 2 * COPIES
 }
 
-/// Whether `bytes` more of a copy of `copy_bytes` fit on a disk. The state and the log cannot go on
-/// without space, so they must still find as much as the copy takes, or the margin.
+/// Returns whether another `bytes` of a copy of `copy_bytes` fit on a disk. The state and the log
+/// need space to keep working, so the size of the copy or the margin, whichever is less, must stay
+/// free.
 pub(crate) fn fits(bytes: u64, copy_bytes: u64, free: u64, total: u64) -> bool {
     free >= bytes.saturating_add(copy_bytes.min(margin(total)))
 }
 
-/// What is left free of a disk of `total` bytes.
+/// Returns the space that is kept free on a disk of `total` bytes.
 pub(crate) fn margin(total: u64) -> u64 {
     (256 << 20).min(total / 16)
 }
 
-/// The size of the file that is given up when another program has filled the disk.
+/// Returns the size of the reserve file, which is released when another program has filled the
+/// disk.
 pub(crate) fn reserve_file(total: u64) -> u64 {
     (32 << 20).min(total / 32)
 }
@@ -241,7 +245,7 @@ mod tests {
             let free = full.free - budget.log_max.saturating_sub(log_file);
             prop_assert!(fits(2 * limit, limit, free, total), "a snapshot and its state");
             prop_assert!(budget.growable >= delete_growth_max(limit), "{budget:?}");
-            // The node's own copies must not make it refuse writes or give up history.
+            // The node's own copies must not make it reject writes or compact history.
             let copying = Usage { free: full.free - 2 * limit, state_files: 3 * limit, ..full };
             prop_assert_eq!(divide(&copying).limit, limit);
             let deleted = holding(new, limit + delete_growth_max(limit));

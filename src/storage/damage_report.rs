@@ -1,24 +1,25 @@
-//! Reporting damage in the state to the node, whoever finds it.
+//! Reports corruption of the state to the node, whichever reader detects it.
 //!
-//! The files of the current epoch report damage when they create the error: the LMDB environment
-//! and its tables. So no reader has to remember to, and the node
-//! repairs itself even when the caller only logs the error or returns it to a client.
+//! The LMDB environment of the current epoch and its tables report corruption when they create the
+//! error. No reader can forget to do so, and the node repairs itself even if the caller only logs
+//! the error or returns it to a client.
 
 use std::sync::{Arc, OnceLock};
 
 use crate::storage::{StorageError, StorageHooks};
 
-/// Where damage is told, once somebody wants to hear of it. Cheap to clone.
+/// Passes corruption errors to the hooks, once those are registered. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct DamageReport(Arc<OnceLock<Arc<dyn StorageHooks>>>);
 
 impl DamageReport {
-    /// Has damage told to `hooks` from now on; the first who asks for it hears of it.
+    /// Reports corruption to `hooks` from now on. Only the first call has an effect.
     pub(crate) fn tell(&self, hooks: Arc<dyn StorageHooks>) {
         self.0.get_or_init(|| hooks);
     }
 
-    /// Tells of an error, which is damage unless the system or a limit refused.
+    /// Reports the error if it indicates corruption, and returns it. I/O errors and exceeded limits
+    /// are not reported.
     #[cold]
     pub(crate) fn report(&self, error: StorageError) -> StorageError {
         if error.is_damage()

@@ -1,17 +1,17 @@
-//! Data directories that hold a state but belong to no member yet: made from a snapshot file, or
-//! from the copy of a stopped member's directory.
+//! Data directories that hold a state but do not belong to a member yet. They are created from a
+//! snapshot file, or from a copy of a stopped member's directory.
 //!
-//! A detached directory names its cluster and has [`NO_NODE`] for its node id. `serve` refuses it.
-//! `serve --join` offers its state to the cluster, which gives the node an id;
-//! [`create_open_or_adopt`] then writes that id into the directory. When the cluster's log no
-//! longer reaches back to the state, [`empty`] removes the state first. A copied directory loses
-//! the id of its original before anything else happens, so it is never mistaken for that member.
+//! A detached directory records its cluster, and has [`NO_NODE`] as its node ID. `serve` rejects
+//! it. `serve --join` offers its state to the cluster, which assigns a node ID, and
+//! [`create_open_or_adopt`] writes that ID into the directory. If the cluster's log no longer
+//! reaches back to the state, [`empty`] removes the state first. A copied directory loses the ID of
+//! its original before anything else happens, so it is never mistaken for that member.
 //!
-//! # What must stay true
-//! - Nothing counts that is in the log of a detached directory: committed entries are in the
-//!   cluster's log, and the others must be forgotten. An empty log that begins behind the state
-//!   replaces it.
-//! - After a crash every step can be done again.
+//! # Invariants
+//! - The log of a detached directory is never used. Its committed entries are in the cluster's log,
+//!   and the others must be discarded. It is replaced by an empty log that starts after the last
+//!   applied entry.
+//! - Every step can be repeated after a crash.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,15 +28,15 @@ use super::state::{Founding, StateSummary, restore, summary_of};
 use super::{DataDir, Identity, StorageError, stopped};
 use crate::types::{ClusterId, NodeId};
 
-/// The node id of a directory that belongs to no member yet. No member has it.
+/// The node ID of a detached directory. It is never assigned to a member.
 pub const NO_NODE: NodeId = 0;
 
-/// Makes a data directory from a snapshot file: of a new cluster that is founded so, or detached.
-/// It is a data directory only when this has succeeded. `listed` is the ID of the initial cluster that
-/// its node may be started with. Blocks.
+/// Creates a data directory from a snapshot file. With `founding` it bootstraps a new cluster, and
+/// without it the directory is detached. It becomes a valid data directory only if this succeeds.
+/// `listed` is the ID of the initial cluster that its node may be started with. Blocks.
 ///
 /// # Errors
-/// `path` exists and is not empty; the file is damaged; the disk is full.
+/// `path` exists and is not empty, the file is corrupt, or the disk is full.
 pub fn restore_snapshot(
     path: &Path,
     identity: Identity,
@@ -83,11 +83,11 @@ pub fn finish_takeover(
     })
 }
 
-/// Takes the copy of a stopped member's directory away from that member. Returns its cluster and
-/// what its state says of itself. Blocks.
+/// Detaches the copy of a stopped member's directory from that member. Returns its cluster ID and a
+/// summary of its state. Blocks.
 ///
 /// # Errors
-/// The directory is in use, or none of ours, or it was copied while its node ran.
+/// The directory is in use, is not a data directory, or was copied while its node was running.
 pub fn detach(
     path: &Path,
     name: &str,
@@ -105,11 +105,11 @@ pub fn detach(
     Ok((cluster_id, held))
 }
 
-/// Which cluster the state in a detached directory is of, and what it says of itself. None when there is no
-/// data directory at `path`, or one that is a node's. Blocks.
+/// Returns the cluster ID and the state summary of a detached directory. Returns `None` if there is
+/// no data directory at `path`, or if it belongs to a node. Blocks.
 ///
 /// # Errors
-/// The directory is in use, or damaged.
+/// The directory is in use or corrupt.
 pub fn held(
     path: &Path,
     map_bytes: u64,
@@ -128,7 +128,7 @@ pub fn held(
     Ok(Some((identity.cluster_id, held)))
 }
 
-/// What a node does not trust is no beginning for another.
+/// Fails if the state is untrusted, because it must not seed another node.
 fn check_trusted(directory: &DataDir) -> Result<(), StorageError> {
     match DistrustMark::read(directory.path())? {
         None => Ok(()),
@@ -136,11 +136,12 @@ fn check_trusted(directory: &DataDir) -> Result<(), StorageError> {
     }
 }
 
-/// Empties a detached directory whose state is of no use, so that the next open makes a new one;
-/// one that was half emptied, too. One that is a node's by now stays as it is. Blocks.
+/// Empties a detached directory whose state cannot be used, so that the next open creates a new
+/// one. Also completes an interrupted removal. A directory that belongs to a node is left
+/// unchanged. Blocks.
 ///
 /// # Errors
-/// The directory is in use, or the disk's.
+/// The directory is in use, or an I/O operation fails.
 pub fn empty(path: &Path) -> Result<(), StorageError> {
     if is_made(path) {
         let directory = DataDir::open_existing(path)?;
@@ -151,9 +152,9 @@ pub fn empty(path: &Path) -> Result<(), StorageError> {
     remove_contents(path)
 }
 
-/// Opens the data directory at `path` for a node that was given `identity` by its cluster, creating
-/// it when there is none. A detached directory of that cluster becomes the node's own. Returns the
-/// directory and whether it was created now. Blocks.
+/// Opens or creates the data directory at `path` for a node whose cluster assigned it `identity`.
+/// The node adopts a detached directory of that cluster. Returns the directory and whether this
+/// call created it. Blocks.
 ///
 /// # Errors
 /// As for [`DataDir::create_or_open`].
@@ -182,7 +183,7 @@ fn forget_the_log(
     directory.forget_claims()?;
     log_link::unlink(directory.path())?;
     reset(&directory.log_path(), map_bytes, held.applied, node_id)?;
-    // The log begins behind the state, and so behind every snapshot but a new one.
+    // The new log starts after the state, so it does not continue any existing snapshot.
     for path in [directory.snapshots_path(), directory.incoming_path()] {
         let failed = |source| StorageError::io("clear", &path, source);
         for entry in fs::read_dir(&path).map_err(failed)? {

@@ -1,4 +1,4 @@
-//! Small files that are always whole.
+//! Small files that are replaced atomically and durably.
 //!
 //! A new version is written to a temporary file, synced, and renamed over the old one; then the
 //! directory is synced. A crash at any moment leaves the old version or the new one.
@@ -14,14 +14,14 @@ use crate::bounded::{Bounded, is_too_long};
 /// Far longer than any of these files.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The end of the name of a file still being written; what carries it may be removed at start.
+/// The suffix of a file that is still being written. Such files may be removed at startup.
 pub(crate) const UNFINISHED_SUFFIX: &str = ".unfinished";
 
 /// Whether a write with `O_DSYNC` survives a power failure. On macOS it may stay in the drive's
 /// cache until an `F_FULLFSYNC`, which `sync_data`, `sync_all` and LMDB's sync issue there.
 pub(crate) const IS_DSYNC_DURABLE: bool = !cfg!(target_vendor = "apple");
 
-/// Puts `contents` at `path`, in place of what is there, and returns when it is on the disk.
+/// Atomically replaces the file at `path` with `contents`. Durable on return.
 pub(crate) fn replace(path: &Path, contents: &[u8]) -> Result<(), StorageError> {
     let unfinished = unfinished_path(path);
     let write = || -> io::Result<()> {
@@ -38,14 +38,15 @@ pub(crate) fn replace(path: &Path, contents: &[u8]) -> Result<(), StorageError> 
     sync_parent(path)
 }
 
-/// Overwrites part of a file that was opened with `O_DSYNC`, and returns when it is on the disk.
+/// Overwrites part of a file that was opened with `O_DSYNC`. Durable on return.
 pub(crate) fn overwrite(file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
     file.write_all_at(bytes, offset)?;
     if IS_DSYNC_DURABLE { Ok(()) } else { file.sync_data() }
 }
 
-/// The bytes at `path`; none when there is no such file. Of a file that damage has made too long,
-/// only the start is returned: it fails its checksum, and the caller handles it like other damage.
+/// Reads the file at `path`, or returns `None` if it does not exist. If corruption has made the
+/// file too long, only its start is returned. That fails its checksum, and the caller handles it
+/// like any other corruption.
 pub(crate) fn read(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     let mut contents = Vec::new();
     let file = File::open(path).map(|file| Bounded::new(file, FILE_BYTES_MAX));
@@ -57,8 +58,8 @@ pub(crate) fn read(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     }
 }
 
-/// Removes the file at `path`, which may be gone already. Whoever needs it to be gone after a power
-/// failure syncs the directory.
+/// Removes the file at `path` if it exists. To make the removal durable, the caller must sync the
+/// directory.
 pub(crate) fn remove(path: &Path) -> Result<(), StorageError> {
     match fs::remove_file(path) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
@@ -68,14 +69,14 @@ pub(crate) fn remove(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Makes the names in `directory` (files created, renamed, removed) survive a power failure.
+/// Makes the creations, renames and removals in `directory` durable.
 pub(crate) fn sync_directory(directory: &Path) -> Result<(), StorageError> {
     File::open(directory)
         .and_then(|handle| handle.sync_all())
         .map_err(|source| StorageError::io("sync", directory, source))
 }
 
-/// [`sync_directory`] of the one that holds `path`.
+/// Calls [`sync_directory`] on the parent of `path`.
 pub(crate) fn sync_parent(path: &Path) -> Result<(), StorageError> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     match sync_directory(parent.unwrap_or(Path::new("."))) {

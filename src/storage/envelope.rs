@@ -1,50 +1,50 @@
-//! The format of small records on the disk: a version, a checksum, and the record itself.
+//! The format of small records on disk: a version, a checksum and a body.
 //!
 //! ```text
 //! [version: u8][crc32: u32 little-endian, over version and body][body: postcard]
 //! ```
 //!
-//! The checksum covers the version and is checked first. So a flipped bit is always reported as
-//! damage, and a version above the newest known one, with a right checksum, was written by a newer
-//! release. Every future version keeps these first five bytes.
+//! The checksum covers the version and is checked first. A flipped bit is therefore always reported
+//! as corruption, and an unknown version with a valid checksum was written by a newer release.
+//! Every future version keeps these first five bytes.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The bytes before the body.
+/// The length of the header before the body.
 pub(crate) const ENVELOPE_BYTES: usize = 5;
 
-/// Why an envelope does not open.
+/// Why an envelope cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum EnvelopeError {
-    /// Fewer bytes than every record has.
+    /// The record is shorter than the header.
     #[error("it is cut off at {length} bytes")]
     CutOff {
-        /// The bytes there are.
+        /// The length of the record.
         length: usize,
     },
-    /// The bytes are not those that were written.
+    /// The checksum does not match.
     #[error("its checksum is {found:08x}, its bytes give {computed:08x}")]
     Checksum {
-        /// The checksum stored.
+        /// The stored checksum.
         found: u32,
-        /// The checksum of the bytes.
+        /// The computed checksum.
         computed: u32,
     },
-    /// Whole, and written by a newer release.
+    /// The record is intact, but a newer release wrote it.
     #[error("its format {found} is newer than {newest}")]
     NewerVersion {
-        /// The version found.
+        /// The record's version.
         found: u8,
         /// The newest version this release reads.
         newest: u8,
     },
-    /// Whole, and not what belongs here.
+    /// The checksum matches, but the record is not of the expected type.
     #[error("it is malformed")]
     Malformed,
 }
 
-/// Writes `value` at the end of `buffer`, wrapped as `version`.
+/// Appends `value` to `buffer` in an envelope of `version`.
 pub(crate) fn seal_into<T: Serialize + ?Sized>(buffer: &mut Vec<u8>, version: u8, value: &T) {
     let start = buffer.len();
     buffer.extend_from_slice(&[version, 0, 0, 0, 0]);
@@ -55,14 +55,14 @@ pub(crate) fn seal_into<T: Serialize + ?Sized>(buffer: &mut Vec<u8>, version: u8
     *buffer = whole;
 }
 
-/// [`seal_into`] a buffer of its own.
+/// Like [`seal_into`], with a new buffer.
 pub(crate) fn seal<T: Serialize + ?Sized>(version: u8, value: &T) -> Vec<u8> {
     let mut buffer = Vec::new();
     seal_into(&mut buffer, version, value);
     buffer
 }
 
-/// Checks an envelope of any version and gives its version and body.
+/// Verifies an envelope of any version up to `newest`, and returns its version and body.
 pub(crate) fn unwrap_body(newest: u8, bytes: &[u8]) -> Result<(u8, &[u8]), EnvelopeError> {
     let Some((header, body)) = bytes.split_first_chunk::<ENVELOPE_BYTES>() else {
         return Err(EnvelopeError::CutOff { length: bytes.len() });
@@ -79,7 +79,8 @@ pub(crate) fn unwrap_body(newest: u8, bytes: &[u8]) -> Result<(u8, &[u8]), Envel
     }
 }
 
-/// Reads a record of the one version there is so far back. Trailing bytes are an error.
+/// Verifies an envelope and decodes its body as `T`, whatever its version. Trailing bytes are an
+/// error.
 pub(crate) fn unseal<T: DeserializeOwned>(newest: u8, bytes: &[u8]) -> Result<T, EnvelopeError> {
     let (_, body) = unwrap_body(newest, bytes)?;
     match postcard::take_from_bytes(body) {

@@ -1,19 +1,19 @@
-//! Opening LMDB environments. This is the one file that calls LMDB's `unsafe` functions, so the
-//! signal handlers are here too ([`fault_mark`](super::directory::fault_mark)).
+//! Opens LMDB environments. This is the only file that calls LMDB's `unsafe` functions, so the
+//! signal handlers are here too (see [`fault_mark`](super::directory::fault_mark)).
 //!
-//! LMDB maps its file into memory. If anybody else changes the file meanwhile, the behaviour is
-//! undefined; that is why opening is `unsafe`. It is sound here because:
+//! LMDB maps its file into memory. If anything else changes the file meanwhile, the behaviour is
+//! undefined, which is why opening is `unsafe`. It is sound here for these reasons:
 //!
-//! - Only environments inside a [`DataDir`](super::DataDir) are opened, and this process holds the
-//!   directory's lock while they are open: nobody else writes to the files.
+//! - Only environments inside a [`DataDir`](super::DataDir) are opened. This process holds the
+//!   directory's lock while they are open, so no other process writes to the files.
 //! - heed refuses to open the same environment twice in one process.
-//! - LMDB's own lock file stays on (`NO_LOCK` cannot be asked for), and the map is read-only
-//!   (`WRITE_MAP` cannot be asked for), so a stray write faults and damages nothing.
-//! - `NO_SYNC` can be asked for only as [`Durability::OnDemand`], whose user verifies or discards
-//!   the whole environment after a crash.
+//! - Callers cannot set `NO_LOCK` or `WRITE_MAP`. LMDB's own lock file stays in use and the map is
+//!   read-only, so a stray write faults and corrupts nothing.
+//! - Callers can set `NO_SYNC` only through [`Durability::OnDemand`], and must then verify or
+//!   discard the whole environment after a crash.
 //!
 //! Read transactions do not use thread-local storage, so they may move between threads. A write
-//! transaction must end on the thread that began it: one OS thread writes each environment.
+//! transaction must end on the thread that began it, so one OS thread writes each environment.
 
 #![expect(
     unsafe_code,
@@ -39,55 +39,56 @@ use super::names::DATABASE;
 use super::pages::{PageCursor, PageError, PageFile, check_length};
 use super::{StorageError, durable_file};
 
-/// Map sizes are rounded up to this: a multiple of every page size in use.
+/// Map sizes are rounded up to this value, which is a multiple of every common page size.
 const MAP_GRANULARITY_BYTES: u64 = 64 * 1024;
 
 /// "Input/output error", on every Unix.
 const EIO: i32 = 5;
-/// The unit in which the system says how much of a file is allocated.
+/// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
-/// What the file is kept longer than what is in use of it: a hole, which takes no room. A damaged
-/// length or offset in a page then leads to zeros and not past the end of the file, which would end
-/// the process by a signal. Longer than every value, and than what any offset in a page reaches.
+/// The length of the sparse hole that is kept after the last used page. It takes no disk space.
+/// With it, a corrupt length or offset in a page leads to zeros. Without it, the read would pass
+/// the end of the file and raise SIGBUS. It exceeds the longest value and the reach of any offset
+/// in a page.
 const HOLE_BYTES: u64 = 20 << 20;
-/// The hole is made that long again when less than this is left of it.
+/// The hole is extended again when it has shrunk below this length.
 const HOLE_BYTES_MIN: u64 = 17 << 20;
 const _: () = assert!(HOLE_BYTES_MIN > VALUE_BYTES_MAX as u64 + (1 << 19));
 
-/// The file written to see whether there is room, and how much of it.
+/// The name and size of the file that is written to test for free space.
 const PROBE_NAME: &str = "room.probe";
 const PROBE_BYTES: usize = 64 * 1024;
 
-/// When commits reach the disk.
+/// When commits become durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Durability {
-    /// A commit returns when it is on the disk.
+    /// Each commit is durable on return.
     EveryCommit,
-    /// Only [`Environment::sync`] puts commits on the disk. A crash before it may leave an
-    /// environment that cannot be read: only for what can be rebuilt from nothing after a crash.
+    /// Only [`Environment::sync`] makes commits durable. An earlier crash may leave the environment
+    /// unreadable, so this suits only data that can be rebuilt from scratch.
     OnDemand,
 }
 
 /// How to open an environment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EnvironmentOptions {
-    /// The size the environment can grow to, in bytes of address space; the file on the disk
-    /// grows with what is in it. Rounded up to [`MAP_GRANULARITY_BYTES`].
+    /// The maximum size of the environment, in bytes of address space. The file grows only with its
+    /// contents. Rounded up to [`MAP_GRANULARITY_BYTES`].
     pub(crate) map_bytes: u64,
-    /// Read transactions open at the same time, at most.
+    /// The maximum number of concurrent read transactions.
     pub(crate) readers_max: u32,
-    /// Named databases, at most.
+    /// The maximum number of named databases.
     pub(crate) databases_max: u32,
-    /// When commits reach the disk.
+    /// When commits become durable.
     pub(crate) durability: Durability,
-    /// Whether the system should read neighbouring pages ahead: good for scans, bad for random
-    /// reads of a database larger than memory.
+    /// Whether the kernel reads ahead. This helps scans, but hurts random reads of a database that
+    /// is larger than memory.
     pub(crate) read_ahead: bool,
 }
 
-/// An open LMDB environment that knows its place and size, for its errors. Cheap to clone; closed
-/// when the last clone and the last transaction are gone.
+/// An open LMDB environment, with its path and size for error messages. Cheap to clone. It is
+/// closed when the last clone and the last transaction are dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Environment {
     env: heed::Env<WithoutTls>,
@@ -95,14 +96,14 @@ pub(crate) struct Environment {
     map_bytes: u64,
     page_bytes: u64,
     durability: Durability,
-    /// The length of the file, the hole at its end included.
+    /// The length of the file, including the hole at its end.
     length: Arc<AtomicU64>,
     damage: DamageReport,
 }
 
 impl Environment {
-    /// Opens the environment in `directory`, creating both when they are not there. The caller
-    /// holds the lock of the data directory around it.
+    /// Opens the environment in `directory`, and creates both if necessary. The caller must hold
+    /// the lock of the enclosing data directory.
     pub(crate) fn open(
         directory: &Path,
         options: &EnvironmentOptions,
@@ -125,7 +126,7 @@ impl Environment {
             .max_dbs(options.databases_max);
         check_length(&directory.join(DATABASE))?;
         reader_table::allocate(directory, options.readers_max)?;
-        // SAFETY: the module's head says why these flags and this file are sound.
+        // SAFETY: the module's documentation explains why these flags and this file are sound.
         let env = unsafe { open_options.flags(flags).open(directory) }.map_err(failed)?;
         durable_file::sync_directory(directory)?;
         env.clear_stale_readers().map_err(failed)?;
@@ -138,12 +139,13 @@ impl Environment {
         Ok(environment)
     }
 
-    /// Whether there is an environment in `directory`, or the beginning of one.
+    /// Returns whether `directory` holds an environment, even a partly created one.
     pub(crate) fn exists(directory: &Path) -> bool {
         fs::metadata(directory.join(DATABASE)).is_ok_and(|data| data.len() > 0)
     }
 
-    /// Sees to the hole at the file's end. Where the system refuses it, there is none.
+    /// Extends the hole at the end of the file if it has become too short. A failure is only
+    /// logged.
     fn keep_a_hole(&self) {
         let used = self.used_bytes();
         let with = |hole: u64| used.saturating_add(hole).min(self.map_bytes);
@@ -161,12 +163,12 @@ impl Environment {
         self.length.store(length, Ordering::Relaxed);
     }
 
-    /// Bytes of the file up to the last page that is in use.
+    /// Returns the length of the file up to the end of its last used page.
     fn used_bytes(&self) -> u64 {
         (self.env.info().last_page_number as u64 + 1) * self.page_bytes
     }
 
-    /// heed's own handle, for creating databases and reading figures.
+    /// Returns heed's handle, for creating databases and reading statistics.
     pub(crate) fn heed(&self) -> &heed::Env<WithoutTls> {
         &self.env
     }
@@ -176,27 +178,28 @@ impl Environment {
         &self.path
     }
 
-    /// The size it can grow to.
+    /// The maximum size of the environment.
     pub(crate) fn map_bytes(&self) -> u64 {
         self.map_bytes
     }
 
-    /// A moment in time, to read at. Never hold one across an `.await`, a client's pace or a
-    /// network send: pages are not reused while it lives.
+    /// Begins a read transaction. LMDB cannot reuse pages while it is open, so never hold one
+    /// across an `.await`, a wait for a client or a network send.
     pub(crate) fn read(&self) -> Result<RoTxn<'_, WithoutTls>, StorageError> {
         self.env.read_txn().map_err(|source| self.error("read", source))
     }
 
-    /// The one write transaction. Blocks while another is open. Must be committed or dropped on
-    /// this thread.
+    /// Begins the write transaction. Blocks while another one is open. It must be committed or
+    /// dropped on this thread.
     pub(crate) fn write(&self) -> Result<RwTxn<'_>, StorageError> {
         let txn = self.env.write_txn().map_err(|source| self.error("write to", source))?;
-        // While nobody else commits: the file could otherwise have grown beyond the length that it is given.
+        // Extend the file only under the write lock. A concurrent commit could grow it beyond the
+        // new length, and `set_len` would then truncate it.
         self.keep_a_hole();
         Ok(txn)
     }
 
-    /// Commits. When this fails nobody knows what is on the disk: never try again.
+    /// Commits. After a failure the contents of the disk are unknown, so the caller must not retry.
     pub(crate) fn commit(&self, txn: RwTxn<'_>) -> Result<(), StorageError> {
         txn.commit().map_err(|source| match source {
             heed::Error::Io(error) if error.raw_os_error() == Some(EIO) => {
@@ -212,13 +215,14 @@ impl Environment {
         Ok(())
     }
 
-    /// Puts every commit on the disk.
+    /// Makes all commits durable.
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
         self.env.force_sync().map_err(|source| self.error("sync", source))
     }
 
-    /// Checks some of the pages that LMDB believes, about `bytes_max` of them from `cursor` on, and
-    /// moves it on. Returns the bytes read; none when all were checked. Others may write meanwhile.
+    /// Checks about `bytes_max` of LMDB's pages from `cursor` on, and advances the cursor. Returns
+    /// the number of bytes read, or `None` once all pages have been checked. Concurrent writes are
+    /// allowed.
     pub(crate) fn check_pages(
         &self,
         cursor: &mut PageCursor,
@@ -227,14 +231,16 @@ impl Environment {
         self.read_pages(|file| file.check_part(cursor, bytes_max))
     }
 
-    /// Has `read` read the pages of the last commit from the file. Others may write meanwhile.
+    /// Calls `read` with the pages of the last commit, read directly from the file. Concurrent
+    /// writes are allowed.
     pub(crate) fn read_pages<T>(
         &self,
         read: impl FnOnce(&PageFile) -> Result<T, PageError>,
     ) -> Result<T, StorageError> {
         let path = self.path.join(DATABASE);
         let failed = |error: PageError| self.damage.report(error.of(&path));
-        // Nobody commits between the begin of the transaction and the look at its meta page.
+        // The write lock prevents a commit between the start of the read transaction and the read
+        // of its meta page.
         let no_commit = self.write()?;
         let txn = self.read()?;
         let file = PageFile::open(&path).map_err(|error| self.damage.report(error))?;
@@ -244,11 +250,11 @@ impl Environment {
         if found != expected {
             return Err(failed(PageError::Transaction { found, expected }));
         }
-        // While the transaction is open, LMDB writes to no page that it can reach.
+        // While the read transaction is open, LMDB overwrites no page that is reachable from it.
         read(&file).map_err(failed)
     }
 
-    /// Bytes that the file system holds for the database file, with what is reserved for it.
+    /// Returns the disk space allocated to the database file, including preallocated blocks.
     pub(crate) fn allocated_bytes(&self) -> Result<u64, StorageError> {
         let path = self.path.join(DATABASE);
         let data = fs::metadata(&path);
@@ -256,13 +262,13 @@ impl Environment {
         Ok(data.blocks() * BLOCK_BYTES)
     }
 
-    /// Bytes of the database file, without the hole at its end.
+    /// Returns the length of the database file without the hole at its end.
     pub(crate) fn file_bytes(&self) -> Result<u64, StorageError> {
         Ok(self.used_bytes())
     }
 
-    /// LMDB says EIO for a broken disk and also for a write that was cut short, as the last one
-    /// on a full disk is. So ask the disk: is there room where the database file ends?
+    /// Tests whether a file can be written at the offset where the database file ends. LMDB returns
+    /// EIO both for a failing disk and for a short write on a full disk, and this tells them apart.
     fn probe_room(&self) -> io::Result<()> {
         let end = self.used_bytes();
         let path = self.path.join(PROBE_NAME);
@@ -273,13 +279,13 @@ impl Environment {
             file.sync_all()
         };
         let outcome = write();
-        // One that stays is written over the next time.
+        // If the file remains, the next probe overwrites it.
         let _removed = fs::remove_file(&path);
         outcome
     }
 
-    /// Writes what is in it now, without the free pages, as an environment into the new directory
-    /// `directory`, and syncs it. Others may write meanwhile.
+    /// Writes a compacted copy of the environment into the new `directory`, and syncs it.
+    /// Concurrent writes are allowed.
     pub(crate) fn copy_without_free_pages(&self, directory: &Path) -> Result<(), StorageError> {
         fs::create_dir(directory)
             .map_err(|source| StorageError::io("create directory", directory, source))?;
@@ -295,12 +301,13 @@ impl Environment {
         durable_file::sync_directory(directory)
     }
 
-    /// This environment's error; `action` as in [`StorageError::Database`].
+    /// Wraps an LMDB error, and reports it if it indicates corruption. `action` is as in
+    /// [`StorageError::Database`].
     pub(crate) fn error(&self, action: &'static str, source: heed::Error) -> StorageError {
         self.damage.report(StorageError::database(action, &self.path, self.map_bytes, source))
     }
 
-    /// Where damage in this environment is reported.
+    /// Where corruption in this environment is reported.
     pub(crate) fn damage(&self) -> &DamageReport {
         &self.damage
     }
@@ -313,7 +320,7 @@ fn mappable(map_bytes: u64) -> u64 {
     limit.map_or(map_bytes, |limit| map_bytes.min(limit / 5))
 }
 
-/// Allocates what follows `end` in a file, without making it longer.
+/// Preallocates `bytes` after offset `end` without changing the length of the file.
 #[cfg(target_os = "linux")]
 pub(super) fn allocate_after(file: &fs::File, end: u64, bytes: u64) -> io::Result<()> {
     use std::os::fd::AsRawFd as _;
@@ -322,8 +329,8 @@ pub(super) fn allocate_after(file: &fs::File, end: u64, bytes: u64) -> io::Resul
     let end = libc::off_t::try_from(end).map_err(too_long)?;
     let bytes = libc::off_t::try_from(bytes).map_err(too_long)?;
     loop {
-        // SAFETY: the descriptor is that of an open file, and no memory is passed. The mode neither
-        // changes the file's bytes nor its length, so what LMDB maps stays as it is.
+        // SAFETY: the descriptor belongs to an open file, and no memory is passed. This mode
+        // changes neither the contents nor the length of the file, so LMDB's map is unaffected.
         let outcome =
             unsafe { libc::fallocate(file.as_raw_fd(), libc::FALLOC_FL_KEEP_SIZE, end, bytes) };
         if outcome == 0 {
@@ -332,29 +339,29 @@ pub(super) fn allocate_after(file: &fs::File, end: u64, bytes: u64) -> io::Resul
         let error = io::Error::last_os_error();
         match error.raw_os_error() {
             Some(libc::EINTR) => {}
-            // The file system cannot: a full disk shows when it is full.
+            // The file system cannot preallocate. A full disk is then detected by a failed write.
             Some(libc::EOPNOTSUPP | libc::ENOSYS) => return Ok(()),
             _ => return Err(error),
         }
     }
 }
 
-/// A full disk shows when it is full.
+/// Does nothing on this platform. A full disk is detected by a failed write.
 #[cfg(not(target_os = "linux"))]
 pub(super) fn allocate_after(_file: &fs::File, _end: u64, _bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// The room of the disk that a path lies on.
+/// The size and the free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DiskRoom {
-    /// Bytes in all.
+    /// The size of the file system.
     pub(crate) total_bytes: u64,
-    /// Bytes that this process may still take.
+    /// The free space that is available to this process.
     pub(crate) free_bytes: u64,
 }
 
-/// Asks for the room of the disk that `path`, which exists, lies on.
+/// Returns the size and the free space of the file system that holds `path`, which must exist.
 pub(crate) fn disk_room(path: &Path) -> Result<DiskRoom, StorageError> {
     if let Some((total_bytes, free_bytes)) = crate::failpoint::small_disk() {
         return Ok(DiskRoom { total_bytes, free_bytes });
@@ -369,18 +376,18 @@ pub(crate) fn disk_room(path: &Path) -> Result<DiskRoom, StorageError> {
     })
 }
 
-/// Files that are written to by a fault, at most: one for each data directory that is open.
+/// The maximum number of fault mark files. There is one for each open data directory.
 const FAULT_FILES_MAX: usize = 64;
-/// Signals by which a process dies that read where nothing is, or found LMDB at odds with itself.
+/// The signals that an invalid memory access or a failed LMDB assertion raises.
 const FAULTS: [libc::c_int; 3] = [libc::SIGBUS, libc::SIGSEGV, libc::SIGABRT];
 const NO_FILE: i32 = -1;
 
 static FAULT_FILES: [AtomicI32; FAULT_FILES_MAX] =
     [const { AtomicI32::new(NO_FILE) }; FAULT_FILES_MAX];
-/// What the process did at these signals before, and does again after the files were written.
+/// The previous handlers of these signals. They are restored once the marks are written.
 static FORMER: OnceLock<Vec<(libc::c_int, libc::sigaction)>> = OnceLock::new();
 
-/// A file that a fault of this process is written to, while this lives.
+/// Keeps a file registered with the fault signal handler until it is dropped.
 #[derive(Debug)]
 pub(super) struct FaultWatch {
     slot: usize,
@@ -392,9 +399,9 @@ impl Drop for FaultWatch {
     }
 }
 
-/// Has a byte written to the open file `descriptor` when this process dies by a fault. None when
-/// there are too many such files: then nothing is written to this one. The file must stay open as
-/// long as the watch.
+/// Registers the open file `descriptor`, so that a byte is written to it if this process dies of a
+/// fault signal. Returns `None` if too many files are registered. The file must stay open as long
+/// as the returned guard lives.
 pub(super) fn watch_faults(descriptor: RawFd) -> Option<FaultWatch> {
     FORMER.get_or_init(|| FAULTS.into_iter().filter_map(handle_fault).collect());
     let free = |file: &AtomicI32| {
@@ -405,35 +412,36 @@ pub(super) fn watch_faults(descriptor: RawFd) -> Option<FaultWatch> {
 
 fn handle_fault(signal: libc::c_int) -> Option<(libc::c_int, libc::sigaction)> {
     let handler: extern "C" fn(libc::c_int) = on_fault;
-    // SAFETY: all zeros is a `sigaction` that asks for nothing. The handler does only what a handler
-    // of signals may: it loads atomics and makes system calls.
+    // SAFETY: an all-zero `sigaction` is valid and sets no flags. The handler is async-signal-safe:
+    // it only loads atomics and makes system calls.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
         let mut former: libc::sigaction = std::mem::zeroed();
         action.sa_sigaction = handler as usize;
-        // On the stack that Rust sets aside, where a thread has one: its own may be full.
+        // Run on Rust's alternate signal stack if the thread has one, because its own stack may
+        // have overflowed.
         action.sa_flags = libc::SA_ONSTACK;
         (libc::sigaction(signal, &action, &mut former) == 0).then_some((signal, former))
     }
 }
 
-/// Writes the marks, and has the signal come again to whoever would have had it without us.
+/// Writes the marks and restores the previous handler, which then receives the signal.
 extern "C" fn on_fault(signal: libc::c_int) {
     for file in &FAULT_FILES {
         let descriptor = file.load(Ordering::SeqCst);
         if descriptor != NO_FILE {
-            // SAFETY: `write` may be called in a handler; the byte lives for ever. That it fails, or
-            // that the descriptor was closed this moment, loses no more than the mark.
+            // SAFETY: `write` is async-signal-safe, and the byte is static. If the call fails or
+            // the descriptor has just been closed, only the mark is lost.
             let _written = unsafe { libc::write(descriptor, b"F".as_ptr().cast(), 1) };
         }
     }
     for (former_signal, former) in FORMER.get().into_iter().flatten() {
         if *former_signal == signal {
-            // SAFETY: `sigaction` may be called in a handler, and `former` is what it gave.
+            // SAFETY: `sigaction` is async-signal-safe, and `former` is a value that it returned.
             unsafe { libc::sigaction(signal, former, std::ptr::null_mut()) };
         }
     }
-    // A fault is met again by the instruction that is run again; `abort` raises its signal again.
+    // The signal recurs: the faulting instruction runs again, or `abort` raises its signal again.
 }
 
 #[cfg(test)]

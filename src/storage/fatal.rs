@@ -1,8 +1,8 @@
 //! How a store reports a failure after which it cannot continue.
 //!
 //! The log and the state of a node share one channel. Only the first report is kept, because later
-//! failures are its consequences. The supervisor waits on the [`FatalWatch`] and stops the process;
-//! nobody retries.
+//! failures are its consequences. The supervisor waits on the [`FatalWatch`] and stops the process.
+//! The failed operation is never retried.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -12,21 +12,21 @@ use tokio::sync::watch;
 use super::StorageError;
 use crate::runtime::{TaskKind, Tasks};
 
-/// The stores' end: takes the failure. Cheap to clone.
+/// The sending end, to which the stores report a failure. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct FatalSink {
     sender: Arc<watch::Sender<Option<Arc<StorageError>>>>,
     tasks: Tasks,
 }
 
-/// The supervisor's end: tells of the failure. Cheap to clone.
+/// The receiving end, on which the supervisor waits. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct FatalWatch {
     receiver: watch::Receiver<Option<Arc<StorageError>>>,
 }
 
 impl FatalSink {
-    /// A channel for stores outside a node, whose threads nobody supervises.
+    /// Creates a channel for stores outside a node, whose threads are not supervised.
     pub fn channel() -> (Self, FatalWatch) {
         Self::owned_by(Tasks::default())
     }
@@ -46,7 +46,7 @@ impl FatalSink {
         self.tasks.run_thread(name, work).map_err(|source| StorageError::Thread { name, source })
     }
 
-    /// The same for a thread that may end before the store.
+    /// Starts a thread that may finish before the store shuts down.
     pub(crate) fn run_job(
         &self,
         name: &'static str,
@@ -56,7 +56,7 @@ impl FatalSink {
         started.map_err(|source| StorageError::Thread { name, source })
     }
 
-    /// Takes a failure; all but the first are dropped.
+    /// Reports a failure. Only the first one is kept.
     pub fn report(&self, error: Arc<StorageError>) {
         self.sender.send_if_modified(|first| match first {
             Some(_) => false,
@@ -69,14 +69,14 @@ impl FatalSink {
 }
 
 impl FatalWatch {
-    /// The failure, if there was one.
+    /// Returns the failure, if one has been reported.
     pub fn current(&self) -> Option<Arc<StorageError>> {
         self.receiver.borrow().clone()
     }
 
-    /// Waits for the failure. Never returns when every sink is gone without one.
+    /// Waits for a failure. Never returns if all sinks are dropped without reporting one.
     pub async fn failed(&mut self) -> Arc<StorageError> {
-        // The guard must be gone before the next await.
+        // The guard must be dropped before the next await.
         let failure = self.receiver.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         match failure {
             Some(error) => error,

@@ -1,9 +1,9 @@
-//! Fields at fixed places in a binary record.
+//! Fields at fixed offsets in a binary record.
 //!
-//! A layout names its fields in the order in which they lie, each after the one before it, so that
-//! the constants read like the drawing above them and no offset is counted by hand.
+//! A layout defines each field as the successor of the previous one. The constants then read like
+//! the diagram of the format, and no offset is counted by hand.
 
-/// Where a field of `BYTES` bytes lies in a record.
+/// The position of a field of `BYTES` bytes in a record.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Field<const BYTES: usize> {
     start: usize,
@@ -20,27 +20,27 @@ impl<const BYTES: usize> Field<BYTES> {
         Field::at(self.end())
     }
 
-    /// Where it begins.
+    /// The offset of its first byte.
     pub(crate) const fn start(self) -> usize {
         self.start
     }
 
-    /// Where it ends.
+    /// The offset after its last byte.
     pub(crate) const fn end(self) -> usize {
         self.start + BYTES
     }
 
-    /// The field's bytes in `record`; none when the record ends before.
+    /// Reads the field from `record`, or returns `None` if the record is too short.
     pub(crate) fn find(self, record: &[u8]) -> Option<[u8; BYTES]> {
         record.get(self.start..)?.first_chunk().copied()
     }
 
-    /// The field's bytes in a record that is long enough.
+    /// Reads the field from `record`. Panics if the record is too short.
     pub(crate) fn of(self, record: &[u8]) -> [u8; BYTES] {
         self.find(record).expect("the caller has checked the record's length")
     }
 
-    /// Writes the field into a record that is long enough.
+    /// Writes the field into `record`. Panics if the record is too short.
     pub(crate) fn put(self, record: &mut [u8], bytes: [u8; BYTES]) {
         record[self.start..self.end()].copy_from_slice(&bytes);
     }

@@ -1,8 +1,8 @@
-//! The entry points of the fuzz targets into the formats on the disk. Compiled for fuzzing only.
+//! The fuzz targets' entry points into the on-disk formats. Compiled only for fuzzing.
 //!
-//! Most records carry a checksum, which no fuzzer guesses. So every decoder is tried twice: on the
-//! bytes as they are, and on the same bytes as the body of a record with a right checksum. Where
-//! there is an encoder, a decoded value must survive being encoded and decoded again.
+//! Most records carry a checksum, which a fuzzer cannot guess. So every decoder runs twice: on the
+//! raw input, and on the input as the body of a record with a valid checksum. Where there is an
+//! encoder, a decoded value must round-trip.
 
 use std::fmt::Debug;
 use std::path::Path;
@@ -22,10 +22,10 @@ use super::snapshot::format::{CHUNK_HEADER_BYTES, ChunkHeader, DIGEST_BYTES};
 use super::snapshot::{RecordCounts, SnapshotFile, SnapshotHeader, SnapshotReader, SnapshotWriter};
 use crate::types::{ClusterId, MembershipConfig};
 
-/// The one version of every envelope so far.
+/// The envelope version in which inputs are wrapped.
 const VERSION: u8 = 1;
 
-/// Tries `bytes` as they are and as the body of an envelope with the right checksum.
+/// Calls `attempt` with `bytes`, and again with `bytes` in an envelope with a valid checksum.
 pub(super) fn tried_twice(bytes: &[u8], attempt: impl Fn(&[u8])) {
     attempt(bytes);
     let mut sealed = envelope::seal(VERSION, &());
@@ -35,7 +35,7 @@ pub(super) fn tried_twice(bytes: &[u8], attempt: impl Fn(&[u8])) {
     attempt(&sealed);
 }
 
-/// The identity and the format of a data directory.
+/// Fuzzes the `IDENTITY` and `FORMAT` files of a data directory.
 pub fn data_directory(bytes: &[u8]) {
     tried_twice(bytes, |bytes| {
         if let Ok(identity) = envelope::unseal::<Identity>(VERSION, bytes) {
@@ -48,14 +48,14 @@ pub fn data_directory(bytes: &[u8]) {
     }
 }
 
-/// Real files of a data directory, bodies of envelopes among them.
+/// Returns valid inputs for [`data_directory`].
 pub fn data_directory_seeds() -> Vec<Vec<u8>> {
     let identity =
         Identity { cluster_id: ClusterId(7), node_id: 3, incarnation: u128::MAX, name: "n".into() };
     vec![body(envelope::seal(VERSION, &identity)), line(1).into_bytes()]
 }
 
-/// Every kind of record in the state's tables.
+/// Fuzzes every kind of record in the state's tables.
 pub fn state_records(bytes: &[u8]) {
     if let Ok(record) = decode_key_record(bytes) {
         let mut again = Vec::new();
@@ -79,10 +79,10 @@ pub fn state_records(bytes: &[u8]) {
             (node_registry::decode_node_registry, node_registry::encode_node_registry);
         decodes_to_the_same(bytes, decode, encode);
     });
-    // The first byte is the length of a key, which says what kind of record follows.
+    // The first byte is the length of a key, which determines the kind of record.
     let Some((length, rest)) = bytes.split_first() else { return };
     let Some((key, value)) = rest.split_at_checked(usize::from(*length)) else { return };
-    // Any outcome is right; a panic is not.
+    // Any result is acceptable. Only a panic is a failure.
     let _ = (leases::decode_leased_key(key), signatures::decode_signature_key(key));
     tried_twice(value, |value| {
         let _ = access::load(&mut Default::default(), key, value);
@@ -90,13 +90,13 @@ pub fn state_records(bytes: &[u8]) {
     });
 }
 
-/// Real records, bodies of envelopes among them.
+/// Returns seed inputs for [`state_records`].
 pub fn state_records_seeds() -> Vec<Vec<u8>> {
     vec![body(encode_meta(&StateMeta::empty())), vec![0; 64], vec![1; 64]]
 }
 
-/// A snapshot file: the bytes as a file, and as the chunks of a file whose header and checksums
-/// are right.
+/// Fuzzes the snapshot reader, with the input as a whole file and as the chunks of a file whose
+/// header and checksums are valid.
 pub fn snapshot(bytes: &[u8]) {
     read_to_the_end(bytes);
     let mut file = empty_snapshot();
@@ -113,7 +113,7 @@ pub fn snapshot(bytes: &[u8]) {
     read_to_the_end(&file);
 }
 
-/// A real file, and a chunk.
+/// Returns a valid chunk, as a seed input for [`snapshot`].
 pub fn snapshot_seeds() -> Vec<Vec<u8>> {
     let raw = b"\0\x03\0\0\0\x05keyvalue";
     let stored = lz4_flex::block::compress(raw);
@@ -128,9 +128,9 @@ pub fn snapshot_seeds() -> Vec<Vec<u8>> {
     vec![bytes]
 }
 
-/// A file as a database of LMDB and as a snapshot.
+/// Reads a file both as an LMDB database and as a snapshot.
 pub fn database_file(path: &Path) {
-    // Any outcome is right; a panic is not.
+    // Any result is acceptable. Only a panic is a failure.
     if let Ok(Some(file)) = PageFile::open(path) {
         let _ = file.verify(&mut |_, _, _| Ok(()));
         let mut cursor = PageCursor::default();
@@ -139,7 +139,7 @@ pub fn database_file(path: &Path) {
     let _ = SnapshotFile::open(path).and_then(|file| file.verify(|_| {}));
 }
 
-/// A snapshot, and the same one behind a bbolt meta page.
+/// Returns a snapshot, and the same snapshot embedded after a bbolt meta page.
 pub fn database_file_seeds() -> Vec<Vec<u8>> {
     let mut embedded = vec![0; 512];
     embedded[16..20].copy_from_slice(&super::snapshot::BOLT_MAGIC.to_le_bytes());

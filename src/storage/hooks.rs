@@ -1,4 +1,4 @@
-//! What the storage reports about its work, for metrics.
+//! Callbacks through which the storage reports metrics and corruption.
 //!
 //! The hooks are called on the storage's own threads, right after the work. An implementation must
 //! be quick and must not call back into the store.
@@ -7,29 +7,28 @@ use super::StorageError;
 
 /// Receives the storage's measurements.
 pub trait StorageHooks: Send + Sync + 'static {
-    /// The log acknowledged one batch: how many entries of how many encoded bytes (both may be 0,
-    /// for a vote or a purge), and the seconds from its begin to its sync.
+    /// The log acknowledged a batch with this many entries and encoded bytes. Both are 0 for a vote
+    /// or a purge. The duration runs from the start of the batch to the end of its sync.
     fn log_committed(&self, _entries: usize, _bytes: usize, _seconds: f64) {}
     /// The log recycled segments, or in format 2 moved entries from its journal into its tables.
     fn log_checkpointed(&self, _entries: usize, _seconds: f64) {}
-    /// The state committed one transaction: how many changes, in how many seconds.
+    /// The state committed a transaction with this many changes.
     fn state_committed(&self, _changes: usize, _seconds: f64) {}
-    /// A snapshot file was written: its size, and the seconds it took.
+    /// A snapshot file of this size was written.
     fn snapshot_built(&self, _bytes: u64, _seconds: f64) {}
-    /// A snapshot file became the state: its size, and the seconds it took.
+    /// A snapshot file of this size was installed as the state.
     fn snapshot_installed(&self, _bytes: u64, _seconds: f64) {}
-    /// A record of the state failed its check, or is not where it must be: the state is not to be
-    /// trusted any more.
+    /// A record of the state is corrupt or missing, so the state can no longer be trusted.
     fn state_damaged(&self, _error: &StorageError) {}
-    /// A finished snapshot is damaged, and was given up.
+    /// A complete snapshot was found to be corrupt, and was discarded.
     fn snapshot_damaged(&self, _error: &StorageError) {}
-    /// The scrub read so many bytes.
+    /// The scrub read this many bytes.
     fn scrubbed(&self, _bytes: u64) {}
-    /// The scrub read everything, in how many seconds, and found nothing wrong.
+    /// The scrub completed a pass and found no corruption.
     fn scrub_completed(&self, _seconds: f64) {}
 }
 
-/// Nobody measures.
+/// Hooks that do nothing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoHooks;
 

@@ -1,37 +1,38 @@
-//! The disk: the log, the state, snapshot files, and the directory that holds them.
+//! On-disk storage: the log, the state, snapshot files, and the data directory that holds them.
 //!
 //! ```text
 //! <data directory>/
 //!   LOCK          held while a process uses the directory      directory::data_dir
-//!   FORMAT        the version of everything below              directory::format
-//!   IDENTITY      which node of which cluster this is          directory::identity
-//!   CLAIM         what each start claimed of the identity      directory::claim
-//!   JOINING       until the node is a member                   directory::joining
+//!   FORMAT        the format version of the directory          directory::format
+//!   IDENTITY      the cluster ID and the node ID               directory::identity
+//!   CLAIM         the claims of the node's recent starts       directory::claim
+//!   JOINING       present until the node is a member           directory::joining
 //!   RESTORED      the initial cluster of a restore             directory::restored
-//!   TAKEOVER      how far the takeover of etcd's data is       directory::takeover
-//!   FAULT         a byte for each death by a fault             directory::fault_mark
-//!   STOPPED       what the state was at the last orderly stop  stopped
-//!   DISTRUSTED    while the state must not be trusted          repair
-//!   PEERS         where the other members were last reached    repair
-//!   log/          segments: log entries; the vote              log
-//!   state/        LMDB, one environment an epoch; CURRENT      state
+//!   TAKEOVER      the progress of a takeover from etcd         directory::takeover
+//!   FAULT         one byte for each crash by a fault signal    directory::fault_mark
+//!   STOPPED       the state's checksum at a clean shutdown     stopped
+//!   DISTRUSTED    present while the state is untrusted         repair
+//!   PEERS         the last known addresses of the members      repair
+//!   log/          segments of log entries, and the vote        log
+//!   state/        one LMDB environment per epoch, and CURRENT  state
 //!   snapshots/    temporary snapshot files                     snapshot
-//!   incoming/     snapshot files that are still arriving       snapshot
+//!   incoming/     snapshot files that are being received       snapshot
 //! ```
 //!
-//! Log and state are separate environments, so that a sync of the log never waits for the state. A
-//! write is acknowledged when the log has it on the disk. The state on the disk may lag behind, because
-//! a restart applies the log to it again. Therefore the log is never purged above what the state has
-//! made durable.
+//! The log and the state are stored separately, so that a sync of the log never waits for the
+//! state. A write is acknowledged once it is durable in the log. The state on disk may lag behind,
+//! because a restart replays the log. Therefore the log is never purged beyond the last entry that
+//! is durable in the state.
 //!
-//! The folders import each other in one direction: `layout` and `pages` (how records and pages lie),
-//! `directory`, `snapshot`, `log`, `state`, and above them what uses both log and state (`repair`,
-//! `stopped`, `newer`, `migrate`, `contents`, `detached`, `salvage`).
+//! Imports go in one direction. From the bottom up, the modules are `layout` and `pages` (record
+//! and page formats), `directory`, `snapshot`, `log` and `state`. Above them are the modules that
+//! use both log and state: `repair`, `stopped`, `newer`, `migrate`, `contents`, `detached` and
+//! `salvage`.
 //! `tests/floors/corridors.rs` has the whole order.
 //!
-//! Failure: a failed write or sync is final, because nobody knows what the disk holds until a new
-//! process reads it. The store reports the failure to its [`FatalSink`] and refuses everything after it.
-//! The node stops; a restart recovers.
+//! A failed write or sync is fatal, because the contents of the disk are unknown until a new
+//! process reads them. The store reports the failure to its [`FatalSink`] and rejects all later
+//! operations. The node stops, and a restart recovers.
 
 #[cfg(feature = "archive")]
 pub mod archive;

@@ -1,49 +1,49 @@
-//! The names of what lies in a data directory.
+//! The names of the files in a data directory.
 //!
-//! The directory must tell its own files from somebody else's, and remove them when a node leaves;
-//! it does so by name, without knowing the modules that write them.
+//! The `directory` module must recognize foreign files, and remove its own when a node leaves. It
+//! does so by name, without depending on the modules that write them.
 
 /// Held while a process uses the directory.
 pub(crate) const LOCK: &str = "LOCK";
-/// The version of everything in the directory.
+/// The format version of the directory.
 pub(crate) const FORMAT: &str = "FORMAT";
-/// Which node of which cluster the directory belongs to.
+/// The cluster ID and the node ID.
 pub(crate) const IDENTITY: &str = "IDENTITY";
-/// What each start claimed of the identity.
+/// The claims of the node's recent starts.
 pub(crate) const CLAIM: &str = "CLAIM";
-/// There until a node that joins is a member.
+/// Present until a joining node is a member.
 pub(crate) const JOINING: &str = "JOINING";
 /// The initial cluster that the directory was restored with.
 pub(crate) const RESTORED: &str = "RESTORED";
-/// What the state's database looked like at the last orderly stop.
+/// The length and checksum of the state's database at the last clean shutdown.
 pub(crate) const STOPPED: &str = "STOPPED";
-/// There while the state must not be trusted.
+/// Present while the state is untrusted.
 pub(crate) const DISTRUSTED: &str = "DISTRUSTED";
-/// Where the other members were last reached.
+/// The last known addresses of the other members.
 pub(crate) const PEERS: &str = "PEERS";
 /// Which scheduled backups the store descends from.
 pub(crate) const BACKUPS: &str = "BACKUPS";
-/// Holds a byte for each death by a fault.
+/// Holds one byte for each crash by a fault signal.
 pub(crate) const FAULT: &str = "FAULT";
-/// Holds disk space back for when the disk is full.
+/// Reserves disk space that is released when the disk is full.
 pub(crate) const RESERVE: &str = "RESERVE";
 /// etcd's name for its data. A regular file here, so that etcd refuses the directory.
 pub(crate) const ETCD_MEMBER: &str = "member";
 /// etcd's data after a takeover.
 pub(crate) const ETCD_FENCED: &str = "member.etcd";
-/// How far the takeover of etcd's data is.
+/// The progress of a takeover from etcd.
 pub(crate) const TAKEOVER: &str = "TAKEOVER";
 /// The audit log.
 pub(crate) const AUDIT: &str = "audit.log";
-/// The audit log before the current one.
+/// The rotated audit log.
 pub(crate) const AUDIT_BEFORE: &str = "audit.log.1";
 /// The audit log of administrators' changes.
 pub(crate) const ADMIN: &str = "audit-admin.log";
-/// The audit log of administrators' changes before the current one.
+/// The rotated audit log of administrators' changes.
 pub(crate) const ADMIN_BEFORE: &str = "audit-admin.log.1";
-/// The audit log of refusals.
+/// The audit log of rejected requests.
 pub(crate) const REFUSED: &str = "audit-refused.log";
-/// The audit log of refusals before the current one.
+/// The rotated audit log of rejected requests.
 pub(crate) const REFUSED_BEFORE: &str = "audit-refused.log.1";
 
 /// The directory of the log.
@@ -52,10 +52,10 @@ pub(crate) const LOG: &str = "log";
 pub(crate) const STATE: &str = "state";
 /// The directory of finished snapshot files.
 pub(crate) const SNAPSHOTS: &str = "snapshots";
-/// The directory of snapshot files that are still arriving.
+/// The directory of snapshot files that are being received.
 pub(crate) const INCOMING: &str = "incoming";
 
 /// LMDB's name for the database file of an environment.
 pub(crate) const DATABASE: &str = "data.mdb";
-/// LMDB's name for the table of an environment's readers.
+/// LMDB's name for the lock file of an environment, which holds its reader table.
 pub(crate) const READERS: &str = "lock.mdb";

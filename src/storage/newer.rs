@@ -1,4 +1,4 @@
-//! Refusing a data directory in which a newer release has written, before anything is changed.
+//! Rejects a data directory that a newer release has written to, before anything is changed.
 //!
 //! Opening the stores replays the journal, rewrites an unreadable vote and removes unusable
 //! snapshots. So the versions are read first, without LMDB. A version counts only under a correct

@@ -1,14 +1,15 @@
-//! Counting how often a thread had to wait for pages of a mapped file.
+//! Counts the major page faults of a thread.
 
-// Asking the system for the figures of a thread is a call into C.
+// The counters of a thread are available only through libc.
 #![cfg_attr(target_os = "linux", expect(unsafe_code, reason = "getrusage"))]
 
-/// How many pages this thread has waited for a disk to read, since it began. None where the system
-/// does not tell it for one thread.
+/// Returns the number of major page faults of this thread, or `None` if the platform does not count
+/// them per thread.
 #[cfg(target_os = "linux")]
 pub(crate) fn pages_waited_for() -> Option<u64> {
     let mut usage = std::mem::MaybeUninit::<libc::rusage>::uninit();
-    // SAFETY: the structure has room for the answer, of which all is written when the call returns 0.
+    // SAFETY: the pointer is valid for an `rusage`, which is fully initialized if the call returns
+    // 0.
     let usage = unsafe {
         if libc::getrusage(libc::RUSAGE_THREAD, usage.as_mut_ptr()) != 0 {
             return None;
@@ -18,7 +19,7 @@ pub(crate) fn pages_waited_for() -> Option<u64> {
     u64::try_from(usage.ru_majflt).ok()
 }
 
-/// See above.
+/// This platform does not count page faults per thread.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn pages_waited_for() -> Option<u64> {
     None
@@ -36,7 +37,7 @@ mod tests {
             assert_eq!(bytes.iter().map(|byte| u64::from(*byte)).sum::<u64>(), 7 << 20);
             pages_waited_for().expect("Linux tells it") - before
         };
-        // The first time the program itself may have to be read.
+        // The first run may fault in pages of the program itself.
         work();
         assert_eq!(work(), 0);
     }

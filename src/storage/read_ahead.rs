@@ -1,28 +1,28 @@
-//! Having the system read ahead of a walk through a mapped file.
+//! Read-ahead for scans of a memory-mapped file.
 //!
-//! LMDB's file is mapped without reading ahead, which is right for single keys. A walk through a table
-//! that is not in memory would then wait for the disk at each page of 4 KiB: a snapshot of 1.4 GB took
-//! half a minute. So the walk asks for what is near the records that it comes to.
+//! LMDB's file is mapped without read-ahead, which suits point reads. A scan of an uncached table
+//! would then wait for the disk at each 4 KiB page, and a snapshot of 1.4 GB would take half a
+//! minute. So a scan prefetches the region around each record that it reaches.
 
 #![expect(unsafe_code, reason = "madvise")]
 
 use std::collections::HashSet;
 
-/// What is asked for at a time: enough for the speed of a disk that reads in order.
+/// The size of one prefetch. It is large enough to reach a disk's sequential throughput.
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// What a walk has asked for.
+/// The windows that a scan has prefetched.
 #[derive(Debug, Default)]
 pub(crate) struct ReadAhead {
-    /// Where the walk is, by address.
+    /// The current window of the scan: its address divided by the window size.
     window: usize,
-    /// One entry for each MiB of the file at most.
+    /// At most one entry for each MiB of the file.
     asked: HashSet<usize>,
 }
 
 impl ReadAhead {
-    /// The walk has come to `record`, in the mapped file. The part after the one with the record is read
-    /// while that one is walked through.
+    /// Prefetches the window of the mapped file that contains `record`, and the next one. The next
+    /// window is then read while the scan is still in this one.
     pub(crate) fn reached(&mut self, record: &[u8]) {
         let window = record.as_ptr().addr() / WINDOW_BYTES;
         if window == self.window {
@@ -37,13 +37,13 @@ impl ReadAhead {
     }
 }
 
-/// Asks for the window that begins at this address, as far as a file is mapped there.
+/// Prefetches the window that starts at this address, as far as a file is mapped there.
 fn will_need(address: usize) {
     #[cfg(test)]
     tests::REQUESTS.set(tests::REQUESTS.get() + 1);
     let start = std::ptr::without_provenance_mut(address);
-    // SAFETY: this advice changes neither what is mapped nor what is in it, whatever the address is.
-    // It is no more than advice, so a refusal does not matter.
+    // SAFETY: `MADV_WILLNEED` changes neither the mappings nor their contents, whatever the
+    // address. It is only a hint, so a failure does not matter.
     let _ = unsafe { libc::madvise(start, WINDOW_BYTES, libc::MADV_WILLNEED) };
 }
 

@@ -1,5 +1,5 @@
-//! A file that holds some of the disk back, so that a node can still start, and be cleaned up, after
-//! another program has filled the rest. It has blocks but no length, so copies of it take no space.
+//! A file that reserves disk space, so that a node can still start and be cleaned up after another
+//! program has filled the disk. It has blocks but a length of zero, so copies of it take no space.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
@@ -18,8 +18,8 @@ pub fn release_if_full(data_dir: &Path) {
     }
 }
 
-/// Reserves the space when there is plenty. Only a start releases it: a running node would spend it, or
-/// lose it to the other program, and then could not start. Blocks.
+/// Reserves the space if plenty is free. It is released only at startup. A running node would use
+/// it up or lose it to the other program, and then could not restart. Blocks.
 pub(super) fn tend(data_dir: &Path) {
     let path = data_dir.join(RESERVE);
     if fs::metadata(&path).is_ok_and(|file| file.blocks() > 0) {

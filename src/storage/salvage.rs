@@ -1,11 +1,12 @@
-//! Saving a snapshot from the directory of a stopped node, without a cluster. This is for when a
-//! majority of the members is lost for good and one survivor's directory is all there is.
+//! Saves a snapshot from the directory of a stopped node, without a cluster. This is the last
+//! resort when a majority of the members is permanently lost and only one survivor's directory
+//! remains.
 //!
-//! The state on the disk lags behind the log, and the log may hold acknowledged entries that the
-//! state lacks. So all entries of the log are applied, including those that the survivor did not
-//! know to be committed. That may be more than the old cluster decided. Therefore the work is done
-//! on a copy: the survivor's directory stays unchanged, and can be started again if the other
-//! members return.
+//! The state on disk lags behind the log, so the log may hold acknowledged entries that the state
+//! lacks. All entries of the log are therefore applied, including those that the survivor did not
+//! know to be committed. That may be more than the old cluster committed, so the work is done on a
+//! copy. The survivor's directory stays unchanged, and can be started again if the other members
+//! return.
 //!
 //! # On failure
 //! The copy is removed, and no snapshot file is left.
@@ -28,30 +29,31 @@ use super::state::{HistoryPins, StateOptions, StateStore};
 use super::{DataDir, FatalSink, NoHooks, StorageError, durable_file};
 use crate::types::Distrust;
 
-/// Ends the name of the copy, which lies beside the file.
+/// The suffix of the temporary copy, which is created next to the snapshot file.
 const COPY_SUFFIX: &str = ".copy";
-/// What of a directory is copied: what the state is made of, and what the directory is known by.
+/// The parts that are copied: the log, the state, and the files that identify the directory.
 const COPIED: [&str; 4] = [FORMAT, IDENTITY, LOG, STATE];
-/// What else a data directory has.
+/// The other required subdirectories, which are created empty.
 const EMPTY: [&str; 2] = [SNAPSHOTS, INCOMING];
 
-/// What was saved.
+/// The result of a salvage.
 #[derive(Clone, Debug)]
 pub struct Salvaged {
-    /// The file, which was read again to its end.
+    /// The snapshot file, which has been verified.
     pub file: SnapshotFile,
-    /// Entries of the log that the state on the disk did not have.
+    /// The number of log entries that the state on disk lacked.
     pub replayed: u64,
-    /// Whether the log is damaged, and has lost acknowledged entries for it.
+    /// Whether corruption of the log has lost acknowledged entries.
     pub lost_entries: bool,
-    /// Why the node did not trust its state; none when it did.
+    /// Why the node did not trust its state, or `None` if it did.
     pub distrusted: Option<Distrust>,
 }
 
-/// Saves what the stopped node in `data_dir` holds to `path`, which must not exist.
+/// Saves a snapshot of the stopped node in `data_dir` to `path`, which must not exist.
 ///
 /// # Errors
-/// The directory is in use, damaged, or none of ours; the file is there already; the disk is full.
+/// The directory is in use, corrupt or not a data directory, the file already exists, or the disk
+/// is full.
 pub async fn save_from_directory(
     data_dir: &Path,
     path: &Path,
@@ -68,7 +70,7 @@ pub async fn save_from_directory(
     if let Some(found) = [path, &copy].into_iter().find(|it| it.exists()) {
         return Err(in_the_way(found));
     }
-    // Held meanwhile: no node may be started on it.
+    // Holding the lock keeps a node from starting on the directory.
     let original = DataDir::open_existing(data_dir)?;
     super::newer::refuse(original.path())?;
     let distrusted = DistrustMark::read(original.path())?;
@@ -107,7 +109,7 @@ fn copy(from: &Path, to: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Applies what the copy's log has, and moves a snapshot of the state to `path`.
+/// Replays the copy's log, and moves a snapshot of the state to `path`.
 async fn save_copy(
     copy: &Path,
     path: &Path,
@@ -125,7 +127,7 @@ async fn save_copy(
     let state =
         StateStore::open_with_log(&directory, state, fatal, Arc::new(NoHooks), purged, pins)?;
     let saved = save_stores(copy, path, &log, &state).await;
-    // The stores end their threads, and close their files, before the copy is removed.
+    // The stores must stop their threads and close their files before the copy is removed.
     state.shutdown();
     log.shutdown();
     saved
@@ -148,7 +150,7 @@ async fn save_stores(
     Ok(Salvaged { file, replayed, lost_entries: log.lost().is_some(), distrusted: None })
 }
 
-/// Applies every entry that the state lacks. Returns how many.
+/// Applies every entry that the state lacks, and returns their number.
 pub(super) async fn replay(log: &LogStore, state: &StateStore) -> io::Result<u64> {
     let (mut log, mut reader, mut state) = (log.clone(), log.reader(), state.clone());
     let last = log.get_log_state().await?.last_log_id;

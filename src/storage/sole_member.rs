@@ -12,10 +12,10 @@ use super::{LogStore, StateStore};
 use crate::consensus::{entry_to_openraft, log_id_from_openraft, vote_to_openraft};
 use crate::types::{LogEntry, LogEntryPayload, LogId, MembershipConfig, NodeId, PeerAddress, Vote};
 
-/// Removes all other members. Does nothing to an empty log. Consensus must not run.
+/// Removes all other members. Does nothing if the log is empty. Raft must not be running.
 ///
 /// # Errors
-/// The disk fails.
+/// The log is behind the state, or an I/O operation fails.
 pub async fn force(
     log: &LogStore,
     state: &StateStore,

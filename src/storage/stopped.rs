@@ -1,15 +1,16 @@
-//! `STOPPED`: telling a safe copy of a data directory from one that was made while its node ran.
+//! `STOPPED`: distinguishes a safe copy of a data directory from one made while its node was
+//! running.
 //!
-//! LMDB overwrites its file in place, so a copy made beside a running node may mix pages of
-//! different moments, and nothing in it says so. When a node has stopped in order, this file
-//! records a checksum of the first bytes of the state's database: the two meta pages, which every
-//! commit rewrites. If the first bytes of a copy differ, it was made before the last commit, or its
-//! node did not stop in order, and it is refused. If they match, the copy was begun after the last
-//! write, and is whole.
+//! LMDB overwrites its file in place, so a copy of a running node may mix pages of different
+//! transactions, and nothing in the copy shows this. At a clean shutdown, this file records a
+//! checksum of the start of the state's database. That covers the two meta pages, one of which
+//! every commit rewrites. If the start of a copy differs, the copy was made before the last commit
+//! or its node did not shut down cleanly, and it is rejected. If it matches, the copy began after
+//! the last write and is consistent.
 //!
-//! The mark stays when the node is started again, and is wrong after its first commit.
+//! The file remains when the node restarts, and stops matching at the first commit.
 //!
-//! On disk: an envelope (see `envelope`) around the record in postcard. Fields are only appended.
+//! The record is stored as postcard in an envelope (see `envelope`). Fields may only be appended.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -24,23 +25,22 @@ use super::{DataDir, StorageError, durable_file, envelope};
 /// The newest version of the file this release reads, and the one it writes.
 pub(super) const STOPPED_VERSION: u8 = 1;
 
-/// Bytes at the beginning of a database in which LMDB's two meta pages lie, whatever its page size
-/// may be on this system.
+/// The length of a prefix of the database that contains both meta pages at any page size.
 const HEAD_BYTES: u64 = 2 * 64 * 1_024;
 
-/// The state's database as it was when the node had stopped.
+/// A fingerprint of the state's database at shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Stopped {
     /// The length of the file.
     file_bytes: u64,
-    /// CRC-32 of its first [`HEAD_BYTES`], or of all of it when it is shorter.
+    /// The CRC-32 of its first [`HEAD_BYTES`], or of the whole file if that is shorter.
     head_checksum: u32,
 }
 
-/// Says that the node of `directory` has stopped in order. Its stores must be closed. Blocks.
+/// Records that the node of `directory` has shut down cleanly. Its stores must be closed. Blocks.
 ///
 /// # Errors
-/// The disk's.
+/// An I/O operation fails.
 pub fn mark_stopped(directory: &DataDir) -> Result<(), StorageError> {
     mark(directory.path())
 }
@@ -50,7 +50,7 @@ pub(super) fn mark(path: &Path) -> Result<(), StorageError> {
     durable_file::replace(&path.join(STOPPED), &envelope::seal(STOPPED_VERSION, &stopped))
 }
 
-/// Refuses a data directory that was not copied, or moved, from a node that had stopped in order.
+/// Fails unless the data directory was copied or moved from a node that had shut down cleanly.
 /// Blocks.
 pub(super) fn check(path: &Path) -> Result<(), StorageError> {
     let not_stopped = || StorageError::NotStopped { path: path.to_owned() };

@@ -1,4 +1,4 @@
-//! Writing a large file to the disk while it grows.
+//! Incremental writeback of a large file while it is being written.
 //!
 //! Left alone, the kernel keeps gigabytes of a new file in memory. Its final sync then takes seconds,
 //! and so does every sync of the log on the same disk.
@@ -7,7 +7,7 @@
 
 use std::fs::File;
 
-/// Bytes of a file that are handed to the disk at a time.
+/// The number of bytes whose writeback is started at a time.
 const WINDOW_BYTES: u64 = 8 << 20;
 
 /// Starts writing each window of `file` that an append of `bytes` at `offset` has completed. Does not

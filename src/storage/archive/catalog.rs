@@ -1,14 +1,15 @@
-//! What a listing says: which points can be restored, from which objects, and what may be deleted. Pure.
+//! Derives from a listing which points can be restored, from which objects, and what may be
+//! deleted. Pure.
 
 use super::{LogName, Name};
 use crate::types::archive::{Point, Restorable};
 
-/// Each list is sorted.
+/// The objects of an archive. Each list is sorted.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     pub snapshots: Vec<Point>,
     pub parts: Vec<(Point, u64)>,
-    /// With their sizes.
+    /// The log objects, with their sizes.
     pub logs: Vec<(LogName, u64)>,
     pub bytes: u64,
 }

@@ -21,18 +21,18 @@ use super::OBJECT_BYTES_MAX;
 use crate::net::socket::TcpStream;
 use crate::net::{Stream, TlsClient, configure_socket};
 
-/// How long the server may be silent.
+/// How long the server may send nothing before a request fails.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// TCP notices a stalled upload. This rate, in bytes a second, bounds the wait for its response.
 const UPLOAD_RATE_MIN: u64 = 64 << 10;
 
-/// How long a connection is kept unused. S3 closes it after 20 s.
+/// How long an idle connection is kept. S3 closes it after 20 s.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// Has no TLS if the system has no CA bundle.
+/// Creates HTTP clients. It has no TLS configuration if the system has no CA bundle.
 pub(super) struct Connector(pub(super) Option<TlsClient>);
 
 struct Pool {
@@ -55,7 +55,7 @@ impl HttpConnector for Connector {
 
 #[async_trait::async_trait]
 impl HttpService for Pool {
-    /// Every request of the archive can be repeated, so every failure is of a kind that is retried.
+    /// Every request of the archive is idempotent, so every failure is reported as retryable.
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         self.send(request).await.map_err(|error| {
             self.idle.lock().clear();
@@ -89,7 +89,8 @@ impl Pool {
             let mut response = std::pin::pin!(exchange(&mut sender, request));
             tokio::select! {
                 response = &mut response => response?,
-                // What has arrived can still be read.
+                // The connection has closed, but a response that has already arrived can still be
+                // read.
                 _ = &mut connection => {
                     drop(connection);
                     return response.await;

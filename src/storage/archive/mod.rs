@@ -6,11 +6,11 @@
 //!   URL/STORE-ID/snapshot/POINT          its head, written after all parts
 //! ```
 //!
-//! # What must stay true
+//! # Invariants
 //! - An object is a few MiB at most, unless one entry is larger, and is written by one request.
-//! - A name never gets other contents. Committed entries agree, so overlap is harmless, and writers
-//!   need no lock.
-//! - A listing alone tells what can be restored.
+//! - The contents under a name never change. All members have the same committed entries, so
+//!   overlapping objects are harmless and writers need no lock.
+//! - A listing alone shows what can be restored.
 
 mod catalog;
 #[cfg(not(simulation))]
@@ -46,10 +46,11 @@ use crate::types::archive::Point;
 /// An object is closed when it has this many bytes.
 pub const OBJECT_BYTES: usize = 4 << 20;
 
-/// A larger object is not ours.
+/// No valid object is larger than this.
 const OBJECT_BYTES_MAX: usize = 128 << 20;
 
-/// What to check, by what the library's message contains. It does not expose S3's error codes.
+/// Advice for the operator, keyed by a fragment of the library's message. The library does not
+/// expose S3's error codes.
 const ADVICE: [(&str, &str); 6] = [
     ("NoSuchBucket", "the bucket does not exist"),
     ("RequestTimeTooSkewed", "check this machine's clock"),
@@ -71,7 +72,7 @@ pub enum ArchiveError {
     Storage(#[from] StorageError),
 }
 
-/// The place that a URL names. Each store has an archive of its own there.
+/// The location that an archive URL names. Each store has its own archive in it.
 #[derive(Clone)]
 pub struct Bucket {
     objects: Arc<dyn ObjectStore>,
@@ -85,7 +86,7 @@ pub struct Bucket {
 pub struct Archive {
     bucket: Bucket,
     pub store: StoreId,
-    /// Seals what is written, and opens what is read.
+    /// Encrypts the objects that are written, and decrypts those that are read.
     key: Option<Arc<ClusterKey>>,
 }
 
@@ -139,7 +140,7 @@ impl Bucket {
 
     fn failed(&self, path: &Path) -> impl Fn(object_store::Error) -> ArchiveError {
         |error| {
-            // It may hold a whole response of the server.
+            // The message may include the server's whole response.
             let details: String =
                 error.to_string().replace(char::is_control, " ").chars().take(600).collect();
             let advice = ADVICE.iter().find(|(sign, _)| details.contains(sign));
@@ -159,9 +160,9 @@ impl Archive {
         format!("{}/{name}", self.url())
     }
 
-    /// Lists everything.
+    /// Lists all objects.
     pub async fn catalog(&self) -> Result<Catalog, ArchiveError> {
-        // Snapshots first: the log before a listed snapshot is then not taken for a gap.
+        // List snapshots first, so that the log before a listed snapshot is not mistaken for a gap.
         let mut names = self.list("snapshot", 0).await?;
         names.extend(self.list("part", 0).await?);
         names.extend(self.list("log", 0).await?);
@@ -181,7 +182,7 @@ impl Archive {
         Ok(names.into_iter().collect())
     }
 
-    /// Returns the size of the object.
+    /// Uploads an object, and returns its size.
     pub async fn put(
         &self,
         name: Name,

@@ -1,4 +1,4 @@
-//! The bytes of an object. With a key, all of this is inside a sealed file.
+//! The encoding of an object. With a cluster key, all of it is wrapped in a sealed file.
 //!
 //! ```text
 //!   "chfrarch" | length: u32 LE | LZ4 block of envelope 1 of (store ID, name, contents)
@@ -24,14 +24,14 @@ pub(super) const NO_KEY: &str = "it is sealed; give its cluster's key file with 
 #[derive(Serialize, Deserialize)]
 pub struct Manifest {
     pub head: StreamHead,
-    /// Each is a list of the stream's pieces.
+    /// The number of parts. Each is a list of the stream's pieces.
     pub parts: u64,
 }
 
 #[derive(Serialize, Deserialize)]
 pub struct LogObject {
     pub entries: Vec<LogEntry>,
-    /// For some of the entries, in order.
+    /// The known points and hashes of some of the entries, in order.
     pub marks: Vec<Mark>,
 }
 

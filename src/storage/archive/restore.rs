@@ -1,9 +1,11 @@
 //! Rebuilds the state at a point: loads a snapshot, and applies the log after it.
 //!
-//! # What must stay true
+//! # Invariants
 //! - The result is at the target, or there is an error. It never ends early.
-//! - The same objects and target give the same state, byte for byte, so members can restore apart.
-//! - It has a cluster ID of its own. It may end inside an entry, so it must not rejoin the old cluster.
+//! - The same objects and target give the same state, byte for byte, so members can restore
+//!   independently.
+//! - The result has a new cluster ID. It may end inside an entry, so it must not rejoin the old
+//!   cluster.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -27,7 +29,7 @@ use crate::types::entry_commands::commands_of;
 use crate::types::snapshot_stream::StreamPiece;
 use crate::types::{ClusterId, LogEntry, LogEntryPayload, LogId};
 
-/// Objects that are downloaded at one time.
+/// The number of objects that are downloaded concurrently.
 const FETCHED_AHEAD: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +49,7 @@ pub struct Recovered {
     _directory: TempDir,
 }
 
-/// Gets the number of objects that are done, and of all.
+/// Receives the number of finished objects and the total.
 type Progress<'a> = &'a mut (dyn FnMut(u64, u64) + Send);
 
 impl Target {
@@ -88,8 +90,8 @@ impl Archive {
         Ok(recovered)
     }
 
-    /// Adds what can be restored without the snapshot `failed`. A wrong key looks like damage, so an
-    /// earlier snapshot is suggested only if it opens.
+    /// Adds to the error what can be restored without the snapshot `failed`. A wrong cluster key
+    /// looks like corruption, so an earlier snapshot is suggested only if it can be read.
     async fn with_earlier_snapshot(
         &self,
         error: ArchiveError,
@@ -106,7 +108,7 @@ impl Archive {
             return error;
         }
         let url = self.url_of(Name::Snapshot(failed));
-        // A key file from before a rotation opens the earlier snapshot too.
+        // A key file from before a rotation can decrypt the earlier snapshot too.
         let advice = format!(
             ". If the cluster key was rotated, try its newest file first. To use an earlier snapshot, \
              move {url} out of the archive"
@@ -266,7 +268,7 @@ impl Recovered {
         Ok(Self { state, point, is_sealed: false, _directory })
     }
 
-    /// Returns the number of parts.
+    /// Loads and installs the base snapshot. Returns the number of its parts.
     async fn load(
         &mut self,
         archive: &Archive,
@@ -302,7 +304,7 @@ impl Recovered {
     ) -> Result<(), ArchiveError> {
         let (is_sealed, mut next) = (self.is_sealed, self.point.index + 1);
         let mut fetched = archive.fetch_logs(logs.to_vec(), is_sealed).enumerate();
-        // Entries are certain to precede the target up to the last point that does.
+        // The entries up to the last point before the target are certain to precede it.
         let certain = logs
             .iter()
             .map(|log| log.point)

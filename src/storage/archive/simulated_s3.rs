@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use object_store::ObjectStore;
 
-/// What every bucket is.
+/// The object store that every bucket name resolves to.
 pub static STORE: OnceLock<Arc<dyn ObjectStore>> = OnceLock::new();
 
 pub(super) fn open(_bucket: &str) -> Result<Arc<dyn ObjectStore>, String> {

@@ -1,4 +1,5 @@
-//! What a snapshot file holds, read without building a state: users, leases and current pairs.
+//! Reads the users, leases and current key-value pairs of a snapshot file, without building a
+//! state.
 //!
 //! Memory is bounded by a few chunks and one run of `revisions`, whatever the size of the file. Each
 //! chunk is checked and the records are counted, but the file's digest is left to the caller.
@@ -19,7 +20,7 @@ use crate::types::{AccessTables, LeaseId};
 /// Returns the users, roles, access keys and passwords.
 ///
 /// # Errors
-/// The file is damaged.
+/// The file is corrupt.
 pub fn access_tables(file: &SnapshotFile) -> Result<AccessTables, StorageError> {
     let mut tables = AccessTables::default();
     visit_table(file, Table::Access, |key, value| {
@@ -31,7 +32,7 @@ pub fn access_tables(file: &SnapshotFile) -> Result<AccessTables, StorageError> 
 /// Visits each lease with its time to live in milliseconds, ordered by the ID's big-endian bytes.
 ///
 /// # Errors
-/// The file is damaged, or `visit` fails.
+/// The file is corrupt, or `visit` fails.
 pub fn visit_leases<E: From<StorageError>>(
     file: &SnapshotFile,
     mut visit: impl FnMut(LeaseId, u64) -> Result<(), E>,
@@ -60,7 +61,7 @@ fn visit_table<E: From<StorageError>>(
             }
         }
     }
-    // A damaged head of a chunk may have hidden it and those after it.
+    // A corrupt chunk header may have hidden that chunk and all later ones.
     if count != file.header().records.0[table as usize] {
         return Err(file.contradiction("the number of records in a table").into());
     }

@@ -1,6 +1,6 @@
-//! The pairs that exist at a snapshot's revision, in the order of their last changes.
+//! The key-value pairs that exist at a snapshot's revision, in the order of their last changes.
 //!
-//! `keys` says which versions are current, and `history` has their values in that order.
+//! `keys` identifies the current versions, and `history` has their values in that order.
 
 use std::path::Path;
 
@@ -17,13 +17,13 @@ use crate::types::{Revision, VersionMeta};
 /// The current version of a key.
 #[derive(Clone, Copy, Debug)]
 pub struct Pair<'a> {
-    /// The change that made it.
+    /// The revision of this version.
     pub revision: Revision,
     /// The key.
     pub key: &'a [u8],
     /// The value; empty for a deleted key.
     pub value: &'a [u8],
-    /// None = the snapshot's last revision deleted the key.
+    /// `None` if the snapshot's last revision deleted the key.
     pub meta: Option<VersionMeta>,
 }
 
@@ -36,10 +36,11 @@ pub struct CurrentPairs {
 }
 
 impl CurrentPairs {
-    /// Finds them. Beyond a million keys, this takes 12 bytes for each in `scratch`. Blocks.
+    /// Finds the current versions. Beyond a million keys, this takes 12 bytes per key in `scratch`.
+    /// Blocks.
     ///
     /// # Errors
-    /// The file is damaged, or the disk is full.
+    /// The file is corrupt, or the disk is full.
     pub fn find(file: &SnapshotFile, scratch: &Path) -> Result<Self, StorageError> {
         let last = file.header().revision;
         let mut staged = None;
@@ -80,10 +81,10 @@ impl CurrentPairs {
         self.has_last_deletes
     }
 
-    /// Visits them by ascending revision. Blocks.
+    /// Visits the pairs in revision order. Blocks.
     ///
     /// # Errors
-    /// The file is damaged, or `visit` fails.
+    /// The file is corrupt, or `visit` fails.
     pub fn visit<E: From<StorageError>>(
         &mut self,
         mut visit: impl FnMut(Pair<'_>) -> Result<(), E>,

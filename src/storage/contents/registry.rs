@@ -1,4 +1,4 @@
-//! The node registry in a snapshot, which says whose store it is.
+//! Reads a snapshot's node registry, which identifies its store.
 
 use std::io::Read;
 
@@ -8,11 +8,11 @@ use crate::storage::layout::node_registry::{ROSTER_KEY, decode_node_registry};
 use crate::storage::snapshot::SnapshotReader;
 use crate::types::{ClusterId, StoreRegistry};
 
-/// Returns the index of a snapshot's last log entry and its node registry; none if it is of another
-/// cluster. Reads nearly all of `input`, because the registry follows the history.
+/// Returns the index of a snapshot's last log entry and its node registry, or `None` if it belongs
+/// to another cluster. Reads nearly all of `input`, because the registry follows the history.
 ///
 /// # Errors
-/// The snapshot is damaged, or of a newer format.
+/// The snapshot is corrupt, or has a newer format.
 pub fn read_node_registry(
     input: impl Read,
     cluster_id: ClusterId,
@@ -38,7 +38,7 @@ pub fn read_node_registry(
 /// Returns the revision of a snapshot. Reads only its header.
 ///
 /// # Errors
-/// The header is damaged, or of a newer format.
+/// The header is corrupt, or has a newer format.
 pub fn read_revision(input: impl Read) -> Result<u64, SnapshotError> {
     Ok(SnapshotReader::open(input)?.header().revision)
 }

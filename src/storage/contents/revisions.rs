@@ -1,7 +1,7 @@
 //! Sorts any number of revisions in bounded memory.
 //!
-//! Sorted runs go to a temporary file and are merged while they are read. The file has no name, so
-//! it does not outlast the process, however that ends.
+//! Sorted runs are written to a temporary file, and merged while they are read. The file is
+//! unlinked, so it disappears however the process exits.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -21,13 +21,13 @@ pub(super) const RUN_REVISIONS: usize = 1 << 20;
 /// A revision as a key of `history`.
 type Encoded = [u8; REVISION_BYTES];
 
-/// See the module.
+/// A set of revisions that spills to disk.
 pub(super) struct Revisions {
     directory: PathBuf,
     run_revisions: usize,
     /// The last run, which is never full.
     held: Vec<Encoded>,
-    /// The other runs, and how many they are.
+    /// The file with the other runs, and their number.
     spilled: Option<(File, u64)>,
 }
 
@@ -42,7 +42,7 @@ impl Revisions {
         if self.held.len() < self.run_revisions {
             return Ok(());
         }
-        // A node that finds its disk full stops.
+        // Keep the margin free, because a node on the same disk stops when it is full.
         let room = disk_room(&self.directory)?;
         let has_room = room.free_bytes >= self.run_bytes() + margin(room.total_bytes);
         let spilled = if has_room { self.spill() } else { Err(io::ErrorKind::StorageFull.into()) };
@@ -93,7 +93,7 @@ pub(super) struct Sorted<'a> {
 }
 
 impl Sorted<'_> {
-    /// Returns whether `revision` was added. Calls must ask in ascending order.
+    /// Returns whether `revision` was added. It must be called in ascending order.
     pub(super) fn contains(&mut self, revision: &Encoded) -> Result<bool, StorageError> {
         while let Some(&Reverse((head, run))) = self.heads.peek() {
             if head >= *revision {

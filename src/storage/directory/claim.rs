@@ -1,17 +1,17 @@
-//! `CLAIM`: what the starts of a node have claimed of its identity.
+//! `CLAIM`: the claims that the starts of a node have made to its identity.
 //!
-//! Each start claims the identity in the replicated log, and only a claim that continues the last
-//! one is accepted: so of two copies of a directory one is refused. The file holds the last
-//! accepted claim and the nonces of the starts since. It is written before a claim is proposed, so
-//! that after a crash the next start can continue the claim whether it was accepted or not, and
-//! again when it is accepted.
+//! Each start claims the identity in the replicated log, and only a claim that continues the
+//! previous one is accepted. Of two copies of a directory, one is therefore rejected. The file
+//! holds the last accepted claim and the nonces of the later starts. It is written before a claim
+//! is proposed, so that after a crash the next start can continue the claim whether or not it was
+//! accepted. It is written again once the claim is accepted.
 //!
-//! On disk: an envelope around `Claims` in postcard.
+//! `Claims` is stored as postcard in an envelope.
 //!
-//! What must stay true:
-//! - A nonce is on the disk before anybody hears of it, and each start draws a new one.
-//! - The file is never behind the state beside it. If it is, it was put back from an older copy,
-//!   and the directory is refused.
+//! # Invariants
+//! - Each start draws a new nonce, which is durable before it is sent anywhere.
+//! - The file is never older than the state in the same directory. If it is, it was restored from
+//!   an older copy, and the directory is rejected.
 
 use std::path::Path;
 
@@ -27,28 +27,29 @@ pub(in crate::storage) const CLAIM_VERSION: u8 = 1;
 /// The starts that this directory knows of.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Claims {
-    /// The last claim known to be taken; none before the first.
+    /// The last claim that is known to be accepted, if any.
     taken: Option<Claim>,
-    /// The nonces of the starts since, the last one at the end: any of them may have been taken.
+    /// The nonces of the later starts, oldest first. Any of them may have been accepted.
     since: Vec<u64>,
 }
 
 impl Claims {
-    /// Takes in what the state says was taken last. Whether it is part of the same chain.
+    /// Merges in the last accepted claim according to the state. Returns whether it belongs to the
+    /// same chain.
     fn learn(&mut self, known: Option<Claim>) -> bool {
         let Some(known) = known else { return true };
         if let Some(place) = self.since.iter().position(|nonce| *nonce == known.nonce) {
             self.taken = Some(known);
-            // One of those after it may have been taken as well.
+            // Keep the later nonces, because one of them may have been accepted too.
             self.since.drain(..=place);
             return true;
         }
-        // The state may be behind the file by what was not flushed at a crash.
+        // The state may lag behind the file, because a crash loses unflushed changes.
         self.taken.is_some_and(|taken| taken == known || known.counter < taken.counter)
     }
 
-    /// Adds a start. The last one goes on under its own nonce when there are many that nobody
-    /// answered: one more copy could then pass for it, and no node is shut out.
+    /// Adds a start. If too many starts are unconfirmed, the last nonce is reused. A copy could
+    /// then pass for this directory, but the node is never locked out.
     fn start(&mut self, nonce: u64) -> StartClaim {
         if self.since.len() + 1 < CLAIMS_CONTINUED_MAX {
             self.since.push(nonce);
@@ -64,20 +65,21 @@ impl Claims {
     }
 }
 
-/// What a start claims.
+/// The claim of one start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StartedClaim {
     /// The claim.
     pub claim: StartClaim,
-    /// Whether its nonce was drawn for this start, and says when it was taken after it.
+    /// Whether the nonce was drawn for this start. If so, the claim can only have been accepted
+    /// after the start.
     pub is_fresh: bool,
 }
 
-/// Claims the identity of the directory at `path` for this start; `known` is what the state beside
-/// it says was taken last, `nonce` drawn at random. On the disk when this returns. Blocks.
+/// Claims the identity of the directory at `path` for this start. `known` is the last accepted
+/// claim according to the state, and `nonce` is random. Durable on return. Blocks.
 ///
 /// # Errors
-/// The file is damaged, or behind the state.
+/// The file is corrupt, missing, or older than the state.
 pub(in crate::storage) fn claim(
     path: &Path,
     known: Option<Claim>,
@@ -98,14 +100,14 @@ pub(in crate::storage) fn claim(
     Ok(StartedClaim { claim, is_fresh: claim.nonce == nonce })
 }
 
-/// Forgets what was claimed. Blocks.
+/// Removes the record of all claims. Blocks.
 pub(in crate::storage) fn forget(path: &Path) -> Result<(), StorageError> {
     let path = path.join(CLAIM);
     durable_file::remove(&path)?;
     durable_file::sync_parent(&path)
 }
 
-/// Notes that the claim was taken. On the disk when this returns. Blocks.
+/// Records that the claim was accepted. Durable on return. Blocks.
 pub(in crate::storage) fn taken(path: &Path, claim: Claim) -> Result<(), StorageError> {
     let claims = Claims { taken: Some(claim), since: Vec::new() };
     durable_file::replace(&path.join(CLAIM), &envelope::seal(CLAIM_VERSION, &claims))
@@ -122,7 +124,7 @@ mod tests {
 
     const FIRST: Claim = Claim { counter: 1, nonce: 10 };
 
-    /// What a start of the directory at `path` claims.
+    /// Returns the claim of a new start of the directory at `path`.
     fn start(path: &Path, known: Option<Claim>, nonce: u64) -> StartClaim {
         claim(path, known, nonce).unwrap().claim
     }
@@ -142,7 +144,7 @@ mod tests {
         assert_eq!((second.counter, second.nonce, before(&second)), (2, 20, vec![10]));
         let third = start(path, Some(FIRST), 30);
         assert_eq!((third.counter, third.nonce, before(&third)), (2, 30, vec![10, 20]));
-        // The second was taken after all, and the state knows.
+        // The state shows that the second claim was accepted after all.
         let fourth = start(path, Some(Claim { counter: 2, nonce: 20 }), 40);
         assert_eq!((fourth.counter, fourth.nonce, before(&fourth)), (3, 40, vec![20, 30]));
     }

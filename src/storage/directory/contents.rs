@@ -1,8 +1,8 @@
-//! The files and subdirectories of a data directory: making, checking and removing them.
+//! Creates, checks and removes the files and subdirectories of a data directory.
 //!
-//! A directory without `FORMAT` is not a data directory yet. It may be empty, or hold what an
-//! interrupted creation leaves behind. Anything else under one of our names belongs to somebody else,
-//! or is what remains of a damaged data directory, and a node refuses to touch it.
+//! A directory without `FORMAT` is not a data directory yet. It may be empty, or hold the remains
+//! of an interrupted creation. Any other file with one of our names is foreign or is left from a
+//! damaged data directory, and a node refuses to touch it.
 
 use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -20,10 +20,10 @@ use crate::storage::names::{
 };
 use crate::storage::{StorageError, durable_file};
 
-/// What is made with the directory and must be there ever after.
+/// The subdirectories that are created with the directory and must always exist.
 pub(super) const SUBDIRECTORIES: [&str; 4] = [LOG, STATE, SNAPSHOTS, INCOMING];
-/// Everything a node makes in its directory; `FORMAT` goes first, so that what is half removed is
-/// no data directory.
+/// Everything that a node creates in its directory. `FORMAT` is removed first, so that a partly
+/// removed directory is not a data directory.
 pub(super) const REMOVED: [&str; 22] = [
     FORMAT,
     IDENTITY,
@@ -48,8 +48,8 @@ pub(super) const REMOVED: [&str; 22] = [
     FAULT,
     LOCK,
 ];
-/// What a creation that was cut short leaves behind beside its subdirectories, and what an operator
-/// puts there before the first start.
+/// The files that may exist before `FORMAT` does: those of an interrupted creation, and those that
+/// an operator provides before the first start.
 const BEFORE_FORMAT: [&str; 9] = [
     LOCK,
     FORMAT,
@@ -61,15 +61,16 @@ const BEFORE_FORMAT: [&str; 9] = [
     ROOT_CREDENTIALS_FILE,
     TOLERATED,
 ];
-/// The names of files with keys. While such a file is written, its name is longer.
+/// The files that hold secrets. While one is being written, its temporary name starts with its
+/// final name.
 const KEYS: [&str; 2] = [CLUSTER_KEY_FILE, ROOT_CREDENTIALS_FILE];
-/// What a mounted, empty file system may hold.
+/// A freshly created file system may hold this directory.
 const TOLERATED: &str = "lost+found";
-/// The mode of a directory that a node makes.
+/// The mode of the directories that a node creates.
 const OWNER_ONLY: u32 = 0o700;
 
-/// Makes the directory at `path` and those above it. Only its owner may look into it: it holds
-/// values, and who did what.
+/// Creates the directory at `path` and its ancestors. Only the owner has access, because the
+/// directory holds values and the audit log.
 pub fn create_directories(path: &Path) -> Result<(), StorageError> {
     if path.is_dir() {
         return Ok(());
@@ -87,7 +88,7 @@ pub(super) fn missing_directories(path: &Path) -> Vec<&Path> {
     path.ancestors().take_while(|path| !path.as_os_str().is_empty() && !path.exists()).collect()
 }
 
-/// Makes the subdirectories.
+/// Creates the subdirectories.
 pub(super) fn create_subdirectories(path: &Path) -> Result<(), StorageError> {
     for name in SUBDIRECTORIES {
         let directory = path.join(name);
@@ -97,7 +98,7 @@ pub(super) fn create_subdirectories(path: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Fails unless every subdirectory is there.
+/// Fails unless every subdirectory exists.
 pub(super) fn check_subdirectories(path: &Path) -> Result<(), StorageError> {
     match SUBDIRECTORIES.iter().map(|name| path.join(name)).find(|path| !path.is_dir()) {
         Some(path) => Err(StorageError::Missing { path }),
@@ -111,7 +112,7 @@ pub fn holds_data(path: &Path) -> bool {
     is_made(path) || path.join(IDENTITY).exists() && (is_used(LOG) || is_used(STATE))
 }
 
-/// Refuses a new directory that holds anything of somebody else: its path is probably a mistake.
+/// Rejects a new directory that holds foreign files, because its path is probably a mistake.
 ///
 /// # Errors
 /// It holds such files, or a damaged data directory.
@@ -155,7 +156,7 @@ fn check(path: &Path, is_tolerated: fn(&str) -> bool) -> Result<(), StorageError
     Ok(())
 }
 
-/// Refuses a directory that holds anything at all.
+/// Fails unless the directory is empty, apart from `lost+found`.
 pub fn check_empty(path: &Path) -> Result<(), StorageError> {
     let failed = |source| StorageError::io("list data directory", path, source);
     for entry in fs::read_dir(path).map_err(failed)? {
@@ -167,8 +168,8 @@ pub fn check_empty(path: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Removes everything a node has made at `path`, but neither its keys nor the record of its join.
-/// Blocks. After a failure it can be called again, and removes the rest.
+/// Removes everything that a node has created at `path`, except its secrets and `JOINING`. Can be
+/// repeated after a failure. Blocks.
 pub(in crate::storage) fn remove_contents(path: &Path) -> Result<(), StorageError> {
     for name in REMOVED {
         let path = path.join(name);

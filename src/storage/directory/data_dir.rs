@@ -1,13 +1,13 @@
-//! An open data directory: one process, one format, one identity.
+//! An open and locked data directory.
 //!
-//! `FORMAT` is written last when a directory is created, so its presence says that everything
-//! else is there. A crash before it leaves a directory that is simply created again: nobody has seen
-//! its identity. A directory that has it but lacks another part was damaged, and is refused. So is
-//! one with somebody else's files in it.
+//! `FORMAT` is written last when a directory is created, so its presence means that everything else
+//! exists. After an earlier crash the directory is simply created again, because no peer has seen
+//! its identity. A directory that has `FORMAT` but lacks another part is damaged, and is rejected.
+//! So is a new directory with foreign files in it.
 //!
-//! `LOCK` is held from the open to the drop of the last clone; the stores keep a clone, so the
-//! lock outlives every open environment. The kernel releases it when the process dies, however it
-//! dies. The file itself stays.
+//! `LOCK` is held from the open until the last clone is dropped. The stores keep a clone, so the
+//! lock outlives every open environment. The kernel releases it however the process exits. The file
+//! itself is not removed.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ struct OpenDirectory {
     identity: Identity,
     faults: FaultMark,
     _lock: Lock,
-    /// A copy of the directory links to the same log.
+    /// A linked log is locked too, because a copy of the directory links to the same log.
     _log_lock: Option<Lock>,
 }
 
@@ -51,12 +51,12 @@ impl Drop for Lock {
 }
 
 impl DataDir {
-    /// Opens the data directory at `path`, creating it with the identity that `new` draws when there
-    /// is none. Returns the directory and whether it was created now.
+    /// Opens the data directory at `path`, or creates it with the identity that `new` returns.
+    /// Returns the directory and whether this call created it.
     ///
     /// # Errors
-    /// In use by another process; not a directory, not ours, not writable; a part missing or
-    /// corrupt; written by a newer release.
+    /// The directory is in use by another process, is not a directory, holds foreign files or is
+    /// not writable. A part of it is missing or corrupt, or was written by a newer release.
     pub fn create_or_open(
         path: &Path,
         new: impl FnOnce() -> Identity,
@@ -87,12 +87,12 @@ impl DataDir {
         Ok((Self::open_locked(path, lock)?, fresh))
     }
 
-    /// Creates the data directory at `path` with this identity, and has `fill` put something into
-    /// its subdirectories before it counts as one: after a crash in between it is refused.
+    /// Creates a data directory at `path` with this identity. `fill` populates the subdirectories
+    /// before `FORMAT` is written, so the directory is rejected if a crash interrupts it.
     ///
     /// # Errors
-    /// There is anything at `path` but an empty directory; or `fill`'s. Nothing stays of what was
-    /// begun.
+    /// `path` exists and is not an empty directory, or `fill` fails. Everything created so far is
+    /// removed.
     pub fn create_filled<T>(
         path: &Path,
         identity: Identity,
@@ -105,17 +105,17 @@ impl DataDir {
         etcd_guard::place(path);
         let filled = contents::create_subdirectories(path).and_then(|()| fill(path));
         filled.and_then(|filled| finish(path, &identity).map(|()| filled)).inspect_err(|_| {
-            // The first error is the one to report. What cannot be removed is no data directory.
+            // Report the first error. Whatever cannot be removed is not a valid data directory.
             if contents::remove_contents(path).is_ok() {
                 let _ = created.iter().try_for_each(fs::remove_dir);
             }
         })
     }
 
-    /// Opens a data directory that is there.
+    /// Opens an existing data directory.
     ///
     /// # Errors
-    /// As for [`create_or_open`](Self::create_or_open), and when there is none.
+    /// As for [`create_or_open`](Self::create_or_open), or there is no data directory at `path`.
     pub fn open_existing(path: &Path) -> Result<Self, StorageError> {
         let path = absolute(path)?;
         contents::check_ours(&path)?;
@@ -127,7 +127,7 @@ impl DataDir {
         Self::open_locked(path, lock)
     }
 
-    /// Opens a directory that is whole and whose lock this process holds.
+    /// Opens a fully created directory whose lock this process holds.
     fn open_locked(path: PathBuf, lock: Lock) -> Result<Self, StorageError> {
         contents::check_subdirectories(&path)?;
         let identity = Identity::read(&path.join(IDENTITY))?;
@@ -139,47 +139,47 @@ impl DataDir {
         })
     }
 
-    /// Whether somebody, this process included, has the directory open.
+    /// Returns whether any process, including this one, has the directory open.
     pub(crate) fn is_in_use(path: &Path) -> bool {
         matches!(lock(path), Err(StorageError::DirectoryInUse { .. }))
     }
 
-    /// Replaces the identity on the disk. This value still has the one before.
+    /// Replaces the identity on disk. This value keeps the old identity.
     pub(in crate::storage) fn set_identity(&self, identity: &Identity) -> Result<(), StorageError> {
         identity.write(&self.open.path.join(IDENTITY))
     }
 
-    /// Whether a process that used the directory died by a fault, and what it left was not verified
-    /// since.
+    /// Returns whether a process crashed by a fault signal while it used the directory, and the
+    /// files have not been verified since.
     pub(in crate::storage) fn is_suspect(&self) -> bool {
         self.open.faults.is_set()
     }
 
-    /// Forgets the death by a fault: everything was verified since.
+    /// Clears the fault mark, once all files have been verified.
     pub(in crate::storage) fn clear_suspicion(&self) -> Result<(), StorageError> {
         self.open.faults.clear(&self.open.path)
     }
 
-    /// Who this node is.
+    /// The node's identity.
     pub fn identity(&self) -> &Identity {
         &self.open.identity
     }
 
-    /// Claims the node's identity for this start: `known` is what the state in this directory says
-    /// was taken last, `nonce` drawn at random. On the disk when this returns. Blocks.
+    /// Claims the node's identity for this start. `known` is the last accepted claim according to
+    /// the state, and `nonce` is random. Durable on return. Blocks.
     ///
     /// # Errors
-    /// The file is damaged or gone, or behind the state: it was put back.
+    /// The `CLAIM` file is corrupt, missing, or older than the state.
     pub fn claim(&self, known: Option<Claim>, nonce: u64) -> Result<StartedClaim, StorageError> {
         claim::claim(&self.open.path, known, nonce)
     }
 
-    /// Notes that this start's claim was taken. On the disk when this returns. Blocks.
+    /// Records that this start's claim was accepted. Durable on return. Blocks.
     pub fn claim_taken(&self, claim: Claim) -> Result<(), StorageError> {
         claim::taken(&self.open.path, claim)
     }
 
-    /// Forgets what was claimed: the directory becomes another node's. Blocks.
+    /// Removes the record of all claims, before another node adopts the directory. Blocks.
     pub(in crate::storage) fn forget_claims(&self) -> Result<(), StorageError> {
         claim::forget(&self.open.path)
     }
@@ -189,33 +189,33 @@ impl DataDir {
         &self.open.path
     }
 
-    /// Where the log's environment lies.
+    /// The directory of the log.
     pub fn log_path(&self) -> PathBuf {
         self.open.path.join(LOG)
     }
 
-    /// Where the state's environments lie.
+    /// The directory of the state's epochs.
     pub fn state_path(&self) -> PathBuf {
         self.open.path.join(STATE)
     }
 
-    /// Where finished snapshot files lie.
+    /// The directory of complete snapshot files.
     pub fn snapshots_path(&self) -> PathBuf {
         self.open.path.join(SNAPSHOTS)
     }
 
-    /// Where the audit log lies, unless it is kept elsewhere.
+    /// The default path of the audit log.
     pub fn audit_path(&self) -> PathBuf {
         self.open.path.join(AUDIT)
     }
 
-    /// Where snapshot files lie while they arrive.
+    /// The directory of snapshot files that are being received.
     pub fn incoming_path(&self) -> PathBuf {
         self.open.path.join(INCOMING)
     }
 }
 
-/// The path with which messages and LMDB's table of open environments name the directory: it must
+/// Returns the canonical path. Messages and the table of open LMDB environments use it, so it must
 /// not depend on the working directory.
 fn absolute(path: &Path) -> Result<PathBuf, StorageError> {
     fs::canonicalize(path).map_err(|source| StorageError::io("find", path, source))
@@ -239,7 +239,7 @@ pub(in crate::storage) fn lock(path: &Path) -> Result<Lock, StorageError> {
     }
 }
 
-/// Makes a directory that has everything else a data directory.
+/// Writes `IDENTITY` and then `FORMAT`, which completes the creation of a data directory.
 pub(super) fn finish(path: &Path, identity: &Identity) -> Result<(), StorageError> {
     identity.write(&path.join(IDENTITY))?;
     format::write(path)
@@ -265,12 +265,12 @@ mod tests {
         DataDir::open_existing(parent.path()).unwrap();
     }
 
-    /// The message with which opening `path` is refused.
+    /// Returns the error message from opening `path`.
     fn refusal(path: &Path) -> String {
         DataDir::create_or_open(path, unexpected).unwrap_err().to_string()
     }
 
-    /// A parent and the path of a data directory created in it and closed again.
+    /// Creates and closes a data directory. Returns its parent and its path.
     fn created() -> (tempfile::TempDir, PathBuf) {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("deep").join("data");

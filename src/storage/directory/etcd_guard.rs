@@ -37,7 +37,7 @@ pub(super) fn create(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Returns whether the file is there. A directory of that name is etcd's.
+/// Returns whether the file exists. A directory of that name is etcd's.
 pub(super) fn exists(data_dir: &Path) -> bool {
     data_dir.join(ETCD_MEMBER).is_file()
 }

@@ -1,9 +1,9 @@
-//! `FAULT`: whether a process that used the data directory died by a signal that damage can cause.
+//! `FAULT`: records that a process crashed by a signal that corruption can cause.
 //!
-//! LMDB trusts its pages. A damaged page can make it read unmapped memory (SIGBUS, SIGSEGV) or fail
-//! one of its assertions (SIGABRT). Such a death leaves a byte in `FAULT`, and the next start
-//! verifies every page and record before it uses them. `kill -9` and a power cut leave no byte:
-//! they cause no damage that the checksums would miss, and the start after them stays fast.
+//! LMDB trusts its pages. A corrupt page can make it read unmapped memory (SIGBUS, SIGSEGV) or fail
+//! an assertion (SIGABRT). Such a crash appends a byte to `FAULT`, and the next start verifies
+//! every page and record before it uses them. `kill -9` and a power failure leave no mark. They
+//! cause no corruption that the checksums would miss, so the next start stays fast.
 //!
 //! The signal handlers write to files that are already open, and then let the system handle the
 //! signal as usual. They are installed once for each process, however many nodes run in it
@@ -21,12 +21,12 @@ use crate::storage::{StorageError, durable_file};
 #[derive(Debug)]
 pub(in crate::storage) struct FaultMark {
     file: File,
-    // Before the file is closed.
+    // Registers the file with the signal handler.
     _watch: Option<FaultWatch>,
 }
 
 impl FaultMark {
-    /// Opens the mark in `directory`, and has a fault of this process write to it.
+    /// Opens the mark in `directory`, and registers it with the fault signal handler.
     pub(in crate::storage) fn open(directory: &Path) -> Result<Self, StorageError> {
         let path = directory.join(FAULT);
         let failed = |source| StorageError::io("open", &path, source);
@@ -39,12 +39,12 @@ impl FaultMark {
         Ok(Self { file, _watch: watch })
     }
 
-    /// Whether a process that used the directory died by a fault, and nobody looked since.
+    /// Returns whether a process crashed by a fault signal since the directory was last verified.
     pub(in crate::storage) fn is_set(&self) -> bool {
         self.file.metadata().is_ok_and(|file| file.len() > 0)
     }
 
-    /// All was read through, and nothing is wrong.
+    /// Clears the mark after a successful verification.
     pub(in crate::storage) fn clear(&self, directory: &Path) -> Result<(), StorageError> {
         let cleared = self.file.set_len(0).and_then(|()| self.file.sync_all());
         cleared.map_err(|source| StorageError::io("write", &directory.join(FAULT), source))

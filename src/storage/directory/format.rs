@@ -1,9 +1,8 @@
 //! `FORMAT`: the version of everything in a data directory.
 //!
-//! One line of text, so that a release of any age can read any other's:
-//! `chainfire data format VERSION CRC32`, the checksum in hexadecimal over what stands before the
-//! space in front of it. The file is written last when a directory is made, so a directory that has
-//! it has everything else.
+//! The file is one line of text, so that every release can read it: `chainfire data format VERSION
+//! CRC32`. The checksum is hexadecimal, and covers the text up to the end of the version. The file
+//! is written last when a directory is created, so a directory that has it is complete.
 
 use std::path::Path;
 
@@ -18,7 +17,7 @@ const FIRST_VERSION: u32 = 1;
 
 const PREFIX: &str = "chainfire data format ";
 
-/// Whether `path` is a data directory that was made whole.
+/// Returns whether `path` is a fully created data directory.
 ///
 /// A running node checks this before it recreates a file. `kubeadm reset` empties the directory
 /// without waiting for the node to exit, and `kubeadm join` needs it to stay empty.
@@ -26,10 +25,10 @@ pub fn is_made(path: &Path) -> bool {
     path.join(FORMAT).exists()
 }
 
-/// [`is_made`], of a directory whose format this release must be able to read.
+/// Like [`is_made`], but also checks that this release can read the directory's format.
 ///
 /// # Errors
-/// A newer release wrote it, or the file is damaged.
+/// A newer release wrote it, or the file is corrupt.
 pub(in crate::storage) fn check(path: &Path) -> Result<bool, StorageError> {
     let path = path.join(FORMAT);
     let Some(contents) = durable_file::read(&path)? else { return Ok(false) };
@@ -46,24 +45,25 @@ pub(in crate::storage) fn check(path: &Path) -> Result<bool, StorageError> {
     }
 }
 
-/// Makes `path` a data directory; on the disk when this returns.
+/// Marks `path` as a data directory. Durable on return.
 pub(super) fn write(path: &Path) -> Result<(), StorageError> {
     durable_file::replace(&path.join(FORMAT), line(FIRST_VERSION).as_bytes())
 }
 
-/// Durably makes earlier releases refuse the directory. They would take a log of segments for damage.
+/// Durably raises the version, so that earlier releases reject the directory. They would mistake a
+/// segmented log for corruption.
 pub(in crate::storage) fn raise(path: &Path) -> Result<(), StorageError> {
     durable_file::replace(&path.join(FORMAT), line(DATA_FORMAT_VERSION).as_bytes())
 }
 
-/// The contents of the file.
+/// Returns the contents of the file for a version.
 pub(in crate::storage) fn line(version: u32) -> String {
     let checked = format!("{PREFIX}{version}");
     let checksum = crc32fast::hash(checked.as_bytes());
     format!("{checked} {checksum:08x}\n")
 }
 
-/// [`line`] back; none when no release wrote it.
+/// The inverse of [`line`]. Returns `None` if the contents are invalid.
 pub(in crate::storage) fn parse_line(contents: &[u8]) -> Option<u32> {
     let text = std::str::from_utf8(contents).ok()?;
     let version = text.strip_prefix(PREFIX)?.split(' ').next()?.parse().ok()?;

@@ -1,9 +1,9 @@
 //! `IDENTITY`: which node of which cluster a data directory belongs to.
 //!
-//! The identity is drawn when the directory is created, and checked on every connection between
-//! peers. So a node that was given the wrong directory learns it before it can take part in a
-//! quorum. A copy of the directory has the same identity; the claims of each start tell copies
-//! apart (`claim`).
+//! The identity is generated when the directory is created, and checked on every connection between
+//! peers. A node with the wrong directory is therefore detected before it can take part in a
+//! quorum. A copy of the directory has the same identity, and is detected by the claim of each
+//! start (see `claim`).
 
 use std::path::Path;
 
@@ -15,24 +15,24 @@ use crate::types::{ClusterId, NodeId};
 /// The newest version of the identity file this release reads, and the one it writes.
 const IDENTITY_VERSION: u8 = 1;
 
-/// Who a node is. Never changes in the life of its data directory.
+/// The identity of a node. It never changes during the life of its data directory.
 ///
-/// On disk: an envelope (see `envelope`) around these fields in postcard. Append only.
+/// It is stored as postcard in an envelope (see `envelope`). Fields may only be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     /// The cluster.
     pub cluster_id: ClusterId,
-    /// The node's id in it, never used twice.
+    /// The node's ID in the cluster. IDs are never reused.
     pub node_id: NodeId,
-    /// 128 random bits drawn with the directory: a wiped node that is started anew under its id differs
-    /// in it from the one before.
+    /// 128 random bits, generated with the directory. They distinguish a node that was wiped and
+    /// restarted under the same ID from its predecessor.
     pub incarnation: u128,
     /// The node's name, as its operator gave it.
     pub name: String,
 }
 
 impl Identity {
-    /// Writes the identity to `path`; on the disk when this returns.
+    /// Writes the identity to `path`. Durable on return.
     pub(crate) fn write(&self, path: &Path) -> Result<(), StorageError> {
         durable_file::replace(path, &envelope::seal(IDENTITY_VERSION, self))
     }
@@ -50,7 +50,7 @@ impl Identity {
 pub(crate) mod tests {
     use super::*;
 
-    /// Some identity.
+    /// An arbitrary identity.
     pub(crate) fn identity() -> Identity {
         Identity { cluster_id: ClusterId(0xC1), node_id: 7, incarnation: 0xAB, name: "n1".into() }
     }

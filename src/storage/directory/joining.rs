@@ -1,11 +1,11 @@
 //! `JOINING`: what a node must remember until it is a member.
 //!
-//! The file is written before the node first asks the cluster, so that a node that dies during a
-//! join asks for the same join again. It is removed when the node is a member. When a join fails,
+//! The file is written before the node first contacts the cluster, so that a node that crashes
+//! during a join resumes the same join. It is removed once the node is a member. When a join fails,
 //! the file is marked before anything is removed, so that the next start can complete an
 //! interrupted removal.
 //!
-//! On disk: an envelope (see `envelope`) around the record in postcard. Fields are only appended.
+//! The record is stored as postcard in an envelope (see `envelope`). Fields may only be appended.
 
 use std::path::Path;
 
@@ -19,20 +19,21 @@ use crate::types::{ClusterId, JoinTicket};
 /// The newest version of the file this release reads, and the one it writes.
 const JOINING_VERSION: u8 = 1;
 
-/// What a node that joins must not forget.
+/// The persistent state of a joining node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joining {
-    /// Names the join, and becomes the incarnation of the directory.
+    /// Identifies the join, and becomes the incarnation of the directory.
     pub nonce: u128,
-    /// Members to ask, `HOST:PORT` of their clients' listeners.
+    /// The client addresses (`HOST:PORT`) of the members to contact.
     pub contacts: Vec<String>,
-    /// Whether the node only takes a snapshot and then waits to be added.
+    /// Whether the node only fetches a snapshot and then waits to be added.
     pub waits: bool,
-    /// What the cluster gave it, once it did.
+    /// The cluster ID and the ticket, once the cluster has assigned one.
     pub given: Option<(ClusterId, JoinTicket)>,
-    /// The cluster's log does not continue the state that the directory held before: it goes.
+    /// Whether the directory's existing state must be removed, because the cluster's log does not
+    /// continue it.
     pub empties: bool,
-    /// The join came to nothing: everything in the directory goes.
+    /// Whether the join has failed, so that everything in the directory must be removed.
     pub discarded: bool,
 }
 
@@ -47,10 +48,10 @@ impl Joining {
         discarded: true,
     };
 
-    /// The record in `data_dir`, if a join was begun there and is not complete.
+    /// Reads the record in `data_dir`. Returns `None` unless a join is in progress.
     ///
     /// # Errors
-    /// It cannot be read or is damaged.
+    /// The file is unreadable or corrupt.
     pub fn read(data_dir: &Path) -> Result<Option<Self>, StorageError> {
         let path = data_dir.join(JOINING);
         let Some(bytes) = durable_file::read(&path)? else { return Ok(None) };
@@ -59,29 +60,28 @@ impl Joining {
         Ok(Some(record))
     }
 
-    /// Writes the record into `data_dir`, which is created when it is not there; on the disk when
-    /// this returns.
+    /// Writes the record into `data_dir`, which is created if necessary. Durable on return.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O operation fails.
     pub fn write(&self, data_dir: &Path) -> Result<(), StorageError> {
         contents::create_directories(data_dir)?;
         durable_file::replace(&data_dir.join(JOINING), &envelope::seal(JOINING_VERSION, self))
     }
 
-    /// The node is a member: forgets the join.
+    /// Removes the record, once the node is a member.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O operation fails.
     pub fn complete(data_dir: &Path) -> Result<(), StorageError> {
         durable_file::remove(&data_dir.join(JOINING))?;
         durable_file::sync_directory(data_dir)
     }
 
-    /// Removes everything of a join that came to nothing. The directory must not be in use.
+    /// Removes everything that a failed join has created. The directory must not be in use.
     ///
     /// # Errors
-    /// The disk's. Called again it goes on.
+    /// An I/O operation fails. The call can then be repeated.
     pub fn discard(mut self, data_dir: &Path) -> Result<(), StorageError> {
         self.discarded = true;
         self.write(data_dir)?;
@@ -89,7 +89,7 @@ impl Joining {
         Self::complete(data_dir)
     }
 
-    /// Whether `data_dir` is one of a node that has an identity.
+    /// Returns whether `data_dir` is fully created, and so has an identity.
     pub fn is_made(data_dir: &Path) -> bool {
         format::is_made(data_dir)
     }

@@ -68,7 +68,7 @@ pub fn move_to(data_dir: &Path, wal_dir: &Path) -> Result<(), StorageError> {
     durable_file::remove(&data_dir.join(MOVING))
 }
 
-/// Returns a log in `wal_dir`, of whichever data directory.
+/// Returns the path of any log in `wal_dir`, whichever data directory it belongs to.
 pub fn any_in(wal_dir: &Path) -> Option<PathBuf> {
     fs::read_dir(wal_dir).ok()?.flatten().map(|entry| entry.path()).find(|path| is_ours(path))
 }
@@ -88,7 +88,7 @@ pub(in crate::storage) fn unlink(data_dir: &Path) -> Result<(), StorageError> {
     create_directories(&log)
 }
 
-/// Two mounts of one volume have different paths.
+/// Compares device and inode, because two mounts of one volume have different paths.
 fn is_same(one: &Path, other: &Path) -> bool {
     use std::os::unix::fs::MetadataExt as _;
     let id = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));

@@ -1,15 +1,15 @@
 //! The data directory of a node, and the small files that describe it.
 //!
-//! | file | says | module |
+//! | file | records | module |
 //! |---|---|---|
 //! | `LOCK` | that a process uses the directory | `data_dir` |
 //! | `FORMAT` | the version of everything in it | `format` |
 //! | `IDENTITY` | which node of which cluster it belongs to | `identity` |
-//! | `CLAIM` | what each start claimed of the identity | `claim` |
+//! | `CLAIM` | the claims of the node's recent starts | `claim` |
 //! | `JOINING` | that the node is not a member yet | `joining` |
 //! | `RESTORED` | the initial cluster that it was restored with | `restored` |
-//! | `FAULT` | a byte for each death by a fault signal | `fault_mark` |
-//! | `member` | to etcd, that it cannot use the directory | `etcd_guard` |
+//! | `FAULT` | one byte for each crash by a fault signal | `fault_mark` |
+//! | `member` | nothing; it keeps etcd from using the directory | `etcd_guard` |
 
 pub mod claim;
 mod contents;

@@ -11,15 +11,15 @@ use crate::types::ClusterId;
 
 const VERSION: u8 = 1;
 
-/// Records the ID of the initial cluster; on the disk when this returns.
+/// Records the ID of the initial cluster. Durable on return.
 pub(in crate::storage) fn write(data_dir: &Path, listed: ClusterId) -> Result<(), StorageError> {
     durable_file::replace(&data_dir.join(RESTORED), &envelope::seal(VERSION, &listed))
 }
 
-/// Returns the ID of the initial cluster; none if the directory was not restored with one.
+/// Returns the ID of the initial cluster, or `None` if the directory was not restored with one.
 ///
 /// # Errors
-/// The file is damaged.
+/// The file is corrupt.
 pub fn read(data_dir: &Path) -> Result<Option<ClusterId>, StorageError> {
     let path = data_dir.join(RESTORED);
     let Some(bytes) = durable_file::read(&path)? else { return Ok(None) };

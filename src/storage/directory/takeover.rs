@@ -1,14 +1,14 @@
-//! A data directory on its way from etcd to Chainfire. Everything here blocks.
+//! The data directory during a takeover from etcd. All functions here block.
 //!
 //! ```text
 //!   member/        etcd's files; after the fence, a regular file that etcd refuses
 //!   member.etcd/   etcd's files after the fence. They are never changed
-//!   takeover.tmp/  the converted state and the progress, made anew at each start
-//!   TAKEOVER       this member's step. It is void while `member` is a directory
+//!   takeover.tmp/  the converted state and the progress, recreated at each start
+//!   TAKEOVER       this member's step. It is ignored while `member` is a directory
 //! ```
 //!
-//! `TAKEOVER` is written before the fence, and says `Finished` before the node first runs. So etcd's
-//! files never replace a store that has served.
+//! `TAKEOVER` is written before the fence, and is set to `Finished` before the node first runs. So
+//! etcd's files never replace a store that has served requests.
 
 use std::fs;
 use std::io;
@@ -54,8 +54,8 @@ pub fn progress(data_dir: &Path) -> Option<String> {
 }
 
 impl Takeover {
-    /// Begins or resumes a takeover, and returns the step that was reached; none if there is nothing
-    /// to take over.
+    /// Begins or resumes a takeover, and returns the step that was reached. Returns `None` if there
+    /// is nothing to take over.
     pub fn open(data_dir: &Path) -> Result<Option<(Self, Step)>, StorageError> {
         let step = match read_step(data_dir)? {
             _ if has_etcd_data(data_dir) && !holds_data(data_dir) => {
@@ -79,12 +79,12 @@ impl Takeover {
         self.data_dir.join(if has_etcd_data(&self.data_dir) { ETCD_MEMBER } else { ETCD_FENCED })
     }
 
-    /// Returns the place for a data directory with the converted state.
+    /// Returns the path of the temporary data directory that holds the converted state.
     pub fn staging(&self) -> PathBuf {
         self.data_dir.join(STAGING).join("data")
     }
 
-    /// Tells `doctor` what the takeover is doing. A failure does not matter.
+    /// Records the progress for `doctor`. A failure is ignored.
     pub fn set_progress(&self, text: &str) {
         let _ = fs::write(self.data_dir.join(STAGING).join(PROGRESS), text);
     }
@@ -95,7 +95,8 @@ impl Takeover {
         crash_point("takeover.recorded");
         let (member, fenced) = (self.data_dir.join(ETCD_MEMBER), self.data_dir.join(ETCD_FENCED));
         if member.is_dir() {
-            // Without anything of that name, etcd would start an empty cluster.
+            // Swap in a guard file, because etcd would start an empty cluster if `member` were
+            // missing.
             etcd_guard::create(&fenced)?;
             crash_point("takeover.before_fence");
             if renameat_with(CWD, &member, CWD, &fenced, RenameFlags::EXCHANGE).is_err() {

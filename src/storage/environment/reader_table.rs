@@ -1,7 +1,7 @@
-//! Space for LMDB's table of readers.
+//! Preallocates LMDB's reader table.
 //!
-//! LMDB creates this file without blocks and writes to it through a memory map. On a full disk, such
-//! a write ends the process with SIGBUS, which the next start would take for damage.
+//! LMDB creates this file sparse and writes to it through a memory map. On a full disk such a write
+//! kills the process with SIGBUS, which the next start would mistake for a sign of corruption.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
@@ -15,7 +15,8 @@ use crate::storage::names::READERS;
 const LINE_BYTES: u64 = 64;
 const HEADER_LINES: u64 = 4;
 
-/// Allocates the blocks of the table in an environment's directory, unless it has them.
+/// Allocates the blocks of the reader table in an environment's directory, unless that is done
+/// already.
 pub(super) fn allocate(directory: &Path, readers_max: u32) -> Result<(), StorageError> {
     let (path, bytes) =
         (directory.join(READERS), (u64::from(readers_max) + HEADER_LINES) * LINE_BYTES);

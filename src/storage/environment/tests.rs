@@ -60,7 +60,8 @@ fn a_second_open_in_this_process_is_an_error() {
 
 #[test]
 fn records_and_free_lists_that_shrank_in_their_transaction_are_no_damage() {
-    // Freeing about so many pages makes LMDB reserve one more for its free list than it then needs.
+    // Freeing about this many pages makes LMDB reserve one more for its free list than it then
+    // needs.
     for pages in 1_010..1_024 {
         let directory = tempfile::tempdir().unwrap();
         let options = EnvironmentOptions { map_bytes: 64 << 20, ..options(Durability::OnDemand) };

@@ -1,8 +1,8 @@
-//! Everything that can go wrong on the disk, in messages that tell an operator what to do.
+//! Storage errors, with messages that tell an operator what to do.
 //!
-//! Every message is one line. It names the file it is about and ends with the remedy, if there is
-//! one. Three errors that occur in normal operation have variants of their own: a full disk, a full
-//! map, and a directory that is in use.
+//! Every message is one line. It names the affected file and ends with the remedy, if there is one.
+//! Three errors that occur in normal operation have variants of their own: a full disk, a full map,
+//! and a directory that is in use.
 
 mod snapshot;
 
@@ -21,10 +21,10 @@ use crate::types::command::CommandDecodeError;
 const REPLACE: &str = "keep this directory, which may hold the only copy; unless the node repairs \
     itself from its peers, join a healthy cluster (--join) or restore a backup with a new directory";
 
-/// A failure of the storage.
+/// A storage error.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// A copy that may hold pages of different moments.
+    /// The directory is a copy that may mix pages of different transactions.
     #[error(
         "{} was copied while its node ran, or its node did not stop in order; start the node and \
          stop it with SIGTERM, copy its directory then, or use 'chainfire snapshot save'",
@@ -43,44 +43,44 @@ pub enum StorageError {
         /// The data directory.
         path: PathBuf,
     },
-    /// The path is there, and is no directory.
+    /// The path exists but is not a directory.
     #[error("{} is not a directory; choose another data directory", path.display())]
     NotADirectory {
         /// The path given.
         path: PathBuf,
     },
-    /// The directory holds files of somebody else.
+    /// The directory holds files that do not belong to Chainfire.
     #[error(
         "directory {} is not empty ({found}) and holds no chainfire data; choose an empty directory",
         path.display()
     )]
     ForeignDirectory {
-        /// The path given.
+        /// The directory.
         path: PathBuf,
-        /// One of the names found in it.
+        /// The name of one of these files.
         found: String,
     },
-    /// Something is where a new data directory was to be made.
+    /// A new data directory was to be created in a directory that is not empty.
     #[error(
         "directory {} is not empty (it has {found}); choose a new or empty directory",
         path.display()
     )]
     NotEmpty {
-        /// The path given.
+        /// The directory.
         path: PathBuf,
-        /// One of the names found in it.
+        /// The name of one of its files.
         found: String,
     },
-    /// A file without which the directory cannot be used is gone.
+    /// A required file is missing.
     #[error(
         "{} is missing, through damage or an interrupted restore; {REPLACE}",
         path.display()
     )]
     Missing {
-        /// The file that should be there.
+        /// The missing file.
         path: PathBuf,
     },
-    /// The directory, or a part of it, was put back older than the rest.
+    /// A part of the directory was replaced with an older copy.
     #[error(
         "{} is older than the state beside it: the data directory is made of parts of different age; \
          put back the whole of the one that ran last, or {REPLACE}",
@@ -90,7 +90,7 @@ pub enum StorageError {
         /// The file that is older.
         path: PathBuf,
     },
-    /// Written by a newer release.
+    /// A newer release wrote the data.
     #[error(
         "{what} in {} has format {found}, this release reads up to {newest}; run the newer release, or restore a backup made before the upgrade",
         path.display()
@@ -98,24 +98,24 @@ pub enum StorageError {
     NewerFormat {
         /// Which record or file.
         what: &'static str,
-        /// Where it lies.
+        /// Its path.
         path: PathBuf,
         /// Its version.
         found: u32,
         /// The newest version this release reads.
         newest: u32,
     },
-    /// Bytes that are not what was written.
+    /// A record or file is corrupt.
     #[error("{what} in {} is corrupt: {reason}; {REPLACE}", path.display())]
     Corrupt {
         /// Which record or file.
         what: &'static str,
-        /// Where it lies.
+        /// Its path.
         path: PathBuf,
         /// What is wrong with it.
         reason: String,
     },
-    /// A state that was found wanting and is not replaced yet.
+    /// The state is untrusted and has not been replaced yet.
     #[error(
         "the state in {} is not to be trusted: {reason}; let its node repair it, or take another",
         path.display()
@@ -123,10 +123,10 @@ pub enum StorageError {
     Distrusted {
         /// The data directory.
         path: PathBuf,
-        /// Why.
+        /// Why it is untrusted.
         reason: Distrust,
     },
-    /// A log entry that is not what was written.
+    /// A log entry is corrupt.
     #[error(
         "log entry {index} in {} is corrupt: {reason}; {REPLACE}",
         path.display()
@@ -139,7 +139,7 @@ pub enum StorageError {
         /// What is wrong with it.
         reason: String,
     },
-    /// A log entry that must be there is not.
+    /// A log entry is missing.
     #[error("log entry {index} is missing in {}; {REPLACE}", path.display())]
     MissingEntry {
         /// The entry's index.
@@ -147,14 +147,15 @@ pub enum StorageError {
         /// The log's directory.
         path: PathBuf,
     },
-    /// A leader's log contradicts what this node has applied: one of them is not what it was.
+    /// The leader's log conflicts with entries that this node has applied. One of the two nodes has
+    /// corrupt or outdated data.
     #[error(
         "the leader's log wants entries from {first} on cut off, and those up to {applied} are \
          applied; a data directory of this cluster was put back older, or damaged: compare the \
          members' revisions, and on the one that is wrong, {REPLACE}"
     )]
     CutBelowApplied {
-        /// The first entry that was to go.
+        /// The first entry that was to be truncated.
         first: u64,
         /// The last entry applied.
         applied: u64,
@@ -162,9 +163,9 @@ pub enum StorageError {
     /// The caller asked to append entries that do not follow the last one.
     #[error("log entry {found} does not follow the last entry: {expected} was expected")]
     NotConsecutive {
-        /// The index that would follow.
+        /// The index after the last entry.
         expected: u64,
-        /// The index given.
+        /// The index of the first new entry.
         found: u64,
     },
     /// A snapshot file that cannot be used.
@@ -175,18 +176,18 @@ pub enum StorageError {
         /// What is wrong with it.
         source: SnapshotError,
     },
-    /// Records of an export were removed before they were read, because their space was needed.
+    /// Records of an export were compacted before they were read, because their space was needed.
     #[error("the history of the snapshot was compacted during its transfer")]
     ExportOutdated,
-    /// A committed command that this release cannot read, so that it must not go on.
+    /// This release cannot decode a committed command, so the node must stop.
     #[error("cannot apply log entry {index}: {source}")]
     UnreadableCommand {
         /// The entry's index.
         index: u64,
-        /// Why.
+        /// The decoding error.
         source: CommandDecodeError,
     },
-    /// No room on the disk (or in the quota, or below the file size limit).
+    /// The disk is full, or a disk quota or the file size limit is reached.
     #[error(
         "no space left on the disk of {} ({source}); free space and restart the node, no acknowledged write is lost",
         path.display()
@@ -194,10 +195,10 @@ pub enum StorageError {
     DiskFull {
         /// The file or directory written to.
         path: PathBuf,
-        /// The system's words.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The environment reached the size it was opened with.
+    /// The environment has reached its map size.
     #[error(
         "the database in {} reached its {map_bytes} bytes; raise its map size and restart the node, no acknowledged write is lost",
         path.display()
@@ -205,53 +206,53 @@ pub enum StorageError {
     MapFull {
         /// The environment's directory.
         path: PathBuf,
-        /// The size it was opened with.
+        /// Its map size.
         map_bytes: u64,
     },
-    /// The system refused a file operation.
+    /// A file operation failed.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
-        /// What was tried, as the words between "cannot" and the path.
+        /// The operation, as the words between "cannot" and the path.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The system's words.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// LMDB refused.
+    /// An LMDB operation failed.
     #[error("cannot {action} the database in {}: {source}", path.display())]
     Database {
-        /// What was tried, as the words between "cannot" and "the database".
+        /// The operation, as the words between "cannot" and "the database".
         action: &'static str,
         /// The environment's directory.
         path: PathBuf,
-        /// LMDB's words.
+        /// LMDB's error.
         source: heed::Error,
     },
-    /// The system gave no thread.
+    /// A thread could not be started.
     #[error("cannot start the {name} thread: {source}")]
     Thread {
         /// The thread's name.
         name: &'static str,
-        /// The system's words.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// A thread that owns writing ended by a panic: a bug.
+    /// A writer thread panicked, which is a bug.
     #[error("the {name} thread panicked; restart the node and report this")]
     ThreadPanicked {
         /// The thread's name.
         name: &'static str,
     },
-    /// Refused, because the store had failed before.
+    /// The operation was rejected because the store had already failed.
     #[error("the store stopped after a failure: {0}")]
     Failed(Arc<StorageError>),
-    /// Refused, because the store was shut down.
+    /// The operation was rejected because the store has shut down.
     #[error("the store is shut down")]
     ShutDown,
 }
 
 impl StorageError {
-    /// From a failed file operation; a full disk is told apart.
+    /// Wraps the error of a file operation. A full disk gets its own variant.
     pub(crate) fn io(action: &'static str, path: &Path, source: io::Error) -> Self {
         let path = path.to_owned();
         if is_disk_full(&source) {
@@ -261,8 +262,8 @@ impl StorageError {
         }
     }
 
-    /// From a failed operation of LMDB's in the environment `path`; a full disk and a full map
-    /// are told apart.
+    /// Wraps an LMDB error from the environment at `path`. A full disk and a full map get their own
+    /// variants.
     pub(crate) fn database(
         action: &'static str,
         path: &Path,
@@ -280,7 +281,7 @@ impl StorageError {
         }
     }
 
-    /// From a record or file whose envelope does not open.
+    /// Wraps the error of an envelope that cannot be decoded.
     pub(crate) fn envelope(what: &'static str, path: &Path, error: &EnvelopeError) -> Self {
         let path = path.to_owned();
         match *error {
@@ -293,8 +294,8 @@ impl StorageError {
 }
 
 impl StorageError {
-    /// Whether what is stored is not what was written. A disk that refuses or is full, a limit that is
-    /// reached and what a newer release wrote are no damage.
+    /// Returns whether the error indicates corruption. I/O errors, a full disk, exceeded limits and
+    /// data from a newer release do not.
     pub(crate) fn is_damage(&self) -> bool {
         use heed::MdbError::{DbsFull, MapFull, MapResized, ReadersFull, TlsFull, TxnFull};
         match self {
@@ -314,8 +315,8 @@ impl StorageError {
         }
     }
 
-    /// Whether it says that the state in `data_dir` is not what was written, so that another one
-    /// must take its place.
+    /// Returns whether the error shows that the state in `data_dir` is corrupt and must be
+    /// replaced.
     pub fn is_damaged_state(&self, data_dir: &Path) -> bool {
         let state = data_dir.join(STATE);
         match self {
@@ -330,14 +331,14 @@ impl StorageError {
     }
 }
 
-/// How storage errors reach openraft, whose traits speak [`io::Error`].
+/// openraft's storage traits return [`io::Error`].
 impl From<StorageError> for io::Error {
     fn from(error: StorageError) -> Self {
         Self::other(error)
     }
 }
 
-/// No room on the disk, in the quota, or below the file size limit.
+/// Returns whether the disk is full, or a disk quota or the file size limit is reached.
 pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)

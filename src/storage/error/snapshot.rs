@@ -1,19 +1,19 @@
-//! What can be wrong with a snapshot file.
+//! The errors of snapshot files.
 
 use std::io;
 
 use crate::types::ClusterId;
 
-/// Why a snapshot cannot be read. The file is named by the error around it.
+/// Why a snapshot cannot be read. The enclosing error names the file.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// Another kind of file.
+    /// The file is of another type.
     #[error("it is not a snapshot file")]
     NotASnapshot,
     /// A database that etcd wrote.
     #[error("it was written by etcd; import it with 'chainfire import --from-etcd-snapshot'")]
     EtcdDatabase,
-    /// Written by a newer release.
+    /// A newer release wrote it.
     #[error("it has format {found}, this release reads up to {newest}; run the newer release")]
     NewerFormat {
         /// Its format.
@@ -21,62 +21,62 @@ pub enum SnapshotError {
         /// The newest format this release reads.
         newest: u32,
     },
-    /// Made by another cluster.
+    /// It belongs to another cluster.
     #[error("it belongs to cluster {found}, this node to cluster {expected}")]
     OtherCluster {
         /// The cluster in its header.
         found: ClusterId,
-        /// This node's.
+        /// This node's cluster.
         expected: ClusterId,
     },
-    /// The header is damaged.
+    /// The header is corrupt.
     #[error("its header is corrupt: {reason}; fetch it again")]
     CorruptHeader {
         /// What is wrong with it.
         reason: String,
     },
-    /// A chunk is damaged.
+    /// A chunk is corrupt.
     #[error("its chunk {chunk} is corrupt: {reason}; fetch it again")]
     CorruptChunk {
-        /// Which one, from 0.
+        /// The chunk's number, counted from 0.
         chunk: u64,
         /// What is wrong with it.
         reason: &'static str,
     },
-    /// The file ends too early.
+    /// The file is truncated.
     #[error("it is truncated in {place}; fetch it again")]
     Truncated {
-        /// Where the bytes ended.
+        /// The part in which the file ends.
         place: String,
     },
-    /// Every chunk is whole, but the file is not the one that was written.
+    /// Every chunk is intact, but the digest of the whole file does not match.
     #[error("its digest does not match its contents; fetch it again")]
     DigestMismatch,
-    /// Bytes after the end.
+    /// There are bytes after the trailer.
     #[error("it goes on after its end; fetch it again")]
     TrailingBytes,
-    /// A table has fewer or more records than the header says.
+    /// The number of records in a table differs from the header.
     #[error("table {table} has {found} records, its header says {expected}; fetch it again")]
     WrongCount {
         /// The table.
         table: &'static str,
-        /// How many there are.
+        /// The number of records read.
         found: u64,
-        /// How many there should be.
+        /// The number in the header.
         expected: u64,
     },
-    /// The state in it is not the one its header describes.
+    /// The state in the file does not match the header.
     #[error("its contents contradict its header: {reason}; fetch it again")]
     Contradiction {
-        /// In what.
+        /// What differs.
         reason: &'static str,
     },
-    /// The system refused to read or write it.
+    /// An I/O operation failed.
     #[error("cannot {action} it: {source}")]
     Io {
-        /// What was tried.
+        /// The operation.
         action: &'static str,
-        /// The system's words.
+        /// The operating system's error.
         source: io::Error,
     },
 }

@@ -26,19 +26,19 @@ const PASSWORD: u8 = 4;
 const IMPORT: u8 = 5;
 const AUTH_ENABLED: u8 = 6;
 
-/// A record's key, and its value; no value = the record goes.
+/// A record's key and value. A value of `None` deletes the record.
 pub(crate) type Encoded = (Vec<u8>, Option<Vec<u8>>);
 
 fn record_key(kind: u8, name: &str) -> Vec<u8> {
     [&[kind], name.as_bytes()].concat()
 }
 
-/// The record of the tables' revision.
+/// Encodes the revision of the access tables.
 pub(crate) fn encode_revision(revision: u64) -> Encoded {
     (record_key(REVISION, ""), Some(envelope::seal(VERSION, &revision)))
 }
 
-/// The record of an edit.
+/// Encodes the record that an edit sets or deletes.
 pub(crate) fn encode_edit(edit: &AccessEdit) -> Encoded {
     match edit {
         AccessEdit::SetUser(user) => {
@@ -64,7 +64,7 @@ pub(crate) fn encode_edit(edit: &AccessEdit) -> Encoded {
     }
 }
 
-/// Adds a record to the tables that are being read.
+/// Decodes a record and adds it to `tables`.
 pub(crate) fn load(tables: &mut AccessTables, key: &[u8], value: &[u8]) -> Result<(), LayoutError> {
     let ([kind], name) = take::<1>(key)?;
     let misplaced = LayoutError::Field { field: "name" };

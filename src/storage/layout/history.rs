@@ -1,5 +1,5 @@
-//! The `history` table: every version of every key that is not compacted, by revision, with its
-//! value.
+//! The `history` table: every uncompacted version of every key, with its value, ordered by
+//! revision.
 //!
 //! ```text
 //! key:   [revision]
@@ -22,7 +22,7 @@ pub(crate) struct HistoryRecord<'a> {
     pub(crate) value: &'a [u8],
 }
 
-/// Writes a record into `buffer`, in place of what is there.
+/// Replaces the contents of `buffer` with the encoded record.
 pub(crate) fn encode_history_record(buffer: &mut Vec<u8>, record: &HistoryRecord<'_>) {
     let key_bytes = u16::try_from(record.key.len()).expect("keys are checked before the log");
     buffer.clear();
@@ -32,7 +32,7 @@ pub(crate) fn encode_history_record(buffer: &mut Vec<u8>, record: &HistoryRecord
     buffer.extend_from_slice(record.value);
 }
 
-/// [`encode_history_record`] back, in place.
+/// Decodes a record without copying it.
 pub(crate) fn decode_history_record(bytes: &[u8]) -> Result<HistoryRecord<'_>, LayoutError> {
     let (version, rest) = decode_version(bytes)?;
     let (key_bytes, rest) = take::<2>(rest)?;

@@ -1,4 +1,4 @@
-//! The `keys` table: for each user key its newest version, without the value. So a range over keys
+//! The `keys` table: the newest version of each user key, without the value. A range scan therefore
 //! reads only the values that it returns.
 //!
 //! ```text
@@ -16,19 +16,19 @@ use crate::types::Revision;
 /// The newest version of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KeyRecord<'a> {
-    /// The change that made it.
+    /// The revision of this version.
     pub(crate) revision: Revision,
     pub(crate) version: VersionRecord<'a>,
 }
 
-/// Writes a record into `buffer`, in place of what is there.
+/// Replaces the contents of `buffer` with the encoded record.
 pub(crate) fn encode_key_record(buffer: &mut Vec<u8>, record: &KeyRecord<'_>) {
     buffer.clear();
     buffer.extend_from_slice(&encode_revision(record.revision));
     encode_version(buffer, &record.version);
 }
 
-/// [`encode_key_record`] back, in place.
+/// Decodes a record without copying it.
 pub(crate) fn decode_key_record(bytes: &[u8]) -> Result<KeyRecord<'_>, LayoutError> {
     let (revision, rest) = take::<REVISION_BYTES>(bytes)?;
     match decode_version(rest)? {

@@ -6,10 +6,10 @@
 //! leased_keys  key: [lease: i64][the user's key]    value: nothing
 //! ```
 //!
-//! Leases are renewed all the time, and that changes nothing but their deadlines. So these are together,
-//! in groups: a lease names a place, and the places `GROUP_PLACES * group` and on are in one record.
-//! What is at a place that no lease names means nothing. No lease has an ID in the range of the
-//! groups' keys. Before command format 2, all IDs are positive.
+//! Leases are renewed constantly, and a renewal changes only the deadline. So deadlines are stored
+//! together in groups. Each lease has a slot, and one record holds the `GROUP_PLACES` slots from
+//! `GROUP_PLACES * group` on. The value of an unused slot is meaningless. No lease has an ID in the
+//! range of the groups' keys. Before command format 2, all IDs are positive.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ use crate::types::{LeaseId, Principal};
 /// The newest version of the record of a lease, and the one written.
 const VERSION: u8 = 2;
 
-/// Deadlines in one record, which fits a page.
+/// The number of deadlines in one record, chosen so that the record fits in a page.
 pub(crate) const GROUP_PLACES: usize = 500;
 
 /// Marks the key of a group.
@@ -31,17 +31,17 @@ const IS_GROUP: u64 = 1 << 63;
 /// A key of the table `leases`.
 pub(crate) type LeaseKey = [u8; 8];
 
-/// A record of the table `leases`; no value = it goes.
+/// A record of the table `leases`. A value of `None` deletes it.
 pub(crate) type LeaseRecord = (LeaseKey, Option<Vec<u8>>);
 
-/// What is stored of a lease besides its deadline.
+/// A lease without its deadline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredLease {
-    /// Who asked for it.
+    /// The principal that requested the lease.
     pub(crate) owner: Principal,
-    /// For how long it lives after each renewal, in replicated milliseconds.
+    /// Its TTL, in milliseconds of replicated time.
     pub(crate) ttl_ms: u64,
-    /// Where its deadline is.
+    /// The slot of its deadline.
     pub(crate) place: u64,
 }
 
@@ -89,12 +89,12 @@ pub(crate) fn group_record(group: u64, deadlines: &[u64]) -> LeaseRecord {
     ((IS_GROUP | group).to_be_bytes(), Some(value.into_flattened()))
 }
 
-/// The key that says that a key is attached to a lease.
+/// Encodes the `leased_keys` key that attaches `key` to a lease.
 pub(crate) fn encode_leased_key(id: LeaseId, key: &[u8]) -> Vec<u8> {
     [&lease_key(id)[..], key].concat()
 }
 
-/// [`encode_leased_key`] back.
+/// The inverse of [`encode_leased_key`].
 pub(crate) fn decode_leased_key(bytes: &[u8]) -> Result<(LeaseId, &[u8]), LayoutError> {
     let (id, key) = take::<8>(bytes)?;
     if key.is_empty() {

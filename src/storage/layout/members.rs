@@ -14,7 +14,7 @@ use crate::types::{NodeId, PeerAddress};
 /// The newest version of the record, and the one written.
 const VERSION: u8 = 1;
 
-/// What a node has published of itself.
+/// The addresses that a node has published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MemberRecord {
     /// Its name, and where peers reach it.
@@ -23,12 +23,12 @@ pub(crate) struct MemberRecord {
     pub(crate) client_addr: String,
 }
 
-/// A node's key.
+/// Encodes a node ID as a key.
 pub(crate) fn encode_node(node: NodeId) -> [u8; 8] {
     node.to_be_bytes()
 }
 
-/// [`encode_node`] back.
+/// The inverse of [`encode_node`].
 pub(crate) fn decode_node(bytes: &[u8]) -> Result<NodeId, LayoutError> {
     match take::<8>(bytes)? {
         (node, []) => Ok(NodeId::from_be_bytes(*node)),
@@ -36,12 +36,12 @@ pub(crate) fn decode_node(bytes: &[u8]) -> Result<NodeId, LayoutError> {
     }
 }
 
-/// A member's value.
+/// Encodes a member as a value.
 pub(crate) fn encode_member(record: &MemberRecord) -> Vec<u8> {
     envelope::seal(VERSION, record)
 }
 
-/// [`encode_member`] back.
+/// The inverse of [`encode_member`].
 pub(crate) fn decode_member(bytes: &[u8]) -> Result<MemberRecord, LayoutError> {
     Ok(envelope::unseal(VERSION, bytes)?)
 }

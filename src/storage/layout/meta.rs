@@ -3,13 +3,13 @@
 //! ```text
 //! key        value
 //! "state"    envelope 2 of `StateMeta`
-//! "backlog"  envelope 1 of `BackfillMark`, during a backfill. In no snapshot file
-//! "tables"   envelope 1 of `TablesRecord`, written with every transaction. In no snapshot file
+//! "backlog"  envelope 1 of `BackfillMark`, during a backfill. Not in snapshots
+//! "tables"   envelope 1 of `TablesRecord`, written with every transaction. Not in snapshots
 //! "roster"   see `node_registry`
 //! ```
 //!
-//! There are no other keys. A key that this release does not know was written by a newer release,
-//! and may mean that the tables are incomplete (as `backlog` does). So such a state is refused.
+//! There are no other keys. An unknown key was written by a newer release and may mean that the
+//! tables are incomplete, as `backlog` does. Such a state is therefore rejected.
 //!
 //! Each record is written in the same transaction as the changes that it describes. So the tables
 //! and their position in the log always agree.
@@ -24,25 +24,25 @@ use crate::machine::Forgotten;
 use crate::storage::envelope::{self, EnvelopeError};
 use crate::types::{LogId, MembershipConfig, Revision, StagedDelete, StateHash};
 
-/// The newest version of the tables' layout, and the one written: what a snapshot file has.
+/// The newest version of the tables' layout, and the one written. Snapshot files record it.
 pub(crate) const LAYOUT_VERSION: u8 = 2;
 
-/// The newest version of the mark of a backlog, and the one written.
+/// The newest version of [`BackfillMark`], and the one written.
 const BACKLOG_VERSION: u8 = 1;
 
-/// The record's key.
+/// The key of [`StateMeta`].
 pub(crate) const META_KEY: &[u8] = b"state";
 
-/// The newest version of the record of the tables, and the one written.
+/// The newest version of [`TablesRecord`], and the one written.
 const TABLES_VERSION: u8 = 1;
 
-/// The key of the record of the tables.
+/// The key of [`TablesRecord`].
 pub(crate) const TABLES_KEY: &[u8] = b"tables";
 
-/// The key of the mark of a backlog.
+/// The key of [`BackfillMark`].
 pub(crate) const BACKLOG_KEY: &[u8] = b"backlog";
 
-/// Whether a record of this key belongs to its environment alone, and into no snapshot file.
+/// Returns whether the record with this key is local to its environment, and left out of snapshots.
 pub(crate) fn is_local(key: &[u8]) -> bool {
     key == BACKLOG_KEY || key == TABLES_KEY
 }
@@ -56,30 +56,30 @@ pub(crate) fn check_key(key: &[u8]) -> Result<(), LayoutError> {
     Err(EnvelopeError::NewerVersion { found: newest.saturating_add(1), newest }.into())
 }
 
-/// How far the state is.
+/// The position of the state in the log, and its other store-wide values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StateMeta {
-    /// The last entry whose changes are in the tables; none before the first.
+    /// The last entry whose changes are in the tables, if any.
     pub(crate) applied: Option<LogId>,
-    /// Where the membership was written; none before the first.
+    /// The entry that holds the membership, if any.
     pub(crate) membership_log_id: Option<LogId>,
     /// The last applied membership.
     pub(crate) membership: MembershipConfig,
     /// The current main revision.
     pub(crate) revision: u64,
-    /// The oldest readable main revision; 0 = never compacted.
+    /// The oldest readable main revision, or 0 if the store was never compacted.
     pub(crate) compact_revision: u64,
     /// The leader's replicated clock at the last command, in milliseconds.
     pub(crate) leader_time_ms: u64,
     /// The rolling hash over the changes that led here (`change_hash`).
     pub(crate) hash: StateHash,
-    /// What is remembered of retries that were forgotten.
+    /// The cutoffs up to which sessions and signatures have been evicted.
     pub(crate) forgotten: Forgotten,
-    /// How far compaction has removed what may be forgotten.
+    /// How far compacted versions have been physically removed.
     pub(crate) compaction: CompactionProgress,
-    /// Deletes that are visible and not written out yet, in the order of their revisions.
+    /// The staged deletes, which are visible but not fully written, in revision order.
     pub(crate) deletes: Arc<Vec<StagedDelete>>,
-    /// What of the history is not in the tables yet; nothing, in every snapshot file.
+    /// The part of the history that is not in the tables yet. Always `None` in a snapshot file.
     #[serde(skip)]
     pub(crate) backfill: Option<BackfillMark>,
 }
@@ -89,26 +89,27 @@ pub(crate) struct StateMeta {
 pub(crate) struct BackfillMark {
     /// The file's digest.
     pub(crate) digest: [u8; 32],
-    /// The first of its revisions that is not in the tables; the last, when all are.
+    /// The first of its revisions that is not in the tables, or its last revision once all are.
     pub(crate) next: Revision,
-    /// How many of the file's records are not; with none left, some written since may be in `recent`.
+    /// The number of its records that are not in the tables. Even at 0, later versions may still be
+    /// in `recent`.
     pub(crate) records: u64,
 }
 
-/// How far compaction has removed what may be forgotten.
+/// How far compacted versions have been physically removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CompactionProgress {
-    /// The main revision being worked towards; nothing is left to do when `cursor` has reached
-    /// it and it is `StateMeta::compact_revision`.
+    /// The main revision that the current pass works towards. No work is left once `cursor` has
+    /// reached it and it equals `StateMeta::compact_revision`.
     pub(crate) target: u64,
-    /// Versions before this were looked at.
+    /// The versions before this revision have been processed.
     pub(crate) cursor: Revision,
     /// Whether the work towards `target` is complete.
     pub(crate) complete: bool,
 }
 
 impl StateMeta {
-    /// An empty store's.
+    /// The metadata of an empty store.
     pub(crate) fn empty() -> Self {
         Self {
             applied: None,
@@ -127,8 +128,8 @@ impl StateMeta {
 }
 
 impl StateMeta {
-    /// Up to where compaction may remove what was compacted: below every delete that is not written
-    /// out, for its steps read what was there before.
+    /// Returns the revision up to which compacted versions may be removed. It stays below every
+    /// staged delete, because the steps of a delete read the versions that precede it.
     pub(crate) fn removable_revision(&self) -> u64 {
         removable_revision(self.compact_revision, &self.deletes)
     }
@@ -140,46 +141,46 @@ pub(crate) fn removable_revision(compact_revision: u64, deletes: &[StagedDelete]
     compact_revision.min(first)
 }
 
-/// The record's value, without the backlog.
+/// Encodes the metadata, without the backfill mark.
 pub(crate) fn encode_meta(meta: &StateMeta) -> Vec<u8> {
     envelope::seal(LAYOUT_VERSION, meta)
 }
 
-/// [`encode_meta`] back.
+/// The inverse of [`encode_meta`].
 pub(crate) fn decode_meta(bytes: &[u8]) -> Result<StateMeta, LayoutError> {
     Ok(unseal_exactly(LAYOUT_VERSION, bytes)?)
 }
 
-/// The value of the mark of a backlog.
+/// Encodes a backfill mark.
 pub(crate) fn encode_backfill(mark: &BackfillMark) -> Vec<u8> {
     envelope::seal(BACKLOG_VERSION, mark)
 }
 
-/// [`encode_backfill`] back.
+/// The inverse of [`encode_backfill`].
 pub(crate) fn decode_backfill(bytes: &[u8]) -> Result<BackfillMark, LayoutError> {
     Ok(unseal_exactly(BACKLOG_VERSION, bytes)?)
 }
 
-/// What LMDB's own pages cannot be believed to say of the tables.
+/// Facts about the tables, stored under a checksum because LMDB's own pages have none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TablesRecord {
-    /// How many records each table has, by [`Place`](Place).
+    /// The number of records in each table, indexed by [`Place`](Place).
     pub(crate) counts: [u64; Place::ALL.len()],
     /// The link to the last record of `keys`.
     pub(crate) keys_end: u32,
 }
 
-/// The value of the record of the tables.
+/// Encodes a [`TablesRecord`].
 pub(crate) fn encode_tables(tables: &TablesRecord) -> Vec<u8> {
     envelope::seal(TABLES_VERSION, tables)
 }
 
-/// [`encode_tables`] back.
+/// The inverse of [`encode_tables`].
 pub(crate) fn decode_tables(bytes: &[u8]) -> Result<TablesRecord, LayoutError> {
     Ok(unseal_exactly(TABLES_VERSION, bytes)?)
 }
 
-/// Reads a record of this version. No release wrote an older one.
+/// Decodes a record of exactly this version. No release wrote an older one.
 fn unseal_exactly<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result<T, EnvelopeError> {
     match envelope::unwrap_body(version, bytes)? {
         (found, _) if found == version => envelope::unseal(version, bytes),

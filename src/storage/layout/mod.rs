@@ -1,32 +1,34 @@
-//! What lies in the tables of the state's LMDB environment, byte by byte.
+//! The byte layout of the tables in the state's LMDB environment.
 //!
 //! | table        | key                                | value                                    |
 //! |--------------|------------------------------------|------------------------------------------|
 //! | `keys`       | the user's key                     | its newest version, without the value    |
 //! | `history`    | revision                           | one version: key, value, chain pointers  |
-//! | `sessions`   | client id, `u128`                  | the responses kept for the client        |
-//! | `answers`    | client id, `u128`; sequence, `u64` | one response too long for `sessions`     |
-//! | `members`    | node id, `u64`                     | its published addresses                  |
+//! | `sessions`   | client ID, `u128`                  | the responses kept for the client        |
+//! | `answers`    | client ID, `u128`; sequence, `u64` | one response too long for `sessions`     |
+//! | `members`    | node ID, `u64`                     | its published addresses                  |
 //! | `meta`       | `state`                            | how far the state is applied             |
-//! | `meta`       | `roster`                           | node ids given, joins, incarnations      |
+//! | `meta`       | `roster`                           | assigned node IDs, joins, incarnations   |
 //! | `access`     | kind, name                         | a user, a role or an access key          |
 //! | `tombstones` | as `history`                       | the tombstones of staged deletes         |
 //! | `signatures` | date, `u64`; signature             | the response to a signed request         |
-//! | `leases`     | lease, `i64`                       | whose it is, and until when it lives     |
-//! | `leased_keys`| lease, `i64`; the user's key       | nothing: the key is attached to it       |
+//! | `leases`     | lease, `i64`                       | its owner, TTL and deadline              |
+//! | `leased_keys`| lease, `i64`; the user's key       | empty: the key is attached to the lease  |
 //! | `recent`     | as `history`                       | versions written during a backfill       |
 //!
-//! Integers are big-endian, so that LMDB's byte order is their order. A value is stored once, in
-//! `history`, which only grows at its end. `keys` and `history` have fixed layouts that are read in
+//! Integers are big-endian, so that LMDB sorts them numerically. A value is stored once, in
+//! `history`, which is only appended to. `keys` and `history` have fixed layouts that are read in
 //! place. The small tables are postcard in an [envelope](crate::storage::envelope) with a version
-//! and a checksum. `meta` holds the version of all of it ([`meta::LAYOUT_VERSION`]).
+//! and a checksum. `meta` holds the version of the whole layout ([`meta::LAYOUT_VERSION`]).
 //!
-//! `recent` is not a [`Table`]: it holds the end of `history`, and a snapshot file stores it there.
-//! A staged delete writes its tombstones at a revision of the past. They have a table of their own, so
-//! that `history` still only grows at its end; the two tables together are the history.
+//! `recent` is not a [`Table`]. It holds the end of the history, which a snapshot file stores in
+//! `history`.
 //!
-//! Every decoder refuses what no encoder writes (short, long, impossible fields), because the disk
-//! is not trusted.
+//! A staged delete writes its tombstones at a past revision. They have a table of their own, so
+//! that `history` is still only appended to. The two tables together form the history.
+//!
+//! The disk is not trusted, so every decoder rejects records that are too short, too long or have
+//! invalid fields.
 
 pub(crate) mod access;
 pub(crate) mod history;
@@ -48,8 +50,8 @@ use crate::types::limits::{
     ENVELOPE_BYTES_MAX, KEY_BYTES_MAX, REQUEST_BYTES_CEILING, TXN_ANSWER_BYTES_MAX,
 };
 
-/// Longest value of any table: a session's record, whose answers are many but short, or one long
-/// answer, or a user's value. What is longer was not written by us.
+/// An upper bound on the length of a value in any table: a session with many short responses, one
+/// long response, or a user's value. A longer value is corrupt.
 pub(crate) const VALUE_BYTES_MAX: usize = 16 << 20;
 
 const _: () = {
@@ -57,7 +59,7 @@ const _: () = {
     assert!(TXN_ANSWER_BYTES_MAX * 2 < VALUE_BYTES_MAX);
 };
 
-/// The name of a table, as LMDB and error messages know it.
+/// A table of the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Table {
     Keys,
@@ -89,7 +91,7 @@ impl Table {
         Self::LeasedKeys,
     ];
 
-    /// The table's name in LMDB. On disks: never change one.
+    /// The table's name in LMDB. These names are persisted and must never change.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Keys => "keys",
@@ -107,22 +109,22 @@ impl Table {
     }
 }
 
-/// Bytes in a table that no encoder wrote.
+/// Why a record of a table cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LayoutError {
-    /// Fewer bytes than the fields need, or more.
+    /// The record is too short or too long for its fields.
     #[error("its length {length} does not fit its fields")]
     Length {
         /// The record's length.
         length: usize,
     },
-    /// A field holds a value that is never written.
+    /// A field has an invalid value.
     #[error("its field {field} is impossible")]
     Field {
-        /// Which one.
+        /// The name of the field.
         field: &'static str,
     },
-    /// A checked record is damaged or newer.
+    /// The record's envelope is corrupt or has a newer version.
     #[error(transparent)]
     Envelope(#[from] crate::storage::envelope::EnvelopeError),
 }

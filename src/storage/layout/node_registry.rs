@@ -1,4 +1,5 @@
-//! The node registry in the `meta` table: what the cluster remembers of its nodes.
+//! The node registry in the `meta` table: the replicated record of node IDs, joins and data
+//! directories.
 //!
 //! ```text
 //! key:   "roster"
@@ -6,8 +7,8 @@
 //!        with `EtcdRecords`, envelope 3 of the registry, the optional ID and those
 //! ```
 //!
-//! It is one record that is always written whole: it is small, because joins are bounded, and it
-//! seldom changes.
+//! It is a single record that is always rewritten in full. It seldom changes, and it is small
+//! because the number of joins in it is bounded.
 
 use super::LayoutError;
 use crate::storage::envelope;
@@ -25,7 +26,7 @@ const VERSION: u8 = 3;
 /// The record's key.
 pub(crate) const ROSTER_KEY: &[u8] = b"roster";
 
-/// The record's value.
+/// Encodes the registry in the oldest version that can hold it.
 pub(crate) fn encode_node_registry(node_registry: &StoreRegistry) -> Vec<u8> {
     match node_registry.store_id {
         id if node_registry.etcd != EtcdRecords::default() => {
@@ -36,7 +37,7 @@ pub(crate) fn encode_node_registry(node_registry: &StoreRegistry) -> Vec<u8> {
     }
 }
 
-/// [`encode_node_registry`] back.
+/// The inverse of [`encode_node_registry`].
 pub(crate) fn decode_node_registry(bytes: &[u8]) -> Result<StoreRegistry, LayoutError> {
     Ok(match envelope::unwrap_body(VERSION, bytes)?.0 {
         VERSION_WITHOUT_ID => envelope::unseal::<NodeRegistry>(VERSION_WITHOUT_ID, bytes)?.into(),

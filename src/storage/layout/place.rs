@@ -1,16 +1,16 @@
-//! The tables of the state in LMDB: those that are also in a snapshot file, and one that is not.
+//! The state's tables in LMDB: those that a snapshot file has too, and `recent`.
 
 use super::Table;
 
-/// LMDB's name for the history that was written while there was a backlog. In no snapshot file.
+/// The name of the table for history written during a backfill. Snapshot files do not have it.
 const RECENT: &str = "recent";
 
-/// A table in LMDB. Its number is part of every record's checksum. On disks: never change one.
+/// A table in LMDB. Its number is part of every record's checksum and must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
     /// One of the tables of a snapshot file.
     Of(Table),
-    /// The history that comes after a backlog.
+    /// The history written during a backfill.
     Recent,
 }
 
@@ -39,7 +39,7 @@ impl Place {
         }
     }
 
-    /// Whether each of its records links to the one before.
+    /// Returns whether each of its records links to the previous one.
     pub(crate) fn is_linked(self) -> bool {
         self == Self::Of(Table::Keys)
     }

@@ -14,7 +14,7 @@ use crate::types::ClientId;
 /// The newest version of the record, and the one written.
 const VERSION: u8 = 1;
 
-/// An answer's key.
+/// Encodes the key of a response.
 pub(crate) fn encode_response_key(client: ClientId, sequence: u64) -> [u8; 24] {
     let mut key = [0; 24];
     key[..16].copy_from_slice(&encode_client(client));
@@ -22,12 +22,12 @@ pub(crate) fn encode_response_key(client: ClientId, sequence: u64) -> [u8; 24] {
     key
 }
 
-/// An answer's value.
+/// Encodes a response as a value.
 pub(crate) fn encode_response(response: &StoredResponse) -> Vec<u8> {
     envelope::seal(VERSION, response)
 }
 
-/// [`encode_response`] back.
+/// The inverse of [`encode_response`].
 pub(crate) fn decode_response(bytes: &[u8]) -> Result<StoredResponse, LayoutError> {
     Ok(envelope::unseal(VERSION, bytes)?)
 }

@@ -6,64 +6,65 @@
 //! link            crc32 of the key before this one in the table; 0 = this is the first
 //! ```
 //!
-//! The checksum covers the table and the key. So it also detects a record that was written to the
-//! wrong key or the wrong table. Snapshot files store the bodies only; their chunks have checksums
-//! of their own.
+//! The checksum covers the table and the key, so it also detects a record that is under the wrong
+//! key or in the wrong table. Snapshot files store only the bodies, because their chunks have
+//! checksums of their own.
 
 use super::{Place, VALUE_BYTES_MAX};
 use crate::failpoint::{Fault, planted};
 
-/// Bytes before a record's body.
+/// The length of the checksum.
 const CHECKSUM_BYTES: usize = 4;
-/// Bytes of a link.
+/// The length of a link.
 const LINK_BYTES: usize = 4;
-/// The link of a table's first record; the end of an empty one.
+/// The link in a table's first record, and the end link of an empty table.
 pub(crate) const NO_LINK: u32 = 0;
 
 /// What is wrong with a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RecordError {
-    /// No record is as long or as short.
+    /// The record is too short or too long to be valid.
     #[error("a record has an impossible length of {length} bytes")]
     Length {
         /// Its length.
         length: usize,
     },
-    /// The bytes are not those that were written for this key of this table.
+    /// The checksum does not match the record, its key and its table.
     #[error("the checksum of a record is {found:08x}, its bytes give {computed:08x}")]
     Checksum {
-        /// The checksum stored.
+        /// The stored checksum.
         found: u32,
-        /// The checksum of the bytes.
+        /// The computed checksum.
         computed: u32,
     },
-    /// A key does not come after the one before it.
+    /// A key does not sort after the previous one.
     #[error("its keys are out of order")]
     Order,
-    /// A walk over all records ended before there were as many as there are.
+    /// A full scan found fewer records than the stored count.
     #[error("{left} of its records are missing")]
     Count {
-        /// How many.
+        /// The number of missing records.
         left: u64,
     },
-    /// The records around a place do not link to each other: one that was there is missing.
+    /// Two adjacent records do not link to each other, so a record between them is missing.
     #[error(
         "a record is missing: the next one links to {linked:08x}, the one before is {found:08x}"
     )]
     Link {
-        /// What the next record, or the end of the table, links to.
+        /// The link in the next record, or at the end of the table.
         linked: u32,
-        /// The link to the record before.
+        /// The link computed from the previous record.
         found: u32,
     },
 }
 
-/// The link to a record.
+/// Returns the link to the record with this key.
 pub(crate) fn link_to(key: &[u8]) -> u32 {
     crc32fast::hash(key).max(NO_LINK + 1)
 }
 
-/// The link (0, when the table has none) and the body of a value that was stored for `key`.
+/// Verifies a value stored under `key`, and returns its link and body. The link is 0 in a table
+/// without links.
 pub(crate) fn open<'a>(
     place: Place,
     key: &[u8],
@@ -73,7 +74,7 @@ pub(crate) fn open<'a>(
     let Some((found, body)) = stored.split_first_chunk::<CHECKSUM_BYTES>() else {
         return Err(RecordError::Length { length });
     };
-    // Before its bytes are touched: a damaged length may reach past what is mapped.
+    // Check the length before reading the bytes, because a corrupt length may reach beyond the map.
     if body.len() > VALUE_BYTES_MAX + LINK_BYTES {
         return Err(RecordError::Length { length });
     }
@@ -89,7 +90,7 @@ pub(crate) fn open<'a>(
     Ok((u32::from_le_bytes(*link), body))
 }
 
-/// What is stored for a record, written into `buffer` in place of what is there.
+/// Replaces the contents of `buffer` with the stored form of a record.
 pub(crate) fn seal(
     place: Place,
     key: &[u8],
@@ -107,10 +108,10 @@ pub(crate) fn seal(
     buffer[..CHECKSUM_BYTES].copy_from_slice(&checksum.to_le_bytes());
 }
 
-/// Over the table, the key and what follows the checksum.
+/// Computes the checksum over the table, the key and the bytes after the checksum field.
 fn checksum(place: Place, key: &[u8], rest: &[u8]) -> u32 {
-    // The number of the table is the state to begin with; so is the length of the key, for a byte
-    // that went from the end of a key to the front of what follows must change the sum.
+    // The table number and the key length seed the CRC. The key length is needed so that moving a
+    // byte from the end of the key to the start of the value changes the checksum.
     let start = (usize::from(place.number()) << 16) | (key.len() & 0xffff);
     let mut hasher = crc32fast::Hasher::new_with_initial(start as u32);
     hasher.update(key);
@@ -118,14 +119,14 @@ fn checksum(place: Place, key: &[u8], rest: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Checks records of all tables that are read in the order of their keys, but not through a handle.
+/// Verifies records of any table that are read in key order without a table handle.
 #[derive(Debug, Default)]
 pub(crate) struct CheckedRecords {
     keys_end: u32,
 }
 
 impl CheckedRecords {
-    /// The body of a record.
+    /// Verifies a record and its link, and returns its body.
     pub(crate) fn check<'a>(
         &mut self,
         place: Place,

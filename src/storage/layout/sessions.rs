@@ -1,4 +1,4 @@
-//! The `sessions` table: what is kept of each client so that its retries are applied once.
+//! The `sessions` table: the per-client state by which retried writes are deduplicated.
 //!
 //! ```text
 //! key:   [client id: u128]
@@ -15,54 +15,55 @@ use crate::types::{ClientId, Principal};
 /// The newest version of the record, and the one written.
 const VERSION: u8 = 1;
 
-/// Longest encoded answer kept inside the session's record, in bytes; a longer one lies in
-/// `answers`, so that a client's next write does not write it again.
+/// The longest encoded response that is stored in the session's record. A longer one is stored in
+/// `answers`, so that the client's next write does not rewrite it.
 pub(crate) const INLINE_ANSWER_BYTES_MAX: usize = 1_024;
 
 /// One client's session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SessionRecord {
-    /// Whose it is.
+    /// The principal that owns the session.
     pub(crate) owner: Principal,
     /// Replicated time of the client's last command, in milliseconds.
     pub(crate) last_active_ms: u64,
-    /// For how long after its first try the client may send a write again, in milliseconds.
+    /// How long after the first attempt the client may retry a write, in milliseconds.
     pub(crate) window_ms: u64,
-    /// Sequences below this were answered and their answers forgotten.
+    /// The client has received the responses below this sequence number, and they have been
+    /// discarded.
     pub(crate) lowest_unanswered: u64,
-    /// The answers from there on, ascending by sequence.
+    /// The remaining responses, in order of sequence number.
     pub(crate) responses: Vec<(u64, ResponseRecord)>,
 }
 
-/// An answer with what it answers.
+/// A response with the fingerprint of its request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ResponseRecord {
-    /// Of who asked and of what.
+    /// A hash of the caller and the request.
     pub(crate) fingerprint: u64,
-    /// The answer.
+    /// The response, or a reference to it.
     pub(crate) slot: ResponseSlot,
 }
 
-/// Where an answer lies. Append only.
+/// Where a response is stored. Variants may only be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ResponseSlot {
-    /// Here.
+    /// In the session's record.
     Inline(StoredResponse),
     /// In the `answers` table.
     Overflow {
-        /// What it counts among the bytes that are kept.
+        /// The size that it counts towards the limit on retained responses.
         kept_bytes: u64,
     },
 }
 
 impl ResponseRecord {
-    /// With the answer in it.
+    /// Creates a record that holds the response inline.
     pub(crate) fn inline(response: KeptResponse) -> Self {
         let KeptResponse { fingerprint, response } = response;
         Self { fingerprint, slot: ResponseSlot::Inline(response) }
     }
 
-    /// What it counts among the bytes that are kept.
+    /// Returns the size that it counts towards the limit on retained responses.
     pub(crate) fn kept_bytes(&self) -> u64 {
         match &self.slot {
             ResponseSlot::Inline(response) => kept_bytes(response),
@@ -72,24 +73,24 @@ impl ResponseRecord {
 }
 
 impl ResponseSlot {
-    /// Whether it is an answer that belongs into the `answers` table.
+    /// Returns whether this is an inline response that belongs in the `answers` table.
     pub(crate) fn is_long(&self) -> bool {
         matches!(self, Self::Inline(response) if response_bytes(response) > INLINE_ANSWER_BYTES_MAX)
     }
 }
 
-/// The bytes of an encoded answer, without its envelope.
+/// Returns the encoded length of a response, without its envelope.
 pub(crate) fn response_bytes(response: &StoredResponse) -> usize {
     postcard::experimental::serialized_size(response)
         .expect("no field of an answer refuses to be serialised")
 }
 
-/// A client's key.
+/// Encodes a client ID as a key.
 pub(crate) fn encode_client(client: ClientId) -> [u8; 16] {
     client.0.to_be_bytes()
 }
 
-/// [`encode_client`] back.
+/// The inverse of [`encode_client`].
 pub(crate) fn decode_client(bytes: &[u8]) -> Result<ClientId, LayoutError> {
     match take::<16>(bytes)? {
         (client, []) => Ok(ClientId(u128::from_be_bytes(*client))),
@@ -97,12 +98,12 @@ pub(crate) fn decode_client(bytes: &[u8]) -> Result<ClientId, LayoutError> {
     }
 }
 
-/// A session's value.
+/// Encodes a session as a value.
 pub(crate) fn encode_session(record: &SessionRecord) -> Vec<u8> {
     envelope::seal(VERSION, record)
 }
 
-/// [`encode_session`] back.
+/// The inverse of [`encode_session`].
 pub(crate) fn decode_session(bytes: &[u8]) -> Result<SessionRecord, LayoutError> {
     Ok(envelope::unseal(VERSION, bytes)?)
 }

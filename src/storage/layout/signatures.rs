@@ -13,7 +13,7 @@ use crate::types::SignatureKey;
 /// The newest version of the record, and the one written.
 const VERSION: u8 = 1;
 
-/// A signature's key: in the order of dates.
+/// Encodes the key of a signature. The keys sort by date.
 pub(crate) fn encode_signature_key(key: &SignatureKey) -> [u8; 40] {
     let mut bytes = [0; 40];
     bytes[..8].copy_from_slice(&key.dated_seconds.to_be_bytes());
@@ -21,7 +21,7 @@ pub(crate) fn encode_signature_key(key: &SignatureKey) -> [u8; 40] {
     bytes
 }
 
-/// [`encode_signature_key`] back.
+/// The inverse of [`encode_signature_key`].
 pub(crate) fn decode_signature_key(bytes: &[u8]) -> Result<SignatureKey, LayoutError> {
     let (dated, rest) = take::<8>(bytes)?;
     match take::<32>(rest)? {
@@ -33,12 +33,12 @@ pub(crate) fn decode_signature_key(bytes: &[u8]) -> Result<SignatureKey, LayoutE
     }
 }
 
-/// A signature's value.
+/// Encodes the value of a signature.
 pub(crate) fn encode_signature(kept: &KeptSignature) -> Vec<u8> {
     envelope::seal(VERSION, kept)
 }
 
-/// [`encode_signature`] back.
+/// The inverse of [`encode_signature`].
 pub(crate) fn decode_signature(bytes: &[u8]) -> Result<KeptSignature, LayoutError> {
     Ok(envelope::unseal(VERSION, bytes)?)
 }

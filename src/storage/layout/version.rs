@@ -24,14 +24,14 @@ use super::{LayoutError, take};
 use crate::storage::field::Field;
 use crate::types::{Revision, VersionMeta};
 
-/// Bytes of an encoded revision.
+/// The length of an encoded revision.
 pub(crate) const REVISION_BYTES: usize = 12;
 const FLAGS: Field<1> = Field::at(0);
 const CREATE_REVISION: Field<8> = FLAGS.then();
 const VERSION: Field<8> = CREATE_REVISION.then();
 const LEASE: Field<8> = VERSION.then();
 const DEPTH: Field<8> = LEASE.then();
-/// Bytes before the pointers.
+/// The length of the fields before the pointers.
 const FIXED_BYTES: usize = DEPTH.end();
 /// Each level's pointers skip this many of the level below.
 pub(crate) const CHAIN_FANOUT: u64 = 16;
@@ -47,7 +47,7 @@ pub(crate) struct LiveVersion {
 }
 
 impl LiveVersion {
-    /// What the machine sees of it.
+    /// Converts it to the form that the state machine uses.
     pub(crate) fn meta(self, mod_revision: Revision) -> VersionMeta {
         let Self { create_revision, version, lease } = self;
         VersionMeta { create_revision, mod_revision, version, lease }
@@ -60,12 +60,12 @@ impl From<&VersionMeta> for LiveVersion {
     }
 }
 
-/// A version and its place in the key's chain, read in place.
+/// A version and its position in the key's chain, read in place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VersionRecord<'a> {
-    /// None = a tombstone.
+    /// `None` for a tombstone.
     pub(crate) live: Option<LiveVersion>,
-    /// The version's place in the chain, from 1.
+    /// The version's position in the chain, counted from 1.
     pub(crate) depth: u64,
     pub(crate) pointers: Pointers<'a>,
 }
@@ -75,7 +75,7 @@ pub(crate) struct VersionRecord<'a> {
 pub(crate) struct Pointers<'a>(&'a [[u8; REVISION_BYTES]]);
 
 impl<'a> Pointers<'a> {
-    /// Those of the first version of a key.
+    /// The pointers of a key's first version.
     #[cfg(test)]
     pub(crate) const NONE: Self = Self(&[]);
 
@@ -103,7 +103,7 @@ pub(crate) fn pointer_count(depth: u64) -> usize {
     }
 }
 
-/// A revision as bytes in its own order.
+/// Encodes a revision so that the bytes sort in revision order.
 pub(crate) fn encode_revision(revision: Revision) -> [u8; REVISION_BYTES] {
     let mut bytes = [0; REVISION_BYTES];
     bytes[..8].copy_from_slice(&revision.main.to_be_bytes());
@@ -111,7 +111,7 @@ pub(crate) fn encode_revision(revision: Revision) -> [u8; REVISION_BYTES] {
     bytes
 }
 
-/// [`encode_revision`] back.
+/// The inverse of [`encode_revision`].
 pub(crate) fn decode_revision(bytes: &[u8; REVISION_BYTES]) -> Revision {
     let [a, b, c, d, e, f, g, h, i, j, k, l] = *bytes;
     Revision::new(u64::from_be_bytes([a, b, c, d, e, f, g, h]), u32::from_be_bytes([i, j, k, l]))
@@ -132,7 +132,7 @@ pub(crate) fn encode_version(buffer: &mut Vec<u8>, record: &VersionRecord<'_>) {
     buffer.extend_from_slice(record.pointers.0.as_flattened());
 }
 
-/// Reads a version off the front of a record; returns the rest too.
+/// Decodes the version at the start of `bytes`, and returns it with the remaining bytes.
 pub(crate) fn decode_version(bytes: &[u8]) -> Result<(VersionRecord<'_>, &[u8]), LayoutError> {
     let (fixed, rest) = take::<FIXED_BYTES>(bytes)?;
     let depth = u64::from_be_bytes(DEPTH.of(fixed));
@@ -172,7 +172,7 @@ pub(super) mod tests {
         })
     }
 
-    /// Depths of every number of levels, with as many pointers as belong to them.
+    /// Generates depths with various numbers of levels, each with the matching number of pointers.
     pub(in super::super) fn chains() -> impl Strategy<Value = (u64, Vec<[u8; REVISION_BYTES]>)> {
         let depths = prop_oneof![1..40u64, 250..260u64, 1..u64::MAX];
         depths.prop_flat_map(|depth| {

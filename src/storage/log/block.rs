@@ -1,27 +1,28 @@
-//! One block of a segment, which says of itself what it is.
+//! A self-describing block of a segment.
 //!
 //! ```text
-//! [crc32: u32, over all else of the block][magic "CFJ2"][salt: u64]
-//! [number: u64][place: u32][bytes: u32][last term: u64][last index + 1: u64][body, zeros]
+//! [crc32: u32, over the rest of the block][magic "CFJ2"][salt: u64]
+//! [number: u64][part: u32][bytes: u32][last term: u64][last index + 1: u64][body, zeros]
 //! ```
 //!
-//! Numbers are little-endian. `number` is the record's, `place` the block's in it, `bytes` the
-//! length of the record's whole body, `last` the log's last entry once the record counts (0 = the
-//! log is empty). A block of the number 0 belongs to no record: it fills a new segment, or is
-//! the header of a segment of log format 2.
+//! Integers are little-endian. `number` is the record's number, `part` is the block's index in the
+//! record, and `bytes` is the length of the record's whole body. `last` is the log's last entry
+//! after the record, or 0 if the log is empty. A block with number 0 belongs to no record. It is a
+//! filler in a new segment, or the header of a segment in log format 2.
 //!
-//! What must stay true:
+//! # Invariants
 //!
-//! - **Every block of a segment is whole at all times**: a segment is made of filling blocks, and
-//!   a write of a block leaves the old one or the new one. So bytes that are no block (zeros, a
-//!   flipped bit) are damage, wherever they are found.
-//! - Where a block lies says nothing about what it is: a record that went astray is told by its
-//!   number and place.
+//! - **Every block of a segment is valid at all times.** A segment is created full of filler
+//!   blocks, and writing a block leaves either the old or the new one. So an invalid block, such as
+//!   zeros or one with a flipped bit, always means corruption.
+//! - A block is identified by its header, not by its offset. A misdirected write is detected by its
+//!   `number` and `part`.
 
 use crate::storage::field::Field;
 use crate::types::LogId;
 
-/// Records begin at multiples of this: at least the block of any file system or disk in use.
+/// The size of a block, and the alignment of records. It is no smaller than the block of any common
+/// file system or disk.
 pub(super) const BLOCK_BYTES: usize = 4096;
 
 const CHECKSUM: Field<4> = Field::at(0);
@@ -33,51 +34,51 @@ const BYTES: Field<4> = PLACE.then();
 const LAST_TERM: Field<8> = BYTES.then();
 const LAST_END: Field<8> = LAST_TERM.then();
 
-/// The bytes of a block before its body.
+/// The length of a block's header.
 pub(super) const HEADER_BYTES: usize = LAST_END.end();
-/// The bytes of a record's body in one block.
+/// The number of bytes of a record's body that fit in one block.
 pub(super) const BODY_BYTES: usize = BLOCK_BYTES - HEADER_BYTES;
 
-/// What `MAGIC` holds in a block of this format.
+/// The magic number of this format.
 pub(super) const CFJ2: [u8; 4] = *b"CFJ2";
 
-/// What a block says of itself.
+/// The header of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    /// Drawn when the journal was begun; no client can know it.
+    /// A random number chosen when the journal was started. No client can know it.
     pub(super) salt: u64,
-    /// The record's number; 0 = no record's.
+    /// The record's number, or 0 if the block belongs to no record.
     pub(super) number: u64,
-    /// The block's place in the record; in a segment's header, the segment.
+    /// The block's index in the record. In a segment's header, the number of the segment.
     pub(super) place: u32,
-    /// Bytes of the record's body.
+    /// The length of the record's body.
     pub(super) bytes: u32,
-    /// The log's last entry once the record counts.
+    /// The log's last entry after this record.
     pub(super) last: Option<LogId>,
 }
 
 impl Header {
-    /// How many blocks the record has.
+    /// Returns the number of blocks in the record.
     pub(super) fn blocks(&self) -> usize {
         blocks_of(self.bytes as usize)
     }
 }
 
-/// How many blocks a body takes, at least one.
+/// Returns the number of blocks that a body needs, which is at least one.
 pub(super) fn blocks_of(body_bytes: usize) -> usize {
     body_bytes.div_ceil(BODY_BYTES).max(1)
 }
 
-/// What lies in a block.
+/// A decoded block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Block<'bytes> {
-    /// A whole block, with its part of the body and what fills it up.
+    /// A valid block, with its part of the body and any padding.
     Whole(Header, &'bytes [u8]),
-    /// Neither what was written last nor what was there before.
+    /// The length, the magic number or the checksum is wrong.
     Damaged,
 }
 
-/// Reads a block.
+/// Decodes and verifies a block.
 pub(super) fn read(block: &[u8]) -> Block<'_> {
     if block.len() != BLOCK_BYTES || MAGIC.of(block) != CFJ2 {
         return Block::Damaged;
@@ -100,7 +101,7 @@ pub(super) fn read(block: &[u8]) -> Block<'_> {
     Block::Whole(header, &block[HEADER_BYTES..])
 }
 
-/// Makes `block`, whose body is there already, a whole one.
+/// Writes the header and the checksum into `block`, which already holds its body.
 pub(super) fn seal(block: &mut [u8], header: &Header) {
     let (term, end) = header.last.map_or((0, 0), |last| (last.term, last.index + 1));
     MAGIC.put(block, CFJ2);
@@ -127,7 +128,7 @@ pub(super) const DIRECT: i32 = libc::O_DIRECT;
 #[cfg(not(target_os = "linux"))]
 pub(super) const DIRECT: i32 = 0;
 
-/// Whole blocks at an address that is a multiple of a block.
+/// A buffer of whole blocks that is aligned to the block size.
 #[derive(Debug, Default)]
 pub(super) struct AlignedBuffer {
     bytes: Vec<u8>,

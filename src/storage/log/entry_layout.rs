@@ -1,12 +1,11 @@
-//! The bytes of one log entry.
+//! The encoding of a log entry.
 //!
 //! ```text
 //! key    index: u64 big-endian, so that LMDB's byte order is the log's order
 //! value  an envelope of version 1 around a `LogEntry` in postcard
 //! ```
 //!
-//! The entry repeats its index inside the checksum: an entry under another's key is detected like
-//! one with a flipped bit.
+//! The entry repeats its index under the checksum, so an entry under the wrong key is detected too.
 
 use std::path::Path;
 
@@ -18,16 +17,16 @@ use crate::types::{LogEntry, LogId};
 /// The newest version of an entry this release reads, and the one it writes.
 const ENTRY_VERSION: u8 = 1;
 
-/// Why bytes are not the entry they should be.
+/// Why an entry cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum EntryError {
-    /// The envelope does not open.
+    /// The envelope is corrupt or has a newer version.
     #[error(transparent)]
     Envelope(#[from] EnvelopeError),
-    /// It is another entry.
+    /// The entry has a different index than its key.
     #[error("it holds entry {found}")]
     Misplaced {
-        /// The index inside.
+        /// The index in the entry.
         found: u64,
     },
     /// Its membership names a voter without an address.
@@ -35,13 +34,13 @@ pub(super) enum EntryError {
     Membership,
 }
 
-/// Writes `entry`'s bytes into `buffer`, in place of what was there.
+/// Replaces the contents of `buffer` with the encoded entry.
 pub(super) fn encode(entry: &RaftEntry, buffer: &mut Vec<u8>) {
     buffer.clear();
     append(entry, buffer);
 }
 
-/// Writes `entry`'s bytes at the end of `buffer`.
+/// Appends the encoded entry to `buffer`.
 pub(super) fn append(entry: &RaftEntry, buffer: &mut Vec<u8>) {
     envelope::seal_into(buffer, ENTRY_VERSION, &entry_from_openraft(entry));
 }
@@ -53,7 +52,7 @@ pub(super) fn log_id(bytes: &[u8]) -> Option<LogId> {
     (version == ENTRY_VERSION).then_some(log_id)
 }
 
-/// Reads the entry `index` back.
+/// Decodes an entry, which must have this `index`.
 pub(super) fn decode(index: u64, bytes: &[u8]) -> Result<RaftEntry, EntryError> {
     let entry = decode_any(bytes)?;
     match entry.log_id.index {
@@ -62,13 +61,13 @@ pub(super) fn decode(index: u64, bytes: &[u8]) -> Result<RaftEntry, EntryError> 
     }
 }
 
-/// Reads an entry back, whichever it is.
+/// Decodes an entry without checking its index.
 pub(super) fn decode_any(bytes: &[u8]) -> Result<RaftEntry, EntryError> {
     let entry: LogEntry = envelope::unseal(ENTRY_VERSION, bytes)?;
     entry_to_openraft(entry).ok_or(EntryError::Membership)
 }
 
-/// How an operator hears of it.
+/// Converts a decoding error to a storage error that names the entry.
 pub(super) fn storage_error(index: u64, path: &Path, error: EntryError) -> StorageError {
     match error {
         EntryError::Envelope(error @ EnvelopeError::NewerVersion { .. }) => {

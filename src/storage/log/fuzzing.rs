@@ -10,10 +10,10 @@ use crate::storage::fuzzing::{body, tried_twice};
 use crate::storage::names::DATABASE;
 use crate::types::{LogEntry, LogEntryPayload, LogId, MembershipConfig};
 
-/// A log entry: what decodes encodes to the same entry.
+/// Fuzzes a log entry. Whatever decodes must round-trip.
 pub fn entry(bytes: &[u8]) {
     tried_twice(bytes, |bytes| {
-        // Whatever index the bytes name is the one that is asked for.
+        // Expect the index that the input holds.
         let index = match entry_layout::decode(u64::MAX, bytes) {
             Err(entry_layout::EntryError::Misplaced { found }) => found,
             _ => u64::MAX,
@@ -26,7 +26,7 @@ pub fn entry(bytes: &[u8]) {
     });
 }
 
-/// Real entries, and a journal with one of each write.
+/// Returns valid entries, and a journal record with each other kind of write.
 pub fn seeds() -> Vec<Vec<u8>> {
     [entry_seeds(), journal::fuzzing::seeds()].concat()
 }
@@ -51,19 +51,19 @@ fn entry_seeds() -> Vec<Vec<u8>> {
     encoded.into()
 }
 
-/// The body of a journal record, and a segment of one.
+/// Fuzzes the body of a record, and a journal segment.
 pub fn journal(bytes: &[u8]) {
-    // Any outcome is right; a panic is not.
+    // Any result is acceptable. Only a panic is a failure.
     journal::fuzzing::body(bytes);
     journal::fuzzing::segment(bytes);
     super::segments::fuzz_body(bytes);
 }
 
-/// The records beside the entries.
+/// Fuzzes the records of the `meta` table.
 pub fn records(bytes: &[u8]) {
     let path = Path::new("/fuzzed");
     tried_twice(bytes, |bytes| {
-        // Any outcome is right; a panic is not.
+        // Any result is acceptable. Only a panic is a failure.
         let _ = meta_layout::decode::<meta_layout::FormatRecord>(path, bytes);
         let _ = meta_layout::decode::<meta_layout::LogRecord>(path, bytes);
     });

@@ -1,13 +1,13 @@
-//! The log's memory and its queue of writes, shared by its handles, readers and threads.
+//! The log's in-memory state and write queue, shared by its handles, readers and threads.
 //!
-//! Every write changes the memory (tail, last and purged log id) and joins the queue in one
-//! critical section, so memory and disk see the same order. The lock is held for a few reference
-//! counts, and never while waiting for the disk or across an `.await`.
+//! Every write updates the in-memory state (the tail, and the last and purged log IDs) and joins
+//! the queue in one critical section. So memory and disk see the same order. The lock is held only
+//! briefly, and never while waiting for the disk or across an `.await`.
 //!
-//! What holds under the lock: the readable entries are `first_index ..= last`. Those from the
-//! tail's first on are in memory, and **those before it are readable on the disk**, because the tail
-//! gives up no others. So a read that is planned under the lock finds every readable entry, whatever
-//! is truncated or purged afterwards.
+//! Under the lock, the readable entries are `first_index ..= last`. Those from the start of the
+//! tail on are in memory. **All earlier ones are readable on disk**, because the tail evicts no
+//! others. So a read that is planned under the lock finds every readable entry, whatever is
+//! truncated or purged afterwards.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,7 +28,8 @@ use crate::clock;
 use crate::consensus::{RaftEntry, RaftLogId, RaftVote, TypeConfig};
 use crate::storage::{FatalSink, StorageError};
 
-/// A write that took longer was a stall, and says little of the next one.
+/// The cap on the estimated write time. A longer write was a stall, and does not predict the next
+/// one.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(4);
 
 /// The shortest time without progress that counts as a stall.
@@ -37,14 +38,13 @@ const STALL_MIN: Duration = Duration::from_secs(1);
 /// A vote, and the last entry of the log.
 pub type SavingVote = (RaftVote, Option<RaftLogId>);
 
-/// Everything that was queued at one moment: one record.
+/// All writes that were queued at one moment. They are written as one record.
 pub(super) struct Batch {
-    /// The writes, in order; at the end what is known to be committed, when the disk does not
-    /// know it yet.
+    /// The writes, in order. The commit index comes last, if it has not been saved yet.
     tasks: Vec<Task>,
-    /// The number of the last write.
+    /// The sequence number of the last write.
     pub(super) sequence: u64,
-    /// Where the log ends once it is written.
+    /// The log's last entry after this batch.
     pub(super) last: Option<RaftLogId>,
 }
 
@@ -54,7 +54,7 @@ impl Batch {
         self.tasks.iter().map(|task| &task.write)
     }
 
-    /// Tells everybody who waits.
+    /// Sends the outcome to every waiting caller.
     pub(super) fn finish(self, outcome: &Outcome) {
         for task in self.tasks {
             task.waiting.finish(outcome);
@@ -62,15 +62,15 @@ impl Batch {
     }
 }
 
-/// What the writer thread has to do.
+/// The next piece of work for the writer thread.
 pub(super) enum Taken {
-    /// Write this.
+    /// Write this batch.
     Batch(Batch),
-    /// Nothing was to be written for as long as it would wait.
+    /// The wait timed out without a write.
     Idle,
     /// Finish the conversion to these segments.
     Successor(SegmentWriter),
-    /// The log is closed and all is written, or it failed.
+    /// The log is closed and fully written, or it has failed.
     Closed,
 }
 
@@ -81,7 +81,7 @@ pub(super) enum Disk {
     Database(Arc<LogTables>),
 }
 
-/// One log's shared part.
+/// The state that a log's handles, readers and threads share.
 pub(super) struct LogCore {
     pub(super) path: PathBuf,
     pub(super) options: LogOptions,
@@ -89,27 +89,27 @@ pub(super) struct LogCore {
     permits: Arc<Semaphore>,
     state: Mutex<LockedState>,
     work: Condvar,
-    /// The vote that is on its way to the disk, and where the log ended then.
+    /// The vote that is being saved, with the log's last entry at the time it was queued.
     pub(super) saving_vote: watch::Sender<Option<SavingVote>>,
 }
 
-/// What is under the lock.
+/// The state that the lock protects.
 pub(super) struct LockedState {
-    /// The last entry that is gone.
+    /// The last purged entry.
     pub(super) purged: Option<RaftLogId>,
     /// The last entry, or `purged` when there is none.
     pub(super) last: Option<RaftLogId>,
-    /// The first entry that can be read, if any can.
+    /// The index of the first readable entry, if there is one.
     pub(super) first_index: u64,
-    /// The last vote on the disk.
+    /// The last durable vote.
     pub(super) vote: Option<RaftVote>,
     /// An entry known to be committed.
     pub(super) committed: Option<RaftLogId>,
-    /// What was acknowledged and lost.
+    /// Acknowledged entries that were lost.
     pub(super) lost: Option<LostRecord>,
-    /// The first entry that may be cut off: those before it are committed.
+    /// The first entry that may be truncated. All earlier ones are committed.
     cut_first: u64,
-    /// How long the last writes took.
+    /// An estimate of the duration of a write, from the recent ones.
     pub(super) write_time: Duration,
     /// Since when writes have been pending without one completing.
     pending_since: Option<Instant>,
@@ -207,7 +207,7 @@ impl LogCore {
         Ok(())
     }
 
-    /// Queues the vote; returns the receiver of the outcome.
+    /// Queues the vote, and returns the receiver of the outcome.
     pub(super) fn save_vote(&self, vote: RaftVote) -> Result<Pending, StorageError> {
         let mut state = self.lock();
         state.check_open()?;
@@ -218,7 +218,8 @@ impl LogCore {
         Ok(outcome)
     }
 
-    /// Queues that what was lost is there again; returns the receiver of the outcome.
+    /// Queues a write that clears the record of lost entries, and returns the receiver of the
+    /// outcome.
     pub(super) fn made_good(&self) -> Result<Pending, StorageError> {
         let mut state = self.lock();
         state.check_open()?;
@@ -228,13 +229,13 @@ impl LogCore {
         Ok(outcome)
     }
 
-    /// No entry up to `index` is cut off from now on.
+    /// Forbids the truncation of entries up to `index` from now on.
     pub(super) fn is_applied(&self, index: u64) {
         let mut state = self.lock();
         state.cut_first = state.cut_first.max(index + 1);
     }
 
-    /// Notes what is known to be committed; the next transaction takes it along.
+    /// Records the commit index. It is saved with the next batch.
     pub(super) fn save_committed(&self, committed: RaftLogId) -> Result<(), StorageError> {
         let mut state = self.lock();
         state.check_open()?;
@@ -244,15 +245,16 @@ impl LogCore {
         Ok(())
     }
 
-    /// Removes the entries after `keep` (all, when none) from memory and queues the same for the
-    /// disk; returns the receiver of the outcome, none when there was nothing to remove.
+    /// Removes the entries after `keep` from memory, or all entries if it is `None`, and queues the
+    /// same for the disk. Returns the receiver of the outcome, or `None` if there was nothing to
+    /// remove.
     pub(super) fn truncate_after(
         &self,
         keep: Option<RaftLogId>,
     ) -> Result<Option<Pending>, StorageError> {
         let mut state = self.lock();
         state.check_open()?;
-        // Nothing at or below the purged entry can be removed again.
+        // Purged entries cannot be truncated.
         let keep = match (keep, state.purged) {
             (Some(keep), Some(purged)) if keep.index <= purged.index => Some(purged),
             (None, purged) => purged,
@@ -276,8 +278,8 @@ impl LogCore {
         Ok(Some(outcome))
     }
 
-    /// Removes the entries up to `log_id` from memory and queues the same for the disk. The log
-    /// then ends at `log_id` at least.
+    /// Removes the entries up to `log_id` from memory, and queues the same for the disk. If the log
+    /// ended before `log_id`, it now ends there.
     pub(super) fn purge(&self, log_id: RaftLogId) -> Result<(), StorageError> {
         let mut state = self.lock();
         state.check_open()?;
@@ -295,7 +297,7 @@ impl LogCore {
         Ok(())
     }
 
-    /// Refuses writes from now on; the writer thread ends when the queue is empty.
+    /// Rejects further writes. The writer thread exits once the queue is empty.
     pub(super) fn close(&self) {
         let mut state = self.lock();
         if matches!(state.phase, Phase::Open) {
@@ -306,7 +308,7 @@ impl LogCore {
         self.work.notify_one();
     }
 
-    /// Hands the segments of a conversion to the writer thread.
+    /// Passes the segments of a conversion to the writer thread.
     pub(super) fn offer_successor(&self, successor: SegmentWriter) -> Result<(), StorageError> {
         let mut state = self.lock();
         state.check_open()?;
@@ -315,7 +317,7 @@ impl LogCore {
         Ok(())
     }
 
-    /// Waits for something to write and takes all of it; with `wait_max`, for so long.
+    /// Waits for work, at most for `wait_max`, and takes all queued writes.
     pub(super) fn take_batch(&self, wait_max: Option<Duration>) -> Taken {
         let mut state = self.lock();
         loop {
@@ -351,10 +353,10 @@ impl LogCore {
         Taken::Batch(Batch { tasks, sequence: state.sequence, last: state.last })
     }
 
-    /// The batch is on the disk: tells everybody.
+    /// Records that the batch is durable, and notifies its callers.
     pub(super) fn complete(&self, batch: Batch, took: Duration) {
         let mut state = self.lock();
-        // It rises at once and falls gradually.
+        // The estimate rises immediately and falls gradually.
         state.write_time = took.max((state.write_time + took) / 2).min(WRITE_TIME_MAX);
         state.pending_since = (!state.queue.is_empty()).then(clock::monotonic);
         for write in batch.writes() {
@@ -374,13 +376,13 @@ impl LogCore {
         batch.finish(&Ok(()));
     }
 
-    /// The tables hold every write up to `sequence`: memory need not any more.
+    /// Records that the tables hold every write up to `sequence`, so that the tail may evict them.
     pub(super) fn checkpointed(&self, sequence: u64) {
         self.lock().tail.evict(self.options.tail_bytes_max, sequence);
     }
 
-    /// A write failed: nothing is written any more, and everybody is told. Returns the failure;
-    /// the first, when there was one already.
+    /// Puts the log into the failed state, and fails all queued writes. Returns the first failure,
+    /// which may be an earlier one.
     pub(super) fn fail(&self, error: Arc<StorageError>) -> Arc<StorageError> {
         if let Err(failed) = rebuild::note_damage(&self.path, &error) {
             tracing::error!(error = %failed, "the next start may find the same damage again");
@@ -389,7 +391,8 @@ impl LogCore {
         if let Phase::Failed(first) = &state.phase {
             return first.clone();
         }
-        // Before anybody can find the log failed: the node names the first reason that it hears.
+        // Report before any caller can see the failed state, because the node keeps only the first
+        // error.
         self.fatal.report(error.clone());
         state.phase = Phase::Failed(error.clone());
         let (queued, _successor) = (std::mem::take(&mut state.queue), state.successor.take());
@@ -400,28 +403,28 @@ impl LogCore {
         error
     }
 
-    /// A read failed: openraft cannot go on without what it asked for, so neither can the node.
-    /// What it found damaged the next start must not find again by the same read.
+    /// Reports a failed read as fatal, because openraft cannot continue without the entries.
+    /// Corruption is also recorded on disk, so that the next start does not fail at the same read.
     pub(super) fn read_failed(&self, error: StorageError) -> std::io::Error {
         let error = Arc::new(rebuild::note_damage(&self.path, &error).err().unwrap_or(error));
         self.fatal.report(error.clone());
         std::io::Error::other(error)
     }
 
-    /// Returns the error for an entry that must be there.
+    /// Returns the error for a missing entry.
     pub(super) fn missing(&self, index: u64) -> StorageError {
         StorageError::MissingEntry { index, path: self.path.clone() }
     }
 
-    /// Bytes appended and not committed.
+    /// Returns the size of the entries that are appended but not yet durable.
     pub(super) fn queued_bytes(&self) -> usize {
         self.options.queue_bytes_max.saturating_sub(self.permits.available_permits())
     }
 
-    /// Returns when whatever was appended before is on the disk and openraft was told, or the log
-    /// takes no more.
+    /// Waits until all earlier appends are durable and openraft has been notified, or until the log
+    /// is closed.
     pub(super) async fn flushed(&self) {
-        // Every append gives back what it took of the bound.
+        // Each append releases its permits when it completes.
         let all = u32::try_from(self.options.queue_bytes_max).unwrap_or(u32::MAX);
         let _closed = self.permits.acquire_many(all).await;
     }
@@ -455,7 +458,7 @@ impl LockedState {
         }
     }
 
-    /// Why nothing can be written.
+    /// Returns the error with which writes are rejected.
     pub(super) fn refusal(&self) -> StorageError {
         match &self.phase {
             Phase::Failed(error) => StorageError::Failed(error.clone()),

@@ -1,10 +1,10 @@
-//! The replicated log on the disk: what a node acknowledged, it finds here again.
+//! The Raft log on disk. Every entry that a node has acknowledged survives a restart.
 //!
 //! ```text
 //!   append, truncate, purge, vote          reads
 //!            |                               |
 //!            v                               v
-//!   shared:  queue  +  tail (entries in memory: all that the disk lacks, and recent ones)
+//!   core:    queue  +  tail (entries in memory: all that the disk lacks, and recent ones)
 //!            |                               |
 //!            v  one OS thread                |  entries before the tail
 //!   writer:  everything queued in one record, one sync, then all callbacks
@@ -13,35 +13,34 @@
 //!   segments: a numbered series of files, which are reused after a purge
 //! ```
 //!
-//! The vote is in two small files beside them. Until an upgrade is finished, `database` takes the place
-//! of `segments`.
+//! The vote is stored in two small files in the same directory. Until an upgrade is finished,
+//! `database` is used instead of `segments`.
 //!
-//! Reading order: `options`, `write`, `entry_layout`, `record` and `block` (the bytes), `segments`,
-//! `vote`, `tail`, `log_core` (what every method changes under one lock), `writer`, `running` (opening
-//! it all), `reader`, `store` (the handle), `raft` (openraft's trait).
+//! Reading order: `options`, `write`, `entry_layout`, `record` and `block` (the formats),
+//! `segments`, `vote`, `tail`, `log_core` (the state under the lock), `writer`, `running` (startup
+//! and shutdown), `reader`, `store` (the handle), `raft` (openraft's trait).
 //!
-//! What holds, whatever happens:
+//! # Invariants
 //!
-//! - **Order.** Everything that writes is applied in the order it was asked for. The order is that
-//!   of taking the one lock, under which memory and queue change together.
-//! - **Readable at once, acknowledged late.** An entry is readable when `append` returns, and its
-//!   callback runs only after the write that holds it returned from its sync.
-//! - **No holes.** An append that does not follow the last entry is refused, and a read that finds
-//!   an entry missing between two others is an error, never a shorter answer.
-//! - **Purging is one small record.** It is durable before the entries it covers are deleted;
-//!   entries at or below it are never read again.
-//! - **Failure is final.** After a failed write or sync nobody knows what the disk holds, so the
-//!   store reports to its [`FatalSink`](super::FatalSink), fails every callback, and refuses all later writes. A
-//!   fresh process reads what is there; everything acknowledged is.
-//! - **Damage is never taken for an end.** What is whole before a damaged record
-//!   counts; the log remembers durably that it lost something acknowledged ([`LogStore::lost`])
-//!   until it is told that the node has it again. Anything else that must be there and is not, or
-//!   is not what was written, is refused by name; whoever has a state can make a log behind it
-//!   (`rebuild`).
-//! - **What was applied is never cut off**: such a truncation fails, and failure is final.
+//! - **Writes are ordered.** They take effect in the order in which they acquire the lock, under
+//!   which the in-memory state and the queue change together.
+//! - **An entry is readable before it is acknowledged.** It is readable when `append` returns. Its
+//!   callback runs only after it has been synced.
+//! - **There are no gaps.** An append that does not follow the last entry is rejected. A read that
+//!   finds an entry missing between two others fails instead of returning fewer entries.
+//! - **A purge is one small record.** It is durable before its entries are deleted. Purged entries
+//!   are never read again.
+//! - **A failure is fatal.** After a failed write or sync the contents of the disk are unknown. The
+//!   store reports to its [`FatalSink`](super::FatalSink), fails every callback, and rejects all
+//!   later writes. A new process recovers everything that was acknowledged.
+//! - **Corruption is never mistaken for the end of the log.** The records before a corrupt one are
+//!   kept. The log durably records that it lost acknowledged entries ([`LogStore::lost`]) until the
+//!   node has received them again. Any other missing or corrupt part causes an error that names it.
+//!   A node with an intact state can then replace the log (`rebuild`).
+//! - **Applied entries are never truncated.** An attempt to do so is a fatal failure.
 //!
-//! `save_committed` never waits for the disk: the index rides on the next write. After a
-//! crash it may be old, which costs a longer replay and nothing else.
+//! `save_committed` never waits for the disk, because the commit index is saved with the next
+//! write. After a crash it may be stale, which only makes the replay longer.
 
 mod block;
 mod database;

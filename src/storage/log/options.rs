@@ -1,36 +1,38 @@
-//! The log's limits, each with what it bounds.
+//! The log's size limits and tuning options.
 
 use std::time::Duration;
 
-/// How large the log and its memory may grow.
+/// The log's size limits and tuning options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogOptions {
     /// The size of each segment of a new log, unless its disk is small.
     pub segment_bytes: usize,
-    /// In format 2, the size the environment can grow to, in bytes of address space.
-    /// When it is full the node stops; it starts again with a larger map.
+    /// In format 2, the maximum size of the environment, in bytes of address space. When it is full
+    /// the node stops, and can be restarted with a larger map.
     pub map_bytes: u64,
-    /// Bytes of recent entries kept in memory, so that replication and apply do not read them
-    /// from the disk again. Entries that cannot be read there yet are kept beyond it.
+    /// The size of the recent entries that are cached for replication and apply. Entries that are
+    /// not yet readable on disk are kept even beyond this limit.
     pub tail_bytes_max: usize,
-    /// Bytes of entries appended and not committed yet; an append beyond it waits. A single
-    /// append may exceed it when nothing else is queued.
+    /// The maximum size of the entries that are appended but not yet durable. Further appends wait.
+    /// A single append may exceed the limit when nothing else is queued.
     pub queue_bytes_max: usize,
-    /// Bytes of entries a limited read answers, unless its first entry alone is larger.
+    /// The maximum size of the entries that a limited read returns, unless its first entry alone is
+    /// larger.
     pub read_bytes_max: usize,
     /// This and the following options apply to format 2 only.
     ///
-    /// Bytes of each of the journal's two segments, made when the log is first opened. Writes wait
-    /// for the tables when both are full. 0 = no journal: every batch is a transaction of the tables.
+    /// The size of each of the journal's two segments, which are created when the log is first
+    /// opened. When both are full, writes wait for a checkpoint. With 0 there is no journal, and
+    /// every batch is an LMDB transaction.
     pub journal_segment_bytes: usize,
-    /// After so many bytes of entries, what the journal holds is put into the tables. The disk holds
-    /// up the journal while it syncs them, so more means longer pauses for writes (ADR 0039).
+    /// A checkpoint starts after this many bytes have been journaled. Its sync delays writes to the
+    /// journal, so a larger value means longer pauses (ADR 0039).
     pub checkpoint_bytes: usize,
-    /// After so long without a write, what the journal holds is put into the tables, but at most once
-    /// in ten times as long.
+    /// A checkpoint also starts after this long without a write, but at most once in ten times this
+    /// duration.
     pub checkpoint_when_idle_for: Duration,
-    /// Purged entries deleted from the disk in one transaction. Twice the entries the same
-    /// transaction appends are deleted when that is more, so that purging keeps up.
+    /// The number of purged entries that one transaction deletes. It is raised to twice the number
+    /// of entries that the transaction appends, so that purging keeps up.
     pub purge_entries_per_commit: u64,
 }
 

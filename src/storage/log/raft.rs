@@ -1,12 +1,12 @@
-//! openraft's log storage, by the log's own methods.
+//! Implements openraft's log storage trait.
 //!
 //! | method | returns when |
 //! |---|---|
-//! | `append` | the entries are readable; the callback says when they are on the disk |
-//! | `save_vote` | the vote is on the disk |
-//! | `truncate_after` | the removal is on the disk: a snapshot that replaces what was removed is made durable elsewhere, and must not be ahead of it |
-//! | `purge` | the entries are unreadable; losing a purge in a crash loses nothing |
-//! | `save_committed` | at once; the next transaction takes it along |
+//! | `append` | the entries are readable. The callback runs once they are durable |
+//! | `save_vote` | the vote is durable |
+//! | `truncate_after` | the truncation is durable. A snapshot that replaces the entries is synced separately, and must not become durable first |
+//! | `purge` | the entries are unreadable. It is harmless if a crash loses the purge |
+//! | `save_committed` | immediately. The commit index is saved with the next batch |
 
 use std::io;
 
@@ -71,7 +71,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// Waits for the writer thread's answer.
+/// Waits for the outcome of a write.
 async fn written(outcome: Pending) -> Result<(), io::Error> {
     match outcome.await {
         Ok(outcome) => outcome.map_err(io::Error::other),

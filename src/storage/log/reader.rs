@@ -4,8 +4,8 @@
 //! entries that the log holds, without a gap: openraft's leader would otherwise replicate them at
 //! wrong indexes.
 //!
-//! A read that fails because an entry is damaged or missing is reported to the node like a failed
-//! write, since other members may rely on that entry.
+//! A read that fails because an entry is corrupt or missing is as fatal as a failed write, because
+//! other members may rely on that entry.
 //!
 //! Segments are read on a thread for blocking tasks. The database of format 2 is mapped, and is read
 //! in place.
@@ -28,7 +28,7 @@ use crate::runtime::blocking;
 use crate::storage::StorageError;
 use crate::storage::pages::PageCursor;
 
-/// Bytes of entries read in one transaction when all are, about.
+/// The approximate number of bytes that the scrub reads at a time.
 const SLICE_BYTES: usize = 256 << 10;
 
 /// Reads one log. Cheap to clone; keeps the log open.
@@ -42,13 +42,13 @@ impl LogReader {
         Self { running }
     }
 
-    /// Checks every entry on the disk, and the pages of a database. `rate_limiter` is told the
-    /// most bytes that were read since the last time, and returns false to have it end. Returns
-    /// whether it came to the end.
+    /// Verifies every entry on disk, and in format 2 the pages of the database. `rate_limiter`
+    /// receives an upper bound on the bytes read since its last call, and returns false to cancel.
+    /// Returns whether the pass was completed.
     ///
     /// # Errors
-    /// A page or entry is damaged or missing; the node is told, as of any read. Any other
-    /// failure is only returned, as a [`StorageError`].
+    /// A page or entry is corrupt or missing, which is also reported as fatal, as for any read. Any
+    /// other failure is only returned, as a [`StorageError`].
     pub fn read_through(&self, rate_limiter: &dyn Fn(usize) -> bool) -> io::Result<bool> {
         let core = &self.running.core;
         match scrub(core, rate_limiter) {
@@ -71,8 +71,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
             .map_err(|error| core.read_failed(error))
     }
 
-    /// The committed entries to apply: the range must be there from its first entry on, or a
-    /// state machine would skip some.
+    /// Streams the committed entries to apply. Fails if the start of the range is purged, because
+    /// the state machine would otherwise skip entries.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -90,7 +90,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         let failed = purged.then(|| core.read_failed(core.missing(start)));
         let page = Vec::new().into_iter();
         let pages = Pages { running: Arc::clone(&self.running), range, page, failed };
-        // Apply polls it again after its end.
+        // Apply polls the stream again after it has ended, so it must be fused.
         Box::pin(stream::unfold(pages, |mut pages| async { Some((pages.next().await?, pages)) }))
             .fuse()
     }
@@ -99,7 +99,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
         Ok(self.running.core.lock().vote)
     }
 
-    /// Empty when `start` itself is not there: the caller's entries must follow the one before it.
+    /// Returns nothing if `start` is not in the log, because the caller needs entries that follow
+    /// `start - 1`.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -110,20 +111,20 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 }
 
-/// A range of committed entries, read in pages: however much is to be applied, a bounded part of it
-/// is in memory. Ends at the first entry that cannot be read.
+/// A range of committed entries that is read in pages, so that memory stays bounded however many
+/// are to be applied. It ends at the first entry that cannot be read.
 struct Pages {
     running: Arc<RunningLog>,
-    /// What was not read yet.
+    /// The indexes that have not been read yet.
     range: Range<u64>,
     page: std::vec::IntoIter<RaftEntry>,
-    /// Told before anything else.
+    /// An error to return before any entry.
     failed: Option<io::Error>,
 }
 
 impl Pages {
-    /// The next entries, and at least one: what is committed is neither truncated nor, before it is
-    /// applied, purged.
+    /// Reads the next page. It has at least one entry, because committed entries are never
+    /// truncated, and are not purged before they are applied.
     async fn read(&mut self) -> Result<Vec<RaftEntry>, StorageError> {
         let core = &self.running.core;
         let page = read_page(core, self.range.clone()).await?;
@@ -179,13 +180,14 @@ fn end_of(range: &impl RangeBounds<u64>) -> u64 {
     }
 }
 
-/// What both hold; an empty range when nothing.
+/// Returns the intersection of two ranges, which may be empty.
 fn intersection(asked: &impl RangeBounds<u64>, readable: &Range<u64>) -> Range<u64> {
     let start = first_of(asked).max(readable.start);
     start..end_of(asked).min(readable.end).max(start)
 }
 
-/// Reads a bounded number of entries from the start of `range`; none if the first is not there.
+/// Reads a bounded number of entries from the start of `range`. Returns nothing if the first is not
+/// in the log.
 async fn read_page(core: &LogCore, range: Range<u64>) -> Result<Vec<RaftEntry>, StorageError> {
     let choose = |readable: Range<u64>| {
         if readable.contains(&range.start) { intersection(&range, &readable) } else { 0..0 }
@@ -193,8 +195,8 @@ async fn read_page(core: &LogCore, range: Range<u64>) -> Result<Vec<RaftEntry>, 
     read(core, core.options.read_bytes_max, choose).await
 }
 
-/// Reads the range that `choose` selects of the readable entries: all of it, or with a limit as many
-/// entries from its start as fit into `bytes_max` (but at least one).
+/// Reads the range that `choose` selects from the readable entries. Returns as many entries from
+/// its start as fit into `bytes_max`, and at least one.
 async fn read(
     core: &LogCore,
     bytes_max: usize,
@@ -225,7 +227,7 @@ fn begin_read(
         usize::MAX => state.tail.clone_range(in_memory..range.end, bytes_max),
         _limited => Vec::new(),
     };
-    // Both begin under the lock: see the head of `log_core`.
+    // Both kinds of read must begin under the lock. The documentation of `log_core` explains why.
     match state.disk.clone() {
         Disk::Segments(segments) => {
             Ok((Some(Box::new(segments.plan(range.start..in_memory, bytes_max))), recent))

@@ -1,13 +1,12 @@
-//! Replacing a log that cannot be recovered by an empty one that begins behind the state.
+//! Replaces an unrecoverable log with an empty one that starts after the last applied entry.
 //!
-//! The state contains everything up to its last applied entry. Acknowledged entries after it are
-//! lost, and the log remembers that ([`LogStore::lost`](super::LogStore::lost)). The vote is stored
-//! separately and stays. The caller makes sure that another member can provide the lost
-//! entries.
+//! The state contains everything up to its last applied entry. Later acknowledged entries are lost,
+//! and the log records that ([`LogStore::lost`](super::LogStore::lost)). The vote is stored
+//! separately and is kept. The caller must ensure that another member can provide the lost entries.
 //!
-//! Damage is mostly found while a node runs and can do nothing about it: a read fails, and the node
-//! stops. Before it stops, it writes `DAMAGED` into the log's directory. So the next start replaces
-//! the log at once, and does not fail at the same read again.
+//! Corruption is usually found by a read in a running node, which cannot repair it and stops.
+//! Before it stops, it writes `DAMAGED` into the log's directory. The next start then replaces the
+//! log immediately, instead of failing at the same read.
 
 use std::path::Path;
 
@@ -19,10 +18,11 @@ use crate::storage::names::DATABASE;
 use crate::storage::{StorageError, durable_file};
 use crate::types::LogId;
 
-/// Says that damage was found, and which.
+/// The marker file of a corrupt log. It holds the error message.
 const DAMAGED: &str = "DAMAGED";
 
-/// Marks the log in `directory` if `error` is damage, unless recovery will find that itself. Blocks.
+/// Marks the log in `directory` as corrupt if `error` indicates corruption that recovery would not
+/// find by itself. Blocks.
 pub(super) fn note_damage(directory: &Path, error: &StorageError) -> Result<(), StorageError> {
     if !error.is_damage() || is_block_damage(error) {
         return Ok(());
@@ -30,7 +30,7 @@ pub(super) fn note_damage(directory: &Path, error: &StorageError) -> Result<(), 
     durable_file::replace(&directory.join(DAMAGED), error.to_string().as_bytes())
 }
 
-/// Refuses a log in which damage was found before. Blocks.
+/// Fails if the log is marked as corrupt. Blocks.
 pub(super) fn check_undamaged(directory: &Path) -> Result<(), StorageError> {
     match durable_file::read(&directory.join(DAMAGED))? {
         None => Ok(()),
@@ -42,25 +42,25 @@ pub(super) fn check_undamaged(directory: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Whether a log that does not open for this reason can be made anew.
+/// Returns whether a log that fails to open with this error can be rebuilt.
 pub(crate) fn is_log_damage(error: &StorageError) -> bool {
     let database_is_gone =
         |error: &_| matches!(error, StorageError::Missing { path } if path.ends_with(DATABASE));
     error.is_damage() || database_is_gone(error)
 }
 
-/// Replaces the damaged log in `directory` by an empty one that begins behind `applied`. Blocks. After
-/// a crash in between the log is refused as before, until this is done again.
+/// Replaces the corrupt log in `directory` with an empty one that starts after `applied`. If a
+/// crash interrupts this, the log is still rejected until the rebuild is repeated. Blocks.
 ///
 /// # Errors
-/// Neither copy of the vote is whole; the disk fails.
+/// Both copies of the vote are corrupt, or an I/O operation fails.
 pub(crate) fn rebuild(
     directory: &Path,
     map_bytes: u64,
     applied: LogId,
     damage: &StorageError,
 ) -> Result<(), StorageError> {
-    // The vote first: without it nothing may be made of the rest.
+    // Check the vote first, because the log must not be rebuilt without it.
     drop(VoteSlots::open(directory, false)?);
     note_damage(directory, damage)?;
     let options = LogOptions { map_bytes, ..LogOptions::default() };

@@ -1,16 +1,16 @@
-//! The body of one record: everything that was queued at one moment.
+//! The body of a log record, which holds one batch of writes.
 //!
 //! ```text
 //! for each write [kind: u8][length: u32][bytes]
 //!   1 an entry            see `entry_layout`
 //!   3 a truncation        the first index removed: u64
-//!   4 a purge             the purged log id, in an envelope
-//!   5 a committed entry   its log id, in an envelope
-//!   6 the node has again what the log had lost; no bytes
+//!   4 a purge             the purged log ID, in an envelope
+//!   5 a committed entry   its log ID, in an envelope
+//!   6 a cleared loss      empty: the node has received the lost entries again
 //! ```
 //!
-//! Numbers are little-endian. The vote is not here: see `vote`. How a body lies in blocks says
-//! `block`.
+//! Integers are little-endian. The vote is stored separately (see `vote`). `block` describes how a
+//! body is split into blocks.
 
 use super::block::{self, AlignedBuffer, BLOCK_BYTES, BODY_BYTES, HEADER_BYTES, Header};
 use crate::consensus::{log_id_from_openraft, log_id_to_openraft};
@@ -26,26 +26,26 @@ const PURGE: u8 = 4;
 const COMMITTED: u8 = 5;
 const MADE_GOOD: u8 = 6;
 const LOG_ID_VERSION: u8 = 1;
-/// The kind and the length of a write.
+/// The length of a write's kind and length fields.
 const PREFIX_BYTES: usize = 5;
 
-/// A record being made.
+/// A record under construction.
 #[derive(Debug)]
 pub(super) struct Record {
     body: Vec<u8>,
-    /// The log's last entry once the record counts.
+    /// The log's last entry after this record.
     last: Option<LogId>,
 }
 
 impl Record {
-    /// An empty record in `buffer`, whose contents are thrown away. Once it is written the log
-    /// ends at `last`.
+    /// Starts an empty record, reusing the allocation of `buffer`. After this record the log ends
+    /// at `last`.
     pub(super) fn begin(mut buffer: Vec<u8>, last: Option<LogId>) -> Self {
         buffer.clear();
         Self { body: buffer, last }
     }
 
-    /// Adds a write. Returns the bytes of its entries.
+    /// Adds a write, and returns the encoded size of its entries.
     pub(super) fn push(&mut self, write: &Write) -> usize {
         let before = self.body.len();
         match write {
@@ -78,7 +78,7 @@ impl Record {
         self.body[start - size_of::<u32>()..start].copy_from_slice(&length.to_le_bytes());
     }
 
-    /// Whether nothing is in it.
+    /// Returns whether the record holds no writes.
     pub(super) fn is_empty(&self) -> bool {
         self.body.is_empty()
     }
@@ -88,17 +88,17 @@ impl Record {
         &self.body
     }
 
-    /// The log's last entry once the record counts.
+    /// The log's last entry after this record.
     pub(super) fn last(&self) -> Option<LogId> {
         self.last
     }
 
-    /// Its buffer, to be used again.
+    /// Returns its buffer for reuse.
     pub(super) fn into_buffer(self) -> Vec<u8> {
         self.body
     }
 
-    /// The blocks it takes in a segment.
+    /// Returns the number of blocks that it takes in a segment.
     pub(super) fn blocks(&self) -> usize {
         block::blocks_of(self.body.len())
     }
@@ -115,7 +115,7 @@ impl Record {
         blocks
     }
 
-    /// Fills `blocks` with its blocks from the one at `place` on.
+    /// Fills `blocks` with its blocks, starting with the one at index `part`.
     pub(super) fn encode_from(&self, place: u32, blocks: &mut [u8], salt: u64, number: u64) {
         let bytes = u32::try_from(self.body.len()).expect("the queue of writes is bounded");
         for (place, block) in (place..).zip(blocks.chunks_exact_mut(BLOCK_BYTES)) {
@@ -135,7 +135,7 @@ pub(super) enum Item<'a> {
     Other(Write),
 }
 
-/// Removes the first write from `body`. Returns none if it is malformed.
+/// Removes the first write from `body`. Returns `None` if it is malformed.
 pub(super) fn take_item<'a>(body: &mut &'a [u8]) -> Option<Item<'a>> {
     let (&[kind, length @ ..], rest) = body.split_first_chunk::<PREFIX_BYTES>()?;
     let (bytes, rest) = rest.split_at_checked(u32::from_le_bytes(length) as usize)?;
@@ -147,7 +147,7 @@ pub(super) fn take_item<'a>(body: &mut &'a [u8]) -> Option<Item<'a>> {
     }
 }
 
-/// Reads a body back; none when it is not one. Entries that follow each other are one append.
+/// Decodes a body, or returns `None` if it is malformed. Consecutive entries become one append.
 pub(super) fn decode_body(mut body: &[u8]) -> Option<Vec<Write>> {
     let mut writes = Vec::new();
     while !body.is_empty() {
@@ -190,12 +190,12 @@ fn decode_write(kind: u8, bytes: &[u8]) -> Option<Write> {
     })
 }
 
-/// A log id in a record.
+/// Encodes a log ID for a record.
 pub(super) fn encode_log_id(log_id: LogId) -> Vec<u8> {
     envelope::seal(LOG_ID_VERSION, &log_id)
 }
 
-/// Reads a log id back.
+/// The inverse of [`encode_log_id`].
 pub(super) fn decode_log_id(bytes: &[u8]) -> Result<LogId, EnvelopeError> {
     envelope::unseal(LOG_ID_VERSION, bytes)
 }

@@ -1,4 +1,4 @@
-//! What opening a log finds.
+//! The result of log recovery.
 
 use std::path::Path;
 
@@ -12,29 +12,30 @@ use crate::types::LogId;
 pub(super) struct Recovered {
     /// An entry known to be committed.
     pub(super) committed: Option<RaftLogId>,
-    /// The last entry that is gone.
+    /// The last purged entry.
     pub(super) purged: Option<RaftLogId>,
-    /// The first and the last entry that can be read; none when there is none.
+    /// The first and the last readable entry, or `None` if the log is empty.
     pub(super) entries: Option<(u64, RaftLogId)>,
-    /// What was acknowledged and lost, and not made good yet.
+    /// Acknowledged entries that were lost and have not been received again.
     pub(super) lost: Option<LostRecord>,
 }
 
 /// Entries that were acknowledged and are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub struct LostRecord {
-    /// No entry after this one was acknowledged; none when nothing tells.
+    /// An upper bound on the acknowledged entries, or `None` if it is unknown.
     pub last: Option<LogId>,
 }
 
 impl LostRecord {
-    /// Both losses in one.
+    /// Merges this loss with an earlier one. If either bound is unknown, so is the result.
     pub(super) fn and(self, earlier: Option<Self>) -> Self {
         let last = |earlier: Self| Some(self.last?.max(earlier.last?));
         Self { last: earlier.map_or(self.last, last) }
     }
 
-    /// Logs damage after which the log ends at `kept`. Returns this loss, unless no entry is missing.
+    /// Logs corruption after which the log ends at `kept`. Returns this loss, unless no entry is
+    /// missing.
     pub(super) fn report(
         self,
         kept: Option<LogId>,

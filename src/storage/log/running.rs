@@ -1,4 +1,4 @@
-//! Opening a log in either format, and its threads.
+//! Opens a log in either format, and owns its threads.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::storage::pages::verify_pages;
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
 use crate::types::{LogId, Vote};
 
-/// What the handles and the readers of one log share. The last of them ends the threads.
+/// An open log, shared by its handles and readers. Dropping the last of them stops the threads.
 pub(super) struct RunningLog {
     pub(super) core: Arc<LogCore>,
     hooks: Arc<dyn StorageHooks>,
@@ -100,13 +100,13 @@ impl RunningLog {
     pub(super) fn shutdown(&self) {
         self.core.close();
         for thread in self.threads.lock().drain(..) {
-            // A panic has been reported already.
+            // A panic has already been reported.
             let _ended = thread.join();
         }
     }
 }
 
-/// The last owner ends the threads, so that all files are closed when it is gone.
+/// Joins the threads, so that all files are closed once the last owner is dropped.
 impl Drop for RunningLog {
     fn drop(&mut self) {
         self.shutdown();
@@ -122,7 +122,7 @@ impl std::fmt::Debug for RunningLog {
 fn verify_database(path: &Path) -> Result<(), StorageError> {
     tracing::warn!("the last run crashed; verifying the log");
     let Err(error) = verify_pages(path) else { return Ok(()) };
-    // The next start does not suspect it any more.
+    // Record the corruption, because the fault mark may be cleared before the next start.
     rebuild::note_damage(path, &error)?;
     Err(error)
 }

@@ -1,33 +1,33 @@
-//! Figures about the log, for metrics and for deciding what to purge.
+//! Log statistics, for metrics and for deciding what to purge.
 
 use super::log_core::{Disk, LogCore};
 use crate::storage::StorageError;
 
-/// The log as of one moment.
+/// Statistics of the log at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogStats {
-    /// The first entry that can be read; none when there is none.
+    /// The first readable entry, if any.
     pub first_index: Option<u64>,
-    /// The last entry that can be read; none when there is none.
+    /// The last readable entry, if any.
     pub last_index: Option<u64>,
-    /// The last entry that is gone.
+    /// The last purged entry.
     pub purged_index: Option<u64>,
-    /// How many entries can be read.
+    /// The number of readable entries.
     pub entries: u64,
-    /// How many entries are on the disk: without those not committed yet, with purged ones not
-    /// deleted yet.
+    /// The number of entries on disk. This excludes entries that are only in memory, and includes
+    /// purged ones that are not deleted yet.
     pub disk_entries: u64,
-    /// The space that those take.
+    /// The space that these entries take.
     pub disk_bytes: u64,
     /// The size of the log's files, including space that waits for reuse.
     pub file_bytes: u64,
-    /// Bytes the file can grow to.
+    /// The map size, which limits the database file of format 2.
     pub map_bytes: u64,
-    /// Entries in memory.
+    /// The number of entries in memory.
     pub tail_entries: usize,
-    /// Their bytes.
+    /// The size of the entries in memory.
     pub tail_bytes: usize,
-    /// Bytes appended and not committed yet.
+    /// The size of the entries that are appended but not yet durable.
     pub queued_bytes: usize,
 }
 

@@ -1,4 +1,4 @@
-//! The log's handle: opening, watching and closing it. `raft` has openraft's methods.
+//! The log's handle: opening, monitoring and closing it. openraft's methods are in `raft`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,18 +16,17 @@ use crate::consensus::{RaftLogId, vote_from_openraft};
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
 use crate::types::{LogId, Vote};
 
-/// The log of one node. Cheap to clone; all clones are one log.
+/// The log of one node. Cheap to clone, and all clones share the log.
 #[derive(Clone, Debug)]
 pub struct LogStore {
     pub(super) running: Arc<RunningLog>,
 }
 
 impl LogStore {
-    /// Opens the log of `directory`, creating it when it is new, and starts its writer thread.
-    /// Blocks for as long as opening takes.
+    /// Opens or creates the log of `directory`, and starts its writer thread. Blocks.
     ///
     /// # Errors
-    /// A newer release wrote the log, or it is too damaged to tell what it held.
+    /// A newer release wrote the log, or it is too corrupt to recover.
     pub fn open(
         directory: &DataDir,
         options: LogOptions,
@@ -37,8 +36,9 @@ impl LogStore {
         Self::open_beside(directory, options, fatal, hooks, &|| None)
     }
 
-    /// Like [`open`](Self::open), but damage is no loss if the state has the entries. `applied` is called
-    /// only after damage, and returns the last entry that is durable in the state.
+    /// Like [`open`](Self::open), but corrupt entries do not count as lost if the state has applied
+    /// them. `applied` is called only if corruption is found, and returns the last entry that is
+    /// durable in the state.
     pub fn open_beside(
         directory: &DataDir,
         options: LogOptions,
@@ -61,34 +61,34 @@ impl LogStore {
         self.running.convert()
     }
 
-    /// A reader of this log, independent of this value.
+    /// Returns a reader, which may outlive this handle.
     pub fn reader(&self) -> LogReader {
         LogReader::new(self.running.clone())
     }
 
-    /// Figures about this log, as of now.
+    /// Returns the current statistics.
     pub fn stats(&self) -> Result<LogStats, StorageError> {
         stats::collect(&self.running.core)
     }
 
-    /// What was acknowledged and is lost: the node may not vote as if it had it. None once
-    /// [`made_good`](Self::made_good).
+    /// Returns the record of acknowledged entries that were lost. While there is one, the node must
+    /// not vote as if it had them. [`made_good`](Self::made_good) clears it.
     pub fn lost(&self) -> Option<LostRecord> {
         self.running.core.lock().lost
     }
 
-    /// The last vote; none before the first. It is known here before whoever saves it is told that it is
-    /// on the disk, and so before any candidate hears of it.
+    /// Returns the last durable vote, if any. It is updated before `save_vote` returns, and so
+    /// before any candidate learns of the vote.
     pub fn last_vote(&self) -> Option<Vote> {
         self.running.core.lock().vote.as_ref().map(vote_from_openraft)
     }
 
-    /// Follows the vote that is on its way to the disk.
+    /// Subscribes to the vote that is being saved.
     pub fn saving_vote(&self) -> watch::Receiver<Option<SavingVote>> {
         self.running.core.saving_vote.subscribe()
     }
 
-    /// How long a write to the log has taken lately.
+    /// Returns an estimate of the duration of a write, from the recent ones.
     pub fn write_time(&self) -> Duration {
         self.running.core.lock().write_time
     }
@@ -98,17 +98,17 @@ impl LogStore {
         self.running.core.lock().is_stalled()
     }
 
-    /// The last entry that is gone.
+    /// The last purged entry.
     pub fn purged(&self) -> Option<RaftLogId> {
         self.running.core.lock().purged
     }
 
-    /// The index of the last entry that is known to be committed; 0 when none is.
+    /// The index of the last entry that is known to be committed, or 0 if there is none.
     pub fn committed_index(&self) -> u64 {
         self.running.core.lock().committed.map_or(0, |committed| committed.index)
     }
 
-    /// The node has again whatever it lost. Returns when the disk knows.
+    /// Records that the node has received all lost entries again. Durable on return.
     pub async fn made_good(&self) -> Result<(), Arc<StorageError>> {
         match self.running.core.made_good().map_err(Arc::new)?.await {
             Ok(outcome) => outcome,
@@ -116,19 +116,21 @@ impl LogStore {
         }
     }
 
-    /// The state holds the entries up to `index`: none of them is ever cut off again.
+    /// Records that the state has applied the entries up to `index`, which forbids their
+    /// truncation.
     pub fn is_applied(&self, index: u64) {
         self.running.core.is_applied(index);
     }
 
-    /// Returns when whatever was appended before is on the disk, and openraft was told. Appends
-    /// that come meanwhile wait.
+    /// Waits until all earlier appends are durable and openraft has been notified. New appends wait
+    /// meanwhile.
     pub async fn flushed(&self) {
         self.running.core.flushed().await;
     }
 
-    /// Refuses new writes, commits what is queued, and ends the writer thread. Blocks until then:
-    /// on a runtime call it through `runtime::blocking`. Further calls do nothing. Reads go on.
+    /// Rejects new writes, writes out the queue, and stops the writer thread. Reads continue to
+    /// work. Further calls do nothing. Blocks, so async code must call it through
+    /// `runtime::blocking`.
     pub fn shutdown(&self) {
         self.running.shutdown();
     }

@@ -3,9 +3,9 @@
 //! Entries are kept in openraft's form, so that passing them on costs a reference count and no
 //! decoding. They are consecutive and end at the log's last entry.
 //!
-//! An entry may be dropped only after the write that added it was committed to the disk. The
-//! sequence number of the write decides, not the entry's index: an index can be truncated and
-//! written again before its first write is committed.
+//! An entry may be evicted only once the write that added it is readable on disk. This is decided
+//! by the write's sequence number, not by the entry's index, because an index can be truncated and
+//! written again before its first write completes.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -14,7 +14,7 @@ use openraft::EntryPayload;
 
 use crate::consensus::RaftEntry;
 
-/// Counted for each entry beside its payload.
+/// The memory that is counted for each entry in addition to its payload.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 
 /// The recent entries.
@@ -31,7 +31,7 @@ struct TailEntry {
     sequence: u64,
 }
 
-/// The bytes an entry takes in memory, about.
+/// Returns the approximate size of an entry in memory.
 pub(super) fn entry_bytes(entry: &RaftEntry) -> usize {
     let payload = match &entry.payload {
         EntryPayload::Normal(command) => command.0.len(),
@@ -41,22 +41,23 @@ pub(super) fn entry_bytes(entry: &RaftEntry) -> usize {
 }
 
 impl Tail {
-    /// The index of the first entry; none when there is none.
+    /// The index of the first entry, if any.
     pub(super) fn first_index(&self) -> Option<u64> {
         self.entries.front().map(|first| first.entry.log_id.index)
     }
 
-    /// How many entries.
+    /// The number of entries.
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Their bytes.
+    /// The total size of the entries.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Adds an entry, written by the write `sequence`. It follows the last one.
+    /// Appends an entry that belongs to the write with this `sequence` number. It must follow the
+    /// last entry.
     pub(super) fn push(&mut self, entry: RaftEntry, sequence: u64) {
         debug_assert!(
             self.entries
@@ -83,8 +84,8 @@ impl Tail {
         }
     }
 
-    /// Drops entries from the first on until at most `bytes_max` are left, but none of a write
-    /// after `committed_sequence`.
+    /// Evicts the oldest entries until at most `bytes_max` are left. Entries of writes after
+    /// `committed_sequence` are kept.
     pub(super) fn evict(&mut self, bytes_max: usize, committed_sequence: u64) {
         while self.bytes > bytes_max
             && self.entries.front().is_some_and(|first| first.sequence <= committed_sequence)
@@ -93,8 +94,8 @@ impl Tail {
         }
     }
 
-    /// The entries of `range`, which lies inside the tail: all of them, or as many from its start
-    /// as fit into `bytes_max` (but at least one).
+    /// Returns as many entries from the start of `range` as fit into `bytes_max`, and at least one.
+    /// The range must be within the tail.
     pub(super) fn clone_range(&self, range: Range<u64>, bytes_max: usize) -> Vec<RaftEntry> {
         let Some(first) = self.first_index().filter(|_| !range.is_empty()) else {
             return Vec::new();
@@ -131,7 +132,7 @@ mod tests {
         }
     }
 
-    /// Entries 10 to 19, each of one write (sequences 1 to 10) and 100 bytes.
+    /// Entries 10 to 19 of 100 bytes each, from the writes 1 to 10.
     fn tail() -> Tail {
         let mut tail = Tail::default();
         for index in 10..20 {

@@ -5,19 +5,19 @@
 //! and a checksum:
 //!
 //! ```text
-//! [crc32: u32, over all else][magic "CFV1"][number: u64][kind: u8][term: u64][node: u64]
+//! [crc32: u32, over the rest][magic "CFV1"][number: u64][kind: u8][term: u64][node: u64]
 //! kind: 0 no vote yet, 1 a vote, 2 a vote for a leader that a quorum granted
 //! ```
 //!
-//! What must stay true:
+//! # Invariants
 //!
-//! - A vote is in both files before anybody hears of it; `vote.0` is written and synced first.
-//! - The file with the higher number counts. So each file alone holds every vote that anybody heard
-//!   of, and a damaged, missing or older file is repaired from the other one.
-//! - That the candidate of a saved vote has won is written to `vote.0` alone, without a sync. Raft
-//!   does not need it after a crash, and two more syncs would delay each election.
+//! - A vote is durable in both files before it is sent. `vote.0` is written and synced first.
+//! - The file with the higher number is authoritative. So each file alone holds every vote that was
+//!   sent, and a corrupt, missing or older file is repaired from the other.
+//! - The fact that the candidate of a saved vote has won is written only to `vote.0`, without a
+//!   sync. Raft does not need it after a crash, and two more syncs would delay each election.
 //!
-//! On failure: when neither file is whole, the log is refused. Nothing else knows how the node
+//! If both files are corrupt the log is rejected, because there is no other record of how the node
 //! voted.
 
 use std::fs::{File, OpenOptions};
@@ -39,7 +39,7 @@ const TERM: Field<8> = KIND.then();
 const NODE: Field<8> = TERM.then();
 const SLOT_BYTES: usize = NODE.end();
 
-/// What `MAGIC` holds in a file of this format.
+/// The magic number of this format.
 pub(super) const CFV1: [u8; 4] = *b"CFV1";
 const NO_VOTE: u8 = 0;
 const VOTED: u8 = 1;
@@ -53,7 +53,7 @@ pub(super) struct VoteSlots {
     vote: Option<Vote>,
 }
 
-/// What one file says.
+/// The contents of one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Slot {
     number: u64,
@@ -61,11 +61,11 @@ struct Slot {
 }
 
 impl VoteSlots {
-    /// Opens the vote in `directory`: of a log that is `new`, where there may be none yet, or of
-    /// one that was there before. Makes a damaged file good from the other one.
+    /// Opens the vote in `directory`, and repairs a corrupt file from the other one. The files may
+    /// be absent only if the log is `new`.
     ///
     /// # Errors
-    /// Neither file is whole; a log whose tables are new has a vote.
+    /// Neither file is intact, or the log is new but has a vote.
     pub(super) fn open(directory: &Path, new: bool) -> Result<(Self, Option<Vote>), StorageError> {
         let paths = FILES.map(|name| directory.join(name));
         let found = [read(&paths[0])?, read(&paths[1])?];
@@ -104,7 +104,8 @@ impl VoteSlots {
         Ok((slots, slot.vote))
     }
 
-    /// Puts a vote in the place of the one before; on the disk, twice, when this returns.
+    /// Replaces the vote. It is durable in both files on return, unless it only marks the previous
+    /// vote as granted.
     pub(super) fn save(&mut self, vote: Vote) -> Result<(), StorageError> {
         let before = self.vote.replace(vote);
         if vote.committed && before == Some(Vote { committed: false, ..vote }) {
@@ -132,7 +133,7 @@ fn open(path: PathBuf) -> Result<(PathBuf, File), StorageError> {
     }
 }
 
-/// Why a file does not count.
+/// Why a file cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Unreadable {
     Missing,
@@ -189,7 +190,7 @@ mod tests {
         VoteSlots::open(directory, false).map(|(_, vote)| vote)
     }
 
-    /// A directory where [`VOTE`] was saved as the third one.
+    /// Returns a directory in which [`VOTE`] was saved as the third vote.
     fn saved() -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
         let (mut slots, vote) = VoteSlots::open(directory.path(), true).unwrap();

@@ -1,4 +1,4 @@
-//! A single write to the log, and who waits for it.
+//! A single write to the log, and the caller that waits for it.
 
 use std::sync::Arc;
 
@@ -8,54 +8,54 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use crate::consensus::{RaftEntry, RaftLogId, RaftVote, TypeConfig};
 use crate::storage::StorageError;
 
-/// What became of a write.
+/// The result of a write.
 pub(super) type Outcome = Result<(), Arc<StorageError>>;
 
-/// Tells a waiting caller the outcome of its write.
+/// Sends the outcome of a write to its caller.
 pub(super) type Done = oneshot::Sender<Outcome>;
 
-/// Where a waiting caller receives it.
+/// Receives the outcome of a write.
 pub(super) type Pending = oneshot::Receiver<Outcome>;
 
-/// What is to be on the disk.
+/// A change to the log.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Write {
-    /// Entries after the last one.
+    /// Appends entries.
     Append(Vec<RaftEntry>),
-    /// The vote.
+    /// Saves the vote.
     SaveVote(RaftVote),
-    /// Without the entry of this index and all after it.
+    /// Removes the entry with this index and all later ones.
     Truncate(u64),
-    /// Without the entries up to this one.
+    /// Removes the entries up to and including this one.
     Purge(RaftLogId),
-    /// An entry known to be committed.
+    /// Records an entry that is known to be committed.
     SaveCommitted(RaftLogId),
-    /// The node has again what the log had lost.
+    /// Records that the node has received all lost entries again.
     MadeGood,
 }
 
-/// A write in the queue, and who waits for it.
+/// A queued write with its waiter.
 pub(super) struct Task {
     pub(super) write: Write,
     pub(super) waiting: Waiting,
 }
 
-/// Who waits for a write.
+/// How the outcome of a write is delivered.
 pub(super) enum Waiting {
-    /// openraft, by its callback.
+    /// Through openraft's callback.
     Callback {
         flushed: IOFlushed<TypeConfig>,
-        /// Given back when the write is over: the bound on queued bytes.
+        /// The write's share of the queue limit, released when the write completes.
         permit: OwnedSemaphorePermit,
     },
-    /// A caller.
+    /// Through a channel to the caller.
     Caller(Done),
-    /// Nobody.
+    /// The outcome is not delivered.
     Nobody,
 }
 
 impl Waiting {
-    /// Tells the outcome.
+    /// Delivers the outcome.
     pub(super) fn finish(self, outcome: &Outcome) {
         match self {
             Self::Callback { flushed, permit } => {
@@ -63,7 +63,7 @@ impl Waiting {
                 drop(permit);
             }
             Self::Caller(done) => {
-                // A caller that went away has no use for the outcome.
+                // The caller may have been cancelled.
                 let _ = done.send(outcome.clone());
             }
             Self::Nobody => {}

@@ -2,10 +2,10 @@
 //!
 //! While it waits for the disk the queue fills, and the next batch takes everything in it. This is the
 //! group commit: the slower the disk, the more entries share a sync. A vote is written before the rest
-//! of its batch, so it may be ahead of the log but never behind it.
+//! of its batch, so the vote on disk is never older than the log.
 //!
 //! After a failure or a panic, the batch and everything queued fail with the error, the node's
-//! [`FatalSink`](crate::storage::FatalSink) receives it, and the thread ends.
+//! [`FatalSink`](crate::storage::FatalSink) receives it, and the thread exits.
 
 use std::mem;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,13 +26,13 @@ use crate::storage::{StorageError, StorageHooks};
 /// The thread's name.
 pub(super) const THREAD_NAME: &str = "chainfire-log";
 
-/// Where records go.
+/// The destination of records, depending on the log format.
 pub(super) enum Output {
     Segments(SegmentWriter),
     Database(Box<DatabaseWriter>),
 }
 
-/// The writer thread's own state.
+/// The state of the writer thread.
 pub(super) struct Writer {
     core: Arc<LogCore>,
     hooks: Arc<dyn StorageHooks>,
@@ -80,7 +80,7 @@ impl Writer {
         }
     }
 
-    /// Runs `work`. Its error or panic fails the log, so nothing that it left half done is used.
+    /// Runs `work`. An error or a panic fails the log, so inconsistent state is never used again.
     fn or_fail<T>(
         &mut self,
         work: impl FnOnce(&mut Self) -> Result<T, StorageError>,

@@ -21,7 +21,7 @@ pub(in crate::storage) fn merge(
     tables: &Arc<Tables>,
     epoch: &EpochDirectory,
 ) -> Result<(), StorageError> {
-    // The next commit would record the counts of damaged tables as correct.
+    // Check first, because the next commit would record the counts of corrupt tables as correct.
     tables.check_counts(tables.read()?.txn())?;
     let meta = tables.meta(tables.read()?.txn())?;
     if let Some(mark) = meta.backfill {

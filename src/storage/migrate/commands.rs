@@ -31,7 +31,7 @@ pub(in crate::storage) struct OldCommand {
 }
 
 impl OldCommand {
-    /// Decodes the payload of a log entry; none unless it is a migrated command.
+    /// Decodes the payload of a log entry. Returns `None` unless it is a migrated command.
     pub(in crate::storage) fn decode(entry: &[u8]) -> Option<Self> {
         let body = entry.strip_prefix(&[MARK, 1])?;
         let ((request_id, principal, auth_revision, leader_time_ms), operation) =
@@ -116,7 +116,8 @@ fn execute<V: StateView>(view: &V, command: &Command) -> Result<Vec<Change>, V::
     Ok(machine::apply_in(COMMAND_FORMAT_FIRST, view, command, &limits)?.changes)
 }
 
-/// Such a grant was accepted. Revoking the range is subject to the checks that granting it was.
+/// Format 1 accepted the grant of an empty range. To authorize it, this evaluates a revocation of
+/// the range, which has the same checks.
 fn grant_empty_range<V: StateView>(
     view: &V,
     command: &Command,

@@ -1,7 +1,8 @@
 //! Migrating a data directory.
 //!
 //! 1. Build and verify the new databases in `state/migration/` and `log/migration/`. The old files
-//!    are only read. The staging directories are there because `log/` may be another file system.
+//!    are only read. There are two staging directories because `log/` may be on another file
+//!    system.
 //! 2. Commit: rename the new log database over the old one. The old release can use the directory
 //!    until then, and refuses it as newer afterwards.
 //! 3. Move the other files into place, and remove `state/migration/` last.
@@ -40,7 +41,7 @@ pub(crate) fn prepare_directory(
         if let Err(error) = stage(path, log_map_bytes, state_map_bytes) {
             // Frees the space. The next attempt removes whatever remains.
             let _ = remove_staging(path);
-            // Not reported as damage, which would make the node replace its files.
+            // Do not report this as corruption, which would make the node replace its files.
             let source = io::Error::other(format!("its data is unchanged: {error}"));
             return Err(StorageError::io("migrate the format 1 data directory", path, source));
         }
@@ -54,7 +55,8 @@ pub(crate) fn prepare_directory(
     convert_joining(path)
 }
 
-/// The log decides. If it is unreadable, the state does.
+/// Returns whether the directory has format 1, according to the log or, if that is unreadable, the
+/// state.
 fn is_old(path: &Path) -> bool {
     match log::format(&path.join(LOG)) {
         Ok(Some(format)) => format == 1,
@@ -80,14 +82,15 @@ fn stage(path: &Path, log_map_bytes: u64, state_map_bytes: u64) -> Result<(), St
 
 fn finish(path: &Path) -> Result<(), StorageError> {
     let (log, state) = (path.join(LOG), path.join(STATE));
-    // The commit is durable before anything that depends on it, also after a crash.
+    // Make the commit durable before anything that depends on it, even when resuming after a crash.
     durable_file::sync_directory(&log)?;
     log::SEGMENTS.iter().try_for_each(|name| durable_file::remove(&log.join(name)))?;
     VOTE_FILES.iter().try_for_each(|name| move_staged(&log, name, &log))?;
     let epoch = EpochDirectory::find(&state)?.path();
     create_directories(&epoch)?;
     move_staged(&state, DATABASE, &epoch)?;
-    // Format 1 has no such mark: a release without the migration mistook the format for damage.
+    // Format 1 has no such mark. It was written by a release without the migration, which mistook
+    // the format for corruption.
     durable_file::remove(&path.join(DISTRUSTED))?;
     stopped::mark(path)?;
     crash_point("migrate.before_cleanup");
@@ -121,8 +124,8 @@ fn unless_missing(
     }
 }
 
-/// The old record is one field shorter, so a current one never decodes as it. Errors in the file
-/// are left to its reader.
+/// Converts a `JOINING` file of format 1. The old record is one field shorter, so a current one
+/// never decodes as it. Errors in the file are left for its reader to report.
 fn convert_joining(path: &Path) -> Result<(), StorageError> {
     let bytes = durable_file::read(&path.join(JOINING)).ok().flatten();
     match bytes.map(|bytes| envelope::unseal(1, &bytes)) {

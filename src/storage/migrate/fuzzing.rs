@@ -9,7 +9,7 @@ use crate::storage::layout::node_registry::ROSTER_KEY;
 
 /// Reads bytes as a command, a journal record and each record that is converted.
 pub fn old_formats(bytes: &[u8]) {
-    // Any outcome is right; a panic is not.
+    // Any result is acceptable. Only a panic is a failure.
     OldCommand::decode(&[&[MARK], bytes].concat());
     log::find_record(bytes, 0);
     tried_twice(bytes, |bytes| {

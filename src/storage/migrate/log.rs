@@ -36,7 +36,7 @@ const TRUNCATION: u8 = 3;
 const PURGE: u8 = 4;
 const COMMITTED: u8 = 5;
 
-/// The format of the log in `directory`; none if there is no log.
+/// Returns the format of the log in `directory`, or `None` if there is no log.
 pub(super) fn format(directory: &Path) -> Result<Option<u32>, StorageError> {
     read_meta(directory, "format")
 }

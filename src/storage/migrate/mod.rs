@@ -2,7 +2,7 @@
 //!
 //! Members of a cluster migrate independently, each at its own position in the log. They converge
 //! because converting a state commutes with applying an old entry: `commands` applies the entry by
-//! the old rules, and writes what `records` would have made of the old release's result
+//! the old rules, and writes what `records` would have produced from the old release's result
 //! ([ADR 0040](../../../docs/adr/0040-migration-from-format-1.md)).
 //!
 //! - `records`: converts one record of the state. Snapshot files are converted while they are read.

@@ -60,7 +60,7 @@ pub(super) struct OldJoinRequest(u128, String, String, String, JoinTarget, bool)
 #[derive(Deserialize)]
 pub(super) struct OldAccessKey(String, String, u64, bool, Bytes);
 
-/// A record of `file` in the current layout; none if it is dropped.
+/// Converts a record of a snapshot to the current layout. Returns `None` if the record is dropped.
 pub(in crate::storage) fn of_snapshot<'a>(
     header: &SnapshotHeader,
     table: Table,
@@ -74,7 +74,7 @@ pub(in crate::storage) fn of_snapshot<'a>(
         .map_err(|_| SnapshotError::Contradiction { reason: "a record is not in layout 1" })
 }
 
-/// Converts the value of a record; none if the record is dropped.
+/// Converts the value of a record. Returns `None` if the record is dropped.
 pub(super) fn convert<'a>(
     table: Table,
     key: &[u8],

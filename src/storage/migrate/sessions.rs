@@ -16,7 +16,7 @@ const SESSIONS_MAX: usize = 65_536;
 const RESPONSES_MAX: usize = 4_096;
 const EXPIRED_PER_COMMAND_MAX: usize = 64;
 
-/// Stands in for every response.
+/// The placeholder for every response.
 pub(super) const UNKNOWN: StoredResponse = Err(OperationError::SessionExpired { now_ms: 0 });
 const KEPT: KeptResponse = KeptResponse { fingerprint: 0, response: UNKNOWN };
 
@@ -47,7 +47,7 @@ pub(super) fn convert(value: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
     }))
 }
 
-/// A command's changes to the sessions; none if the command must not be executed.
+/// Returns a command's changes to the sessions, or `None` if the command must not be executed.
 pub(super) fn admit<V: StateView>(
     view: &V,
     id: Option<OldRequestId>,

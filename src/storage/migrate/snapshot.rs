@@ -1,4 +1,4 @@
-//! What a snapshot file becomes when it is restored and saved again.
+//! Computes the digest that a snapshot file has after it is restored and saved again.
 
 use std::io;
 
@@ -12,7 +12,7 @@ use crate::storage::snapshot::{SnapshotFile, SnapshotWriter};
 /// export. Blocks.
 ///
 /// # Errors
-/// The file cannot be read, or is damaged.
+/// The file is unreadable or corrupt.
 pub fn converted_digest(file: &SnapshotFile) -> Result<[u8; 32], StorageError> {
     let failed = |source| StorageError::io("convert", file.path(), source);
     let mut header = file.header().clone();

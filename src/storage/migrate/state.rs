@@ -24,7 +24,7 @@ const TABLES: [Table; 6] =
 
 type Visitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), StorageError> + 'a;
 
-/// The position of a state of layout 1; none if nothing was ever flushed to it.
+/// Reads the metadata of a state of layout 1. Returns `None` if nothing was ever flushed to it.
 pub(super) fn read_meta(epoch: &EpochDirectory) -> Result<Option<StateMeta>, StorageError> {
     let meta = read_record(&epoch.path(), Table::Meta.name(), META_KEY)?;
     let meta = meta.map(|bytes| records::decode_meta(&bytes)).transpose();

@@ -1,12 +1,12 @@
-//! Checking a database file: all of it at once, or in parts while LMDB writes to it.
+//! Checks a database file, either all at once or in parts while LMDB writes to it.
 //!
 //! LMDB never overwrites a page that an open read transaction can reach. So each part is checked
 //! within one read transaction, starting from the meta page of that transaction. The next part
-//! continues at the key where this one stopped, in the tree as it is by then.
+//! resumes at the key where this one stopped, in the tree as it is by then.
 //!
-//! Each part also checks that no page in use is free. This is how a pointer to an old version of a
-//! page is found, for that page is valid in itself. A pointer to a page of another table is left to
-//! whoever reads the records there: their checksums cover the table.
+//! Each part also checks that no page in use is on the free list. This detects a pointer to a stale
+//! version of a page, which would otherwise look valid. A pointer to a page of another table is
+//! detected when its records are read, because their checksums cover the table.
 
 use std::fs::File;
 use std::io;
@@ -21,7 +21,8 @@ use super::walk::Walk;
 use crate::storage::StorageError;
 use crate::storage::names::DATABASE;
 
-/// Is told the table, the key and the data of each record, in key order; says what is wrong with it.
+/// Receives the table, key and value of each record in key order, and returns what is wrong with
+/// it.
 pub(crate) type RecordVisitor<'a> = dyn FnMut(&str, &[u8], &[u8]) -> Result<(), String> + 'a;
 
 /// The name of the tree of free pages, in errors.
@@ -29,17 +30,17 @@ const FREE: &str = "of free pages";
 /// The name of the tree of tables, in errors.
 const NAMES: &str = "of tables";
 
-/// Where a check in parts is.
+/// The position of an incremental check.
 #[derive(Debug, Default)]
 pub(crate) struct PageCursor {
-    /// Tables that are done, in the order of their names.
+    /// The number of tables that are done, in order of their names.
     tables: usize,
-    /// Where the next part begins in the table after them.
+    /// The key at which the next part starts in the current table.
     key: Option<Vec<u8>>,
 }
 
-/// Refuses a file that is shorter than what is in use of it, before LMDB maps it. A file that is not
-/// there, or empty, is no concern of this one.
+/// Fails if the file ends before a page that is in use. Call this before LMDB maps it. A missing or
+/// empty file passes.
 pub(crate) fn check_length(path: &Path) -> Result<(), StorageError> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -51,7 +52,8 @@ pub(crate) fn check_length(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Reads the environment in `directory` through, but for what its records say. Blocks.
+/// Verifies all pages of the environment in `directory`, but not the contents of its records.
+/// Blocks.
 pub(crate) fn verify_pages(directory: &Path) -> Result<(), StorageError> {
     let path = directory.join(DATABASE);
     if !path.exists() {
@@ -62,7 +64,7 @@ pub(crate) fn verify_pages(directory: &Path) -> Result<(), StorageError> {
 }
 
 impl PageFile {
-    /// Reads every page that is in use, and has `visit` see every record of every table.
+    /// Reads every page in use, and calls `visit` for every record of every table.
     pub(crate) fn verify(&self, visit: &mut RecordVisitor<'_>) -> Result<(), PageError> {
         let mut used = PageSet::new(self.pages());
         let free = self.free_pages(&mut used)?;
@@ -81,8 +83,8 @@ impl PageFile {
         check_free(&free, &used)
     }
 
-    /// Checks the pages that come after `cursor`, about `bytes_max` of them, and moves it on. Data
-    /// that lies on pages of its own is not read. Returns the bytes read; none when all tables are
+    /// Checks about `bytes_max` of pages after `cursor`, and advances the cursor. The contents of
+    /// overflow pages are not read. Returns the number of bytes read, or `None` once all tables are
     /// done.
     pub(crate) fn check_part(
         &self,
@@ -93,7 +95,7 @@ impl PageFile {
         let free = self.free_pages(&mut used)?;
         let tables = self.tables(&mut used)?;
         let Some((name, tree)) = tables.get(cursor.tables) else { return Ok(None) };
-        // What is free is read for every part: a part is as long as that, at least.
+        // Every part reads the free list, so a part is made at least as long as that list.
         let free_bytes = free.len() * size_of::<u64>();
         let pages_max = bytes_max.max(free_bytes).div_ceil(self.page_bytes()) as u64;
         let mut walk = Walk::new(self, &mut used);
@@ -106,7 +108,8 @@ impl PageFile {
         })?;
         let read_bytes = walk.pages_read() as usize * self.page_bytes() + free_bytes;
         if walk.has_surplus {
-            // Only the count of the whole tree tells that from a damaged header.
+            // Only the page count of the whole tree distinguishes surplus overflow pages from a
+            // corrupt header.
             Walk::new(self, &mut PageSet::new(self.pages())).tree(
                 name,
                 tree,
@@ -119,13 +122,13 @@ impl PageFile {
         Ok(Some(read_bytes))
     }
 
-    /// The pages that are free.
+    /// Returns the free pages in ascending order.
     fn free_pages(&self, used: &mut PageSet) -> Result<Vec<u64>, PageError> {
         let mut free = Vec::new();
         let mut walk = Walk::new(self, used);
         walk.integer_keys = true;
         walk.tree(FREE, &self.meta.free, &mut |_, node| {
-            // How many there are stands before them.
+            // The first number is the length of the list.
             let mut add = |data: &[u8]| {
                 let (numbers, _) = data.as_chunks::<{ size_of::<u64>() }>();
                 free.extend(numbers.iter().skip(1).map(|number| u64::from_ne_bytes(*number)));
@@ -137,7 +140,7 @@ impl PageFile {
             }
             Ok(())
         })?;
-        // LMDB frees a page by the number in its header, so a damaged number ends up here.
+        // LMDB frees a page by the number in its header, so a corrupt number ends up here.
         free.sort_unstable();
         let twice = free.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| &pair[0]);
         match twice.or(free.iter().find(|page| !(2..=self.meta.last_page).contains(*page))) {
@@ -148,7 +151,7 @@ impl PageFile {
         }
     }
 
-    /// The tables, by name.
+    /// Returns the tables in order of their names.
     pub(super) fn tables(&self, used: &mut PageSet) -> Result<Vec<(String, Tree)>, PageError> {
         let mut tables = Vec::new();
         Walk::new(self, used).tree(NAMES, &self.meta.names, &mut |page, node| {
@@ -163,20 +166,21 @@ impl PageFile {
         Ok(tables)
     }
 
-    /// Most files have room to spare at their end. One that does not may lack pages at its end that
-    /// were taken and given back in one transaction: only one that is used is missed.
+    /// Most files extend beyond their last page. A shorter file may still be valid, because LMDB
+    /// does not write pages that were allocated and freed in one transaction. Only a missing page
+    /// that is in use is an error.
     fn check_length(&self) -> Result<(), PageError> {
         if self.meta.last_page < self.pages() {
             return Ok(());
         }
         match self.verify(&mut |_, _, _| Ok(())) {
             Err(error @ (PageError::Short { .. } | PageError::Io(_))) => Err(error),
-            // Damage is for those to find who look for it; LMDB stays inside the file.
+            // LMDB will stay inside the file. Other corruption is left to the full checks.
             _ => Ok(()),
         }
     }
 
-    /// The pages that are in use, but for the two meta pages. The file must be right.
+    /// Returns the pages in use, except the two meta pages. The file must be intact.
     #[cfg(test)]
     pub(crate) fn pages_in_use(&self) -> Vec<u64> {
         let mut used = PageSet::new(self.pages());

@@ -9,7 +9,7 @@ use super::meta::Meta;
 use super::node::{HEADER_BYTES, LARGE, LARGE_PAGES, kind, u32_of};
 use crate::storage::StorageError;
 
-/// A file of LMDB's, in the state of its last transaction.
+/// An LMDB database file, as of its last transaction.
 #[derive(Debug)]
 pub(crate) struct PageFile {
     file: File,
@@ -18,13 +18,13 @@ pub(crate) struct PageFile {
 }
 
 impl PageFile {
-    /// Opens a file; none when it is empty.
+    /// Opens a file, or returns `None` if it is empty.
     pub(crate) fn open(path: &Path) -> Result<Option<Self>, StorageError> {
         let file = File::open(path).map_err(|source| StorageError::io("open", path, source))?;
         Self::new(file).map_err(|error| error.of(path))
     }
 
-    /// [`open`](Self::open) of a file that is open.
+    /// Like [`open`](Self::open), for a file that is already open.
     pub(super) fn new(file: File) -> Result<Option<Self>, PageError> {
         let length = file.metadata()?.len();
         if length == 0 {
@@ -34,12 +34,12 @@ impl PageFile {
         Ok(Some(Self { file, meta, length }))
     }
 
-    /// The length of its pages.
+    /// The page size.
     pub(crate) fn page_bytes(&self) -> usize {
         self.meta.page_bytes
     }
 
-    /// The transaction whose state it has.
+    /// The ID of its last transaction.
     pub(crate) fn transaction(&self) -> u64 {
         self.meta.transaction
     }
@@ -81,7 +81,7 @@ impl PageFile {
         last_of(pages).map(|_| pages)
     }
 
-    /// Reads data that begins on page `number`.
+    /// Reads the overflow value that starts on page `number`.
     pub(super) fn large(&self, number: u64, length: usize) -> Result<Vec<u8>, PageError> {
         self.large_pages(number, length)?;
         let mut bytes = vec![0; HEADER_BYTES + length];
@@ -90,12 +90,13 @@ impl PageFile {
         Ok(bytes)
     }
 
-    /// Reads the bytes from page `first` on, which [`check_end`](Self::check_end) has found there.
+    /// Reads bytes from page `first` on. The caller has called [`check_end`](Self::check_end).
     fn read(&self, first: u64, bytes: &mut [u8]) -> Result<(), PageError> {
         Ok(self.file.read_exact_at(bytes, first * self.meta.page_bytes as u64)?)
     }
 
-    /// Fails when `length` bytes from page `first` on, which end in page `last`, are not there.
+    /// Fails unless the file holds `length` bytes that start at page `first` and end in page
+    /// `last`.
     fn check_end(&self, first: u64, last: u64, length: usize) -> Result<(), PageError> {
         if last > self.meta.last_page {
             let reason = "it lies past the last page";
@@ -110,7 +111,7 @@ impl PageFile {
         Ok(())
     }
 
-    /// How many pages the file has room for.
+    /// Returns the length of the file in pages.
     pub(super) fn pages(&self) -> u64 {
         self.length / self.meta.page_bytes as u64
     }

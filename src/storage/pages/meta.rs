@@ -1,7 +1,7 @@
-//! The two meta pages, which lead to everything else in the file.
+//! The two meta pages, which are the roots of everything else in the file.
 //!
-//! Each commit overwrites the older of them. So the other one stays whole, and describes the
-//! transaction before.
+//! Each commit overwrites the older one. The other stays intact and describes the previous
+//! transaction.
 
 use std::fs::File;
 use std::io;
@@ -23,10 +23,10 @@ const META_FREE: Field<TREE_BYTES> = META_MAP_BYTES.then();
 const META_NAMES: Field<TREE_BYTES> = META_FREE.then();
 const META_LAST_PAGE: Field<8> = META_NAMES.then();
 const META_TRANSACTION: Field<8> = META_LAST_PAGE.then();
-/// Bytes of a meta page that say something.
+/// The length of a meta page's header.
 const META_BYTES: usize = META_TRANSACTION.end();
 
-/// In the tree of free pages: the length of pages.
+/// The page size. Set only in the tree of free pages.
 const TREE_PAGE_BYTES: Field<4> = Field::at(0);
 const TREE_FLAGS: Field<2> = TREE_PAGE_BYTES.then();
 const TREE_DEPTH: Field<2> = TREE_FLAGS.then();
@@ -39,7 +39,7 @@ const TREE_BYTES: usize = TREE_ROOT.end();
 
 /// The root of an empty tree.
 const NO_ROOT: u64 = u64::MAX;
-/// What a system may have for a page.
+/// The range of valid page sizes.
 const PAGE_BYTES: std::ops::RangeInclusive<usize> = 512..=65_536;
 
 /// A tree, as a meta page or a record describes it.
@@ -50,7 +50,7 @@ pub(super) struct Tree {
     pub(super) leaf_pages: u64,
     pub(super) large_pages: u64,
     pub(super) records: u64,
-    /// None = the tree is empty.
+    /// `None` if the tree is empty.
     pub(super) root: Option<u64>,
 }
 
@@ -68,7 +68,7 @@ impl Tree {
     }
 }
 
-/// What a meta page says.
+/// The contents of a meta page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Meta {
     pub(super) page_bytes: usize,
@@ -83,7 +83,7 @@ pub(super) struct Meta {
 }
 
 impl Meta {
-    /// The one that counts, as it does for LMDB: that of the transaction with the higher number.
+    /// Reads the meta page with the higher transaction ID, which is the one that LMDB uses.
     pub(super) fn newest(file: &File) -> Result<Self, PageError> {
         let first = Self::read(file, 0, 0)?;
         if !first.page_bytes.is_power_of_two() || !PAGE_BYTES.contains(&first.page_bytes) {
@@ -106,7 +106,7 @@ impl Meta {
         Self::decode(&bytes).ok_or(PageError::Meta { page })
     }
 
-    /// None when it is no meta page of the one format there is.
+    /// Returns `None` unless this is a meta page in the supported format.
     fn decode(bytes: &[u8; META_BYTES]) -> Option<Self> {
         let is_meta = u16_of(bytes, PAGE_FLAGS)? & META != 0
             && u32_of(bytes, META_MAGIC)? == MAGIC

@@ -8,16 +8,16 @@ const PAGE_PAD: Field<2> = PAGE_NUMBER.then();
 pub(super) const PAGE_FLAGS: Field<2> = PAGE_PAD.then();
 const PAGE_LOWER: Field<2> = PAGE_FLAGS.then();
 const PAGE_UPPER: Field<2> = PAGE_LOWER.then();
-/// On the first page of large data, in the place of `PAGE_LOWER` and `PAGE_UPPER`.
+/// On the first page of an overflow value, this replaces `PAGE_LOWER` and `PAGE_UPPER`.
 pub(super) const LARGE_PAGES: Field<4> = PAGE_FLAGS.then();
-/// Bytes before the offsets of a page's nodes.
+/// The length of the page header, which the offsets of the nodes follow.
 pub(super) const HEADER_BYTES: usize = PAGE_UPPER.end();
 
 const NODE_LOW: Field<2> = Field::at(0);
 const NODE_HIGH: Field<2> = NODE_LOW.then();
 const NODE_FLAGS: Field<2> = NODE_HIGH.then();
 const NODE_KEY_BYTES: Field<2> = NODE_FLAGS.then();
-/// Bytes before a node's key.
+/// The length of the node header, which the key follows.
 const NODE_BYTES: usize = NODE_KEY_BYTES.end();
 
 pub(super) const BRANCH: u16 = 1;
@@ -25,19 +25,19 @@ pub(super) const LEAF: u16 = 2;
 pub(super) const LARGE: u16 = 4;
 pub(super) const META: u16 = 8;
 
-/// A leaf's node: its data lies on pages of its own.
+/// Leaf node flag: the value is on overflow pages.
 const NODE_LARGE: u16 = 1;
-/// A leaf's node: its data is a tree.
+/// Leaf node flag: the value is a tree.
 const NODE_TREE: u16 = 2;
 
-/// What a node leads to.
+/// The payload of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Data<'a> {
-    /// The page below.
+    /// The number of a child page.
     Child(u64),
-    /// The data itself.
+    /// An inline value.
     Here { bytes: &'a [u8], is_tree: bool },
-    /// Data of this length, from this page on.
+    /// A value of this length on overflow pages, starting at this page.
     Large { page: u64, length: usize },
 }
 
@@ -60,7 +60,7 @@ pub(super) fn u64_of(bytes: &[u8], field: Field<8>) -> Option<u64> {
     field.find(bytes).map(u64::from_ne_bytes)
 }
 
-/// The kind of page `number`: its flags.
+/// Checks that the page holds its own `number`, and returns its flags.
 pub(super) fn kind(page: &[u8], number: u64) -> Result<u16, PageError> {
     let wrong = |reason| PageError::Page { page: number, reason };
     if u64_of(page, PAGE_NUMBER) != Some(number) {
@@ -69,7 +69,7 @@ pub(super) fn kind(page: &[u8], number: u64) -> Result<u16, PageError> {
     u16_of(page, PAGE_FLAGS).ok_or_else(|| wrong("it has no header"))
 }
 
-/// The nodes of a branch or leaf page, checked as far as one page tells.
+/// Decodes the nodes of a branch or leaf page, with all checks that need no other page.
 pub(super) fn nodes(page: &[u8], number: u64) -> Result<Vec<Node<'_>>, PageError> {
     let wrong = |reason| PageError::Page { page: number, reason };
     let is_branch = match kind(page, number)? {
@@ -107,7 +107,7 @@ pub(super) fn nodes(page: &[u8], number: u64) -> Result<Vec<Node<'_>>, PageError
     Ok(nodes)
 }
 
-/// The node at `offset`, and the bytes it takes.
+/// Decodes the node at `offset`, and returns it with its length.
 fn node_at(page: &[u8], offset: usize, is_branch: bool) -> Option<(Node<'_>, usize)> {
     let node = page.get(offset..)?;
     let number = |field| u16_of(node, field);

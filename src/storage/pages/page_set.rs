@@ -1,29 +1,29 @@
-//! A set of pages, to find out that one is used twice.
+//! A set of pages, used to detect a page that is referenced twice.
 
 use super::PageError;
 
-/// The meta pages, which no tree has.
+/// The number of meta pages, which belong to no tree.
 const META_PAGES: u64 = 2;
 
-/// A set of pages, a bit each.
+/// A bitmap of pages.
 pub(super) struct PageSet {
     bits: Vec<u64>,
 }
 
 impl PageSet {
-    /// No page of a file that has room for so many.
+    /// Creates an empty set for a file of this many pages.
     pub(super) fn new(pages: u64) -> Self {
         let words = usize::try_from(pages / 64 + 1).unwrap_or(0);
         Self { bits: vec![0; words] }
     }
 
-    /// Whether `page` was taken.
+    /// Returns whether `page` is in the set.
     pub(super) fn contains(&self, page: u64) -> bool {
         let word = usize::try_from(page / 64).ok().and_then(|word| self.bits.get(word));
         word.is_some_and(|word| word >> (page % 64) & 1 == 1)
     }
 
-    /// Takes `count` pages from `first` on, each of which may be taken once.
+    /// Adds `count` pages from `first` on. Fails if one is already in the set.
     pub(super) fn take(&mut self, first: u64, count: u64) -> Result<(), PageError> {
         for page in first..first + count {
             let wrong = |reason| PageError::Page { page, reason };

@@ -12,28 +12,28 @@ use super::page_set::PageSet;
 /// The deepest tree that LMDB walks.
 const DEPTH_MAX: usize = 32;
 
-/// Is told the page and the node of each record, in key order.
+/// Receives the page number and the node of each record, in key order.
 pub(super) type NodeVisitor<'a> = dyn FnMut(u64, &Node<'_>) -> Result<(), PageError> + 'a;
 
-/// The first key that a page may have, and the first that it may not have any more.
+/// The inclusive lower bound and the exclusive upper bound of the keys in a page.
 type Bounds<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
 
 /// A walk over one tree.
 pub(super) struct Walk<'a> {
     file: &'a PageFile,
     used: &'a mut PageSet,
-    /// Whether keys are numbers of this machine, as those of the free pages are.
+    /// Whether keys are native-endian integers, as in the tree of free pages.
     pub(super) integer_keys: bool,
-    /// What lies before this key is passed over.
+    /// Subtrees before this key are skipped.
     pub(super) from: Option<&'a [u8]>,
-    /// The walk stops behind a leaf when it has read so many pages.
+    /// The walk stops at the end of a leaf once it has read this many pages.
     pub(super) pages_max: u64,
     /// Whether a record had more overflow pages than it needs.
     pub(super) has_surplus: bool,
     found: Found,
 }
 
-/// What was found of a tree.
+/// The pages and records counted so far.
 #[derive(Default)]
 struct Found {
     branch_pages: u64,
@@ -43,7 +43,7 @@ struct Found {
 }
 
 impl<'a> Walk<'a> {
-    /// A walk over the whole of a tree of `file`, whose pages are added to `used`.
+    /// Creates a walk over a whole tree of `file`. It adds the pages that it visits to `used`.
     pub(super) fn new(file: &'a PageFile, used: &'a mut PageSet) -> Self {
         let found = Found::default();
         Self {
@@ -57,12 +57,12 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Pages that were read: those of long data are not.
+    /// Returns the number of pages read, not counting overflow pages.
     pub(super) fn pages_read(&self) -> u64 {
         self.found.branch_pages + self.found.leaf_pages
     }
 
-    /// Walks the tree `name`. Returns the key to go on from when it stopped before the end.
+    /// Walks the tree `name`. Returns the key to resume from if it stopped before the end.
     pub(super) fn tree(
         &mut self,
         name: &str,
@@ -100,7 +100,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Checks a page and those below it. Returns the key to go on from when it stopped.
+    /// Checks a page and its descendants. Returns the key to resume from if it stopped early.
     fn page(
         &mut self,
         number: u64,
@@ -132,7 +132,7 @@ impl<'a> Walk<'a> {
         Ok(bounds.1.filter(|_| is_enough).map(<[u8]>::to_vec))
     }
 
-    /// Checks what lies below the nodes of a branch page.
+    /// Checks the children of a branch page.
     fn children(
         &mut self,
         depth: usize,
@@ -155,7 +155,7 @@ impl<'a> Walk<'a> {
         Ok(None)
     }
 
-    /// Fails unless the nodes of a page are what the branch above it says.
+    /// Fails unless the page has the right kind for its depth, and its keys ascend within `bounds`.
     fn check_place(
         &self,
         number: u64,
@@ -168,7 +168,8 @@ impl<'a> Walk<'a> {
         if is_branch == (depth == 1) || nodes.is_empty() {
             return Err(wrong("it is at the wrong depth of its tree"));
         }
-        // The first key of a branch stands for everything below the second.
+        // The first key of a branch is ignored, because its child holds everything below the second
+        // key.
         let keyed = &nodes[usize::from(is_branch)..];
         let ascends = keyed.is_sorted_by(|one, other| self.is_before(one.key, other.key));
         let is_within = |key: &[u8]| {

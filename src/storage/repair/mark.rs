@@ -1,7 +1,7 @@
-//! `DISTRUSTED`: why the state in this directory must not be trusted.
+//! `DISTRUSTED`: marks the state in this directory as untrusted, and records why.
 //!
-//! On disk: an envelope (see `envelope`) around the reason in postcard. The state is distrusted as
-//! soon as the file exists, even when its contents are damaged.
+//! The reason is stored as postcard in an envelope (see `envelope`). The state is untrusted
+//! whenever the file exists, even if its contents are corrupt.
 
 use std::path::Path;
 
@@ -12,15 +12,15 @@ use crate::types::Distrust;
 /// The newest version of the file this release reads, and the one it writes.
 pub(in crate::storage) const MARK_VERSION: u8 = 1;
 
-/// The mark in a data directory.
+/// The `DISTRUSTED` file of a data directory.
 #[derive(Clone, Copy, Debug)]
 pub struct DistrustMark;
 
 impl DistrustMark {
-    /// Why the state is not to be trusted, if it is marked.
+    /// Returns why the state is untrusted, or `None` if it is not marked.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O operation fails.
     pub fn read(data_dir: &Path) -> Result<Option<Distrust>, StorageError> {
         let Some(bytes) = durable_file::read(&data_dir.join(DISTRUSTED))? else { return Ok(None) };
         let reason = envelope::unseal(MARK_VERSION, &bytes);
@@ -29,15 +29,15 @@ impl DistrustMark {
         })))
     }
 
-    /// Marks the state; on the disk when this returns.
+    /// Marks the state as untrusted. Durable on return.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O operation fails.
     pub fn write(data_dir: &Path, reason: &Distrust) -> Result<(), StorageError> {
         durable_file::replace(&data_dir.join(DISTRUSTED), &envelope::seal(MARK_VERSION, reason))
     }
 
-    /// The state was replaced.
+    /// Removes the mark, once the state has been replaced.
     pub(super) fn remove(data_dir: &Path) -> Result<(), StorageError> {
         durable_file::remove(&data_dir.join(DISTRUSTED))?;
         durable_file::sync_directory(data_dir)

@@ -1,19 +1,19 @@
-//! Replacing a state that must not be trusted, in a directory that no node uses meanwhile.
+//! Replaces an untrusted state, while no node is running on the directory.
 //!
 //! ```text
-//! DISTRUSTED   why the state in the directory must not be trusted    mark
-//! PEERS        where the other members were last reached             peer_book
+//! DISTRUSTED   why the state in the directory is untrusted    mark
+//! PEERS        the last known addresses of the members        peer_book
 //! ```
 //!
-//! A node that finds its state damaged, or different from the others', writes `DISTRUSTED`. From
-//! then on no start opens that state. `replace` builds a new state from a snapshot of a healthy
-//! member and removes the mark last. The state contains the peers' addresses too; `PEERS` is for
-//! when it cannot be read.
+//! A node that finds its state corrupt or diverged writes `DISTRUSTED`. From then on no start opens
+//! that state. `replace` builds a new state from a snapshot of a healthy member, and removes the
+//! mark last. The peers' addresses are in the state too, and `PEERS` is the fallback for when it is
+//! unreadable.
 //!
-//! # What must stay true
-//! - A distrusted state is never served again, whenever the process crashes.
-//! - The log keeps what it acknowledged. Only entries that contradict what the cluster committed
-//!   are cut off.
+//! # Invariants
+//! - An untrusted state is never served again, at whatever point the process crashes.
+//! - The log keeps what it acknowledged. Only entries that conflict with committed ones are
+//!   truncated.
 
 mod mark;
 mod peer_book;

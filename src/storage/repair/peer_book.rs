@@ -1,9 +1,10 @@
-//! `PEERS`: where the members of the cluster were last reached by their peers.
+//! `PEERS`: the last known peer addresses of the cluster's members.
 //!
-//! The state contains the same addresses; this file is for when the state cannot be read. It is
-//! only a hint: whoever is found at an address must prove its identity with the cluster's keys.
+//! The state has the same addresses, and this file is the fallback for when the state is
+//! unreadable. It is only a hint, because a node at any of these addresses must still authenticate
+//! with the cluster key.
 //!
-//! On disk: an envelope (see `envelope`) around a list of node ids and addresses in postcard.
+//! The list of node IDs and addresses is stored as postcard in an envelope (see `envelope`).
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,16 +16,16 @@ use crate::types::NodeId;
 /// The newest version of the file this release reads, and the one it writes.
 pub(in crate::storage) const PEERS_VERSION: u8 = 1;
 
-/// The address book in a data directory.
+/// The `PEERS` file of a data directory.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerBook;
 
 impl PeerBook {
-    /// Where each member was last reached, `HOST:PORT`. Nothing when there is no book, or what
-    /// there is cannot be read.
+    /// Returns the last known address (`HOST:PORT`) of each member. The result is empty if the file
+    /// is missing or corrupt.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O operation fails.
     pub fn read(data_dir: &Path) -> Result<BTreeMap<NodeId, String>, StorageError> {
         let path = data_dir.join(PEERS);
         let Some(bytes) = durable_file::read(&path)? else { return Ok(BTreeMap::new()) };
@@ -34,10 +35,10 @@ impl PeerBook {
         }))
     }
 
-    /// Writes down where each member is reached; on the disk when this returns. Blocks.
+    /// Records the address of each member. Durable on return. Blocks.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O operation fails.
     pub fn write(data_dir: &Path, peers: &BTreeMap<NodeId, String>) -> Result<(), StorageError> {
         durable_file::replace(&data_dir.join(PEERS), &envelope::seal(PEERS_VERSION, peers))
     }

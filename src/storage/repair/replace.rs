@@ -1,8 +1,12 @@
-//! Building a new state from a snapshot, beside the log that is there.
+//! Replaces the state with a snapshot, and keeps the existing log.
 //!
-//! The order on the disk: the new state is complete and synced; the log loses the entries that
-//! contradict it; the snapshot files are deleted; `CURRENT` points to the new state; the
-//! mark is removed. After a crash before the last step, everything is done again.
+//! 1. The new state is completed and synced.
+//! 2. Log entries that conflict with it are truncated.
+//! 3. The snapshot files are deleted.
+//! 4. `CURRENT` is pointed at the new state.
+//! 5. The `DISTRUSTED` mark is removed.
+//!
+//! After a crash before the last step, all steps are repeated.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,8 +24,8 @@ use crate::storage::state::{EpochDirectory, Prepared, summary_of};
 use crate::storage::{DataDir, FatalSink, NoHooks, StorageError};
 use crate::types::LogId;
 
-/// The least entry that a snapshot must hold so that this directory's log goes on behind it: the
-/// last one that the log no longer has.
+/// Returns the index that a snapshot must reach for this directory's log to continue it. That is
+/// the index of the last purged entry.
 ///
 /// # Errors
 /// The log cannot be read.
@@ -35,7 +39,8 @@ pub async fn least_index(
     Ok(state.last_purged_log_id.map(|log_id| log_id.index))
 }
 
-/// Returns the last entry in a state that is not open; none if it cannot be read. Blocks.
+/// Returns the last applied entry of a state that is not open, or `None` if it cannot be read.
+/// Blocks.
 pub fn applied_on_disk(directory: &DataDir, map_bytes: u64) -> Option<LogId> {
     summary_of(&directory.state_path(), map_bytes).ok()?.applied
 }
@@ -44,7 +49,7 @@ pub fn applied_on_disk(directory: &DataDir, map_bytes: u64) -> Option<LogId> {
 /// whether there is no data directory at `path` afterwards.
 ///
 /// # Errors
-/// The directory is in use, or the disk's.
+/// The directory is in use, or an I/O operation fails.
 pub async fn discard_if_unused(
     path: &Path,
     options: &LogOptions,
@@ -60,7 +65,7 @@ pub async fn discard_if_unused(
     if !state.is_ok_and(|it| it.applied.is_none()) {
         return Ok(false);
     }
-    // A log that cannot be read is repaired at the start.
+    // An unreadable log is repaired when the node starts.
     let Ok(mut log) = open_log(&directory, options).await else { return Ok(false) };
     let has_no_entry = log.get_log_state().await.is_ok_and(|state| state.last_log_id.is_none());
     let vote = log.get_log_reader().await.read_vote().await;
@@ -77,15 +82,15 @@ pub async fn discard_if_unused(
 /// only copy until a peer has offered a healthy snapshot. Blocks.
 ///
 /// # Errors
-/// The disk's.
+/// An I/O operation fails.
 pub fn remove_unused_states(directory: &DataDir) -> Result<(), StorageError> {
     EpochDirectory::remove_unused(&directory.state_path())
 }
 
-/// Makes `prepared` the state. Returns the last entry in it.
+/// Makes `prepared` the state, and returns its last applied entry.
 ///
 /// # Errors
-/// The disk's.
+/// An I/O operation fails.
 pub async fn replace_state(
     directory: &DataDir,
     options: &LogOptions,
@@ -97,7 +102,7 @@ pub async fn replace_state(
     }
     let directory = directory.clone();
     blocking(move || {
-        // They were written from the state that is not trusted.
+        // These files were exported from the untrusted state.
         remove_leftovers(&directory.snapshots_path())?;
         prepared.into_epoch()?.make_current()?;
         DistrustMark::remove(directory.path())
@@ -106,8 +111,8 @@ pub async fn replace_state(
     Ok(applied)
 }
 
-/// Cuts off the log from the entry `applied` on, when another one stands there: it was never
-/// committed, and so nothing behind it was.
+/// Truncates the log from the index of `applied` on, if it has a different entry there. That entry
+/// was never committed, and so neither was any later one.
 async fn cut_what_contradicts(
     directory: &DataDir,
     options: &LogOptions,

@@ -1,4 +1,4 @@
-//! Reading the records of an unpacked chunk.
+//! Reads the records of a decompressed chunk.
 
 use super::format::RECORD_HEADER_BYTES;
 use crate::storage::error::SnapshotError;
@@ -9,7 +9,7 @@ pub(crate) type Record<'a> = (&'a [u8], &'a [u8]);
 
 /// A sequence of chunks, from a file or from a stream.
 pub(crate) trait Chunks {
-    /// Returns the next chunk, checked and unpacked; none after the last.
+    /// Returns the next chunk, verified and decompressed, or `None` after the last.
     fn next_chunk(&mut self) -> Result<Option<Chunk<'_>>, SnapshotError>;
 }
 
@@ -18,18 +18,18 @@ pub(crate) trait Chunks {
 pub(crate) struct Chunk<'a> {
     pub(crate) table: Table,
 
-    /// Which chunk of the file, from 0.
+    /// The chunk's number in the file, counted from 0.
     number: u64,
     raw: &'a [u8],
 }
 
 impl<'a> Chunk<'a> {
-    /// The records `raw` of chunk `number`.
+    /// Wraps the decompressed records `raw` of chunk `number`.
     pub(super) fn new(table: Table, number: u64, raw: &'a [u8]) -> Self {
         Self { table, number, raw }
     }
 
-    /// The next record's key and value; none after the last one.
+    /// Returns the next record's key and value, or `None` after the last.
     pub(crate) fn next_record(&mut self) -> Result<Option<Record<'a>>, SnapshotError> {
         if self.raw.is_empty() {
             return Ok(None);

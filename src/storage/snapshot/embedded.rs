@@ -4,8 +4,8 @@
 //! [bbolt database, up to its high-water mark][snapshot][zeros][SHA-256 of everything before: 32]
 //! ```
 //!
-//! etcd reads the database, Chainfire the snapshot. A database without a snapshot behind it was
-//! written by etcd.
+//! etcd reads the database, and Chainfire reads the snapshot. A database that is not followed by a
+//! snapshot was written by etcd.
 
 use std::fs::File;
 use std::io;
@@ -22,14 +22,14 @@ const META_MAGIC: Field<4> = Field::at(16);
 const META_PAGE_BYTES: Field<4> = Field::at(24);
 /// The high-water mark, in pages.
 const META_PAGES: Field<8> = Field::at(56);
-/// etcd takes a file to end with a checksum when the rest is a multiple of this.
+/// etcd assumes that a file ends with a checksum if the rest of its length is a multiple of this.
 const SECTOR_BYTES: u64 = 512;
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// Returns the offset at which the snapshot in a file begins: 0 unless it is a bbolt database.
 ///
 /// # Errors
-/// It is a database without a snapshot, or a damaged one.
+/// The file is a database without a snapshot, or is corrupt.
 pub(super) fn snapshot_start(file: &File, file_bytes: u64) -> Result<u64, SnapshotError> {
     let mut meta = [0; META_PAGES.end()];
     if file.read_exact_at(&mut meta, 0).is_err()
@@ -53,7 +53,7 @@ pub(super) fn snapshot_start(file: &File, file_bytes: u64) -> Result<u64, Snapsh
     }
 }
 
-/// Checks the SHA-256 at the end of a file in etcd's format. `read` is told the progress in bytes.
+/// Checks the SHA-256 at the end of a file in etcd's format. `read` receives the progress in bytes.
 pub(super) fn verify(
     file: &File,
     file_bytes: u64,

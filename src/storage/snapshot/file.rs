@@ -1,7 +1,7 @@
-//! One snapshot file on the disk, open for reading.
+//! A snapshot file that is open for reading.
 //!
-//! The file stays open while anybody holds a handle, so a transfer always ends on the bytes it
-//! began with, whatever happens to the name. A temporary file is removed with its last handle.
+//! The file stays open as long as any handle exists, so a transfer is unaffected if the file is
+//! renamed, replaced or removed. A temporary file is removed with its last handle.
 
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -26,7 +26,7 @@ use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
 use crate::types::ClusterId;
 
-/// Bytes read at a time while verifying.
+/// The size of the read buffer.
 pub(crate) const READ_BUFFER_BYTES: usize = 1 << 20;
 
 /// A snapshot file. Cheap to clone.
@@ -35,7 +35,7 @@ pub struct SnapshotFile {
     open: Arc<OpenFile>,
 }
 
-/// A handle that does not keep the file.
+/// A handle that does not keep the file open.
 #[derive(Default)]
 pub(crate) struct WeakSnapshotFile(Weak<OpenFile>);
 
@@ -51,7 +51,7 @@ struct OpenFile {
     path: PathBuf,
     source: Source,
     header: SnapshotHeader,
-    /// Bytes before the first chunk.
+    /// The offset of the first chunk.
     head_bytes: u64,
     digest: [u8; DIGEST_BYTES],
     /// Dropped after `source` is closed.
@@ -62,11 +62,12 @@ struct OpenFile {
     verification: Mutex<Option<Receiver<()>>>,
 }
 
-/// The bytes of a file.
+/// The byte range of a file that holds the snapshot.
 #[derive(Debug)]
 struct Source {
     file: File,
-    /// Where the snapshot begins; not 0 if it is `embedded`. Offsets count from here.
+    /// The offset of the snapshot, which is 0 unless it is `embedded`. Other offsets are relative
+    /// to it.
     start: u64,
     /// The length of the snapshot.
     size_bytes: u64,
@@ -100,7 +101,7 @@ impl SnapshotFile {
         Self::of(file, path)
     }
 
-    /// The same for a file that is open. `path` names it in errors.
+    /// Like [`open`](Self::open), for a file that is already open. `path` names it in errors.
     pub fn of(file: File, path: &Path) -> Result<Self, StorageError> {
         let failed = |source| StorageError::Snapshot { path: path.to_owned(), source };
         let io = |source| failed(SnapshotError::Io { action: "open", source });
@@ -130,10 +131,10 @@ impl SnapshotFile {
         })
     }
 
-    /// Opens a file and reads all of it. Blocks for as long as that takes.
+    /// Opens a file and verifies all of it. Blocks.
     ///
     /// # Errors
-    /// It belongs to another cluster than `expected`, is damaged, or of a newer format.
+    /// It belongs to a cluster other than `expected`, is corrupt, or has a newer format.
     pub fn open_verified(path: &Path, expected: ClusterId) -> Result<Self, StorageError> {
         let file = Self::open(path)?;
         file.check_cluster(expected)?;
@@ -141,11 +142,10 @@ impl SnapshotFile {
         Ok(file)
     }
 
-    /// Reads all of the file; `read` is told how many bytes of contents that is so far. Blocks for
-    /// as long as that takes.
+    /// Verifies the whole file. `read` receives the number of bytes read so far. Blocks.
     ///
     /// # Errors
-    /// It is damaged, or of a newer format.
+    /// It is corrupt, or has a newer format.
     pub fn verify(&self, mut read: impl FnMut(u64)) -> Result<(), StorageError> {
         let Source { file, start, file_bytes, .. } = &self.open.source;
         let mut reader = self.hashing_reader()?;
@@ -208,37 +208,37 @@ impl SnapshotFile {
         self.open.is_hashed.store(true, Ordering::Relaxed);
     }
 
-    /// Its bytes, from the first, without a trailer.
+    /// Returns a reader of the snapshot's bytes, without a trailer.
     pub fn bytes(&self) -> impl io::Read {
         io::Read::take(self.open.source.from(0), self.size_bytes())
     }
 
-    /// Where it lies.
+    /// The file's path.
     pub fn path(&self) -> &Path {
         &self.open.path
     }
 
-    /// What it says of itself.
+    /// The snapshot's header.
     pub fn header(&self) -> &SnapshotHeader {
         &self.open.header
     }
 
-    /// Its length, in bytes.
+    /// The length of the snapshot, in bytes.
     pub fn size_bytes(&self) -> u64 {
         self.open.source.size_bytes
     }
 
-    /// The length of the file around it, in bytes.
+    /// The length of the enclosing file, in bytes.
     pub fn file_bytes(&self) -> u64 {
         self.open.source.file_bytes
     }
 
-    /// The SHA-256 at its end: names its contents.
+    /// The SHA-256 at the end of the snapshot, which identifies its contents.
     pub fn digest(&self) -> [u8; DIGEST_BYTES] {
         self.open.digest
     }
 
-    /// Fills `bytes` from the file at `offset`; returns how many there were.
+    /// Fills `bytes` from `offset` on, and returns the number of bytes read.
     pub fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<usize> {
         self.open.source.read_at(bytes, offset)
     }
@@ -248,8 +248,8 @@ impl SnapshotFile {
         self.header().check_cluster(expected).map_err(|source| self.error(source))
     }
 
-    /// Reads the contents from the start. Whoever reaches their end knows that they are those that the
-    /// file's digest names.
+    /// Returns a reader of the contents. Once it reaches the end, the contents are known to match
+    /// the file's digest.
     pub(crate) fn reader(&self) -> Result<SnapshotReader<impl io::Read>, StorageError> {
         let (reader, is_hashed) =
             (self.hashing_reader()?, self.open.is_hashed.load(Ordering::Relaxed));
@@ -263,13 +263,14 @@ impl SnapshotFile {
         Ok(reader.expecting(self.digest()))
     }
 
-    /// The chunks of `table` as they lie in the file, each checked by itself.
+    /// Iterates over the chunks of `table` in their stored form. Only their own checksums are
+    /// verified.
     pub(crate) fn stored_chunks(&self, table: Table) -> StoredChunks<'_> {
         let input = self.open.source.from(self.open.head_bytes);
         StoredChunks { file: self, input, table, number: 0, chunk: StoredChunk::empty() }
     }
 
-    /// The next record of a chunk of this file; none after the last one.
+    /// Returns the next record of a chunk of this file, or `None` after the last.
     pub(crate) fn next_record<'a>(
         &self,
         chunk: &mut Chunk<'a>,
@@ -277,12 +278,12 @@ impl SnapshotFile {
         chunk.next_record().map_err(|source| self.error(source))
     }
 
-    /// That its contents are not what its header says, or contradict each other.
+    /// Returns the error for contents that contradict the header or each other.
     pub(crate) fn contradiction(&self, reason: &'static str) -> StorageError {
         self.error(SnapshotError::Contradiction { reason })
     }
 
-    /// An error of this file.
+    /// Adds this file's path to an error.
     pub(crate) fn error(&self, source: SnapshotError) -> StorageError {
         StorageError::Snapshot { path: self.open.path.clone(), source }
     }
@@ -297,7 +298,7 @@ impl SnapshotFile {
     }
 }
 
-/// A walk over the chunks of one table.
+/// An iterator over the chunks of one table.
 pub(crate) struct StoredChunks<'a> {
     file: &'a SnapshotFile,
     input: FromOffset<'a>,
@@ -307,7 +308,7 @@ pub(crate) struct StoredChunks<'a> {
 }
 
 impl StoredChunks<'_> {
-    /// The next chunk; none after the last one of the table.
+    /// Returns the next chunk, or `None` after the last one of the table.
     pub(crate) fn next(&mut self) -> Result<Option<&StoredChunk>, StorageError> {
         let file = self.file;
         self.seek().map_err(|source| file.error(source)).map(|found| found.then_some(&self.chunk))
@@ -332,7 +333,7 @@ impl StoredChunks<'_> {
 }
 
 impl Source {
-    /// The header, and the bytes before the first chunk.
+    /// Returns the header and the offset of the first chunk.
     fn head(&self) -> Result<(SnapshotHeader, u64), SnapshotError> {
         let reader = SnapshotReader::open(self.from(0))?;
         Ok((reader.header().clone(), reader.head_bytes()))
@@ -360,7 +361,7 @@ impl Source {
     }
 }
 
-/// Reads through a handle's own offset: handles share the file's.
+/// A reader with its own offset, because all handles share the file's offset.
 struct FromOffset<'a> {
     source: &'a Source,
     offset: u64,

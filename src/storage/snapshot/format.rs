@@ -6,16 +6,16 @@ use crate::storage::layout::{Table, VALUE_BYTES_MAX};
 
 /// The first bytes of every snapshot file, of any format.
 pub(crate) const MAGIC: [u8; 8] = *b"chfrsnap";
-/// Where [`MAGIC`] lies.
+/// The position of [`MAGIC`].
 const PREFIX_MAGIC: Field<8> = Field::at(0);
 const PREFIX_FORMAT: Field<4> = PREFIX_MAGIC.then();
 const PREFIX_HEADER_BYTES: Field<4> = PREFIX_FORMAT.then();
 const PREFIX_CHECKSUM: Field<4> = PREFIX_HEADER_BYTES.then();
 /// The newest format read, and the one written.
 pub(crate) const FORMAT_VERSION: u32 = 1;
-/// Bytes before the header.
+/// The length of the prefix, which precedes the header.
 pub(crate) const PREFIX_BYTES: usize = PREFIX_CHECKSUM.end();
-/// Longest header, in bytes: a membership of thousands.
+/// The maximum length of a header. It allows a membership of thousands of nodes.
 pub(crate) const HEADER_BYTES_MAX: usize = 1 << 20;
 /// A chunk is closed when its records take this many bytes.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
@@ -23,42 +23,42 @@ const CHUNK_TABLE: Field<1> = Field::at(0);
 const CHUNK_RECORDS: Field<4> = CHUNK_TABLE.then();
 const CHUNK_RAW_BYTES: Field<4> = CHUNK_RECORDS.then();
 const CHUNK_STORED_BYTES: Field<4> = CHUNK_RAW_BYTES.then();
-/// Over what stands before it, and the stored bytes.
+/// Covers the preceding fields and the stored bytes.
 pub(crate) const CHUNK_CHECKSUM: Field<4> = CHUNK_STORED_BYTES.then();
-/// Bytes before a chunk's stored bytes.
+/// The length of a chunk header.
 pub(crate) const CHUNK_HEADER_BYTES: usize = CHUNK_CHECKSUM.end();
-/// Bytes before a record's key.
+/// The length of a record's two length fields.
 pub(crate) const RECORD_HEADER_BYTES: usize = 2 + 4;
-/// Longest chunk before compression.
+/// The maximum length of a chunk before compression.
 pub(crate) const RAW_BYTES_MAX: usize =
     CHUNK_BYTES + RECORD_HEADER_BYTES + u16::MAX as usize + VALUE_BYTES_MAX;
-/// Longest chunk after compression: LZ4 of incompressible bytes is a little longer than them.
+/// The maximum length of a chunk after compression. LZ4 slightly expands incompressible data.
 pub(crate) const STORED_BYTES_MAX: usize = RAW_BYTES_MAX + RAW_BYTES_MAX / 255 + 64;
-/// Bytes of the digest at the end.
+/// The length of the final digest.
 pub(crate) const DIGEST_BYTES: usize = 32;
 /// The table byte of the end marker.
 const END: u8 = u8::MAX;
 
 const _: () = assert!(STORED_BYTES_MAX < u32::MAX as usize);
 
-/// What stands before a chunk's stored bytes.
+/// The header of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChunkHeader {
-    /// Whose records it holds; none = the end of the file.
+    /// The table of its records, or `None` for the end marker.
     pub(crate) table: Option<Table>,
-    /// How many records.
+    /// The number of records.
     pub(crate) records: u32,
-    /// Their bytes.
+    /// Their length before compression.
     pub(crate) raw_bytes: u32,
-    /// Their bytes as stored.
+    /// Their length as stored.
     pub(crate) stored_bytes: u32,
 }
 
 impl ChunkHeader {
-    /// The end of the chunks.
+    /// The end marker, which follows the last chunk.
     pub(crate) const END: Self = Self { table: None, records: 0, raw_bytes: 0, stored_bytes: 0 };
 
-    /// The header's bytes, with the checksum over it and the parts of `stored`.
+    /// Encodes the header, with a checksum over it and the parts of `stored`.
     pub(crate) fn encode(&self, stored: &[&[u8]]) -> [u8; CHUNK_HEADER_BYTES] {
         let mut bytes = [0; CHUNK_HEADER_BYTES];
         CHUNK_TABLE.put(&mut bytes, [self.table.map_or(END, |table| table as u8)]);
@@ -70,8 +70,8 @@ impl ChunkHeader {
         bytes
     }
 
-    /// [`encode`](Self::encode) back, with the checksum, which is not looked at. None when no
-    /// writer writes such a header.
+    /// Decodes a header, and returns it with its unverified checksum. Returns `None` if a field is
+    /// invalid.
     pub(crate) fn decode(bytes: &[u8; CHUNK_HEADER_BYTES]) -> Option<(Self, u32)> {
         let number = |field: Field<4>| u32::from_be_bytes(field.of(bytes));
         let table = match CHUNK_TABLE.of(bytes) {
@@ -105,7 +105,7 @@ pub(super) fn literals_prefix(length: usize) -> Vec<u8> {
     prefix
 }
 
-/// The bytes before the header.
+/// Encodes the prefix that precedes the header.
 pub(crate) fn encode_prefix(format: u32, header_bytes: u32) -> [u8; PREFIX_BYTES] {
     let mut prefix = [0; PREFIX_BYTES];
     PREFIX_MAGIC.put(&mut prefix, MAGIC);
@@ -116,10 +116,10 @@ pub(crate) fn encode_prefix(format: u32, header_bytes: u32) -> [u8; PREFIX_BYTES
     prefix
 }
 
-/// Reads what stands before the header: the length of the header.
+/// Decodes the prefix, and returns the length of the header.
 ///
 /// # Errors
-/// It is no snapshot file, a newer one, or damaged.
+/// The file is not a snapshot, has a newer format, or is corrupt.
 pub(crate) fn decode_prefix(prefix: &[u8; PREFIX_BYTES]) -> Result<usize, SnapshotError> {
     let corrupt = |reason: &str| SnapshotError::CorruptHeader { reason: reason.into() };
     let number = |field: Field<4>| u32::from_be_bytes(field.of(prefix));

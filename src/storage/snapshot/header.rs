@@ -13,27 +13,27 @@ use crate::types::command_format::{COMMAND_FORMAT_2, COMMAND_FORMAT_4, COMMAND_F
 use crate::types::state_hash::UNHASHED;
 use crate::types::{ClusterId, LogId, MembershipConfig, StateHash};
 
-/// The head of a snapshot file. Fields are only ever appended.
+/// The header of a snapshot file. Fields may only be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotHeader {
     /// The cluster it belongs to.
     pub cluster_id: ClusterId,
-    /// The last log entry whose changes are in it; none when it holds an empty store.
+    /// The last log entry whose changes are included, or `None` for an empty store.
     pub last_log_id: Option<LogId>,
-    /// Where its membership was written.
+    /// The entry that holds its membership.
     pub membership_log_id: Option<LogId>,
-    /// The last membership in it.
+    /// The last applied membership.
     pub membership: MembershipConfig,
     /// The main revision.
     pub revision: u64,
-    /// The oldest readable main revision; 0 = never compacted.
+    /// The oldest readable main revision, or 0 if the store was never compacted.
     pub compact_revision: u64,
     /// The data format that a reader must know, which follows from the command format of its cluster.
     pub layout_version: u8,
-    /// Records in each table, in the order of the file.
+    /// The number of records in each table, in the order of the file.
     pub(crate) records: RecordCounts,
-    /// The rolling hash over the changes that led to its state: with `last_log_id` it says which
-    /// state that is.
+    /// The rolling hash of the changes that led to this state. Together with `last_log_id` it
+    /// identifies the state.
     pub hash: StateHash,
 }
 
@@ -47,8 +47,8 @@ pub(crate) const fn data_format(command_format: u8) -> u8 {
 /// release refuses a longer list.
 const TABLES_ALWAYS_LISTED: usize = 11;
 
-/// Records in each table, in the order of the file. Writer and reader need not know the same tables,
-/// as long as those that one of them lacks are empty.
+/// The number of records in each table, in the order of the file. The writer and the reader need
+/// not know the same tables, as long as the tables unknown to either are empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<u64>", into = "Vec<u64>")]
 pub(crate) struct RecordCounts(pub(crate) [u64; Table::ALL.len()]);
@@ -75,12 +75,12 @@ impl TryFrom<Vec<u64>> for RecordCounts {
 /// The newest version of the header's encoding, and the one written.
 const VERSION: u8 = 3;
 
-/// The bytes of a header in a file.
+/// Encodes a header.
 pub(super) fn encode_header(header: &SnapshotHeader) -> Vec<u8> {
     envelope::seal(VERSION, header)
 }
 
-/// [`encode_header`] back. No release wrote an older version.
+/// The inverse of [`encode_header`]. Also reads version 2, the oldest that a release wrote.
 pub(crate) fn decode_header(bytes: &[u8]) -> Result<SnapshotHeader, EnvelopeError> {
     match envelope::unwrap_body(VERSION, bytes)? {
         (VERSION, _) => envelope::unseal(VERSION, bytes),
@@ -92,7 +92,7 @@ pub(crate) fn decode_header(bytes: &[u8]) -> Result<SnapshotHeader, EnvelopeErro
 }
 
 /// Refuses the header of a newer data format. Only the fields up to the format are decoded, because the
-/// rest may have changed. Damage is left to [`decode_header`].
+/// rest may have changed. Corruption is left for [`decode_header`] to report.
 pub(super) fn check_data_format(bytes: &[u8]) -> Result<(), SnapshotError> {
     type Start = (ClusterId, Option<LogId>, Option<LogId>, MembershipConfig, u64, u64, u8);
     let newest = data_format(COMMAND_FORMAT_VERSION);
@@ -106,7 +106,7 @@ pub(super) fn check_data_format(bytes: &[u8]) -> Result<(), SnapshotError> {
 }
 
 impl SnapshotHeader {
-    /// How many user keys are in it, deleted ones that compaction has not reached included.
+    /// Returns the number of user keys, including deleted ones that are not compacted yet.
     pub fn key_count(&self) -> u64 {
         self.records.0[Table::Keys as usize]
     }

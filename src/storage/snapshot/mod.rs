@@ -15,14 +15,15 @@
 //! `[key length: u16][value length: u32][key][value]`. The tables and their records are those of
 //! `layout`, so that an install appends them as they are.
 //!
-//! Every damage is found and named: a flipped bit by a chunk's checksum (and which chunk), a cut
-//! by the missing end, chunks left out or swapped by the header's counts, the order and the digest.
-//! A newer format and another cluster's file are told apart from damage. A reader never takes more
-//! memory than one chunk, whatever the file says.
+//! Each kind of corruption is detected and named. A chunk's checksum detects a flipped bit, and
+//! identifies the chunk. A missing end marker shows truncation. The header's counts, the table
+//! order and the digest detect missing or swapped chunks. A newer format and another cluster's file
+//! have errors of their own. A reader never allocates more than one chunk, whatever lengths the
+//! file claims.
 //!
-//! `header`, `format` (limits and chunk headers), `chunk`, `stored`, `writer` and `reader` are pure over bytes;
-//! `file` is one file on the disk, which may be `embedded` in one of etcd's format. A stream has the same header and chunks,
-//! without the end marker and the digest.
+//! `header`, `format` (limits and chunk headers), `chunk`, `stored`, `writer` and `reader` work on
+//! plain bytes. `file` is a file on disk, which may be `embedded` in a file of etcd's format. A
+//! stream has the same header and chunks, without the end marker and the digest.
 
 mod chunk;
 

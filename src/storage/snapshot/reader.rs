@@ -11,18 +11,18 @@ use crate::storage::envelope::EnvelopeError;
 use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
 
-/// Reads a snapshot from `R`. What it gave out is verified only when [`next_chunk`] has answered
-/// none.
+/// Reads a snapshot from `R`. The chunks are fully verified only once [`next_chunk`] has returned
+/// `None`.
 ///
 /// [`next_chunk`]: Self::next_chunk
 pub(crate) struct SnapshotReader<R> {
     input: R,
     /// None if only the checksums of the chunks are verified.
     digest: Option<Sha256>,
-    /// What the file must end with, if that is known.
+    /// The expected digest, if it is known.
     expected: Option<[u8; DIGEST_BYTES]>,
     header: SnapshotHeader,
-    /// Bytes before the first chunk.
+    /// The offset of the first chunk.
     head_bytes: u64,
     chunk: u64,
     read_bytes: u64,
@@ -52,7 +52,7 @@ impl<R: Read> SnapshotReader<R> {
         })
     }
 
-    /// Takes the file only if its digest is `expected`.
+    /// Accepts the file only if its digest is `expected`.
     pub(crate) fn expecting(self, expected: [u8; DIGEST_BYTES]) -> Self {
         Self { expected: Some(expected), ..self }
     }
@@ -62,22 +62,22 @@ impl<R: Read> SnapshotReader<R> {
         Self { digest: None, ..self }
     }
 
-    /// What the file says of itself.
+    /// The snapshot's header.
     pub(crate) fn header(&self) -> &SnapshotHeader {
         &self.header
     }
 
-    /// Bytes of chunks read.
+    /// The total length of the chunks read so far.
     pub(crate) fn position_bytes(&self) -> u64 {
         self.read_bytes
     }
 
-    /// Bytes before the first chunk.
+    /// The offset of the first chunk.
     pub(crate) fn head_bytes(&self) -> u64 {
         self.head_bytes
     }
 
-    /// The next chunk; none after the last one, when the whole file was found to be right.
+    /// Returns the next chunk. After the last one it verifies the whole file and returns `None`.
     pub(crate) fn next_chunk(&mut self) -> Result<Option<Chunk<'_>>, SnapshotError> {
         self.stored.read(&mut self.input, self.chunk)?;
         if let Some(digest) = &mut self.digest {
@@ -258,7 +258,7 @@ mod tests {
         let mut writer = SnapshotWriter::new(Vec::new(), &header(&records)).unwrap();
         let mut noise = 1u64;
         for (table, key, value) in &records {
-            // Bytes that do not compress, so that chunks have a length worth the name.
+            // Incompressible values keep the chunks long.
             let value: Vec<u8> = value
                 .iter()
                 .map(|_| {

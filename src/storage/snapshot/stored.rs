@@ -1,4 +1,4 @@
-//! One chunk as it is stored in a file. It is always checked, and unpacked only on request.
+//! A chunk in its stored form. It is always verified, and decompressed only on request.
 
 use std::io::{self, Read};
 use std::ops::Deref;
@@ -10,7 +10,7 @@ use super::format::{CHUNK_HEADER_BYTES, ChunkHeader, checksum, literals_prefix};
 use crate::storage::error::SnapshotError;
 use crate::storage::layout::Table;
 
-/// A chunk of a file, with the buffer for the next one.
+/// A stored chunk. Its buffer is reused for the next one.
 #[derive(Debug)]
 pub(crate) struct StoredChunk<B = Vec<u8>> {
     number: u64,
@@ -22,7 +22,7 @@ pub(crate) struct StoredChunk<B = Vec<u8>> {
 }
 
 impl StoredChunk {
-    /// Reads chunk `number`, the next of `input`, in place of this one, and checks it.
+    /// Replaces this chunk with the next one of `input`, which has this `number`, and verifies it.
     pub(super) fn read(&mut self, input: &mut impl Read, number: u64) -> Result<(), SnapshotError> {
         self.read_head(input, number)?;
         self.read_bytes(input)
@@ -51,7 +51,7 @@ impl StoredChunk<Bytes> {
 }
 
 impl<B: Default + Deref<Target = [u8]>> StoredChunk<B> {
-    /// Nothing yet.
+    /// Creates a placeholder to read into.
     pub(super) fn empty() -> Self {
         Self {
             number: 0,
@@ -63,7 +63,7 @@ impl<B: Default + Deref<Target = [u8]>> StoredChunk<B> {
         }
     }
 
-    /// Reads what stands before the stored bytes. Nothing is checked before they are read as well.
+    /// Reads the chunk header. The checksum is verified only once the stored bytes are read too.
     pub(super) fn read_head(
         &mut self,
         input: &mut impl Read,
@@ -84,27 +84,27 @@ impl<B: Default + Deref<Target = [u8]>> StoredChunk<B> {
         Ok(())
     }
 
-    /// Whose records it holds; none = the end of the file.
+    /// The table of its records, or `None` for the end marker.
     pub(crate) fn table(&self) -> Option<Table> {
         self.header.table
     }
 
-    /// How many records it holds.
+    /// The number of records.
     pub(crate) fn records(&self) -> u32 {
         self.header.records
     }
 
-    /// Bytes of its records.
+    /// The length of its records before compression.
     pub(crate) fn raw_bytes(&self) -> usize {
         self.header.raw_bytes as usize
     }
 
-    /// Bytes it takes in the file.
+    /// Its length in the file, including the header.
     pub(crate) fn file_bytes(&self) -> u64 {
         CHUNK_HEADER_BYTES as u64 + u64::from(self.header.stored_bytes)
     }
 
-    /// Its bytes in the file.
+    /// Its header and its stored bytes.
     pub(super) fn parts(&self) -> [&[u8]; 2] {
         [&self.head, &self.bytes]
     }
@@ -129,13 +129,13 @@ impl<B: Default + Deref<Target = [u8]>> StoredChunk<B> {
         Ok(Chunk::new(table, self.number, raw))
     }
 
-    /// That it is damaged.
+    /// Returns the error that this chunk is corrupt.
     pub(super) fn corrupt(&self, reason: &'static str) -> SnapshotError {
         SnapshotError::CorruptChunk { chunk: self.number, reason }
     }
 }
 
-/// Reads the chunks in pieces of a stream.
+/// Reads chunks from the pieces of a snapshot stream.
 pub(crate) struct PieceReader {
     pieces: std::iter::Peekable<std::vec::IntoIter<Bytes>>,
     number: u64,
@@ -164,7 +164,7 @@ fn place(number: u64) -> String {
     format!("chunk {number}")
 }
 
-/// Fills `bytes`; when the input ends before, it is truncated in `place`.
+/// Fills `bytes`. If the input ends first, reports a truncation in `place`.
 pub(super) fn read_exact(
     input: &mut impl Read,
     bytes: &mut [u8],

@@ -8,10 +8,10 @@ use super::format::{ChunkHeader, DIGEST_BYTES};
 use crate::sha256::Sha256;
 use crate::types::snapshot_stream::StreamHead;
 
-/// Reads as the header, the chunks of each piece, the end marker and the digest. It does not check
-/// them: the caller verifies what it has written.
+/// A reader that yields the header, the chunks of each piece, the end marker and the digest. It
+/// verifies nothing, so the caller must verify the file that it writes.
 pub(crate) struct StreamedFile<P> {
-    /// None after the last.
+    /// `None` after the last piece.
     pieces: Option<P>,
     unread: Bytes,
     hash: Sha256,

@@ -27,7 +27,7 @@ pub(crate) fn padding_bytes(snapshot_bytes: u64) -> u64 {
 }
 
 /// Returns the offset at which the snapshot in a file ends. For a file without an end marker this
-/// is its length, and reading it reports the damage.
+/// is its length, and reading the file then reports the corruption.
 pub(super) fn snapshot_end(file: &File, file_bytes: u64) -> io::Result<u64> {
     let start = file_bytes.saturating_sub((END_BYTES + TRAILER_BYTES_LIMIT) as u64);
     let mut tail = vec![0; (file_bytes - start) as usize];

@@ -14,7 +14,7 @@ use crate::storage::layout::{Table, VALUE_BYTES_MAX};
 /// A chunk is compressed only if this many of its first bytes shrink by an eighth.
 const SAMPLE_BYTES: usize = 16 << 10;
 
-/// Returns what stands before the first chunk.
+/// Encodes the prefix and the header, which precede the first chunk.
 pub(crate) fn encode_head(header: &SnapshotHeader) -> io::Result<Vec<u8>> {
     let header = encode_header(header);
     if header.len() > HEADER_BYTES_MAX {
@@ -28,7 +28,7 @@ pub(crate) fn encode_head(header: &SnapshotHeader) -> io::Result<Vec<u8>> {
 pub(crate) struct SnapshotWriter<W>(ChunkWriter<Hashed<W>>);
 
 impl<W: Write> SnapshotWriter<W> {
-    /// Begins with the header, whose counts must be those of the records to come.
+    /// Writes the header, whose counts must match the records that will be added.
     pub(crate) fn new(output: W, header: &SnapshotHeader) -> io::Result<Self> {
         let mut output = Hashed { output, hash: Sha256::new() };
         output.write_all(&encode_head(header)?)?;
@@ -40,7 +40,7 @@ impl<W: Write> SnapshotWriter<W> {
         self.0.record(table, key, value)
     }
 
-    /// Ends the file. Returns the output and the digest.
+    /// Writes the end marker and the digest. Returns the output and the digest.
     pub(crate) fn finish(self) -> io::Result<(W, [u8; DIGEST_BYTES])> {
         let mut hashed = self.0.finish()?;
         hashed.write_all(&ChunkHeader::END.encode(&[]))?;
@@ -67,7 +67,7 @@ impl<W: Write> ChunkWriter<W> {
         Self { output, table: Table::Keys, raw, records: 0, stored: Vec::new() }
     }
 
-    /// Adds a record. They come by table, and by key within a table.
+    /// Adds a record. Records must be ordered by table, and by key within a table.
     pub(crate) fn record(&mut self, table: Table, key: &[u8], value: &[u8]) -> io::Result<()> {
         let (Ok(key_bytes), Ok(value_bytes)) =
             (u16::try_from(key.len()), u32::try_from(value.len()))

@@ -1,8 +1,8 @@
-//! Flips single bits in the state's database file. Whatever is read afterwards must be what was
-//! written, or must be refused by name.
+//! Flips single bits in the state's database file. Every later read must either return what was
+//! written or fail with a corruption error.
 //!
-//! Each flip is examined in a process of its own, because LMDB may read unmapped memory. When such
-//! a process dies by a signal, the check of the pages that the next start makes must explain it.
+//! Each flip is tested in a child process, because LMDB may read unmapped memory. If the child dies
+//! of a signal, the page check that the next start would run must detect the corruption.
 //! The seed is fixed; set `CHAINFIRE_TEST_SEED` to use another one.
 
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ const SEED: u64 = 20_261_127;
 const ENTRIES: u64 = 700;
 const KEYS: u64 = 160;
 const CLIENTS: u64 = 6;
-/// Where the child finds the damaged directory, and the one that it is a copy of.
+/// The variables that give the child the corrupt directory and the intact original.
 const DAMAGED: &str = "CHAINFIRE_TEST_DAMAGED";
 const RIGHT: &str = "CHAINFIRE_TEST_RIGHT";
 const CHILD: &str = "storage::state::damage_tests::a_damaged_state_reads_as_the_right_one";
@@ -54,7 +54,7 @@ fn open(path: &Path) -> Result<StateStore, StorageError> {
     StateStore::open(&directory, options, FatalSink::channel().0, Arc::new(NoHooks))
 }
 
-/// Keys of several lengths, so that no two nodes of a page are where another was.
+/// Keys have different lengths, so that the nodes of different pages have different offsets.
 fn key(number: u64) -> String {
     format!("key/{number:04}{}", "x".repeat((number % 7) as usize))
 }
@@ -88,7 +88,8 @@ fn command(index: u64) -> Command {
     }
 }
 
-/// A state with a history, deletions, a compaction, long values and sessions, in a few hundred pages.
+/// Builds a state of a few hundred pages, with history, deletions, a compaction, long values and
+/// sessions.
 async fn make(path: &Path) {
     let store = open(path).expect("a new state");
     for index in 0..ENTRIES {
@@ -117,7 +118,7 @@ fn pairs(store: &StateStore, range: &KeyRange, at: u64) -> Result<Pairs, Storage
     found.into_iter().map(with_value).collect()
 }
 
-/// Both, when they differ; none of what is refused by name.
+/// Describes how two results differ. A corruption error does not count as a difference.
 fn differ<T: PartialEq>(
     what: &str,
     right: Result<T, StorageError>,
@@ -132,7 +133,8 @@ fn differ<T: PartialEq>(
     }
 }
 
-/// What reads otherwise: every key, there or not, now and at old revisions, and every kind of range.
+/// Compares reads of existing and absent keys and of every kind of range, at current and past
+/// revisions.
 fn differences(right: &StateStore, damaged: &StateStore) -> Vec<String> {
     let (revision, compacted) = {
         let view = right.view().expect("a view");
@@ -197,7 +199,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Without the hole at the end of a database.
+/// Copies a file, omitting the hole at the end of a database.
 fn copy_file(from: &Path, to: &Path) {
     let mut contents = fs::read(from).expect("a readable file");
     if from.ends_with("data.mdb") {
@@ -214,7 +216,7 @@ fn flip(path: &Path, bit: u64) {
     file.write_all_at(&[byte[0] ^ (1 << (bit % 8))], bit / 8).expect("written");
 }
 
-/// What the look at the pages says; none when it finds nothing.
+/// Returns the error that verifying the pages reports, if any.
 fn named_by_the_pages(path: &Path) -> Option<String> {
     let file = match PageFile::open(path) {
         Ok(file) => file.expect("it is not empty"),
@@ -293,7 +295,7 @@ async fn a_part_of_the_pages_at_a_time_shows_branches_that_lead_elsewhere() {
     for page in file.pages_in_use() {
         let start = page as usize * file.page_bytes();
         let number = contents[start..].first_chunk().map(|bytes| u64::from_ne_bytes(*bytes));
-        // The flags of a page, and where the offsets of its nodes end.
+        // The flags of the page, and the end of its node offsets.
         let (flags, lower) = (u16_at(start + 10), usize::from(u16_at(start + 12)));
         if number != Some(page) || flags != 1 {
             continue;
@@ -304,8 +306,8 @@ async fn a_part_of_the_pages_at_a_time_shows_branches_that_lead_elsewhere() {
                 flip(&data, pointer as u64 * 8 + bit);
                 match check_in_parts(&data) {
                     Err(_) => found += 1,
-                    // It leads to a page of another table. The records there fail their checksums,
-                    // which cover the table, as soon as the scrub reads them.
+                    // The pointer leads to a page of another table. The checksums of its records
+                    // cover the table, so they fail as soon as the scrub reads them.
                     Ok(_) => {
                         let named = named_by_the_pages(&data).expect("it leads elsewhere");
                         let by_its_records = named.contains("checksum") || named.contains("twice");

@@ -1,33 +1,32 @@
-//! The state on the disk: a memory table in front of LMDB.
+//! The state machine's storage: a memtable in front of LMDB.
 //!
 //! ```text
-//! apply ──> memory table ──(flusher, every 5 s or 8 MiB)────> LMDB, one synced transaction
-//!   │           │                                               │
-//!   └ responses └──────────────── View, at one revision ────────┘
+//! apply ──> memtable ──(flusher, every 5 s or 8 MiB)──> LMDB, one synced transaction
+//!   │           │                                         │
+//!   └ responses └──────────── View, at one revision ──────┘
 //! ```
 //!
-//! Applying an entry changes memory only, and its client gets the response at once: the logs of a
-//! quorum hold the entry, so the state need not be on the disk. The flusher writes the gathered
-//! changes in one transaction, together with their position in the log. A restart begins at that
-//! position and applies the rest again. Therefore the log is never purged above `durable`.
+//! Applying an entry changes only memory, and its client gets the response immediately. The logs of
+//! a quorum hold the entry, so the state need not be durable. The flusher writes the accumulated
+//! changes in one transaction, together with their position in the log. A restart replays the log
+//! from that position. Therefore the log is never purged beyond `durable`.
 //!
-//! In reading order; each folder imports only those before it:
-//! - `memory`: what is in memory;
-//! - `records`: what is on the disk;
-//! - `read`: reading both as one;
-//! - `shared`: what the handles and the threads share;
-//! - `changes`: the way of a change to the disk, and compaction;
-//! - `snapshots`: a snapshot becomes the state, and the state a snapshot;
-//! - `maintenance`: finding damage, and reclaiming unused space;
-//! - `store`, `raft`: the handle, and the state as openraft sees it.
+//! In reading order, where each folder imports only those before it:
+//! - `memory`: the memtable and the in-memory tables;
+//! - `records`: the tables in LMDB;
+//! - `read`: consistent reads of both;
+//! - `shared`: the state that the handles and the threads share;
+//! - `changes`: apply, flush and compaction;
+//! - `snapshots`: the export and installation of snapshots;
+//! - `maintenance`: the scrub and defragmentation;
+//! - `store`, `raft`: the handle, and openraft's state machine trait.
 //!
 //! Invariants:
 //! - A view sees every change up to its revision and none after it (`view` explains why).
-//! - LMDB holds exactly the state at `meta.applied`, never
-//!   half an entry.
+//! - LMDB holds exactly the state at `meta.applied`, never a part of an entry.
 //! - Entries are applied in the order of their indexes, without gaps.
 //!
-//! Failure: a failed write is final; see [`storage`](crate::storage).
+//! A failed write is fatal (see [`storage`](crate::storage)).
 
 mod changes;
 #[cfg(test)]

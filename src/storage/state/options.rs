@@ -7,33 +7,33 @@ use crate::machine::ApplyLimits;
 /// How a [`StateStore`](super::StateStore) is opened.
 #[derive(Clone, Debug)]
 pub struct StateOptions {
-    /// The size each environment can grow to, in bytes of address space. The file on the disk
-    /// grows with what is in it.
+    /// The maximum size of each environment, in bytes of address space. The file grows only with
+    /// its contents.
     pub map_bytes: u64,
-    /// The bytes that may be in use before writes are refused; less where the map or the disk has
-    /// less.
+    /// The size of the state beyond which writes are rejected. A small map or disk lowers the
+    /// limit.
     pub quota_bytes: u64,
-    /// The bytes of log that are kept at most; less where the disk has less.
+    /// The maximum size of the log. A small disk lowers the limit.
     pub log_bytes_max: u64,
-    /// The bytes that the audit files in the data directory may take.
+    /// The maximum size of the audit files in the data directory.
     pub audit_bytes_max: u64,
-    /// How long changes gather before they are written, at most. A flush rewrites every page that it
-    /// touches, so fewer flushes write less.
+    /// The longest time that changes stay unflushed. A flush rewrites every page that it touches,
+    /// so fewer flushes write less in total.
     pub flush_interval: Duration,
-    /// Changes are written sooner when they take this many bytes of memory.
+    /// Changes are flushed early once they take this many bytes of memory.
     pub flush_bytes: usize,
-    /// Applying waits for the disk while changes that are not written take more than this many
-    /// bytes of memory.
+    /// Apply waits for the flusher while unflushed changes take more than this many bytes of
+    /// memory.
     pub unflushed_bytes_max: usize,
 
-    /// What one command may do. *Replicated:* tests alone use others than the default.
+    /// The limits on one command. They must be the same on every member, so only tests change them.
     pub apply_limits: ApplyLimits,
-    /// How fast the scrub reads what is stored, in bytes a second; 0 = there is none.
+    /// The scrub's rate limit, in bytes per second. 0 disables the scrub.
     pub scrub_bytes_per_second: u64,
-    /// How long it rests before each pass.
+    /// The pause before each pass of the scrub.
     pub scrub_rest: Duration,
-    /// Entries must be applied without gaps. Only openraft's conformance suite, which skips
-    /// indexes, runs without.
+    /// Whether entries must be applied without gaps. It is disabled only for openraft's conformance
+    /// suite, which skips indexes.
     pub consecutive_entries: bool,
 }
 

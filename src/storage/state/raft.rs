@@ -1,4 +1,4 @@
-//! The state as openraft sees it.
+//! Implements openraft's state machine trait.
 
 use std::io;
 
@@ -81,7 +81,7 @@ impl StateStore {
     /// The disk failed, or the store is shut down.
     pub async fn install(&self, prepared: Prepared) -> Result<(), StorageError> {
         let core = self.core.clone();
-        // Nobody applies meanwhile, and what was known of keys is of the state that goes.
+        // Block apply during the install, and clear the cache of the old state's keys.
         let mut recent_keys = self.core.applying.lock().await;
         *recent_keys = RecentKeys::default();
         core.check()?;

@@ -38,11 +38,11 @@ use crate::types::{
     StoreRegistry,
 };
 
-/// For how long after its last refusal a follower counts as waiting for a snapshot that fits.
+/// How long after its last rejection a follower counts as lacking the space for a snapshot.
 const SNAPSHOT_REFUSED_FOR: Duration = Duration::from_secs(5);
 
-/// The state of one node, on the disk and in memory. Cheap to clone; the last handle shuts it
-/// down when it is dropped.
+/// The state of one node, on disk and in memory. Cheap to clone. Dropping the last handle shuts it
+/// down.
 #[derive(Clone)]
 pub struct StateStore {
     pub(super) core: Arc<StateCore>,
@@ -50,7 +50,7 @@ pub struct StateStore {
     loader: Loader,
 }
 
-/// Joins the thread when the last handle is gone.
+/// Stops the flusher and the scrub when the last handle is dropped.
 struct Flusher {
     core: Arc<StateCore>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -58,11 +58,10 @@ struct Flusher {
 }
 
 impl StateStore {
-    /// Opens the state in a data directory, creating an empty one when there is none. Blocks on
-    /// the disk.
+    /// Opens the state in a data directory, or creates an empty one. Blocks.
     ///
     /// # Errors
-    /// What is on the disk cannot be read, was written by a newer release or is damaged.
+    /// The state is unreadable or corrupt, or was written by a newer release.
     pub fn open(
         directory: &DataDir,
         options: StateOptions,
@@ -72,8 +71,8 @@ impl StateStore {
         Self::open_with_log(directory, options, fatal, hooks, None, HistoryPins::default())
     }
 
-    /// Opens the state beside a log whose last purged entry has the index `purged`. A state that
-    /// lacks that entry has lost a commit, and is refused as damaged.
+    /// Opens the state for a log whose last purged entry has the index `purged`. A state that lacks
+    /// that entry has lost a commit, and is rejected as corrupt.
     pub(crate) fn open_with_log(
         directory: &DataDir,
         options: StateOptions,
@@ -83,7 +82,8 @@ impl StateStore {
         pins: HistoryPins,
     ) -> Result<Self, StorageError> {
         let loaded = load_current(directory, &options, &hooks, purged)?;
-        // Only now: beside a state that does not open, they may be the only copy.
+        // Remove old snapshots only now. If the state does not open, they may be the only copy of
+        // the data.
         remove_leftovers(&directory.snapshots_path())?;
         let core = Arc::new(StateCore::new(directory, options, fatal, hooks, pins, loaded));
         measure(&core)?;
@@ -97,36 +97,36 @@ impl StateStore {
         Ok(Self { core, flusher, loader })
     }
 
-    /// Has the node distrust the state when an error says that it is not what was written. Whoever
-    /// gets an error from a [`View`], or from an export, tells it here.
+    /// Makes the node distrust the state if the error shows that it is corrupt. Callers pass every
+    /// error from a [`View`] or an export to this method.
     pub fn note_damage(&self, error: &StorageError) {
         self.core.note_damage(error);
     }
 
-    /// The state as it is now. Reading it may touch the disk: see [`View`] for what not to do
-    /// while holding one.
+    /// Returns a view of the current state. Reads may block on the disk. A [`View`] must not be
+    /// held for long.
     pub fn view(&self) -> Result<View, StorageError> {
         self.core.view().map(|(view, _)| view)
     }
 
-    /// How far the state is applied and visible.
+    /// Subscribes to the applied position.
     pub fn applied(&self) -> watch::Receiver<Applied> {
         self.core.applied()
     }
 
-    /// The hash of the state after the entry `index`, for comparing it with other members'; none
-    /// when that is not applied yet, or was too long ago.
+    /// Returns the state hash after the entry `index`, for comparison with other members. Returns
+    /// `None` if the entry is not applied yet or is too old.
     pub fn hash_at(&self, index: u64) -> Option<StateHash> {
         self.core.head().hashes.get(index)
     }
 
-    /// The last entry that is applied and on the disk: the log may be purged up to here.
+    /// Subscribes to the last entry that is durable in the state. The log may be purged up to it.
     pub fn durable(&self) -> watch::Receiver<Option<LogId>> {
         self.core.durable()
     }
 
-    /// The members that have published their addresses: node, name and peer address, client
-    /// address.
+    /// Returns the members that have published their addresses, as node ID, name with peer address,
+    /// and client address.
     pub fn members(&self) -> Vec<(NodeId, PeerAddress, String)> {
         let head = self.core.head();
         let members = head.members.iter();
@@ -135,44 +135,44 @@ impl StateStore {
             .collect()
     }
 
-    /// Users, roles and keys, as they are applied now.
+    /// Returns the current users, roles and access keys.
     pub fn access_now(&self) -> Arc<AccessTables> {
         self.core.current_access()
     }
 
-    /// Users, roles and keys, as they are applied.
+    /// Subscribes to the users, roles and access keys.
     pub fn access(&self) -> watch::Receiver<Arc<AccessTables>> {
         self.core.access()
     }
 
-    /// What a member has published, as [`members`](Self::members) lists it.
+    /// Returns the addresses that one member has published.
     pub fn member(&self, node: NodeId) -> Option<(PeerAddress, String)> {
         let head = self.core.head();
         let member = head.members.get(&node)?;
         Some((member.address.clone(), member.client_addr.clone()))
     }
 
-    /// The voters, as this node has applied them.
+    /// Returns the voters in the last applied membership.
     pub fn voters(&self) -> BTreeSet<NodeId> {
         self.core.head().position.membership.membership().voter_ids().collect()
     }
 
-    /// Whether a node is a voter or a learner, as this node has applied it.
+    /// Returns whether a node is a voter or a learner in the last applied membership.
     pub fn is_member(&self, node: NodeId) -> bool {
         self.core.head().position.membership.get_node(&node).is_some()
     }
 
-    /// Where each member says that peers reach it.
+    /// Subscribes to the peer addresses that the members have published.
     pub fn peer_addrs(&self) -> watch::Receiver<Arc<BTreeMap<NodeId, String>>> {
         self.core.peer_addrs()
     }
 
-    /// What the cluster remembers of its nodes, as this node has applied it.
+    /// Subscribes to the node registry.
     pub fn node_registry(&self) -> watch::Receiver<Arc<StoreRegistry>> {
         self.core.node_registry()
     }
 
-    /// Deletes that are visible and not written out yet, and those that were finished lately.
+    /// Subscribes to the unfinished staged deletes and the recently finished ones.
     pub fn staged_deletes(&self) -> watch::Receiver<StagedDeletes> {
         self.core.deletes()
     }
@@ -188,12 +188,12 @@ impl StateStore {
         self.core.sessions().leases.due(now_ms, limit)
     }
 
-    /// Up to `limit` leases with a larger name than `after`, ascending.
+    /// Returns up to `limit` lease IDs above `after`, in ascending order.
     pub fn lease_ids(&self, after: LeaseId, limit: usize) -> Vec<LeaseId> {
         self.core.sessions().leases.ids(after, limit)
     }
 
-    /// How much room the state has, with `coming_bytes` more that are on their way. Cheap.
+    /// Returns the current space usage, including `coming_bytes` of writes in flight. Cheap.
     pub fn space(&self, coming_bytes: u64) -> Space {
         self.core.space(coming_bytes)
     }
@@ -212,7 +212,7 @@ impl StateStore {
             let space = core.space(0);
             let limit = space.budget.limit.min(history_limit);
             if space.used_bytes >= limit && core.unflushed_bytes() > 0 {
-                // A refusal must rest on pages, not on an estimate.
+                // Writes should be rejected on the basis of measured pages, not of an estimate.
                 core.control.force();
             }
             let is_counting = budget::is_near(space.stored_bytes, limit) && count_step(&core)?;
@@ -221,8 +221,8 @@ impl StateStore {
         .await
     }
 
-    /// Returns the revision to compact at, if history has to give way to this member's capacity or to
-    /// `history_limit`. It may be compacted already, and still wait to be removed.
+    /// Returns the revision to compact at, if the history must shrink to fit this member's capacity
+    /// or `history_limit`. That revision may already be compacted, with its removal still pending.
     pub fn revision_to_compact(&self, history_limit: u64) -> Option<u64> {
         let Space { stored_bytes, history_bytes, budget, .. } = self.space(0);
         let kept =
@@ -233,7 +233,7 @@ impl StateStore {
     }
 
     /// Returns how many keys of `ranges` can be deleted before their tombstones fill the disk, and
-    /// whether those are all. Returns none when any delete fits.
+    /// whether those are all of them. Returns `None` if any delete fits.
     ///
     /// # Errors
     /// The state could not be read.
@@ -281,7 +281,7 @@ impl StateStore {
         *self.core.snapshot_refused.lock() = Some(crate::clock::monotonic());
     }
 
-    /// Whether that was noted in the last seconds.
+    /// Returns whether a follower has recently rejected a snapshot for lack of space.
     pub fn was_snapshot_refused(&self) -> bool {
         self.core.snapshot_refused.lock().is_some_and(|at| at.elapsed() < SNAPSHOT_REFUSED_FOR)
     }
@@ -297,7 +297,7 @@ impl StateStore {
         self.core.head().position.compact_revision
     }
 
-    /// Returns what delays the removal of compacted history.
+    /// Returns the pins that delay the removal of compacted history.
     pub fn pins(&self) -> &HistoryPins {
         &self.core.pins
     }
@@ -310,18 +310,18 @@ impl StateStore {
         }
     }
 
-    /// Whether as many changes wait to be written as are written at once.
+    /// Returns whether the unflushed changes have reached the size that triggers a flush.
     pub fn is_flusher_behind(&self) -> bool {
         let unflushed = self.core.unflushed_bytes();
         unflushed >= self.core.options.flush_bytes
     }
 
-    /// Has the scrub read the log as well.
+    /// Makes the scrub verify the log too.
     pub fn scrub_log_too(&self, log: LogReader) {
         self.core.scrub.take_log(Some(log));
     }
 
-    /// Sizes and load. Touches the disk.
+    /// Returns statistics. May block on the disk.
     pub fn stats(&self) -> Result<StateStats, StorageError> {
         stats(&self.core)
     }
@@ -330,7 +330,7 @@ impl StateStore {
     /// either is `good_enough` or has everything that is applied.
     ///
     /// # Errors
-    /// It could not be written; nothing of it stays, and nothing else has changed.
+    /// The file could not be written. It is then removed, and nothing else has changed.
     pub async fn export(
         &self,
         good_enough: impl Fn(&SnapshotFile) -> bool,
@@ -374,16 +374,16 @@ impl StateStore {
         &self.loader
     }
 
-    /// Makes the state's file as small as what is in it, while everybody reads and writes.
+    /// Shrinks the database file to its contents, while reads and writes continue.
     ///
     /// # Errors
-    /// It could not be done now; nothing has changed.
+    /// See [`DefragmentError`]. The state is unchanged.
     pub async fn defragment(&self) -> Result<Defragmented, DefragmentError> {
         let core = self.core.clone();
         blocking(move || defragment(&core)).await
     }
 
-    /// Returns when everything applied before the call is on the disk.
+    /// Waits until everything that was applied before the call is durable.
     ///
     /// # Errors
     /// The store failed or was shut down.
@@ -396,8 +396,8 @@ impl StateStore {
         self.core.wait_for_flush(is_durable).await
     }
 
-    /// Writes what is left and ends the thread. Blocks until it is done; afterwards reading still
-    /// works, applying is refused. Calling it again does nothing.
+    /// Flushes the remaining changes and stops the threads. Blocks. Afterwards reads still work,
+    /// but apply is rejected. Further calls do nothing.
     pub fn shutdown(&self) {
         self.flusher.shutdown();
     }
@@ -408,16 +408,16 @@ impl Flusher {
         self.core.scrub.stop();
         let scrub = self.scrub.lock().take();
         if let Some(scrub) = scrub {
-            // It changes nothing: a panic of it is no loss.
+            // The scrub changes nothing, so its panic can be ignored.
             let _ended = scrub.join();
         }
         self.core.control.stop();
         let thread = self.thread.lock().take();
         if let Some(thread) = thread {
-            // The thread reports its own panic before it ends.
+            // The thread reports its own panic before it exits.
             let _reported = thread.join();
         }
-        // Waits for a switch to another epoch. None begins from now on.
+        // Wait for an epoch switch in progress. No new one can begin.
         drop(self.core.flushing());
     }
 }

@@ -1,4 +1,4 @@
-//! Writing a new log offline, without a journal or threads.
+//! Builds a new log offline, without a journal or threads.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::storage::log::write::Write;
 use crate::storage::pages::verify_pages;
 use crate::types::{LogId, Vote};
 
-/// Bytes of entries that are held in memory, about.
+/// The approximate size of the entries that are buffered before a commit.
 const BATCH_BYTES: usize = 4 << 20;
 
 /// A log that is being written. It is complete only after [`finish`](Self::finish).

@@ -1,18 +1,18 @@
 //! The thread that moves writes from the journal into the tables, many in one transaction.
 //!
 //! Only the writer thread ever waits for it: when both segments of the journal are full, or when a
-//! batch skips the journal.
+//! batch bypasses the journal.
 //!
-//! A write transaction of LMDB belongs to the thread that began it, so this thread makes all of
-//! them. It also deletes purged entries, a bounded number in each transaction. When there is
-//! nothing else to write, it continues deleting in transactions of its own.
+//! An LMDB write transaction is bound to the thread that began it, so this thread runs all of them.
+//! It also deletes a bounded number of purged entries in each transaction. When it has nothing else
+//! to write, it continues deleting in separate transactions.
 //!
-//! Checkpoints are handed over without a queue: the writer's hand-over returns when this thread
-//! takes the checkpoint. By then everything that was handed over before is in the tables, and its
-//! segment is free.
+//! Checkpoints arrive over a rendezvous channel, so the writer's send returns only when this thread
+//! receives the checkpoint. By then all earlier checkpoints are in the tables, and their segment
+//! can be reused.
 //!
-//! On failure, or after a panic, the log refuses all further writes; what was acknowledged is in
-//! the journal. The thread ends, and later hand-overs fail.
+//! After a failure or a panic, the thread exits and the log rejects all further writes. Every
+//! acknowledged write is still in the journal.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -30,33 +30,33 @@ use crate::storage::{StorageError, StorageHooks};
 /// The thread's name.
 pub(super) const THREAD_NAME: &str = "chainfire-log-tables";
 
-/// Writes to put into the tables.
+/// Writes to commit to the tables.
 pub(super) struct Checkpoint {
-    /// The writes, in order; they follow those of the last checkpoint.
+    /// The writes since the previous checkpoint, in order.
     pub(super) writes: Vec<Write>,
-    /// The number of the last journal record whose writes these (and earlier ones) hold.
+    /// The number of the last journal record that this checkpoint covers.
     pub(super) journal_sequence: u64,
-    /// Where the record after it goes.
+    /// The position of the next journal record.
     pub(super) journal_position: JournalPosition,
-    /// Whether there will be none: the log is closing.
+    /// Whether the log is closing, so that no record follows.
     pub(super) closes: bool,
-    /// The number of the last write, as the memory counts.
+    /// The sequence number of the last write, as assigned by `LogCore`.
     pub(super) sequence: u64,
-    /// Told when they are in the tables.
+    /// Notified once the writes are in the tables.
     pub(super) done: Option<Sender<()>>,
 }
 
-/// The thread's own state.
+/// The state of the checkpointer thread.
 pub(super) struct Checkpointer {
     core: Arc<LogCore>,
     tables: LogTables,
     hooks: Arc<dyn StorageHooks>,
     checkpoints: Receiver<Checkpoint>,
-    /// Purged entries up to this index may still be on the disk.
+    /// Purged entries up to this index may still be on disk.
     purge_target: Option<u64>,
     /// The number of the last journal record that the tables hold.
     journal_sequence: u64,
-    /// Scratch for encoding.
+    /// A reusable buffer for encoding.
     buffer: Vec<u8>,
 }
 
@@ -80,10 +80,10 @@ impl Checkpointer {
         }
     }
 
-    /// Works until the writer thread is gone or a write fails.
+    /// Runs until the writer thread disconnects or a write fails.
     pub(super) fn run(mut self) {
         while let Some(next) = self.next() {
-            // Nothing of what a panic leaves half done is used again.
+            // State that a panic leaves inconsistent is never used again.
             let outcome = catch_unwind(AssertUnwindSafe(|| {
                 panic_point();
                 self.commit(next.as_ref())
@@ -96,13 +96,14 @@ impl Checkpointer {
             let Some(checkpoint) = next else { continue };
             self.core.checkpointed(checkpoint.sequence);
             if let Some(done) = checkpoint.done {
-                // The writer waits for it, or has panicked.
+                // The send fails only if the writer has panicked.
                 let _ = done.send(());
             }
         }
     }
 
-    /// Some checkpoint, or none and there are purged entries to delete; nothing at the end.
+    /// Returns the next checkpoint, `Some(None)` if there are only purged entries to delete, or
+    /// `None` once the writer has disconnected.
     #[expect(clippy::option_option, reason = "the end, a step of its own, a checkpoint")]
     fn next(&self) -> Option<Option<Checkpoint>> {
         if self.purge_target.is_none() {
@@ -116,7 +117,8 @@ impl Checkpointer {
     }
 
     fn commit(&mut self, checkpoint: Option<&Checkpoint>) -> Result<(), StorageError> {
-        // An empty record counts too: its segment is about to be overwritten.
+        // Even an empty record must be checkpointed, because its segment is about to be
+        // overwritten.
         let nothing_new = checkpoint.is_none_or(|checkpoint| {
             checkpoint.journal_sequence == self.journal_sequence && !checkpoint.closes
         });
@@ -154,7 +156,7 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// One bounded step of the deletion that purging left to do.
+    /// Deletes a bounded number of purged entries.
     fn delete_purged(
         &mut self,
         txn: &mut TablesTxn<'_>,

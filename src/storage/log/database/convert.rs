@@ -4,7 +4,7 @@
 //! 2. The writer copies the rest between two batches.
 //! 3. The writer removes the database, which commits the conversion.
 //!
-//! Until then the database is the log, and the next open removes the segments.
+//! Until then the database is authoritative, and the next open removes the segments.
 
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ use crate::storage::{StorageError, StorageHooks, durable_file};
 
 /// The size of the entries in one copied record.
 const PAGE_BYTES: usize = 4 << 20;
-/// How often the thread copies what was written meanwhile.
+/// How many passes the thread makes to catch up with concurrent writes.
 const ROUNDS: usize = 3;
 
-/// Does step 1, and hands the segments to the writer. After a failure the log is unchanged.
+/// Performs step 1, and passes the segments to the writer. After a failure the log is unchanged.
 pub(in crate::storage::log) fn prepare(
     core: &LogCore,
     tables: &LogTables,
@@ -51,7 +51,7 @@ pub(in crate::storage::log) fn prepare(
     })
 }
 
-/// Does steps 2 and 3. The log must not have lost entries.
+/// Performs steps 2 and 3. The log must not have lost entries.
 pub(in crate::storage::log) fn finish(
     source: &mut DatabaseWriter,
     target: &mut SegmentWriter,

@@ -3,11 +3,11 @@
 //! ```text
 //! key          value: an envelope of version 1 around, in postcard
 //! "format"     u32        the layout of this environment
-//! "log"        LogRecord  everything else that is known of the log
+//! "log"        LogRecord  all other metadata of the log
 //! ```
 //!
-//! `LogRecord` is a single record, so that a missing one always means damage, and never that it was
-//! not written yet. The vote is stored elsewhere: see `vote`.
+//! `LogRecord` is a single record that always exists, so its absence always means corruption. The
+//! vote is stored separately (see `vote`).
 
 use std::path::Path;
 
@@ -26,16 +26,16 @@ pub(in crate::storage::log) const LOG_FORMAT_VERSION: u32 = 2;
 /// The newest version of a record this release reads, and the one it writes.
 const RECORD_VERSION: u8 = 1;
 
-/// A record of the `meta` table: its key, and by its type what it holds.
+/// A record of the `meta` table.
 pub(in crate::storage::log) trait MetaRecord:
     Serialize + DeserializeOwned
 {
     /// The key.
     const KEY: &'static str;
-    /// What it is, in messages.
+    /// The record's name in error messages.
     const NAME: &'static str;
 
-    /// Reads one back.
+    /// Decodes the record.
     fn unseal(bytes: &[u8]) -> Result<Self, EnvelopeError> {
         envelope::unseal(RECORD_VERSION, bytes)
     }
@@ -45,33 +45,34 @@ pub(in crate::storage::log) trait MetaRecord:
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub(in crate::storage::log) struct FormatRecord(pub(super) u32);
 
-/// What the tables say of the log.
+/// The metadata of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub(in crate::storage::log) struct LogRecord {
-    /// The last entry in the tables; the purged one when there is none after it.
+    /// The last entry in the tables, or the last purged entry if none follows it.
     pub(in crate::storage::log) last: Option<LogId>,
-    /// The last entry that is gone; those up to it are not read.
+    /// The last purged entry. Entries up to it are never read.
     pub(in crate::storage::log) purged: Option<LogId>,
-    /// An entry known to be committed; may be older than the newest such.
+    /// An entry known to be committed. It may lag behind the commit index.
     pub(in crate::storage::log) committed: Option<LogId>,
-    /// Where the journal stands; none when there is none.
+    /// The checkpointed position of the journal, or `None` if there is no journal.
     pub(in crate::storage::log) journal: Option<JournalRecord>,
-    /// What was acknowledged and lost, until it was made good.
+    /// Acknowledged entries that were lost and have not been received again.
     pub(in crate::storage::log) lost: Option<LostRecord>,
 }
 
-/// Where the journal stands.
+/// The checkpointed position of the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 pub(in crate::storage::log) struct JournalRecord {
-    /// What each of its blocks carries.
+    /// The salt in each of its blocks.
     pub(in crate::storage::log) salt: u64,
-    /// Bytes of each of its segments.
+    /// The size of each of its segments.
     pub(in crate::storage::log) segment_bytes: u64,
     /// The last record whose writes are in the tables.
     pub(in crate::storage::log) sequence: u64,
-    /// Where the record after it goes, or at the other segment's beginning if it does not fit.
+    /// The position of the next record. If it does not fit there, it is at the start of the other
+    /// segment.
     pub(in crate::storage::log) position: JournalPosition,
-    /// Whether there is no record after it: the log was closed in order.
+    /// Whether the log was closed cleanly, so that no record follows.
     pub(in crate::storage::log) closed: bool,
 }
 
@@ -85,12 +86,12 @@ impl MetaRecord for LogRecord {
     const NAME: &'static str = "the log record";
 }
 
-/// A record's bytes.
+/// Encodes a record.
 pub(in crate::storage::log) fn encode<R: MetaRecord>(record: &R) -> Vec<u8> {
     envelope::seal(RECORD_VERSION, record)
 }
 
-/// Reads a record back; `path` is the environment's, for the error.
+/// Decodes a record. `path` names the environment in the error.
 pub(in crate::storage::log) fn decode<R: MetaRecord>(
     path: &Path,
     bytes: &[u8],

@@ -61,7 +61,7 @@ pub(super) fn open(
     }
     let journal = open_journal(directory, &tables, options)?;
     let recovered = tables.recover()?;
-    // What an interrupted conversion left.
+    // Remove the remains of an interrupted conversion.
     segments::remove_all(directory)?;
     Ok((Database { tables, journal, recovered }, vote))
 }
@@ -87,7 +87,7 @@ pub(super) fn recreate(
     tables.repeat_commit()
 }
 
-/// Puts what an earlier run left in the journal into the tables, and begins the journal anew.
+/// Replays the journal of the previous run into the tables, and starts a new journal.
 fn open_journal(
     directory: &Path,
     tables: &LogTables,
@@ -103,7 +103,7 @@ fn open_journal(
         loss = journal::later_run(directory, held.as_ref())?;
     }
     if was_open || loss.is_some() {
-        // Nothing of the segments is needed afterwards, so they may be made anew.
+        // After this commit the segments are no longer needed, and may be recreated.
         tables.replay(&writes, |record| {
             if let Some(loss) = &loss {
                 let reason = format!("record {}: {}", loss.record, loss.reason);

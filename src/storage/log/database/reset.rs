@@ -1,5 +1,4 @@
-//! Making an empty log that begins behind a state, for a data directory whose state came from
-//! elsewhere.
+//! Creates an empty log for a data directory whose state came from elsewhere.
 
 use std::fs;
 use std::path::Path;
@@ -12,10 +11,11 @@ use crate::storage::log::vote::VoteSlots;
 use crate::storage::log::write::Write;
 use crate::types::{LogId, NodeId, Vote};
 
-/// Replaces the log in `directory` by an empty one whose entries up to `applied` count as purged.
-/// Its vote is of the last entry's term, for nobody but `node_id`: the node takes part in no
-/// election of a term in which it might have voted as another. Blocks. Doing it again changes
-/// nothing.
+/// Replaces the log in `directory` with an empty one in which the entries up to `applied` count as
+/// purged. Idempotent. Blocks.
+///
+/// It records a vote for `node_id` in the term of the last entry. This keeps the node out of any
+/// election in which it may have voted under another ID.
 pub(crate) fn reset(
     directory: &Path,
     map_bytes: u64,

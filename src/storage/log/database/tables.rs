@@ -21,7 +21,8 @@ use crate::storage::log::options::LogOptions;
 use crate::storage::log::recovered::Recovered;
 use crate::storage::log::write::Write;
 
-/// Reads open at the same time: openraft's apply, one replication a peer, figures; with room.
+/// The maximum number of concurrent reads: one for apply, one per replication stream and one for
+/// statistics, with ample headroom.
 const READERS_MAX: u32 = 512;
 
 /// The tables of one log. Cheap to clone.
@@ -35,13 +36,13 @@ pub(in crate::storage::log) struct LogTables {
 /// A transaction that changes the log.
 pub(super) struct TablesTxn<'tables> {
     txn: RwTxn<'tables>,
-    /// The log once the transaction is committed.
+    /// The log's metadata as it will be after the commit.
     pub(super) record: LogRecord,
 }
 
 impl LogTables {
-    /// Opens the environment at `path`, creating it when it is new. One that is new holds no log
-    /// until [`begin_log`](Self::begin_log).
+    /// Opens or creates the environment at `path`. A new one holds no log until
+    /// [`begin_log`](Self::begin_log) is called.
     pub(super) fn open(path: &Path, options: &LogOptions) -> Result<Self, StorageError> {
         let environment = Environment::open(
             path,
@@ -66,10 +67,10 @@ impl LogTables {
         Ok(Self { environment, entries, meta })
     }
 
-    /// Whether there is no log in these tables yet.
+    /// Returns whether these tables hold no log yet.
     ///
     /// # Errors
-    /// There is one of another release, or half of one.
+    /// They hold a log in another format, or only a part of one.
     pub(super) fn is_new(&self) -> Result<bool, StorageError> {
         let txn = self.read()?;
         let format = self.record::<FormatRecord>(&txn)?;
@@ -94,7 +95,7 @@ impl LogTables {
         }
     }
 
-    /// Begins an empty log in tables that are new.
+    /// Initializes an empty log in new tables.
     pub(super) fn begin_log(&self) -> Result<(), StorageError> {
         let mut txn = self.write()?;
         self.put_record(&mut txn, &FormatRecord(LOG_FORMAT_VERSION))?;
@@ -102,15 +103,15 @@ impl LogTables {
         self.environment.commit(txn)
     }
 
-    /// Reads what is there.
+    /// Reads the metadata and the bounds of the log.
     ///
     /// # Errors
-    /// The first or the last entry that must be there is not, or is damaged.
+    /// The first or the last entry is missing or corrupt.
     pub(super) fn recover(&self) -> Result<Recovered, StorageError> {
         self.recover_in(&self.read()?)
     }
 
-    /// The same, as of a transaction.
+    /// Like [`recover`](Self::recover), within a given transaction.
     pub(super) fn recover_in(
         &self,
         txn: &RoTxn<'_, heed::WithoutTls>,
@@ -151,13 +152,13 @@ impl LogTables {
         }
     }
 
-    /// The error for an entry that the log record knows nothing of.
+    /// Returns the error for a last entry that does not match the log record.
     fn unexpected(&self, index: u64) -> StorageError {
         let path = self.environment.path().to_owned();
         StorageError::CorruptEntry { index, path, reason: "it is not the log's last one".into() }
     }
 
-    /// A moment in time, to read entries at.
+    /// Begins a read transaction.
     pub(in crate::storage::log) fn read(
         &self,
     ) -> Result<RoTxn<'_, heed::WithoutTls>, StorageError> {
@@ -175,14 +176,14 @@ impl LogTables {
         Ok(TablesTxn { txn, record })
     }
 
-    /// Puts a transaction on the disk. When this fails the outcome is unknown.
+    /// Commits a transaction durably. After a failure the outcome is unknown.
     pub(super) fn commit(&self, txn: TablesTxn<'_>) -> Result<(), StorageError> {
         let TablesTxn { mut txn, record } = txn;
         self.put_record(&mut txn, &record)?;
         self.environment.commit(txn)
     }
 
-    /// What the tables say of the log.
+    /// Reads the log's metadata.
     fn log_record(&self, txn: &RoTxn<'_, heed::WithoutTls>) -> Result<LogRecord, StorageError> {
         let gone = || StorageError::Corrupt {
             what: "the log record",
@@ -192,8 +193,8 @@ impl LogTables {
         self.record(txn)?.ok_or_else(gone)
     }
 
-    /// The entries of `range`, all of them, or as many from its start as fit into `bytes_max`
-    /// encoded bytes (but at least one).
+    /// Reads as many entries from the start of `range` as fit into `bytes_max` encoded bytes, and
+    /// at least one.
     pub(in crate::storage::log) fn entries(
         &self,
         txn: &RoTxn<'_, heed::WithoutTls>,
@@ -221,8 +222,8 @@ impl LogTables {
         }
     }
 
-    /// Makes one write part of the transaction; `buffer` is scratch. What a purge covers is
-    /// deleted apart from it ([`Self::delete_purged`]).
+    /// Adds one write to the transaction, using `buffer` for encoding. A purge is only recorded
+    /// here. [`Self::delete_purged`] deletes its entries.
     pub(super) fn apply(
         &self,
         txn: &mut TablesTxn<'_>,
@@ -233,7 +234,7 @@ impl LogTables {
             Write::Append(entries) => {
                 entries.iter().try_for_each(|entry| self.append(txn, entry, buffer))
             }
-            // It lies beside the tables.
+            // The vote is stored in its own files.
             Write::SaveVote(_) => Ok(()),
             Write::Truncate(first) => self.truncate(txn, *first),
             Write::Purge(log_id) => {
@@ -278,7 +279,7 @@ impl LogTables {
             Some(last) if purged.is_none_or(|purged| purged.index < last) => {
                 let bytes = self.entries.get(&txn.txn, &last);
                 let bytes = bytes.map_err(|source| self.environment.error("read", source))?;
-                // A log that begins behind its first entry may be cut to nothing.
+                // A log that does not start at index 0 may be truncated to nothing.
                 let entry = bytes.map(|bytes| self.decode(last, bytes)).transpose()?;
                 entry.map(|entry| log_id_from_openraft(&entry.log_id)).or(purged)
             }
@@ -287,12 +288,12 @@ impl LogTables {
         Ok(())
     }
 
-    /// Where the journal stands; none when there is none.
+    /// Returns the checkpointed position of the journal, or `None` if there is no journal.
     pub(super) fn journal(&self) -> Result<Option<JournalRecord>, StorageError> {
         Ok(self.log_record(&self.read()?)?.journal)
     }
 
-    /// Takes in `writes` in one commit, and changes the log record.
+    /// Applies `writes` and then `change` to the log record, in one commit.
     pub(super) fn replay(
         &self,
         writes: &[Write],
@@ -313,8 +314,8 @@ impl LogTables {
         self.commit(self.begin()?)
     }
 
-    /// Deletes entries up to `target`, from the first on and at most `count_max`. Returns whether
-    /// any were there to delete.
+    /// Deletes at most `count_max` of the oldest entries up to `target`. Returns whether it deleted
+    /// any.
     pub(super) fn delete_purged(
         &self,
         txn: &mut TablesTxn<'_>,
@@ -332,8 +333,8 @@ impl LogTables {
         Ok(true)
     }
 
-    /// How many entries are on the disk, purged ones not deleted yet included, and the bytes of
-    /// the pages they lie in.
+    /// Returns the number of entries on disk and the size of their pages. This includes purged
+    /// entries that are not deleted yet.
     pub(in crate::storage::log) fn size(&self) -> Result<(u64, u64), StorageError> {
         let txn = self.read()?;
         let stat = self.entries.stat(&txn);
@@ -346,7 +347,7 @@ impl LogTables {
         &self.environment
     }
 
-    /// The error for an entry that must be there.
+    /// Returns the error for a missing entry.
     pub(super) fn missing(&self, index: u64) -> StorageError {
         StorageError::MissingEntry { index, path: self.environment.path().to_owned() }
     }

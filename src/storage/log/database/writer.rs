@@ -1,12 +1,12 @@
-//! Writes batches to the journal, and hands them on to the tables.
+//! Writes batches to the journal, and passes them to the checkpointer.
 //!
-//! The writer offers the journal's writes to the checkpointer when enough have gathered, and when there
-//! was nothing to write for a while. It waits until they are taken only when a segment is full, and at
-//! the end. A large batch goes to the checkpointer at once, together with everything before it.
+//! The writer offers the journaled writes to the checkpointer when enough have accumulated, or when
+//! it has been idle for a while. It waits for the checkpointer only when a segment is full, and at
+//! shutdown. A large batch goes to the checkpointer immediately, together with all earlier writes.
 //!
-//! Every batch with log writes ends with a journal record, a large one too. LMDB falls back to the
-//! previous transaction without an error when its newest meta page is damaged; only the journal can
-//! show that this lost something.
+//! Every batch with log writes ends with a journal record, even a large one. If its newest meta
+//! page is corrupt, LMDB silently falls back to the previous transaction. Only the journal can show
+//! that this lost writes.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, SyncSender, TrySendError};
@@ -22,12 +22,13 @@ use crate::storage::log::record::Record;
 use crate::storage::log::write::Write;
 use crate::storage::{StorageError, StorageHooks};
 
-/// The entries of a larger batch skip the journal: writing them twice takes longer than the syncs that
-/// the tables need .
+/// A larger batch bypasses the journal, because writing it twice takes longer than the extra syncs
+/// of a commit to the tables.
 const JOURNALED_BYTES_MAX: usize = 512 * 1_024;
 
-/// An idle checkpoint follows the last one by at least this many times `checkpoint_when_idle_for`. It
-/// rewrites several pages of the tables, which is many times what a lone write takes in the journal.
+/// The minimum interval before an idle checkpoint, as a multiple of `checkpoint_when_idle_for`. A
+/// checkpoint rewrites several pages of the tables, which is many times what a single write takes
+/// in the journal.
 const IDLE_CHECKPOINT_SPACING: u32 = 10;
 
 /// The only writer of a log in format 2.
@@ -37,13 +38,13 @@ pub(in crate::storage::log) struct DatabaseWriter {
     journal: Journal,
     checkpointer: JoinHandle<()>,
     checkpoints: SyncSender<Checkpoint>,
-    /// Writes in the journal that the checkpointer was not given yet.
+    /// Journaled writes that have not been sent to the checkpointer yet.
     pending: Vec<Write>,
-    /// The number of the last of them, as the memory counts.
+    /// The sequence number of the last of them, as assigned by `LogCore`.
     pending_sequence: u64,
-    /// Bytes of entries written since the checkpointer was last offered any.
+    /// The bytes journaled since the last offer to the checkpointer.
     unoffered_bytes: usize,
-    /// When that was.
+    /// The time of the last offer.
     offered: Instant,
 }
 
@@ -53,7 +54,7 @@ impl DatabaseWriter {
         core: Arc<LogCore>,
         hooks: Arc<dyn StorageHooks>,
     ) -> Result<Self, StorageError> {
-        // Without a queue: see the head of `checkpointer`.
+        // The channel must have no buffer. The documentation of `checkpointer` explains why.
         let (checkpoints, taken) = mpsc::sync_channel(0);
         let purged = recovered.purged.map(|log_id| log_id.index);
         let work = Checkpointer::new(
@@ -78,7 +79,7 @@ impl DatabaseWriter {
         })
     }
 
-    /// Returns how long to wait for a write before what is pending is offered.
+    /// Returns how long to wait for a write before offering the pending writes to the checkpointer.
     pub(in crate::storage::log) fn idle_wait(&self) -> Option<Duration> {
         let idle = self.core.options.checkpoint_when_idle_for;
         let since = clock::monotonic().saturating_duration_since(self.offered);
@@ -105,8 +106,8 @@ impl DatabaseWriter {
             }
             return Ok(());
         }
-        // The batch uses up a record number. Tables that lose it lack the record before this
-        // empty one, which recovery reports like any other gap.
+        // The batch consumes a record number. If the tables lose it, the record before this empty
+        // one is missing, and recovery reports the gap like any other.
         self.journal.skip_record();
         self.checkpoint()?;
         let empty = Record::begin(Vec::new(), record.last());
@@ -129,7 +130,7 @@ impl DatabaseWriter {
         outcome.recv().map_err(|_| self.checkpointer_failed())
     }
 
-    /// Gives the checkpointer what is pending, when it has nothing to do.
+    /// Sends the pending writes to the checkpointer if it is idle.
     pub(in crate::storage::log) fn offer_pending(&mut self) {
         let checkpoint = self.pending_checkpoint(None);
         if let Err(TrySendError::Full(kept) | TrySendError::Disconnected(kept)) =
@@ -139,14 +140,14 @@ impl DatabaseWriter {
         }
     }
 
-    /// Gives the checkpointer what is pending. Returns when all that it was given before is in
+    /// Sends the pending writes to the checkpointer. Returns once all earlier checkpoints are in
     /// the tables.
     fn hand_over(&mut self, done: Option<mpsc::Sender<()>>) -> Result<(), StorageError> {
         let checkpoint = self.pending_checkpoint(done);
         self.checkpoints.send(checkpoint).map_err(|_| self.checkpointer_failed())
     }
 
-    /// Ends the checkpointer, which reports its own failures. `closes` records an orderly shutdown.
+    /// Stops the checkpointer, which reports its own failures. `closes` records a clean shutdown.
     pub(in crate::storage::log) fn stop(mut self, closes: bool) {
         if closes {
             let checkpoint = Checkpoint { closes, ..self.pending_checkpoint(None) };
@@ -168,7 +169,7 @@ impl DatabaseWriter {
         }
     }
 
-    /// It told the log why before it went away.
+    /// Returns the error that the checkpointer reported before it exited.
     fn checkpointer_failed(&self) -> StorageError {
         self.core.lock().refusal()
     }

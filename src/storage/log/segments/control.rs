@@ -1,8 +1,9 @@
 //! The control file: where the log starts, and what it held at a recent position.
 //!
-//! It is written when the log is opened or closed, and before segments are reused. Like the vote, it
-//! has two copies that are overwritten in order, so it needs no free space and survives damage to
-//! either. Each is one block whose number counts the writes, with an envelope as its body.
+//! It is written when the log is opened or closed, and before segments are reused. Like the vote,
+//! it has two copies that are overwritten in order, so it needs no free space and survives the
+//! corruption of either. Each copy is one block with an envelope as its body. The block's number
+//! counts the writes.
 
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -54,7 +55,7 @@ impl ControlFiles {
         Ok(Self { paths, number: 1 })
     }
 
-    /// Reads the newer copy, and replaces a damaged one.
+    /// Reads the newer copy, and repairs a corrupt one.
     pub(super) fn open(directory: &Path) -> Result<(Self, Control), StorageError> {
         let paths = control_paths(directory);
         let found = [read(&paths[0])?, read(&paths[1])?];
@@ -88,7 +89,7 @@ pub(in crate::storage::log) fn check_format(directory: &Path) -> Result<(), Stor
     control_paths(directory).iter().try_for_each(|path| read(path).map(drop))
 }
 
-/// Returns a copy and its number; none if it is missing or damaged.
+/// Returns a copy and its number, or `None` if it is missing or corrupt.
 fn read(path: &Path) -> Result<Option<(u64, Control)>, StorageError> {
     let bytes = durable_file::read(path)?.unwrap_or_default();
     let Block::Whole(header, body) = block::read(&bytes) else { return Ok(None) };

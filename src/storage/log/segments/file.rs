@@ -87,8 +87,9 @@ impl Layout {
         clear().map_err(|source| StorageError::io("write", &path, source))
     }
 
-    /// Keeps the segments from a loss on under other names: no other member may have their intact
-    /// records. It gives up if the disk would then lack space for their replacements.
+    /// Preserves the segments from a loss onwards under other names, because their intact records
+    /// may exist on no other member. Does nothing if the disk would then lack space for their
+    /// replacements.
     pub(super) fn keep_lost<'a>(&self, segments: impl Iterator<Item = &'a u64> + Clone) {
         let bytes = (segments.clone().count() as u64 + 1) * self.segment_bytes();
         if !disk_room(&self.directory).is_ok_and(|disk| disk.free_bytes > 2 * bytes) {
@@ -138,7 +139,7 @@ impl Layout {
     }
 }
 
-/// Returns whether an error is damage that opening the log will find again.
+/// Returns whether an error is corruption that recovery will find again by itself.
 pub(in crate::storage::log) fn is_block_damage(error: &StorageError) -> bool {
     matches!(error, StorageError::Corrupt { what: WHAT, .. })
 }
@@ -188,13 +189,13 @@ pub(super) fn with_descriptor<T>(
     open()
 }
 
-/// What is at a position.
+/// The contents of the block at a position.
 pub(super) enum Found<'a> {
     /// Part of a record that was written there.
     Written(Header, &'a [u8]),
-    /// A filler, or what an earlier use of the file or an abandoned record left.
+    /// A filler, or a block left by an earlier use of the file or by an abandoned record.
     Stale,
-    /// Anything else, including nothing.
+    /// A corrupt, misplaced or missing block.
     Damaged,
 }
 
@@ -284,7 +285,7 @@ impl BlockIo {
                 self.open = Some(open);
                 Ok(())
             });
-            // A file system without direct I/O refuses the open or the first use.
+            // A file system without direct I/O rejects either the open or the first transfer.
             let is_refused = matches!(&outcome, Err(StorageError::Io { source, .. })
                 if matches!(source.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported));
             if !is_refused || self.flags == libc::O_DSYNC {
@@ -295,7 +296,7 @@ impl BlockIo {
     }
 }
 
-/// Reads what lies beyond the end of the file as zeros.
+/// Fills `bytes` from `offset` on, with zeros for the blocks beyond the end of the file.
 fn read_or_zero(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<()> {
     let length = file.metadata()?.len().saturating_sub(offset).min(bytes.len() as u64) as usize;
     let (present, absent) = bytes.split_at_mut(length - length % BLOCK_BYTES);

@@ -1,4 +1,5 @@
-//! Where each entry is in the stream. Pure; the writer and recovery feed it the same records.
+//! The in-memory index from entries to positions. It does no I/O. The writer and recovery feed it
+//! the same records.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,18 +13,18 @@ use crate::storage::log::recovered::Recovered;
 use crate::storage::log::write::Write;
 use crate::types::LogId;
 
-/// An extent is read whole, so it takes no further entry beyond this size.
+/// The size beyond which no entry is added to an extent, because an extent is always read in full.
 const EXTENT_BYTES: u32 = 64 << 10;
 
 /// Consecutive entries in one record.
 #[derive(Clone, Debug)]
 pub(super) struct Extent {
-    /// Their indexes. The bytes may go on with entries that were truncated.
+    /// Their indexes. The bytes may include later entries that were truncated.
     pub(super) entries: Range<u64>,
     /// The position and the salt of the record.
     pub(super) record: u64,
     pub(super) salt: u64,
-    /// Their place in its body.
+    /// Their byte range in the record's body.
     pub(super) bytes: Range<u32>,
 }
 
@@ -35,10 +36,10 @@ impl Extent {
     }
 }
 
-/// The log as far as it is durable.
+/// The durable part of the log.
 #[derive(Debug)]
 pub(super) struct Index {
-    /// What the control file would say now.
+    /// The control record that describes the log as of now.
     pub(super) state: Control,
     extents: VecDeque<Extent>,
     /// The size of the extents.
@@ -58,7 +59,7 @@ impl Index {
         Self { state, extents: VecDeque::new(), entry_bytes: 0 }
     }
 
-    /// Adds the next record, after which the log ends at `last`. Returns none if it is malformed.
+    /// Adds the next record, after which the log ends at `last`. Returns `None` if it is malformed.
     pub(super) fn apply(&mut self, body: &[u8], salt: u64, last: Option<LogId>) -> Option<()> {
         let (mut rest, offset) = (body, |rest: &[u8]| (body.len() - rest.len()) as u32);
         while !rest.is_empty() {
@@ -160,7 +161,7 @@ impl Index {
     }
 }
 
-/// Indexes any bytes as a record. Every outcome but a panic is correct.
+/// Indexes arbitrary bytes as a record. Only a panic is a failure.
 #[cfg(fuzzing)]
 pub(in crate::storage::log) fn fuzz_body(body: &[u8]) {
     let _ = Index::empty(&Control::default()).apply(body, 0, None);

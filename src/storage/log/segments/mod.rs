@@ -14,8 +14,9 @@
 //! - Each record starts a new block, so no write touches acknowledged data.
 //! - Records are written one at a time, so each proves that all earlier ones were durable.
 //! - The segments of a record and of the block after it exist durably, filled with valid blocks,
-//!   before it is written. So a torn write leaves stale blocks, and a missing file is always damage.
-//! - A segment is reused only after the control file says that the log starts behind it.
+//!   before it is written. So a torn write leaves stale blocks, and a missing file always means
+//!   corruption.
+//! - A segment is reused only once the control file records that the log starts after it.
 //! - Every open increments the salt, which makes the blocks of an abandoned record stale.
 //!
 //! A last write that the disk confirmed and then lost looks like one that was never made. Only the

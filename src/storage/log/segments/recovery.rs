@@ -1,14 +1,14 @@
-//! Reads the log when it is opened, and tells its end from damage. Changes no file.
+//! Reads the log when it is opened, and distinguishes its end from corruption. Changes no file.
 //!
 //! | where the next record would be | meaning |
 //! |---|---|
 //! | anything, while the control file or a later record proves that it was durable | a loss |
 //! | a stale block among its blocks | the end: it was never acknowledged |
-//! | a damaged block, after an orderly shutdown at that position | the end |
-//! | any other damaged block | a loss: it may have been acknowledged |
+//! | a corrupt block, after a clean shutdown at that position | the end |
+//! | any other corrupt block | a loss: it may have been acknowledged |
 //!
-//! A loss within the entries that the state has applied only shortens the log at its start. After any
-//! other loss the log ends before the damage, and remembers that entries are missing.
+//! A loss among the entries that the state has applied only shortens the log at its start. After
+//! any other loss the log ends before the corruption, and records that entries are missing.
 
 use std::collections::BTreeSet;
 
@@ -51,9 +51,9 @@ struct Run {
 struct Survey {
     /// All records before this position were durable.
     durable: u64,
-    /// No later entry was acknowledged; none if that is unknown.
+    /// An upper bound on the acknowledged entries, or `None` if it is unknown.
     last: Option<LogId>,
-    /// The first damaged block.
+    /// The first corrupt block.
     damaged: Option<u64>,
 }
 
@@ -214,7 +214,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// Returns the last run behind the damage that continues the state without a gap.
+    /// Returns the last run after the corruption that continues the state without a gap.
     fn resume_after(
         &mut self,
         run: &Run,

@@ -24,9 +24,9 @@ use crate::types::LogId;
 
 /// The most segments that wait for reuse. A new segment is written twice, first with fillers.
 const SPARE_SEGMENTS_MAX: u64 = 16;
-/// A segment takes at most one of this many parts of its disk.
+/// A segment takes at most the disk's size divided by this.
 const DISK_PARTS: u64 = 128;
-/// A segment is created ahead of its need only if this many fit on the disk.
+/// A segment is created in advance only if this many fit in the free space.
 const FREE_SEGMENTS_MIN: u64 = 4;
 
 /// Returns the size of a segment on a disk.
@@ -65,8 +65,8 @@ pub(in crate::storage::log) struct PlannedRead {
 }
 
 impl Segments {
-    /// Replaces any segments in `directory` by an empty log that starts after `purged`. It reports
-    /// lost entries until a record says otherwise, so an unfinished log is never trusted.
+    /// Replaces any segments in `directory` with an empty log that starts after `purged`. It
+    /// reports lost entries until a record clears the loss, so an unfinished log is never trusted.
     pub(in crate::storage::log) fn create(
         directory: &Path,
         segment_bytes: usize,
@@ -92,8 +92,8 @@ impl Segments {
         Ok(Self::new(layout, index, 1..2, control))
     }
 
-    /// Reads the whole log, and prepares it for writing. `applied` is called only after damage, and
-    /// returns the last entry that is durable in the state.
+    /// Reads the whole log, and prepares it for writing. `applied` is called only if corruption is
+    /// found, and returns the last entry that is durable in the state.
     pub(in crate::storage::log) fn open(
         directory: &Path,
         applied: &dyn Fn() -> Option<LogId>,
@@ -112,7 +112,8 @@ impl Segments {
             let mut unsynced = layout.segment(last_record)..=layout.segment(end - 1);
             unsynced.try_for_each(|segment| io.sync(layout.positions(segment).start))?;
         }
-        // While the log counts as closed, an interrupted repair is not taken for another loss.
+        // Mark the log as closed during the repair, so that an interrupted repair is not mistaken
+        // for another loss.
         control.write(&Control { is_closed: is_damaged, ..index.state })?;
         if is_damaged && index.state.lost.is_some() {
             layout.keep_lost(listed.range(layout.segment(end)..));
@@ -163,7 +164,7 @@ impl Segments {
         self.plan_in(&mut self.shared.lock(), range, bytes_max)
     }
 
-    /// Plans a read of whichever durable entries come first in `range`; none if there are none.
+    /// Plans a read of the first durable entries in `range`. Returns `None` if there are none.
     pub(in crate::storage::log) fn plan_durable(
         &self,
         range: Range<u64>,
@@ -224,8 +225,8 @@ impl Segments {
         Ok(())
     }
 
-    /// Renames purged segments to the end of the series, and removes those that are too many. After a
-    /// failure it can be repeated.
+    /// Renames purged segments to the end of the series, and removes the surplus. Can be repeated
+    /// after a failure.
     fn recycle(&self, control: &mut ControlFiles) -> Result<bool, StorageError> {
         let (layout, shared) = (&self.layout, self.shared.lock());
         let (state, mut files) = (shared.index.state, shared.files.clone());
@@ -244,7 +245,8 @@ impl Segments {
         for segment in purged {
             crash_point("log.recycle");
             let path = layout.path(segment);
-            // Recovery may have skipped damage in the segment where the log started.
+            // Never reuse the segment in which the log started, because recovery may have skipped
+            // corruption in it.
             if files.end - layout.segment(state.end) <= SPARE_SEGMENTS_MAX
                 && segment != self.first_segment
                 && is_intact(&path)

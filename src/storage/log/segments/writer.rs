@@ -1,7 +1,7 @@
 //! Appends records to the segments.
 //!
 //! A second thread recycles and creates segments in advance. Its failures are only logged: the writer
-//! does the same work itself when it needs a segment, and its failure is final.
+//! does the same work itself when it needs a segment, and a failure there is fatal.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, SyncSender};
@@ -70,7 +70,7 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Records an orderly shutdown.
+    /// Records a clean shutdown.
     pub(in crate::storage::log) fn close(self) -> Result<(), StorageError> {
         let segments = Arc::clone(&self.segments);
         drop(self);
@@ -82,7 +82,7 @@ impl Drop for SegmentWriter {
     fn drop(&mut self) {
         if let Some((wake, thread)) = self.maintenance.take() {
             drop(wake);
-            // The owner of the thread has reported a panic.
+            // If the thread panicked, its owner has already reported that.
             let _ended = thread.join();
         }
     }

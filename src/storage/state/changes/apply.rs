@@ -1,18 +1,17 @@
-//! Applying committed entries, one by one, in the order of the log.
+//! Applies committed entries one by one, in log order.
 //!
-//! Each command runs against the state that the one before it left, also inside an entry. Its changes
-//! are published at once, and the clients get the responses when the entry is applied. Nobody waits for
-//! the disk, because the log holds the entry and the flusher follows. Only when the flusher is far behind
-//! does applying wait.
+//! Each command runs against the state that the previous one left, even within an entry. Its
+//! changes are published immediately, and the responses are sent once the entry is applied. Apply
+//! does not wait for the disk, because the log holds the entry and the flusher writes the changes
+//! later. It waits only when the flusher is far behind.
 //!
 //! # Where it runs
-//! Commands are applied in consensus' own task, because a put costs less than a change of threads.
-//! Two kinds of batches run outside the runtime's workers, so that heartbeats, elections and other
-//! requests continue: those that may visit many keys, and those that follow a batch which waited
-//! for pages that were not in memory. A batch that was slow only because the processors were busy
-//! stays in the task.
+//! Commands are applied in openraft's own task, because a put costs less than a thread switch. Two
+//! kinds of batches run off the runtime's workers, so that heartbeats, elections and other requests
+//! continue: those that may visit many keys, and those that follow a batch with major page faults.
+//! A batch that was slow only because the processors were busy does not count.
 //!
-//! A read transaction is open while there are entries to apply, and closed before waiting for more.
+//! A read transaction stays open while entries are ready, and is closed before waiting for more.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -41,12 +40,13 @@ use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::entry_commands::commands_of;
 use crate::types::{LogCommand, LogId, MembershipConfig, Operation, StateHash};
 
-/// Commands applied before what is applied is announced, about.
+/// The approximate number of commands that are applied before the new position is announced.
 const ANNOUNCED_COMMANDS: usize = 64;
 
-/// A batch that takes longer, and waited for pages meanwhile, holds up the others.
+/// A batch that takes longer than this and has major page faults is considered to block other
+/// tasks.
 const SLOW_BATCH: Duration = Duration::from_millis(2);
-/// So many batches after a slow one are applied where they hold up no other task.
+/// The number of batches after a slow one that are applied off the runtime's workers.
 const BATCHES_OFF_THE_WORKER: u32 = 256;
 
 /// Applies every entry of a stream.
@@ -79,7 +79,7 @@ where
     Ok(())
 }
 
-/// Applies changes that no command has made, as the entry `log_id`.
+/// Applies precomputed changes as if they were the result of the entry `log_id`.
 pub(crate) async fn apply_changes(
     core: &StateCore,
     log_id: LogId,
@@ -108,7 +108,7 @@ impl Stopwatch {
         Self { started: monotonic(), pages: pages_waited_for() }
     }
 
-    /// Whether it took long, and not because other work had the processor.
+    /// Returns whether the batch was slow because of page faults rather than processor contention.
     fn waited_for_a_disk(self) -> bool {
         self.started.elapsed() > SLOW_BATCH
             && (self.pages.is_none() || pages_waited_for() > self.pages)
@@ -118,7 +118,7 @@ impl Stopwatch {
 /// Why a stream of entries was not applied to its end.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApplyError {
-    /// The stream broke: the log could not be read.
+    /// The log could not be read.
     #[error(transparent)]
     Read(std::io::Error),
     /// The state failed.
@@ -135,7 +135,7 @@ impl From<ApplyError> for std::io::Error {
     }
 }
 
-/// Applies `first` and what the stream has at hand after it, without waiting.
+/// Applies `first` and the following entries that are ready, without waiting.
 fn apply_ready<S>(
     core: &StateCore,
     recent_keys: &mut RecentKeys,
@@ -171,12 +171,12 @@ where
     for (responder, response) in responses {
         responder.send(response);
     }
-    // After a failure nothing is applied any more.
+    // The cache may be inconsistent after a failure, but then nothing more is applied.
     *recent_keys = applier.view.recent_keys;
     outcome
 }
 
-/// The one who applies, with the state as the last entry left it.
+/// Applies entries, and holds a view of the state as the last command left it.
 struct Applier<'a> {
     core: &'a StateCore,
     view: View,
@@ -187,7 +187,7 @@ struct Applier<'a> {
     hasher: ChangeHasher,
 }
 
-/// What one command does to the state, or an entry without commands.
+/// The effect on the state of one command, or of an entry without commands.
 #[derive(Default)]
 struct Effect {
     changes: Vec<Change>,
@@ -233,7 +233,7 @@ impl<'a> Applier<'a> {
         }
         let core = self.core;
         let count = commands_of(commands).count();
-        // A single command is published whole as it is.
+        // A single command is published atomically anyway.
         let under_way = (count > 1).then(|| core.whole_entries.begin());
         let mut responses = Vec::with_capacity(count);
         for command in commands_of(commands) {
@@ -324,7 +324,8 @@ impl<'a> Applier<'a> {
         ))
     }
 
-    /// Makes an effect visible, all of it at one moment. The state is at `log_id` once the entry `ends`.
+    /// Makes an effect visible atomically. If it `ends` the entry, the applied position advances to
+    /// `log_id`.
     fn publish(&mut self, log_id: LogId, effect: Effect, ends: bool) -> Result<(), StorageError> {
         self.leader_time_ms = self.leader_time_ms.max(effect.leader_time_ms);
         let membership = effect.membership.as_ref();
@@ -384,7 +385,7 @@ impl<'a> Applier<'a> {
         Ok(())
     }
 
-    /// Tells everybody how far the state is.
+    /// Announces the applied position to subscribers.
     fn announce(&self) {
         self.core.announce();
     }

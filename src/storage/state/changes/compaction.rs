@@ -1,9 +1,9 @@
-//! Removing compacted versions from the disk, in bounded steps.
+//! Removes compacted versions from the disk, in bounded steps.
 //!
-//! Compacting at revision C is a change like any other: from then on nobody reads below C. The
-//! flusher removes the versions that are no longer needed, a few in each of its transactions, or in
-//! transactions of their own when there is nothing to flush. Each step also writes
-//! `CompactionProgress` into the `meta` table, so a restart continues where the last step ended.
+//! Compacting at revision C is a change like any other, after which reads below C are rejected. The
+//! flusher then removes the obsolete versions, some in each flush, or in separate transactions when
+//! there is nothing to flush. Each step also writes `CompactionProgress` to the `meta` table, so a
+//! restart resumes where the last step ended.
 //!
 //! # How versions are found
 //! A version can be removed at C when the next version of its key is at or below C, or when it is a
@@ -17,7 +17,7 @@
 //! A tombstone exactly at C stays, for watchers that start there. The next compaction begins at C
 //! and removes it.
 //!
-//! The memory table is not touched: it holds only versions newer than those that are visited.
+//! The memtable is not touched, because all of its versions are newer than those visited.
 
 use std::ops::Bound;
 
@@ -35,31 +35,31 @@ use crate::storage::state::shared::history_count::HistoryCount;
 use crate::storage::state::shared::state_core::StateCore;
 use crate::types::Revision;
 
-/// Versions looked at in a transaction that also writes changes, at least.
+/// The minimum number of versions that are scanned in a transaction that also flushes changes.
 const STEP_BESIDE_A_FLUSH_MIN: usize = 1_000;
-/// Versions looked at in a transaction of its own.
+/// The number of versions that are scanned in a separate transaction.
 const STEP_ALONE: usize = 10_000;
 /// The pages that removing one version may copy, in bytes. They are reused two transactions later.
 const COPIED_BYTES: u64 = 32 << 10;
-/// What a record in `keys` takes besides its key.
+/// The size of a record in `keys`, excluding its key.
 const KEY_RECORD_BYTES: u64 = 80;
-/// Versions counted at a time.
+/// The number of versions that are counted in one step.
 const COUNT_STEP: usize = 50_000;
-/// The count tells revisions apart by this share of the state.
+/// The resolution of the history count is the state's size divided by this.
 const COUNT_RESOLUTION_PARTS: u64 = 1_024;
 
-/// How many versions are looked at in a transaction of its own, when the state can grow by so much.
+/// Returns how many versions a separate transaction scans, given how much the state can grow.
 pub(crate) fn step_alone(growable_bytes: u64) -> usize {
     usize::try_from(growable_bytes / COPIED_BYTES).map_or(STEP_ALONE, |it| it.clamp(16, STEP_ALONE))
 }
 
-/// How many versions are looked at in a transaction that also writes so many changes. Each version comes
-/// with a revision, so these are more than are added: compacting keeps up with writes that never pause.
+/// Returns how many versions a flush of this many changes scans. Every new revision is a change
+/// too, so this exceeds the number of new versions, and compaction keeps up with continuous writes.
 pub(crate) fn step_beside_a_flush(changes: usize, growable_bytes: u64) -> usize {
     changes.max(STEP_BESIDE_A_FLUSH_MIN.min(step_alone(growable_bytes)))
 }
 
-/// One version on the way.
+/// A version found by a scan of the history.
 struct Seen {
     revision: Revision,
     key: bytes::Bytes,
@@ -70,10 +70,11 @@ struct Seen {
 }
 
 impl CompactionProgress {
-    /// What is left to do for `compact_revision`: the progress to go on from; none when nothing.
+    /// Returns the progress from which to continue towards `compact_revision`, or `None` if no work
+    /// is left.
     ///
-    /// A target is always reached before the next is taken up, for what is done at the target
-    /// itself (its tombstones stay) is not what is done below it.
+    /// The current target is always completed before the next one is started, because the target
+    /// revision is treated differently from earlier ones: its tombstones are kept.
     pub(crate) fn pending(self, compact_revision: u64) -> Option<Self> {
         if !self.complete {
             return Some(self);
@@ -87,8 +88,8 @@ impl CompactionProgress {
     }
 }
 
-/// Removes what `progress` leaves to remove, looking at `limit` versions at most. The versions at
-/// or below its target must be in the tables.
+/// Continues the removal from `progress`, scanning at most `limit` versions. All versions up to its
+/// target must be in the tables.
 pub(crate) fn compact_step(
     writer: &mut TableWriter<'_>,
     progress: CompactionProgress,
@@ -160,8 +161,9 @@ fn stored_bytes(value_bytes: usize) -> u64 {
     overflow_pages * PAGE + PAGE / ((PAGE - PAGE_HEADER) / (NODE + inline).next_multiple_of(2))
 }
 
-/// The most that a key takes of the table `keys`: pages are half full after a split, and long keys
-/// need as many branch pages as leaves. An estimate that is too low could refuse writes for good.
+/// Returns the most space that a key takes in the table `keys`. Pages are half full after a split,
+/// and long keys need as many branch pages as leaves. An estimate that is too low could block
+/// writes permanently.
 fn key_bytes_max(key_bytes: usize, page_bytes: u32) -> u64 {
     let (leaf_bytes, page_bytes) =
         (2 * (key_bytes as u64 + KEY_RECORD_BYTES), u64::from(page_bytes));
@@ -170,7 +172,7 @@ fn key_bytes_max(key_bytes: usize, page_bytes: u32) -> u64 {
     leaf_bytes * children / (children - 1) + overflow_bytes
 }
 
-/// The versions from `first` on, up to the main revision `last`.
+/// Returns up to `limit` versions, from `first` to the end of the main revision `last`.
 fn look(
     tables: &Tables,
     txn: &RoTxn<'_>,
@@ -209,7 +211,7 @@ fn look(
     Ok(seen)
 }
 
-/// Removes a version, wherever it lies.
+/// Removes a version from whichever table holds it.
 fn remove_version(writer: &mut TableWriter<'_>, revision: Revision) -> Result<(), StorageError> {
     let key = encode_revision(revision);
     if !writer.delete(Table::History, &key)? {

@@ -1,14 +1,13 @@
-//! The flusher: the one thread that writes the state to the disk.
+//! The flusher: the only thread that writes changes of the state to the disk.
 //!
-//! It writes the gathered changes in one transaction, together with their position in the log.
+//! It writes the accumulated changes in one transaction, together with their position in the log.
 //! After the commit it releases the memory and publishes the position as durable. The log is never
-//! purged above that position, so changes that were not committed are applied again after a
-//! restart.
+//! purged beyond that position, so unflushed changes are applied again after a restart.
 //!
-//! Between flushes it removes what was compacted (`compaction`).
+//! Between flushes it removes compacted versions (see `compaction`).
 //!
-//! Failure: a failed transaction is final. It is reported, its changes stay readable in memory, the
-//! store refuses to apply more, and the thread ends.
+//! A failed transaction is fatal. The failure is reported, the store rejects further entries, and
+//! the thread exits. The unflushed changes stay readable in memory.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -55,11 +54,11 @@ fn work(core: &StateCore) -> Result<(), StorageError> {
     }
 }
 
-/// Writes what has gathered, if anything has.
+/// Writes the accumulated changes, if there are any.
 fn flush(core: &StateCore) -> Result<(), StorageError> {
     let mut flushing = core.flushing();
     let frozen = core.whole_entries.between(|| core.freeze());
-    // After an entry that ended halfway nothing is written: the next start applies it again.
+    // Nothing is written after a partly applied entry. The next start applies it again.
     let Some(frozen) = frozen.flatten() else { return Ok(()) };
     let started = clock::monotonic();
     let removable = core.pins.limit(frozen.position.removable_revision());
@@ -69,7 +68,8 @@ fn flush(core: &StateCore) -> Result<(), StorageError> {
     if let Some(missed) = &mut flushing.missed {
         missed.add(&frozen);
     }
-    // Before the memory is let go: what was written is never counted in neither place.
+    // Measure before releasing the memory, so that the flushed changes are always counted
+    // somewhere.
     measure(core)?;
     core.release(&frozen, &overflowed);
     let changes = frozen.generation.read().changes();
@@ -102,7 +102,8 @@ fn write(
     Ok((compaction, overflowed))
 }
 
-/// One step of compaction in a transaction of its own. The position in the tables stays.
+/// Runs one step of compaction in a separate transaction. The applied position on disk is
+/// unchanged.
 fn compact_alone(core: &StateCore) -> Result<(), StorageError> {
     let mut flushing = core.flushing();
     let tables = Arc::clone(&core.head().tables);

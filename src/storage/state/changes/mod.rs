@@ -1,4 +1,4 @@
-//! The way of a change: applied in memory, flushed to the disk, compacted.
+//! The path of a change: it is applied in memory, flushed to the disk, and eventually compacted.
 
 pub(crate) mod apply;
 pub(crate) mod compaction;

@@ -1,18 +1,19 @@
-//! Giving free room back to the disk.
+//! Defragmentation, which returns unused space to the file system.
 //!
-//! LMDB uses free pages again, but its file never shrinks. So a copy without them is made beside it, in an
-//! epoch of its own, while everybody reads and writes:
+//! LMDB reuses free pages, but its file never shrinks. So a compacted copy is made in a new epoch,
+//! while reads and writes continue:
 //!
 //! ```text
 //! verify ──> copy ──> verify the copy ──> write what was flushed meanwhile ──> CURRENT names the copy
 //! ```
 //!
-//! The changes that are flushed while the copy is made are kept in memory, for the copy lacks them. Flushes
-//! wait only for the last of them to be written to it.
+//! The copy lacks the changes that are flushed while it is made, so these are kept in memory.
+//! Flushes wait only while the last of them are written to the copy.
 //!
-//! Failure: until `CURRENT` names the copy nothing has changed, and the copy is removed. A crash at any
-//! moment leaves the old epoch or the new one, whole. Damage in the original is reported as by any reader,
-//! and the node repairs itself.
+//! # On failure
+//! Nothing has changed until `CURRENT` names the copy, and the copy is removed. A crash at any
+//! moment leaves either the old or the new epoch intact. Corruption in the original is reported as
+//! for any read, and the node repairs itself.
 
 use std::sync::Arc;
 
@@ -29,14 +30,14 @@ use crate::storage::state::shared::state_core::{FlushState, StateCore};
 use crate::storage::state::shared::state_core::{MISSED_BYTES_MAX, Missed};
 use crate::types::Defragmented;
 
-/// Flushes wait for the last of so many rounds of catching up, however much there is to write: under load
-/// there may always be something.
+/// The maximum number of catch-up rounds. Under load the copy may never catch up, so the last round
+/// blocks flushes however much is left.
 const ROUNDS_MAX: usize = 8;
 
-/// Why no room was given back. Nothing has changed.
+/// Why a defragmentation failed. The state is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum DefragmentError {
-    /// The state is being replaced, or is being copied already.
+    /// A snapshot is being installed, or another defragmentation is running.
     #[error(
         "this node is taking over a snapshot, or is being defragmented already; try again when that is done"
     )]
@@ -47,12 +48,12 @@ pub enum DefragmentError {
          free; free some room first"
     )]
     NoRoom {
-        /// What the copy takes.
+        /// The size of the copy.
         needed_bytes: u64,
-        /// What is free.
+        /// The free space on the disk.
         free_bytes: u64,
     },
-    /// More was written than is kept in memory meanwhile.
+    /// The writes during the copy exceeded the memory that is set aside for them.
     #[error(
         "more than {MISSED_BYTES_MAX} bytes were written meanwhile; defragment when less is written"
     )]
@@ -62,12 +63,13 @@ pub enum DefragmentError {
     Storage(#[from] StorageError),
 }
 
-/// Makes the state's file as small as what is in it. Blocks; see the module's head.
+/// Replaces the state's database with a compacted copy. Blocks.
 pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentError> {
-    // Nobody queues for it: each who waits would hold a thread, and copy everything once more.
+    // Do not queue: each waiter would hold a thread, and then copy everything again.
     let _building = core.try_building().ok_or(DefragmentError::Busy)?;
     let epoch = EpochDirectory::beyond(&core.directory.state_path())?;
-    // LMDB's copy trusts every page, and a damaged copy would not show which of the two is at fault.
+    // Verify the original first. LMDB's copy trusts every page, and a corrupt copy would not show
+    // which of the two is at fault.
     let current = Arc::clone(&core.head().tables);
     current.environment().read_pages(verify_pages)?;
     drop(current);
@@ -81,7 +83,8 @@ pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentErr
     let after_bytes = match switched {
         Ok(bytes) => bytes,
         Err(error) => {
-            // If the store failed, `CURRENT` may name the copy. The next start knows, and removes the other.
+            // If the store has failed, `CURRENT` may name the copy. The next start removes
+            // whichever epoch is not current.
             if core.check().is_ok() {
                 epoch.remove()?;
             }
@@ -98,7 +101,7 @@ pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentErr
     Ok(Defragmented { before_bytes, after_bytes })
 }
 
-/// Has flushes kept from now on. Returns what is to be copied.
+/// Starts retaining flushed changes, and returns the tables and the epoch to copy.
 fn begin(core: &StateCore) -> Result<(Arc<Tables>, EpochDirectory), DefragmentError> {
     core.check()?;
     let needed_bytes = core.measured.space(0).stored_bytes;
@@ -112,7 +115,7 @@ fn begin(core: &StateCore) -> Result<(Arc<Tables>, EpochDirectory), DefragmentEr
     Ok((Arc::clone(&core.head().tables), flushing.epoch.clone()))
 }
 
-/// Makes the copy, and reads it through before anybody relies on it.
+/// Makes the copy and verifies it.
 fn build(core: &StateCore, old: &Tables, epoch: &EpochDirectory) -> Result<Copy, DefragmentError> {
     old.environment().copy_without_free_pages(&epoch.path())?;
     crash_point("defragment.copied");
@@ -123,7 +126,7 @@ fn build(core: &StateCore, old: &Tables, epoch: &EpochDirectory) -> Result<Copy,
     Ok(Copy { tables, compaction })
 }
 
-/// A copy of the state that is not the state yet.
+/// A copy of the state that is not current yet.
 struct Copy {
     tables: Arc<Tables>,
     compaction: CompactionProgress,
@@ -147,7 +150,7 @@ impl Copy {
         TableWriter::repeat_commit(&self.tables)?;
         self.tables.damage().tell(Arc::clone(&core.hooks));
         crash_point("defragment.before_switch");
-        // After a failure nobody knows which of them is current.
+        // After a failure it is unknown which epoch is current.
         epoch.make_current().map_err(|error| core.fail(error))?;
         crash_point("defragment.after_switch");
         let old = {
@@ -155,14 +158,15 @@ impl Copy {
             head.arrangement += 1;
             std::mem::replace(&mut head.tables, Arc::clone(&self.tables))
         };
-        // Outside the lock: the old environment may be closed by it.
+        // Drop it outside the lock, because this may close the old environment.
         drop(old);
         flushing.compaction = self.compaction;
         flushing.epoch = epoch.clone();
         Ok(())
     }
 
-    /// Writes to the copy what it lacks. Returns the right to flush, held since nothing is missing.
+    /// Writes the missed flushes to the copy. Returns the flush lock, which keeps the copy up to
+    /// date.
     fn catch_up<'a>(
         &mut self,
         core: &'a StateCore,
@@ -173,7 +177,8 @@ impl Copy {
             if missed.bytes > MISSED_BYTES_MAX {
                 return Err(DefragmentError::Outpaced);
             }
-            // No more than a flush writes: the next one waits no longer than it does anyway.
+            // This is no more than one flush writes, so holding the lock delays the next flush no
+            // more than usual.
             if missed.bytes <= core.options.flush_bytes || round == ROUNDS_MAX {
                 self.write(&missed)?;
                 return Ok(flushing);
@@ -188,7 +193,7 @@ impl Copy {
         let Some((_, last)) = missed.flushed.last() else { return Ok(()) };
         let mut writer = TableWriter::begin(&self.tables)?;
         let held = self.tables.meta(writer.txn())?.applied;
-        // What was committed while the copy was begun may be in it.
+        // The copy may already contain the flushes that committed just before it started.
         for (generation, _) in missed.flushed.iter().filter(|(_, after)| after.applied > held) {
             writer.write_generation(&generation.read())?;
         }

@@ -1,4 +1,4 @@
-//! Finding damage, and reclaiming unused space.
+//! Background work that detects corruption and reclaims unused space.
 
 pub(crate) mod defragment;
 pub(crate) mod scrub;

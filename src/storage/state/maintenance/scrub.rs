@@ -1,21 +1,21 @@
-//! The scrub: a slow pass over everything that is stored, so that damage is found before somebody
-//! needs what it is in, and before a second member has some.
+//! The scrub: a slow background pass over all stored data. It finds corruption before the data is
+//! needed, and before a second member is corrupt too.
 //!
-//! Soon after a start a thread of its own checks the state's pages and the log, whose damage no read would show.
-//! After a rest it begins a pass: the pages of LMDB's file, every record of
-//! every table, and the log. Then it rests, and begins anew. It
-//! reads the tables a slice at a time, and no transaction is open between two slices, so no page is
-//! kept from being used again. Its rate leaves the disk and the processor to others.
+//! Soon after startup, its thread checks the state's pages and the log, where reads would not
+//! reveal corruption. It then runs full passes with a pause before each. A pass covers the pages of
+//! LMDB's file, every record of every table, and the log. The tables are read in slices, with no
+//! transaction open in between, so the scrub does not keep pages from being reused. It is rate
+//! limited to leave the disk and the processor to other work.
 //!
-//! What it adds to the checks of a read:
-//! - the pages that no record's checksum covers (meta, branch and free pages, and what is before the
-//!   records of a leaf) must fit together, as [`pages`](crate::storage::pages) says;
-//! - the newest version of every key must be in the history;
-//! - every table must have as many records as were written.
+//! In addition to the checks of every read, it verifies that:
+//! - the parts that no record's checksum covers (meta, branch and free pages, and the headers of
+//!   leaves) are consistent, as [`pages`](crate::storage::pages) describes;
+//! - the newest version of every key is in the history;
+//! - every table has as many records as were written.
 //!
-//! Failure: damage in the state is told to the hooks, as a read tells it, and ends the pass. A log that is damaged says so
-//! itself, as to whoever reads it. Whatever the system refuses is logged, and tried again by the next
-//! pass.
+//! # On failure
+//! Corruption in the state is reported to the hooks, as for any read, and ends the pass. The log
+//! reports its own corruption. An I/O error is logged, and the next pass tries again.
 
 use std::ops::Bound;
 use std::sync::{Arc, Weak};
@@ -30,12 +30,12 @@ use crate::storage::state::records::tables::Tables;
 use crate::storage::state::shared::state_core::StateCore;
 
 const NAME: &str = "state-scrub";
-/// The rest before the pages and the log are looked at for the first time.
+/// The delay before the initial check of the pages and the log.
 const FIRST_REST: Duration = Duration::from_millis(500);
-/// Bytes read in one transaction, about.
+/// The approximate number of bytes that are read in one transaction.
 const SLICE_BYTES: usize = 256 << 10;
 
-/// Starts the thread; none when the options ask for no scrub.
+/// Starts the thread, or returns `None` if the scrub is disabled.
 pub(crate) fn spawn(core: Arc<StateCore>) -> Result<Option<JoinHandle<()>>, StorageError> {
     if core.options.scrub_bytes_per_second == 0 {
         return Ok(None);
@@ -44,8 +44,8 @@ pub(crate) fn spawn(core: Arc<StateCore>) -> Result<Option<JoinHandle<()>>, Stor
 }
 
 fn run(core: &StateCore) {
-    // What nobody reads until it is needed is looked at soon after a start; the records are checked
-    // by every read, and a start has other things to do.
+    // The initial check skips the records, because every read verifies them and a starting node is
+    // busy.
     if !core.scrub.rest(FIRST_REST.min(core.options.scrub_rest)) {
         return;
     }
@@ -75,7 +75,7 @@ enum Pass {
 }
 
 fn pass(core: &StateCore) -> Result<Pass, StorageError> {
-    // LMDB believes its pages: they are checked before it walks them for the records.
+    // LMDB trusts its pages, so check them before it traverses them to read the records.
     if pages(core)? == Pass::Stopped || in_slices(core, records)? == Pass::Stopped {
         return Ok(Pass::Stopped);
     }
@@ -89,8 +89,8 @@ fn pages(core: &StateCore) -> Result<Pass, StorageError> {
     in_slices(core, |tables, cursor| tables.environment().check_pages(cursor, SLICE_BYTES))
 }
 
-/// Has `slice` read the tables part by part: it moves its cursor on and returns the bytes it has read,
-/// none when there is nothing left. Begins anew when another state is installed meanwhile.
+/// Calls `slice` until it returns `None`. Each call advances the cursor and returns the number of
+/// bytes read. Starts over if the tables are replaced meanwhile.
 fn in_slices<C: Default>(
     core: &StateCore,
     slice: impl Fn(&Arc<Tables>, &mut C) -> Result<Option<usize>, StorageError>,
@@ -102,7 +102,7 @@ fn in_slices<C: Default>(
             (cursor, read) = (C::default(), Arc::downgrade(&tables));
         }
         let Some(bytes) = slice(&tables, &mut cursor)? else { return Ok(Pass::Complete) };
-        // They may be replaced, and closed, while this rests.
+        // Do not keep the tables open while sleeping, because they may be replaced.
         drop(tables);
         if !rate_limiter(core, bytes) {
             return Ok(Pass::Stopped);
@@ -110,16 +110,16 @@ fn in_slices<C: Default>(
     }
 }
 
-/// Where the pass over the records is.
+/// The position of the pass over the records.
 #[derive(Debug, Default)]
 struct RecordCursor {
-    /// Which of [`Place::ALL`].
+    /// An index into [`Place::ALL`].
     place: usize,
-    /// The last key that was read there.
+    /// The last key read from that table.
     key: Option<Vec<u8>>,
 }
 
-/// Reads the next records; returns their bytes.
+/// Reads the next slice of records and returns its size, or `None` after the last table.
 fn records(tables: &Arc<Tables>, cursor: &mut RecordCursor) -> Result<Option<usize>, StorageError> {
     let Some(&place) = Place::ALL.get(cursor.place) else { return Ok(None) };
     let reader = tables.read()?;
@@ -145,13 +145,13 @@ fn log(core: &StateCore) -> Result<Pass, StorageError> {
     match log.read_through(&|bytes| rate_limiter(core, bytes)) {
         Ok(true) => Ok(Pass::Complete),
         Ok(false) => Ok(Pass::Stopped),
-        // A damaged log has told the node so, which stops.
+        // A corrupt log has already reported a fatal error, so the node is stopping.
         Err(error) => error.downcast::<StorageError>().map_or(Ok(Pass::Stopped), Err),
     }
 }
 
-/// Tells of what was read, and rests for as long as it should have taken; returns false when the
-/// scrub is to end.
+/// Reports the bytes read, and sleeps to keep to the rate limit. Returns false if the scrub must
+/// stop.
 fn rate_limiter(core: &StateCore, bytes: usize) -> bool {
     core.hooks.scrubbed(bytes as u64);
     let rate = core.options.scrub_bytes_per_second as f64;

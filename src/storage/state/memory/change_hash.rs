@@ -1,5 +1,5 @@
-//! The rolling hash over the changes that applying the log makes. Members compare it to find out
-//! whether one of them has decided otherwise.
+//! The rolling hash over the changes that applying the log produces. Members compare it to detect
+//! divergence.
 //!
 //! ```text
 //! hash after an entry = SipHash-1-3 of 128 bits, with the hash before it as the key, over
@@ -9,15 +9,17 @@
 //!   and, of an entry that sets the membership, [255][postcard of it]
 //! ```
 //!
-//! Integers are little-endian. The length of a key or value stands before it, that of a postcard
-//! body behind it. The version is the format of the command; an entry without commands has version 1.
+//! Integers are little-endian. The length of a key or value precedes it, and the length of a
+//! postcard body follows it. The version is the format of the command. An entry without commands
+//! has version 1.
 //!
-//! Records of the state are hashed field by field, so that one can gain a field without changing the
-//! hash of a released version. What is hashed whole is pinned by the log or the wire.
+//! Records of the state are hashed field by field, so that one can gain a field without changing
+//! the hash of a released version. Types that are hashed as a whole are pinned by the log or the
+//! wire format.
 //!
-//! What must stay true: the hash depends on the hash before and on the entry's changes alone. It
-//! does not depend on when changes are flushed, or on what compaction has removed.
-//! So members that have applied the same entries have the same hash.
+//! The hash must depend only on the previous hash and the entry's changes. It must not depend on
+//! when changes are flushed, or on what compaction has removed. Members that have applied the same
+//! entries therefore have the same hash.
 
 use std::hash::Hasher as _;
 
@@ -34,20 +36,20 @@ use crate::types::{
     StateHash, StoreRegistry,
 };
 
-/// How many of the last entries' hashes are kept, to be compared with those of other members.
+/// The number of recent entries whose hashes are kept for comparison with other members.
 const HASHES_KEPT: usize = 4_096;
 
-/// The kind that stands before a membership.
+/// The tag that precedes a membership.
 const MEMBERSHIP: u8 = u8::MAX;
 
-/// Computes hashes, with a buffer to do it in.
+/// Computes hashes with a reusable buffer.
 #[derive(Debug, Default)]
 pub(crate) struct ChangeHasher {
     buffer: Vec<u8>,
 }
 
 impl ChangeHasher {
-    /// The hash after the entry `log_id`, whose changes led from the state of hash `before` to one
+    /// Returns the hash that follows `before` once these changes of the entry `log_id` are applied
     /// at replicated time `time_ms`.
     pub(crate) fn after(
         &mut self,
@@ -86,7 +88,8 @@ impl ChangeHasher {
     }
 }
 
-/// The number that stands before a change's fields. Members compare hashes: never change one.
+/// Returns the tag that precedes a change's fields. Members compare hashes, so a tag must never
+/// change.
 fn kind(change: &Change) -> u8 {
     match change {
         Change::SetRevision(_) => 0,
@@ -114,7 +117,8 @@ fn kind(change: &Change) -> u8 {
     }
 }
 
-/// Adds a change to `buffer`; what is long goes to the hasher, after what the buffer holds.
+/// Adds a change to `buffer`. A value is not copied: the buffer is flushed to the hasher, and the
+/// value is hashed directly.
 fn put_change(buffer: &mut Vec<u8>, change: &Change, hasher: &mut SipHasher13) {
     buffer.push(kind(change));
     match change {
@@ -234,7 +238,7 @@ fn put_bytes(buffer: &mut Vec<u8>, bytes: &[u8]) {
     buffer.extend_from_slice(bytes);
 }
 
-/// With its length after it, which tells as well where it ends.
+/// Appends a value followed by its length, which delimits it as well as a prefix would.
 fn put_postcard<T: Serialize + ?Sized>(buffer: &mut Vec<u8>, value: &T) {
     let start = buffer.len();
     *buffer = postcard::to_io(value, std::mem::take(buffer))
@@ -243,19 +247,19 @@ fn put_postcard<T: Serialize + ?Sized>(buffer: &mut Vec<u8>, value: &T) {
     put_length(buffer, length);
 }
 
-/// The hashes after the last entries applied.
+/// The hashes after the most recently applied entries.
 #[derive(Debug, Default)]
 pub(crate) struct RecentHashes {
-    /// By index modulo [`HASHES_KEPT`]; grows up to that.
+    /// A ring buffer, indexed by the log index modulo [`HASHES_KEPT`].
     hashes: Vec<(u64, StateHash)>,
 }
 
 impl RecentHashes {
-    /// The hash after the entry `index`, in place of the one of an entry long before.
+    /// Records the hash after the entry `index`, overwriting that of an older entry.
     pub(crate) fn push(&mut self, index: u64, hash: StateHash) {
         let slot = Self::slot(index);
         if self.hashes.len() <= slot {
-            // An index that no entry has: a slot that is not filled is nobody's.
+            // Mark empty slots with an index that no entry has.
             self.hashes.resize(HASHES_KEPT, (u64::MAX, StateHash::EMPTY));
         }
         self.hashes[slot] = (index, hash);
@@ -345,7 +349,7 @@ mod tests {
         assert_ne!(hasher.after(2, UNHASHED, LOG_ID, 5, &changes(), None), UNHASHED);
     }
 
-    /// Hashing otherwise takes a new command format.
+    /// Any change to the hash requires a new command format.
     #[test]
     fn the_hash_is_pinned() {
         assert_eq!(after(&changes()).to_string(), "ba6ee4ed2da3c7f6d97c6171fc83e418");

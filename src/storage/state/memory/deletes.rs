@@ -1,4 +1,5 @@
-//! How far staged deletes have come, for those who wait for them and those who drive them.
+//! The progress of staged deletes, for the callers that wait for them and the task that advances
+//! them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,36 +7,37 @@ use std::sync::Arc;
 use crate::machine::Change;
 use crate::types::StagedDelete;
 
-/// Deletes that are finished and still remembered on this node, for those who wait for their answer.
+/// The number of finished deletes whose results this node keeps for waiting callers.
 const FINISHED_KEPT: usize = 64;
 
 /// The staged deletes of this node's state.
 #[derive(Clone, Debug, Default)]
 pub struct StagedDeletes {
-    /// Those that are not written out yet, in the order of their revisions.
+    /// The deletes that are not fully written yet, in revision order.
     pub open: Arc<Vec<StagedDelete>>,
-    /// The last that were finished since the node started: main revision and keys deleted.
+    /// The deletes that finished most recently in this process, as main revision and number of keys
+    /// deleted.
     finished: VecDeque<(u64, u64)>,
 }
 
 impl StagedDeletes {
-    /// Of a state that was just read.
+    /// Creates the list for a state that was just loaded.
     pub(crate) fn new(open: Arc<Vec<StagedDelete>>) -> Self {
         Self { open, finished: VecDeque::new() }
     }
 
-    /// The one at a main revision.
+    /// Returns the open delete at a main revision.
     pub fn find(&self, revision: u64) -> Option<&StagedDelete> {
         self.open.iter().find(|staged| staged.revision == revision)
     }
 
-    /// How many keys the delete at a main revision deleted, if it was finished not long ago.
+    /// Returns how many keys the delete at a main revision deleted, if it finished recently.
     pub fn finished(&self, revision: u64) -> Option<u64> {
         let found = self.finished.iter().find(|(finished, _)| *finished == revision);
         found.map(|(_, deleted)| *deleted)
     }
 
-    /// Remembers a delete that was finished.
+    /// Records the result of a finished delete.
     pub(crate) fn remember(&mut self, revision: u64, deleted: u64) {
         if self.finished.len() == FINISHED_KEPT {
             self.finished.pop_front();
@@ -44,7 +46,7 @@ impl StagedDeletes {
     }
 }
 
-/// Makes a change of the staged deletes; returns whether it was one.
+/// Applies a change to the open deletes. Returns whether the change concerns staged deletes.
 pub(crate) fn change(open: &mut Arc<Vec<StagedDelete>>, change: &Change) -> bool {
     match change {
         Change::StageDelete(staged) => Arc::make_mut(open).push(staged.clone()),

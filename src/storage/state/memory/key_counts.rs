@@ -1,11 +1,11 @@
-//! How many keys exist in blocks of adjacent keys, so that a count need not visit them.
+//! A cache of the number of keys in blocks of adjacent keys, so that a count need not visit them.
 //!
-//! A count over many keys leaves blocks behind, and apply keeps them current. A journal of the latest
-//! creates and deletes converts between the newest revision and the one that a reader has.
+//! A count over many keys creates the blocks, and apply keeps them current. A journal of the latest
+//! creates and deletes adjusts a count from the newest revision to the reader's.
 //!
-//! # What must stay true
-//! - A known block has the number of its keys after the last noted change.
-//! - The journal has every create and delete above `since`. Readers below it get no help.
+//! # Invariants
+//! - A known block holds its number of keys after the last recorded change.
+//! - The journal has every create and delete above `since`. Readers below it cannot use the cache.
 //! - This is a cache. No result depends on what it holds.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -19,13 +19,13 @@ use crate::types::limits::KEY_BYTES_MAX;
 
 /// Keys in a new block. A count visits the keys of the two blocks at the ends of its range.
 pub(crate) const BLOCK_KEYS: i64 = 256;
-/// A block that outgrows this is forgotten, and the next count divides it.
+/// A block that outgrows this is evicted, and the next count splits it.
 const BLOCK_KEYS_MAX: i64 = 4 * BLOCK_KEYS;
-/// Most blocks. Beyond it all are forgotten.
+/// The maximum number of blocks. Beyond it, all are evicted.
 const BLOCKS_MAX: usize = 1 << 18;
 /// Memory for the journal: about 30,000 keys of 80 bytes.
 const JOURNAL_BYTES_MAX: usize = 4 << 20;
-/// What an entry of the journal takes beside its key.
+/// The size of a journal entry, excluding its key.
 const ENTRY_BYTES: usize = 56;
 /// Sorts after every key.
 pub(crate) const AFTER_ALL: &[u8] = &[u8::MAX; KEY_BYTES_MAX + 1];
@@ -54,7 +54,7 @@ struct Counts {
 }
 
 impl KeyCounts {
-    /// For a state that is at main revision `revision`.
+    /// Creates an empty cache for a state at main revision `revision`.
     pub(crate) fn new(revision: u64) -> Self {
         Self(Mutex::new(Counts { since: revision, ..Counts::default() }))
     }
@@ -127,7 +127,7 @@ impl KeyCounts {
         (total, gaps)
     }
 
-    /// Remembers blocks that were counted at main revision `at`. They ascend.
+    /// Caches blocks that were counted at main revision `at`. They must be in ascending order.
     pub(crate) fn add(&self, mut blocks: Vec<Block>, at: u64) {
         let counts = &mut *self.0.lock();
         blocks.retain(|block| counts.is_unknown(block));

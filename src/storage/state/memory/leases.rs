@@ -1,12 +1,12 @@
-//! The leases in memory: all of them with their keys, as of the last applied command.
+//! All leases and their keys in memory, as of the last applied command.
 //!
-//! Each change returns the records that it changes on the disk. There the deadlines are in groups
-//! (`layout/leases.rs`), so that thousands of renewals are a few records.
+//! Each change returns the records to write to the disk. Deadlines are stored there in groups
+//! (`layout/leases.rs`), so that thousands of renewals rewrite only a few records.
 //!
-//! Keys are copied: one that was taken from a command would hold the whole command's bytes.
+//! Keys are copied, because a slice of a command would keep the whole command in memory.
 //!
-//! Invariants: counts, names and deadlines are those of the leases; no two leases have one place, and
-//! the lowest free place is taken first.
+//! The counts, the ID set and the deadline index always match the leases. No two leases share a
+//! slot, and the lowest free slot is used first.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
@@ -24,13 +24,13 @@ use crate::types::{Lease, LeaseId, Principal};
 #[derive(Debug, Default)]
 pub(crate) struct LeaseTable {
     leases: HashMap<LeaseId, PlacedLease>,
-    /// Their names, ascending.
+    /// The lease IDs, in order.
     names: BTreeSet<LeaseId>,
     users: HashMap<Principal, usize>,
     by_deadline: BTreeSet<(u64, LeaseId)>,
-    /// The deadlines by place, as they are stored.
+    /// The deadlines by group and slot, as they are stored.
     groups: BTreeMap<u64, Vec<u64>>,
-    /// How many places there are, the free ones among them.
+    /// The number of slots, including free ones.
     places: u64,
     free: BTreeSet<u64>,
     keys: BTreeSet<(LeaseId, Bytes)>,
@@ -42,14 +42,14 @@ struct PlacedLease {
     place: u64,
 }
 
-/// The group of a place, and where it is in it.
+/// Returns the group of a slot, and its index in that group.
 fn in_group(place: u64) -> (u64, usize) {
     let places = GROUP_PLACES as u64;
     (place / places, (place % places) as usize)
 }
 
 impl LeaseTable {
-    /// Takes what is stored.
+    /// Builds the table from the stored records.
     pub(crate) fn load(stored: StoredLeases) -> Result<Self, LayoutError> {
         let mut table = Self { groups: stored.groups, ..Self::default() };
         let mut taken = BTreeSet::new();
@@ -66,7 +66,7 @@ impl LeaseTable {
         Ok(table)
     }
 
-    /// Takes a change, and returns the records of the table `leases` that it changes.
+    /// Applies a change, and returns the records of the table `leases` that it changes.
     pub(crate) fn take(&mut self, change: &Change) -> Vec<LeaseRecord> {
         match change {
             Change::SetLease { id, lease } => return self.grant(*id, lease.clone()),
@@ -86,7 +86,7 @@ impl LeaseTable {
         self.names.insert(id);
     }
 
-    /// A lease is granted. There is none with this name.
+    /// Adds a lease. Its ID must not be in use.
     fn grant(&mut self, id: LeaseId, lease: Lease) -> Vec<LeaseRecord> {
         let place = self.free.pop_first().unwrap_or(self.places);
         self.places = self.places.max(place + 1);
@@ -99,7 +99,7 @@ impl LeaseTable {
         records
     }
 
-    /// Leases live on.
+    /// Extends the deadlines of these leases. Unknown IDs are skipped.
     fn renew(&mut self, ids: &[LeaseId], now_ms: u64) -> Vec<LeaseRecord> {
         let mut changed = BTreeSet::new();
         for id in ids {
@@ -121,7 +121,8 @@ impl LeaseTable {
         records.map(|(group, deadlines)| group_record(group, deadlines)).collect()
     }
 
-    /// A lease is gone. Its group stays: there are never more groups than leases once needed.
+    /// Removes a lease. Its group is kept, so the number of groups is bounded by the peak number of
+    /// leases.
     fn remove(&mut self, id: LeaseId) -> Vec<LeaseRecord> {
         let Some(PlacedLease { lease, place }) = self.leases.remove(&id) else { return Vec::new() };
         self.free.insert(place);
@@ -136,27 +137,27 @@ impl LeaseTable {
         vec![(lease_key(id), None)]
     }
 
-    /// A key is attached to a lease.
+    /// Attaches a key to a lease.
     pub(crate) fn attach(&mut self, id: LeaseId, key: &[u8]) {
         self.keys.insert((id, Bytes::copy_from_slice(key)));
     }
 
-    /// A key is attached to it no more.
+    /// Detaches a key from a lease.
     fn detach(&mut self, id: LeaseId, key: &Bytes) {
         self.keys.remove(&(id, key.clone()));
     }
 
-    /// How many there are.
+    /// The number of leases.
     pub(crate) fn len(&self) -> usize {
         self.leases.len()
     }
 
-    /// A lease.
+    /// Returns the lease with this ID.
     pub(crate) fn get(&self, id: LeaseId) -> Option<&Lease> {
         self.leases.get(&id).map(|placed| &placed.lease)
     }
 
-    /// How many there are, of `user` and in all.
+    /// Returns the number of leases of `user`, and of all users.
     pub(crate) fn totals(&self, user: &Principal) -> LeaseTotals {
         LeaseTotals {
             leases: self.leases.len(),
@@ -177,8 +178,8 @@ impl LeaseTable {
         due.take(limit).map(|(deadline_ms, id)| (*id, *deadline_ms)).collect()
     }
 
-    /// Every lease's name after `after`, ascending, up to `limit`. 0 = from the first, which may be
-    /// negative.
+    /// Returns up to `limit` lease IDs above `after`, in ascending order. With 0 it starts at the
+    /// first ID, which may be negative.
     pub(crate) fn ids(&self, after: LeaseId, limit: usize) -> Vec<LeaseId> {
         let from = if after == 0 { Bound::Unbounded } else { Bound::Excluded(after) };
         self.names.range((from, Bound::Unbounded)).copied().take(limit).collect()
@@ -194,7 +195,7 @@ mod tests {
         Lease { owner: Principal(owner.to_owned()), ttl_ms: 10, deadline_ms }
     }
 
-    /// What is on the disk after these records.
+    /// Applies these records to a model of the disk.
     fn store(disk: &mut BTreeMap<LeaseKey, Vec<u8>>, records: Vec<LeaseRecord>) {
         for (key, value) in records {
             match value {
@@ -243,7 +244,7 @@ mod tests {
         let mut again = loaded(&disk);
         assert_eq!(again.due(99, 9_999), table.due(99, 9_999));
         assert_eq!((again.len(), again.free.len()), (600, 600));
-        // Free places are taken again: nobody fills the memory by granting and revoking.
+        // Free slots are reused, so granting and revoking cannot exhaust the memory.
         for id in 2_001..=2_600 {
             store(&mut disk, again.grant(id, lease("bob", 9)));
         }

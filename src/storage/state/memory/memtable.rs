@@ -1,6 +1,7 @@
-//! The memory table: changes that are applied and not on the disk yet.
+//! The memtable: changes that are applied but not yet flushed.
 //!
-//! Changes gather in an *active* [`Generation`]. The flusher freezes it (a new one becomes active),
+//! Changes accumulate in the *active* [`Generation`]. The flusher freezes it (a new one becomes
+//! active),
 //! writes it to LMDB in one transaction, and releases it after the commit. All readers share a
 //! generation, so a view that began before the flush keeps the changes that its older LMDB
 //! transaction lacks.
@@ -12,9 +13,9 @@
 //! - A frozen generation never changes.
 //! - A reader at main revision R ignores every record above R, so it does not see changes that are
 //!   added while it reads. A tombstone of a staged delete that is added meanwhile changes nothing
-//!   for the reader, who treats its key as deleted already.
+//!    for the reader, which already treats its key as deleted.
 //!
-//! Pure memory: nothing here fails.
+//! This module does no I/O, and nothing in it fails.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -33,19 +34,19 @@ use crate::storage::layout::signatures::encode_signature;
 use crate::storage::layout::version::LiveVersion;
 use crate::types::{ClientId, LeaseId, NodeId, Revision, SignatureKey, StoreRegistry, VersionMeta};
 
-/// What a record costs beside its key and value, in bytes; an estimate that errs upwards.
+/// A high estimate of the memory that a record takes in addition to its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 256;
 
-/// The newest version of a key at or below the revision asked for.
+/// The newest version of a key at or below the revision being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VisibleVersion {
     pub(crate) revision: Revision,
-    /// None = a tombstone.
+    /// `None` for a tombstone.
     pub(crate) live: Option<LiveVersion>,
 }
 
 impl VisibleVersion {
-    /// What the machine sees of it; none of a tombstone.
+    /// Returns the version's metadata, or `None` for a tombstone.
     pub(crate) fn existing(self) -> Option<VersionMeta> {
         self.live.map(|live| live.meta(self.revision))
     }
@@ -58,82 +59,84 @@ pub(crate) struct MemoryRecord {
     pub(crate) version: VisibleVersion,
     /// Empty in a tombstone.
     pub(crate) value: Bytes,
-    /// Whether it is a tombstone that a staged delete wrote in its steps, at a revision of the past.
+    /// Whether this is a tombstone that a staged delete wrote at a past revision.
     pub(crate) is_staged: bool,
 }
 
-/// What a generation knows of a key for a read.
+/// A key's versions, relative to the revision being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SeenKey {
-    /// The newest version at or below the revision read; none when there is none here.
+    /// The newest version at or below that revision, if this source has one.
     pub(crate) visible: Option<VisibleVersion>,
-    /// Whether there is a later one.
+    /// Whether there is a later version.
     pub(crate) has_later: bool,
 }
 
-/// Where a key's records are, ascending.
+/// The indexes of a key's records, in ascending order.
 #[derive(Debug)]
 struct KeySlot {
     older: Vec<u32>,
     newest: u32,
 }
 
-/// A run of changes between two flushes.
+/// The changes between two flushes.
 #[derive(Debug, Default)]
 pub(crate) struct Generation {
     contents: RwLock<Contents>,
 }
 
-/// What is in a generation.
+/// The contents of a generation.
 #[derive(Debug, Default)]
 pub(crate) struct Contents {
     records: Vec<MemoryRecord>,
-    /// The records that are not staged, by place, once there is one that is; else empty, for then it
-    /// is all of them.
+    /// The indexes of the records that are not staged. It stays empty until the first staged
+    /// record, because until then it would list all records.
     in_order: Vec<u32>,
     has_staged: bool,
     keys: BTreeMap<Bytes, KeySlot>,
     sessions: HashMap<ClientId, SessionDelta>,
     members: BTreeMap<NodeId, MemberRecord>,
-    /// Records of the `access` table by key; no value = the record goes.
+    /// Changed records of the `access` table. `None` deletes a record.
     access: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Records of the `signatures` table by key; no value = the record goes.
+    /// Changed records of the `signatures` table. `None` deletes a record.
     signatures: BTreeMap<SignatureKey, Option<Vec<u8>>>,
-    /// Records of the `leases` table by key; no value = the record goes.
+    /// Changed records of the `leases` table. `None` deletes a record.
     leases: BTreeMap<LeaseKey, Option<Vec<u8>>>,
-    /// Records of the `leased_keys` table by key; whether each is there.
+    /// Changed records of the `leased_keys` table. `false` deletes a record.
     leased_keys: BTreeMap<Vec<u8>, bool>,
     node_registry: Option<Arc<StoreRegistry>>,
     changes: usize,
-    /// The main revision of the last compaction among the changes; 0 = there is none.
+    /// The main revision of the last compaction among the changes, or 0 if there is none.
     compacted: u64,
 }
 
 impl Generation {
-    /// An empty one, with room for as many records as there are in this one: under a load that stays, it
-    /// is filled without being moved.
+    /// Returns an empty generation with capacity for as many records as this one has. Under steady
+    /// load it then fills without reallocating.
     pub(crate) fn successor(&self) -> Self {
         let records = Vec::with_capacity(self.read().records.len());
         Self { contents: RwLock::new(Contents { records, ..Contents::default() }) }
     }
 
-    /// Held for one operation at a time: a writer waits for it.
+    /// Locks the contents for reading. Hold the guard for one operation only, because it blocks
+    /// apply.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, Contents> {
-        // A panic while the lock was held left the contents as they were between two pushes.
+        // The lock does not poison. A panic under it leaves the contents as they were between two
+        // pushes.
         self.contents.read()
     }
 
-    /// For the one who applies.
+    /// Locks the contents for apply.
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Contents> {
         self.contents.write()
     }
 }
 
 impl Contents {
-    /// Adds a change; returns the memory it takes, in bytes.
+    /// Adds a change, and returns the memory that it takes, in bytes.
     ///
-    /// `SetRevision`, what is refused as forgotten and how far staged deletes are is not kept here: it
-    /// belongs to the head of the state.
+    /// The revision, the eviction cutoffs and the progress of staged deletes are not kept here.
+    /// They are part of the state's `Head`.
     pub(crate) fn push(&mut self, change: Change) -> usize {
         self.changes += 1;
         match change {
@@ -188,18 +191,18 @@ impl Contents {
                 self.node_registry = Some(node_registry);
                 RECORD_OVERHEAD_BYTES
             }
-            // Their records come by `push_leases`.
+            // Their records are added by `push_leases`.
             Change::SetLease { .. } | Change::RenewLeases { .. } | Change::RemoveLease(_) => 0,
             Change::AttachKey { lease, key } => self.set_leased_key(lease, &key, true),
             Change::DetachKey { lease, key } => self.set_leased_key(lease, &key, false),
         }
     }
 
-    /// Adds records of the `leases` table; returns the memory they take, in bytes.
+    /// Adds records of the `leases` table, and returns the memory that they take, in bytes.
     pub(crate) fn push_leases(&mut self, records: Vec<LeaseRecord>) -> usize {
         let push = |(key, value): LeaseRecord| {
             let bytes = value.as_ref().map_or(0, Vec::len) + RECORD_OVERHEAD_BYTES;
-            // What is written again and again takes its room once.
+            // A record that is overwritten is counted only once.
             self.leases.insert(key, value).map_or(bytes, |_| 0)
         };
         records.into_iter().map(push).sum()
@@ -240,13 +243,14 @@ impl Contents {
         bytes
     }
 
-    /// Every version, in the order in which they were pushed: each key's in revision order.
+    /// Returns all versions in the order in which they were pushed. The versions of one key are in
+    /// revision order.
     pub(crate) fn records(&self) -> &[MemoryRecord] {
         &self.records
     }
 
-    /// Every key that was changed, ascending, each with the places of its versions in
-    /// [`records`](Self::records), ascending.
+    /// Returns every changed key in ascending order, with the ascending indexes of its versions in
+    /// [`records`](Self::records).
     pub(crate) fn places(&self) -> impl Iterator<Item = (&[u8], impl Iterator<Item = usize>)> {
         self.keys.iter().map(|(key, slot)| {
             let places = slot.older.iter().chain([&slot.newest]).map(|place| *place as usize);
@@ -254,8 +258,8 @@ impl Contents {
         })
     }
 
-    /// The versions from the change `from` on, in revision order; without the tombstones of staged
-    /// deletes.
+    /// Returns the versions from revision `from` on, in revision order, except the tombstones of
+    /// staged deletes.
     pub(crate) fn records_from(&self, from: Revision) -> impl Iterator<Item = &MemoryRecord> {
         let revision = |place: usize| self.records[place].version.revision;
         let places = if self.has_staged { self.in_order.len() } else { self.records.len() };
@@ -277,7 +281,7 @@ impl Contents {
         records.iter().filter(|record| record.is_staged)
     }
 
-    /// The net change of every client touched.
+    /// The net change to each modified session.
     pub(crate) fn sessions(&self) -> &HashMap<ClientId, SessionDelta> {
         &self.sessions
     }
@@ -287,32 +291,32 @@ impl Contents {
         &self.members
     }
 
-    /// The records of the `access` table that changed, by key; no value = the record goes.
+    /// The changed records of the `access` table. `None` deletes a record.
     pub(crate) fn access(&self) -> &BTreeMap<Vec<u8>, Option<Vec<u8>>> {
         &self.access
     }
 
-    /// The records of the `signatures` table that changed; no value = the record goes.
+    /// The changed records of the `signatures` table. `None` deletes a record.
     pub(crate) fn signatures(&self) -> &BTreeMap<SignatureKey, Option<Vec<u8>>> {
         &self.signatures
     }
 
-    /// The records of the `leases` table that changed; no value = the record goes.
+    /// The changed records of the `leases` table. `None` deletes a record.
     pub(crate) fn leases(&self) -> &BTreeMap<LeaseKey, Option<Vec<u8>>> {
         &self.leases
     }
 
-    /// The records of the `leased_keys` table that changed; whether each is there.
+    /// The changed records of the `leased_keys` table. `false` deletes a record.
     pub(crate) fn leased_keys(&self) -> &BTreeMap<Vec<u8>, bool> {
         &self.leased_keys
     }
 
-    /// What the cluster remembers of its nodes, if that was set.
+    /// The node registry, if it has changed.
     pub(crate) fn node_registry(&self) -> Option<&StoreRegistry> {
         self.node_registry.as_deref()
     }
 
-    /// The main revision of the last compaction that was pushed; 0 = there was none.
+    /// The main revision of the last compaction that was pushed, or 0 if there was none.
     pub(crate) fn compacted(&self) -> u64 {
         self.compacted
     }
@@ -352,8 +356,8 @@ impl Contents {
         Some(&self.records[index].value)
     }
 
-    /// Collects up to `limit` keys from `bounds`, ascending, each with what is known of it for a read
-    /// at `at`. Returns whether the bounds are exhausted.
+    /// Collects up to `limit` keys within `bounds` in ascending order, each with its version at
+    /// revision `at`. Returns whether no keys are left.
     pub(crate) fn collect(
         &self,
         bounds: (Bound<&[u8]>, Bound<&[u8]>),
@@ -433,7 +437,7 @@ mod tests {
     }
 
     proptest! {
-        /// Against a list of changes searched from its end.
+        /// The model is a plain list of changes, in which the last match wins.
         #[test]
         fn reads_agree_with_a_naive_model(
             changes in prop::collection::vec((0..6u8, any::<bool>(), 0..3u64), 1..120),

@@ -1,4 +1,4 @@
-//! What is in memory: the changes that are not flushed yet, and what apply looks up.
+//! The in-memory structures: unflushed changes, and the tables and caches that apply reads.
 
 pub(crate) mod change_hash;
 pub(crate) mod deletes;

@@ -1,11 +1,11 @@
-//! The newest versions of the keys that were written last, for the one who applies.
+//! A cache of the newest versions of recently written keys, used by apply.
 //!
-//! Control planes write the same keys again and again, and every write asks for the version before it.
-//! Here that is one step in memory, instead of a search through the memory table and LMDB.
+//! Control planes write the same keys repeatedly, and every write needs the previous version. With
+//! this cache that is one hash lookup instead of a search through the memtable and LMDB.
 //!
-//! # What must stay true
-//! - What is said of a key is what the tables would say of it at the revision that is applied. Whoever
-//!   replaces the state empties this. Empty is always right.
+//! # Invariants
+//! - A cached version equals the one in the state at the applied revision. The cache is cleared
+//!   when the state is replaced. An empty cache is always correct.
 //! - It holds at most two generations of [`KEYS_MAX`] keys of [`KEY_BYTES_MAX`] bytes.
 
 use std::collections::HashMap;
@@ -13,35 +13,36 @@ use std::collections::HashMap;
 use crate::machine::Change;
 use crate::types::VersionMeta;
 
-/// Keys of one generation.
+/// The number of keys in one generation.
 const KEYS_MAX: usize = 16_384;
-/// A longer key is looked for in the tables.
+/// Longer keys are not cached.
 const KEY_BYTES_MAX: usize = 256;
 
-/// The newest version of each key; none of one that was deleted.
+/// The newest version of each key, or `None` if it was deleted.
 type Generation = HashMap<Box<[u8]>, Option<VersionMeta>>;
 
-/// See the module's head.
+/// The cache, with two generations for eviction.
 #[derive(Debug, Default)]
 pub(crate) struct RecentKeys {
     young: Generation,
-    /// Forgotten when `young` is full, which takes its place.
+    /// Evicted when `young` is full and replaces it.
     old: Generation,
 }
 
 impl RecentKeys {
-    /// The newest version of a key, or that it was deleted; none when nothing is known of it.
+    /// Returns the newest version of a key, `Some(None)` if it was deleted, or `None` on a cache
+    /// miss.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Option<VersionMeta>> {
         self.young.get(key).or_else(|| self.old.get(key)).copied()
     }
 
-    /// Takes note of what a command changed.
+    /// Updates the cache with the changes of a command.
     pub(crate) fn note(&mut self, changes: &[Change]) {
         for change in changes {
             match change {
                 Change::Put { key, meta, .. } => self.set(key, Some(*meta)),
                 Change::Delete { key, .. } => self.set(key, None),
-                // Written at a revision of the past: there may be a later version.
+                // This tombstone has a past revision, so the key may have a later version.
                 Change::WriteTombstone { key, .. } => self.forget(key),
                 _ => {}
             }
@@ -59,7 +60,7 @@ impl RecentKeys {
         if self.young.len() == KEYS_MAX {
             self.old = std::mem::take(&mut self.young);
         }
-        // A copy: a slice of the command would keep all of the command.
+        // Copy the key, because a slice would keep the whole command in memory.
         self.young.insert(key.into(), newest);
     }
 
@@ -109,7 +110,7 @@ mod tests {
         assert_eq!(recent.young.len() + recent.old.len(), KEYS_MAX + 1);
         assert_eq!(seen(&recent, &(keys - 1).to_be_bytes()), Some(Some(keys - 1)));
         assert_eq!(seen(&recent, &0_u64.to_be_bytes()), None);
-        // What is written again while it is old is not forgotten with it, nor told as it was.
+        // Rewriting a key of the old generation moves it to the young one, with its new version.
         let old = keys - 2;
         recent.note(&[put(old.to_be_bytes().to_vec(), keys)]);
         assert_eq!(seen(&recent, &old.to_be_bytes()), Some(Some(keys)));

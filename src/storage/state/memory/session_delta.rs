@@ -7,35 +7,35 @@ use crate::machine::{KeptResponse, Recorded};
 use crate::storage::layout::sessions::response_bytes;
 use crate::types::Principal;
 
-/// What an answer costs beside its encoded bytes; an estimate that errs upwards.
+/// A high estimate of the memory that a response takes in addition to its encoded bytes.
 const ANSWER_OVERHEAD_BYTES: usize = 256;
 
 /// The net change of a session. The default is "no change".
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SessionDelta {
-    /// Whether what was there before is forgotten.
+    /// Whether the previously stored session is discarded.
     pub(crate) forgets_earlier: bool,
-    /// The session afterwards, as far as it changed; none when it was only forgotten.
+    /// The changed parts of the session, or `None` if it has only expired.
     pub(crate) changed: Option<ChangedSession>,
 }
 
-/// A session's new fields and answers.
+/// A session's new fields and responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ChangedSession {
-    /// Whose it is, when it has begun since.
+    /// The owner, if the session began after the last flush.
     pub(crate) owner: Option<Principal>,
     /// Replicated time of the client's last command, in milliseconds.
     pub(crate) last_active_ms: u64,
-    /// The longest time in which one of the new writes may be sent again, in milliseconds.
+    /// The longest retry window among the new writes, in milliseconds.
     pub(crate) window_ms: u64,
-    /// Answers below this are forgotten, earlier ones too.
+    /// Responses below this sequence number are discarded, including stored ones.
     pub(crate) lowest_unanswered: u64,
-    /// The new answers, by sequence.
+    /// The new responses, by sequence number.
     pub(crate) responses: BTreeMap<u64, KeptResponse>,
 }
 
 impl SessionDelta {
-    /// A command was answered. Returns the memory it takes, in bytes.
+    /// Records the response to a command, and returns the memory that it takes, in bytes.
     pub(crate) fn record(&mut self, recorded: Recorded) -> usize {
         let Recorded { begins, sequence, lowest_unanswered, now_ms, window_ms, response } =
             recorded;
@@ -52,13 +52,13 @@ impl SessionDelta {
         bytes
     }
 
-    /// The session is forgotten; what follows begins a new one.
+    /// Expires the session. A later response begins a new one.
     pub(crate) fn expire(&mut self) {
         *self = Self { forgets_earlier: true, changed: None };
     }
 }
 
-/// Drops the answers below `lowest`.
+/// Drops the responses below `lowest`.
 pub(crate) fn drop_below<T>(responses: &mut BTreeMap<u64, T>, lowest: u64) {
     while let Some(first) = responses.first_entry().filter(|first| *first.key() < lowest) {
         first.remove();

@@ -1,20 +1,20 @@
 //! The session table in memory: every client's session, as of the last applied command.
 //!
-//! Only the code that applies commands reads it, between two commands. So it is kept as of now, and
-//! not at a view's revision. The replicated limits on sessions and responses bound it. A response
-//! too long for its session's record is kept here until it is on the disk.
+//! Only apply reads it, between two commands. So it holds only the current state, and is not
+//! versioned by revision. The replicated limits on sessions and responses bound its size. A
+//! response that is too long for its session's record is kept here until it is flushed.
 //!
-//! Each command asks which sessions are overdue, and each command uses a session. Therefore the
-//! index by [`due_ms`] is updated lazily: using a session leaves its place in the index, which is
-//! then too early but never too late. A search that meets such a session moves it to its right
-//! place.
+//! Every command both uses a session and searches for overdue ones. The index by [`due_ms`] is
+//! therefore updated lazily. Using a session does not move its index entry, which may then be too
+//! early but is never too late. A search that meets such an entry moves it to the right position.
 //!
-//! # What must stay true
-//! - `by_due`, and that of each owner, hold exactly one pair for each session: the same in both, at
-//!   or before the session's time.
-//! - An owner's bytes are those of its sessions' responses, and `response_bytes` is the sum of all.
-//! - The result of a search depends on the sessions alone, not on when they were moved. So a member
-//!   that has just started finds the same.
+//! # Invariants
+//! - The global `by_due` and that of the owner each hold exactly one entry per session. The two are
+//!   equal, and at or before the session's due time.
+//! - An owner's bytes are the sum of its sessions' responses, and `response_bytes` is the sum of
+//!   all.
+//! - The result of a search depends only on the sessions, not on when their entries were moved. So
+//!   a member that has just started gets the same result.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(crate) struct SessionTable {
     by_due: BTreeSet<(u64, ClientId)>,
     owners: HashMap<Principal, OwnedSessions>,
     response_bytes: u64,
-    /// Signed requests that stand alone.
+    /// Signed requests outside a session.
     pub(crate) signatures: SignatureTable,
     /// Leases with their keys.
     pub(crate) leases: LeaseTable,
@@ -52,26 +52,27 @@ struct OwnedSessions {
 #[derive(Debug)]
 pub(crate) struct Owner {
     pub(crate) name: Principal,
-    /// What the answers of its sessions take. Changed by whoever has the table for itself.
+    /// The size of its sessions' responses. It changes only under the table's write lock.
     response_bytes: Budget,
 }
 
 /// One client's session.
 #[derive(Clone, Debug)]
 pub(crate) struct KeptSession {
-    /// Whose it is.
+    /// The user that owns the session.
     pub(crate) owner: Arc<Owner>,
     /// Replicated time of the client's last command, in milliseconds.
     pub(crate) last_active_ms: u64,
-    /// For how long after its first try the client may send a write again, in milliseconds.
+    /// How long after the first attempt the client may retry a write, in milliseconds.
     pub(crate) window_ms: u64,
-    /// Sequences below this were answered and their answers forgotten.
+    /// The client has received the responses below this sequence number, and they have been
+    /// discarded.
     pub(crate) lowest_unanswered: u64,
-    /// The answers from there on, by sequence.
+    /// The remaining responses, by sequence number.
     pub(crate) responses: BTreeMap<u64, ResponseRecord>,
-    /// What they take.
+    /// The size of these responses.
     response_bytes: u64,
-    /// Where it is in the indexes.
+    /// The time under which the session is indexed.
     indexed_ms: u64,
 }
 
@@ -80,7 +81,7 @@ impl KeptSession {
         due_ms(self.last_active_ms, self.window_ms)
     }
 
-    /// What the answers of this session, of its user and of all take.
+    /// Returns the size of the responses of this session, of its user and of all users.
     pub(crate) fn kept(&self, table: &SessionTable) -> ResponseBytes {
         ResponseBytes {
             session: self.response_bytes,
@@ -91,7 +92,7 @@ impl KeptSession {
 }
 
 impl SessionTable {
-    /// Takes a session as it lies on the disk.
+    /// Adds a session from its stored record.
     pub(crate) fn load(&mut self, client: ClientId, record: SessionRecord) {
         let SessionRecord { owner, last_active_ms, window_ms, lowest_unanswered, responses } =
             record;
@@ -107,7 +108,7 @@ impl SessionTable {
         self.sessions.insert(client, session);
     }
 
-    /// An empty session, in the indexes and not in the table yet.
+    /// Creates an empty session and indexes it. The caller inserts it into the table.
     fn begun(&mut self, client: ClientId, name: Principal, indexed_ms: u64) -> KeptSession {
         let owned = self.owners.entry(name).or_insert_with_key(|name| OwnedSessions {
             owner: Arc::new(Owner { name: name.clone(), response_bytes: Budget::default() }),
@@ -136,12 +137,12 @@ impl SessionTable {
         self.sessions.len()
     }
 
-    /// What the answers of all sessions take.
+    /// The size of the responses of all sessions.
     pub(crate) fn response_bytes(&self) -> u64 {
         self.response_bytes
     }
 
-    /// How much is kept, of a user and in all.
+    /// Returns the number of sessions and the size of their responses, for one user and in total.
     pub(crate) fn totals(&self, user: &Principal) -> SessionTotals {
         let owned = self.owners.get(user);
         let user_bytes = owned.map(|owned| owned.owner.response_bytes.used() as u64);
@@ -156,13 +157,13 @@ impl SessionTable {
         }
     }
 
-    /// Whether a search for what is overdue before `before_ms` has anything to look at.
+    /// Returns whether any session may be due before `before_ms`. This needs no write lock.
     pub(crate) fn may_be_overdue(&self, before_ms: u64) -> bool {
         self.by_due.first().is_some_and(|(indexed_ms, _)| *indexed_ms < before_ms)
     }
 
-    /// Up to `limit` sessions, of one user or of all, that are due before `before_ms`, by
-    /// `(due_ms, client)`: each with its last activity.
+    /// Returns up to `limit` sessions that are due before `before_ms`, of one user or of all. They
+    /// are ordered by `(due_ms, client)`, and each comes with the time of its last activity.
     pub(crate) fn overdue(
         &mut self,
         user: Option<&Principal>,
@@ -206,7 +207,7 @@ impl SessionTable {
         }
     }
 
-    /// A command was answered.
+    /// Records the response to a command.
     pub(crate) fn record(&mut self, client: ClientId, recorded: Recorded) {
         let Recorded { begins, sequence, lowest_unanswered, now_ms, window_ms, response } =
             recorded;
@@ -237,7 +238,7 @@ impl SessionTable {
         session.owner.response_bytes.give_back(dropped as usize);
     }
 
-    /// A session is forgotten.
+    /// Removes a session.
     pub(crate) fn expire(&mut self, client: ClientId) {
         let Some(session) = self.sessions.remove(&client) else { return };
         let place = (session.indexed_ms, client);
@@ -252,11 +253,11 @@ impl SessionTable {
         }
     }
 
-    /// An answer too long for its session's record is on the disk, and need not be kept here.
+    /// Drops a long response from memory, once it has been flushed to the `answers` table.
     ///
-    /// When the session has begun anew since, the answer of that number may be another one; a
-    /// short one must stay, for it will not be in the `responses` table. A long one will: until it
-    /// is, it is found in the memory table.
+    /// If the session has expired and restarted meanwhile, this sequence number may have a
+    /// different response. A short one must stay, because it will never be in the `answers` table.
+    /// A long one will be, and until then it is found in the memtable.
     pub(crate) fn release_response(&mut self, client: ClientId, sequence: u64) {
         let session = self.sessions.get_mut(&client);
         let record = session.and_then(|session| session.responses.get_mut(&sequence));
@@ -275,8 +276,8 @@ impl SharedSessions {
         Self(RwLock::new(sessions))
     }
 
-    // A holder that panics leaves the table whole: it is changed in steps that are whole by
-    // themselves, and the thread reports a failure of the store.
+    // The lock does not poison. Each change leaves the table consistent, and a thread that panics
+    // fails the store.
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, SessionTable> {
         self.0.read()

@@ -1,5 +1,5 @@
-//! The signatures in memory: every signed request that is remembered, as of the last applied
-//! command. As with the session table, only the code that applies commands reads them.
+//! The signatures of recent signed requests in memory, as of the last applied command. Like the
+//! session table, they are read only by apply.
 //!
 //! The replicated limits bound them. A response is kept encoded, because its decoded form would
 //! take several times the memory.
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use crate::machine::{KeptSignature, SignatureTotals, StoredResponse};
 use crate::types::{OperationError, Principal, SignatureKey};
 
-/// Every signature that is remembered, by date.
+/// All retained signatures, by date.
 #[derive(Debug, Default)]
 pub(crate) struct SignatureTable {
     signatures: BTreeMap<SignatureKey, Remembered>,
@@ -23,12 +23,12 @@ pub(crate) struct SignatureTable {
 struct Remembered {
     owner: Arc<Principal>,
     kept_until_ms: u64,
-    /// In postcard.
+    /// The response, encoded as postcard.
     response: Box<[u8]>,
 }
 
 impl SignatureTable {
-    /// A request was answered; or the answer to one that was staged is there.
+    /// Records the response to a request, or the final response to a staged one.
     pub(crate) fn record(&mut self, key: SignatureKey, kept: &KeptSignature) {
         self.forget(&key);
         let owner = match self.users.get_key_value(&kept.owner) {
@@ -43,7 +43,7 @@ impl SignatureTable {
         self.signatures.insert(key, Remembered { owner, kept_until_ms, response });
     }
 
-    /// A signature is forgotten.
+    /// Removes a signature.
     pub(crate) fn forget(&mut self, key: &SignatureKey) {
         let Some(remembered) = self.signatures.remove(key) else { return };
         if let Some(count) = self.users.get_mut(&remembered.owner) {
@@ -54,7 +54,7 @@ impl SignatureTable {
         }
     }
 
-    /// A signature's answer.
+    /// Returns the record of a signature, with its response.
     pub(crate) fn get(&self, key: &SignatureKey) -> Option<KeptSignature> {
         let Remembered { owner, kept_until_ms, response } = self.signatures.get(key)?;
         let response: StoredResponse = postcard::from_bytes(response)
@@ -63,12 +63,12 @@ impl SignatureTable {
         Some(KeptSignature { owner, kept_until_ms, response })
     }
 
-    /// How many there are, of all users.
+    /// The number of signatures of all users.
     pub(crate) fn len(&self) -> usize {
         self.signatures.len()
     }
 
-    /// How many there are.
+    /// Returns the number of signatures of `user`, and of all users.
     pub(crate) fn totals(&self, user: &Principal) -> SignatureTotals {
         SignatureTotals {
             signatures: self.signatures.len(),
@@ -76,7 +76,7 @@ impl SignatureTable {
         }
     }
 
-    /// Up to `limit`, the earliest dated first, each with how long it is kept.
+    /// Returns up to `limit` signatures, oldest first, each with the time until which it is kept.
     pub(crate) fn oldest(&self, limit: usize) -> Vec<(SignatureKey, u64)> {
         let oldest = self.signatures.iter().take(limit);
         oldest.map(|(key, remembered)| (*key, remembered.kept_until_ms)).collect()

@@ -33,7 +33,7 @@ pub(super) fn count(
             ControlFlow::Continue(())
         })?;
         if visits.so_far().is_break() {
-            // The whole blocks still spare the next attempt its work.
+            // Still cache the completed blocks, to speed up the next attempt.
             break;
         }
         counted.push(block);

@@ -1,10 +1,11 @@
-//! What happened, read from the history: the events of a range of revisions.
+//! Reads the events of a range of revisions from the history.
 //!
-//! History lies in the generations in memory and in the tables.
-//! Each is in the order of revisions, and what two of them have
-//! is the same, so they are merged by revision. Tombstones of staged deletes were written at a
-//! revision of the past: up to the first delete that is still being written out nothing more can
-//! come, and no further are events read ([`View::settled_revision`]).
+//! The history is spread over the generations in memory and the tables. Each source is in revision
+//! order, and where two overlap they agree, so they are merged by revision.
+//!
+//! A staged delete adds tombstones at a past revision. Events are therefore read only up to the
+//! revision before the first unfinished delete ([`View::settled_revision`]), below which the
+//! history is final.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -22,41 +23,43 @@ use crate::storage::state::records::checked::CheckedTable;
 use crate::storage::state::records::tables::TableReader;
 use crate::types::{Event, EventKind, Revision};
 
-/// What an event counts beside its key and value, in bytes.
+/// The size that an event counts in addition to its key and value.
 const EVENT_OVERHEAD_BYTES: usize = 64;
 
 /// Events in the order in which they happened.
 #[derive(Debug, Default)]
 pub struct EventPage {
-    /// Each with the place of its change.
+    /// The events, each with its revision.
     pub events: Vec<(Revision, Event)>,
-    /// Where to read on; none when all that was asked for is here.
+    /// Where the next page starts, or `None` if this is the last.
     pub next: Option<Revision>,
 }
 
 impl View {
-    /// The last main revision up to which every event is known: below the first delete that is still
-    /// being written out.
+    /// Returns the last main revision up to which the history is final. It is below the first
+    /// unfinished staged delete.
     pub fn settled_revision(&self) -> u64 {
         self.deletes.first().map_or(self.revision, |delete| delete.revision - 1)
     }
 
-    /// The first main revision from which on every event is there: the compact revision, or an earlier
-    /// one as long as what was compacted is not removed.
+    /// Returns the first main revision from which all events are still stored. That is the compact
+    /// revision, or an earlier one while compacted versions have not been removed yet.
     pub fn first_whole_revision(&self) -> Result<u64, StorageError> {
         let removed = self.reader.tables().meta(self.reader.txn())?.compaction;
         let first = match removed.complete {
             true => removed.target,
-            // Of the revision that the removal has come to, a part may be gone.
+            // The revision at the cursor may be partly removed.
             false => removed.cursor.main + u64::from(removed.cursor.sub > 0),
         };
         Ok(first.min(self.compact_revision))
     }
 
-    /// The events from the change `from` to the end of main revision `to`, until there are about
-    /// `bytes_max` of them; at least one, if there is any.
+    /// Returns the events from revision `from` to the end of main revision `to`, up to about
+    /// `bytes_max`. Returns at least one event if there is any.
     ///
-    /// `from` must not lie below [`first_whole_revision`](Self::first_whole_revision), nor `to` above [`settled_revision`](Self::settled_revision): events would be missing.
+    /// `from` must not be below [`first_whole_revision`](Self::first_whole_revision), and `to` must
+    /// not be above [`settled_revision`](Self::settled_revision). Otherwise events would be
+    /// missing.
     pub fn events(
         &self,
         from: Revision,
@@ -76,14 +79,14 @@ impl View {
     }
 }
 
-/// Events from several sources, each of which gives its first ones.
+/// Merges the first events of each of several sources.
 struct Merge {
     from: Revision,
     /// The end, exclusive.
     end: Revision,
     bytes_max: usize,
     found: BTreeMap<Revision, Event>,
-    /// No source has any between what it gave and this, exclusive.
+    /// Every source has been read completely up to this revision, exclusive.
     complete_to: Revision,
 }
 
@@ -93,7 +96,8 @@ impl Merge {
         Self { from, end, bytes_max, found: BTreeMap::new(), complete_to: end }
     }
 
-    /// Takes one event; returns whether its source may give more. `bytes` counts what the source gave.
+    /// Adds one event, and returns whether to read more from its source. `bytes` is the total for
+    /// that source.
     fn take(&mut self, revision: Revision, event: Event, bytes: &mut usize) -> bool {
         let value = match &event.kind {
             EventKind::Put { value, .. } => value.len(),
@@ -117,7 +121,7 @@ impl Merge {
                 break;
             }
         }
-        // Few, and in no order of their own.
+        // These are few, and not in revision order.
         for record in contents.staged_records() {
             let revision = record.version.revision;
             if (self.from..self.end).contains(&revision) {
@@ -157,7 +161,7 @@ impl Merge {
     }
 }
 
-/// The place right after a change.
+/// Returns the next possible revision.
 fn after(revision: Revision) -> Revision {
     match revision.sub.checked_add(1) {
         Some(sub) => Revision::new(revision.main, sub),

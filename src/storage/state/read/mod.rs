@@ -1,4 +1,4 @@
-//! Reading memory and disk as one.
+//! Consistent reads across the memtable and LMDB.
 
 mod count;
 pub(crate) mod events;

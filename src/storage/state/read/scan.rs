@@ -1,12 +1,12 @@
-//! A range of keys at one revision, merged from the memory table's generations and LMDB.
+//! Scans a range of keys at one revision, merging the memtable's generations with LMDB.
 //!
-//! Each source is walked in key order. Where several know a key, the newest generation wins: its
-//! versions are later than those of an older one, and than LMDB's (or the same, when the flush
-//! that moved them there came in between).
+//! Each source is read in key order. If several have a key, the newest generation wins. Its
+//! versions are later than those of an older generation and those in LMDB, or equal to them if a
+//! flush has just committed.
 //!
-//! The active generation is read in bounded chunks, each under the lock for a short while, so
-//! that a long scan does not hold up the one who applies. What is added between two chunks is
-//! above the scan's revision and skipped.
+//! The active generation is read in bounded chunks, each under a short lock, so that a long scan
+//! does not block apply. Records that are added between two chunks are above the scan's revision,
+//! and are skipped.
 
 use std::collections::VecDeque;
 use std::ops::{Bound, ControlFlow};
@@ -24,24 +24,24 @@ use crate::storage::state::records::deleted_spans::Run;
 use crate::storage::state::records::tables::TableReader;
 use crate::types::KeyRange;
 
-/// Keys collected from a generation at first; short ranges should not pay for long ones.
+/// The number of keys in the first chunk. It is small so that short ranges stay cheap.
 const FIRST_CHUNK_KEYS: usize = 16;
-/// Keys collected from a generation at a time, at most.
+/// The maximum number of keys in a chunk.
 const CHUNK_KEYS_MAX: usize = 512;
 
-/// What a scan reads at.
+/// The revision at which a scan reads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moment {
     /// The main revision.
     pub(crate) at: u64,
-    /// The one last compacted.
+    /// The compact revision.
     pub(crate) compact_revision: u64,
     /// Whether `at` is the revision of the view.
     pub(crate) is_current: bool,
 }
 
-/// Visits the keys of `range` that exist at a moment, ascending, and tells `visits` of each key on
-/// the way. `generations` are the newest first.
+/// Visits the keys of `range` that exist at `moment` in ascending order, and reports every key that
+/// it passes to `visits`. `generations` must be ordered newest first.
 pub(crate) fn scan(
     generations: &[Option<Arc<Generation>>],
     reader: &TableReader,
@@ -58,7 +58,7 @@ pub(crate) fn scan(
         let each = |key: &[u8], seen: SeenKey| {
             let meta = seen.visible.and_then(VisibleVersion::existing);
             visits.key(key, meta.is_some() || !skips && counts(seen, moment.compact_revision))?;
-            // A span holds for later revisions too.
+            // A span must also be valid for later revisions.
             if meta.is_some() || seen.has_later {
                 run.end_before(key);
             } else {
@@ -119,8 +119,8 @@ fn walk(
     }
 }
 
-/// Whether a key counts against a command's budget: whether every member has a record of it, however
-/// far compaction is on its disk.
+/// Returns whether a key counts against a command's budget. It does only if every member has a
+/// record of it, however far that member's physical compaction has progressed.
 fn counts(seen: SeenKey, compact_revision: u64) -> bool {
     seen.has_later
         || seen.visible.is_some_and(|version| {
@@ -133,7 +133,7 @@ fn resolve(reader: &TableReader, record: &KeyRecord<'_>, at: u64) -> Result<Seen
     Ok(SeenKey { visible, has_later: record.revision.main > at })
 }
 
-/// Takes `key` off every cursor that stands at it; returns what they know together.
+/// Advances every cursor that is at `key`, and merges their results.
 fn take_newest(memory: &mut [MemoryCursor<'_>], key: &Bytes) -> SeenKey {
     let mut newest = SeenKey { visible: None, has_later: false };
     for cursor in memory {
@@ -146,7 +146,7 @@ fn take_newest(memory: &mut [MemoryCursor<'_>], key: &Bytes) -> SeenKey {
     newest
 }
 
-/// A walk over one generation.
+/// A cursor over one generation.
 struct MemoryCursor<'a> {
     generation: &'a Generation,
     range: &'a KeyRange,
@@ -192,7 +192,7 @@ impl<'a> MemoryCursor<'a> {
     }
 }
 
-/// A walk over the `keys` table.
+/// A cursor over the `keys` table.
 struct DiskCursor<'a> {
     reader: &'a TableReader,
     records: Records<'a>,

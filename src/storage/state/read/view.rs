@@ -1,14 +1,13 @@
-//! The state at one moment, to read from.
+//! A consistent read-only view of the state.
 //!
-//! A view is made under the lock of the state's head. It takes the current revision, references to
-//! the generations of the memory table, and an LMDB transaction, all at once. The flusher releases
-//! a generation only after its commit to LMDB, and under the same lock. So every change at or below
-//! the view's revision is in the view's generations or in its transaction.
-//! It stays there while the view lives, whatever is
-//! flushed, compacted or installed meanwhile.
+//! A view is created under the lock of the state's head. It atomically takes the current revision,
+//! references to the memtable's generations, and an LMDB read transaction. The flusher releases a
+//! generation only after its commit to LMDB, and under the same lock. So every change at or below
+//! the view's revision is in its generations or in its transaction. That holds for the life of the
+//! view, whatever is flushed, compacted or installed meanwhile.
 //!
-//! A view pins generations in memory and pages on the disk. It is made for the computation of one
-//! request: never hold it across an `.await`, a client's pace or a network send.
+//! A view pins generations in memory and pages on disk. It is meant for computing one response.
+//! Never hold it across an `.await`, a wait for a client or a network send.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -40,23 +39,23 @@ use crate::types::{
 
 /// The state at a fixed revision.
 ///
-/// Its sessions are the exception: they are those of *now*. Only the one who applies looks at
-/// them, and for it now is the view's moment.
+/// Sessions are the exception, because a view always sees the current ones. Only apply reads them,
+/// and its view is always current.
 pub struct View {
     pub(crate) revision: u64,
     pub(crate) compact_revision: u64,
     pub(crate) leader_time_ms: u64,
     pub(crate) forgotten: Forgotten,
     pub(crate) node_registry: Arc<StoreRegistry>,
-    /// The newest first: the one that was active when the view was made, and the one that was
-    /// being flushed.
+    /// The generation that was active when the view was created, and then the one that was being
+    /// flushed.
     pub(crate) generations: [Option<Arc<Generation>>; 2],
     pub(crate) reader: TableReader,
     pub(crate) access: Arc<AccessTables>,
     pub(crate) deletes: Arc<Vec<StagedDelete>>,
     pub(crate) sessions: Arc<SharedSessions>,
     pub(crate) counts: Arc<KeyCounts>,
-    /// In the view of the one who applies; empty in every other.
+    /// Empty except in the view that apply uses.
     pub(crate) recent_keys: RecentKeys,
     pub(crate) _open: Reservation,
 }
@@ -85,8 +84,8 @@ impl View {
         self.generations.iter().flatten().map(|generation| &**generation)
     }
 
-    /// The newest version of `key` at or below main revision `at`, when it is no tombstone; whatever
-    /// staged deletes there are.
+    /// Returns the newest version of `key` at or below main revision `at`, unless it is a
+    /// tombstone. Ignores staged deletes.
     fn version_at(&self, key: &[u8], at: u64) -> Result<Option<VersionMeta>, StorageError> {
         if at == self.revision
             && let Some(newest) = self.recent_keys.get(key)
@@ -102,7 +101,7 @@ impl View {
         Ok(version.and_then(|version| version.existing()))
     }
 
-    /// An answer with what it answers, wherever it lies.
+    /// Resolves a response record to the response and its fingerprint.
     fn kept_response(
         &self,
         client: ClientId,
@@ -116,7 +115,8 @@ impl View {
         Ok(KeptResponse { fingerprint: record.fingerprint, response })
     }
 
-    /// An answer that is kept apart from its session: still in memory, or in the `answers` table.
+    /// Reads a response that is stored outside its session, from the memtable or the `answers`
+    /// table.
     fn overflow_response(
         &self,
         client: ClientId,

@@ -46,12 +46,12 @@ pub(crate) fn link(previous: Option<(Revision, &VersionRecord<'_>)>) -> Link {
     Link { depth, pointers }
 }
 
-/// Where a walk goes next.
+/// The next step of a search through a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// To this version, which is above the revision looked for.
+    /// Continue at this version, which is above the target revision.
     Follow(Revision),
-    /// This version, if it is still there, is the newest at or below the revision looked for.
+    /// This version is the newest at or below the target revision, unless it has been removed.
     Found(Revision),
     /// The key did not exist yet.
     Missing,
@@ -95,7 +95,7 @@ mod tests {
         VersionRecord { live: Some(LIVE), depth: link.depth, pointers: link.pointers() }
     }
 
-    /// Walks from the newest version; returns what was found and the steps it took.
+    /// Searches from the newest version. Returns the result and the number of steps.
     fn walk(chain: &[(Revision, Link)], at: u64) -> (Option<Revision>, usize) {
         let (mut revision, mut link) = chain.last().cloned().expect("the chain has a version");
         let mut steps = 0;

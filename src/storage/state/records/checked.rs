@@ -1,23 +1,22 @@
-//! The tables of the state in LMDB: the only place that reads and writes their records.
+//! The state's tables in LMDB. All of their records are read and written here.
 //!
-//! Nothing else holds an LMDB handle to these tables, so no record can be read unchecked
-//! (`tests/floors.rs` makes sure of it). [`sealed_record`] describes what is stored with each record.
+//! No other code holds an LMDB handle to these tables, so no record can be read unverified
 //!
 //! # Missing records
-//! Damage in LMDB's own pages can hide intact records. How a missing record is noticed depends on
-//! the table:
-//! - Versions are named by their key's chain, and long responses by their session. The caller
+//! Corruption of LMDB's own pages can hide intact records. How a missing record is detected depends
+//! on the table:
+//! - Versions are referenced by their key's chain, and long responses by their session. The caller
 //!   treats a missing one as an error.
-//! - Nothing else names the records of `keys`, so each of them links to the one before it. That a
-//!   key does not exist, or that a range ends, is believed only when the links around the place fit
-//!   together. The record of the tables in `meta` holds the link to the last key.
-//! - The tables that are read completely at a start are counted
+//! - Nothing references the records of `keys`, so each links to the previous one. The absence of a
+//!   key, or the end of a range, is accepted only if the neighbouring links match. The `tables`
+//!   record in `meta` holds the link to the last key.
+//! - The tables that are read in full at startup are counted
 //!   ([`meta`](crate::storage::layout::meta)).
 //!
-//! # What must stay true
-//! - A damaged record is never returned: the caller gets [`StorageError::Corrupt`].
-//! - A walk returns keys in ascending order, or fails.
-//! - All damage is reported to the hooks, whoever finds it.
+//! # Invariants
+//! - A corrupt record is never returned. The caller gets [`StorageError::Corrupt`].
+//! - A scan returns keys in ascending order, or fails.
+//! - All corruption is reported to the hooks, whichever caller finds it.
 
 use std::ops::Bound;
 
@@ -40,11 +39,11 @@ pub(crate) struct CheckedTable {
     database: Database<'static, Raw, Raw>,
     place: Place,
     environment: Environment,
-    /// Where a linked table's end is found.
+    /// The `meta` table, which holds the link to the last record of a linked table.
     meta: Database<'static, Raw, Raw>,
 }
 
-/// Opens every table of `environment`, in the order of [`Place::ALL`], creating what is not there.
+/// Opens or creates every table of `environment`, in the order of [`Place::ALL`].
 pub(crate) fn open_all(
     environment: &Environment,
 ) -> Result<[CheckedTable; Place::ALL.len()], StorageError> {
@@ -67,7 +66,8 @@ pub(crate) fn open_all(
 }
 
 impl CheckedTable {
-    /// A record's body. In a linked table none is believed only when its neighbours say so.
+    /// Returns a record's body. In a linked table, its absence is verified against the neighbouring
+    /// links.
     pub(crate) fn get<'txn>(
         &self,
         txn: &'txn RoTxn<'_>,
@@ -80,7 +80,8 @@ impl CheckedTable {
         Ok(found)
     }
 
-    /// A record's body, for a writer that was told already whether there is one.
+    /// Like [`get`](Self::get), without verifying an absence. For writers, which already know
+    /// whether the record exists.
     pub(crate) fn peek<'txn>(
         &self,
         txn: &'txn RoTxn<'_>,
@@ -106,7 +107,7 @@ impl CheckedTable {
         (start, end): (Bound<&[u8]>, Bound<&'txn [u8]>),
     ) -> Result<Records<'txn>, StorageError> {
         let is_linked = self.place.is_linked();
-        // One record more than is asked for tells whether those before it are all.
+        // Read one record beyond the range, because its link proves that the range is complete.
         let until = if is_linked { Bound::Unbounded } else { end };
         let records = self.database.range(txn, &(start, until));
         let records = records.map_err(|source| self.failed("read", source))?;
@@ -126,17 +127,17 @@ impl CheckedTable {
         Ok(Records { left: Some(self.len(txn)?), ..records })
     }
 
-    /// How many records LMDB says there are, and the pages they lie in.
+    /// Returns LMDB's counts of records and pages.
     pub(crate) fn stat(&self, txn: &RoTxn<'_>) -> Result<heed::DatabaseStat, StorageError> {
         self.database.stat(txn).map_err(|source| self.failed("read", source))
     }
 
-    /// How many records LMDB says there are.
+    /// Returns LMDB's count of records.
     pub(crate) fn len(&self, txn: &RoTxn<'_>) -> Result<u64, StorageError> {
         Ok(self.stat(txn)?.entries as u64)
     }
 
-    /// The greatest key; none in an empty table.
+    /// Returns the greatest key, or `None` if the table is empty.
     pub(crate) fn last_key<'txn>(
         &self,
         txn: &'txn RoTxn<'_>,
@@ -145,7 +146,7 @@ impl CheckedTable {
         last.map(|(key, stored)| self.open(key, stored).map(|_| key)).transpose()
     }
 
-    /// The first record after `key`, with its link; none when `key` comes last.
+    /// Returns the first record after `key` with its link, if there is one.
     pub(crate) fn first_after<'txn>(
         &self,
         txn: &'txn RoTxn<'_>,
@@ -159,8 +160,8 @@ impl CheckedTable {
         Ok(Some((after, link, body)))
     }
 
-    /// Stores a record with this link, sealed in `buffer`. Whoever calls it sees to the links
-    /// ([`put`](Self::put)).
+    /// Stores a record with this link, using `buffer` for encoding. The caller maintains the links
+    /// (see [`put`](Self::put)).
     pub(crate) fn store(
         &self,
         txn: &mut RwTxn<'_>,
@@ -173,13 +174,13 @@ impl CheckedTable {
         outcome.map_err(|source| self.failed("write to", source))
     }
 
-    /// Removes a record; returns whether it was there. Whoever calls it sees to the links
-    /// ([`delete`](Self::delete)).
+    /// Removes a record, and returns whether it existed. The caller maintains the links (see
+    /// [`delete`](Self::delete)).
     pub(crate) fn remove(&self, txn: &mut RwTxn<'_>, key: &[u8]) -> Result<bool, StorageError> {
         self.database.delete(txn, key).map_err(|source| self.failed("write to", source))
     }
 
-    /// Whether each of its records links to the one before.
+    /// Returns whether each of its records links to the previous one.
     pub(crate) fn is_linked(&self) -> bool {
         self.place.is_linked()
     }
@@ -197,7 +198,8 @@ impl CheckedTable {
         Ok(tables.keys_end)
     }
 
-    /// Fails when there was a record at `key`: the one after it links to the one before it.
+    /// Verifies that there is no record at `key`, by checking that the next record links to the
+    /// previous one.
     fn confirm_missing(&self, txn: &RoTxn<'_>, key: &[u8]) -> Result<(), StorageError> {
         let linked = match self.first_after(txn, key)? {
             Some((_, link, _)) => link,
@@ -226,8 +228,8 @@ impl CheckedTable {
         Err(self.damaged(self.place, RecordError::Link { linked, found }))
     }
 
-    /// The link (0, when the table has none) and the body of a stored value, when it is what was
-    /// written for `key`.
+    /// Verifies a value stored under `key`, and returns its link and body. The link is 0 in a table
+    /// without links.
     fn open<'a>(&self, key: &[u8], stored: &'a [u8]) -> Result<(u32, &'a [u8]), StorageError> {
         sealed_record::open(self.place, key, stored)
             .map_err(|error| self.damaged(self.place, error))
@@ -246,27 +248,27 @@ impl CheckedTable {
     }
 }
 
-/// A walk over records.
+/// An iterator over verified records.
 pub(crate) struct Records<'txn> {
     table: &'txn CheckedTable,
     records: RoRange<'txn, Raw, Raw>,
     last: Option<&'txn [u8]>,
     links: Option<Links<'txn>>,
-    /// In a walk over all of the table: how many records are still to come.
+    /// In a full scan, the number of records that are still expected.
     left: Option<u64>,
 }
 
-/// What a walk over a linked table knows.
+/// The state for verifying links during a scan.
 struct Links<'txn> {
     txn: &'txn RoTxn<'txn>,
-    /// Where what is asked for ends.
+    /// The end of the requested range.
     end: Bound<&'txn [u8]>,
-    /// The link to the record before the next one.
+    /// The link that the next record must have.
     before: u32,
 }
 
 impl<'txn> Records<'txn> {
-    /// Checks a record of a linked table; none when it lies beyond what is asked for.
+    /// Verifies a record and its link. Returns `None` if it is beyond the requested range.
     fn linked(
         &mut self,
         key: &'txn [u8],
@@ -282,13 +284,13 @@ impl<'txn> Records<'txn> {
             Bound::Excluded(end) => key >= end,
         };
         if is_beyond {
-            // So is everything after it.
+            // All later records are beyond the range too.
             links.end = Bound::Excluded(&[]);
         }
         Ok((!is_beyond).then_some(body))
     }
 
-    /// The table ended: whether that is all of it.
+    /// At the end of the table, returns an error if records are missing.
     fn end(&mut self) -> Option<StorageError> {
         if let Some(left @ 1..) = self.left.take() {
             return Some(self.table.damaged(self.table.place, RecordError::Count { left }));

@@ -3,7 +3,7 @@
 //! A deleted key keeps its record until compaction. Locks and queues leave thousands of them under one
 //! prefix, and every use scans that prefix. A scan notes long runs of them here.
 //!
-//! # What must stay true
+//! # Invariants
 //! - No key exists in a span at any revision from the span's `since` on. A put splits its span before
 //!   its revision becomes visible. A scan ends a span at a key with a later version, and adds none if
 //!   a put came after the revision it read, which its view may lack.
@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use crate::storage::state::memory::key_counts::AFTER_ALL;
 use crate::types::KeyRange;
 
-/// Most spans. Beyond it all are dropped, and scans find the useful ones again.
+/// The maximum number of spans. Beyond it all are evicted, and scans find the useful ones again.
 const SPANS_MAX: usize = 1_024;
 /// A shorter run of deleted keys costs less to read than to skip.
 const RUN_KEYS_MIN: usize = 64;
@@ -105,12 +105,13 @@ pub(crate) struct Run<'a> {
     spans: &'a DeletedSpans,
     at: u64,
     start: Option<Bytes>,
-    /// A skipped span counts as almost enough, so that it grows by whatever is next to it.
+    /// The length of the run. A skipped span counts as just under the minimum, so that any adjacent
+    /// key extends it.
     keys: usize,
 }
 
 impl<'a> Run<'a> {
-    /// For a scan at main revision `at`.
+    /// Starts an empty run for a scan at main revision `at`.
     pub(crate) fn new(spans: &'a DeletedSpans, at: u64) -> Self {
         Self { spans, at, start: None, keys: 0 }
     }

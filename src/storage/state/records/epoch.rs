@@ -1,19 +1,19 @@
-//! The epochs of the state: one LMDB environment each, one of them current.
+//! The epochs of the state. Each is one LMDB environment, and one of them is current.
 //!
 //! ```text
 //! state/CURRENT   the number of the current epoch
 //! state/0/        a snapshot that is being loaded, and EXPORT, the ID of its stream
 //! state/1/        the environment of the current epoch
-//! state/2/        one that is about to be current, or was before
+//! state/2/        an epoch that is being built, or an old one
 //! ```
 //!
-//! Installing a snapshot builds the next epoch from nothing, beside the current one, and then
-//! points `CURRENT` at it: the file is replaced by a rename, so a crash at any moment leaves the
-//! old state or the new one, whole. Directories that are not current are leftovers, and removed at
-//! the next open, except for a stream that can be resumed.
+//! Installing a snapshot builds the next epoch from scratch next to the current one, and then
+//! points `CURRENT` at it. That file is replaced by a rename, so a crash at any moment leaves
+//! either the old or the new state intact. All other directories are leftovers that the next open
+//! removes, except for a stream that can be resumed.
 //!
-//! `CURRENT` holds the number in decimal and a checksum: `EPOCH CRC32`, the checksum in
-//! hexadecimal over the digits before it.
+//! `CURRENT` holds `EPOCH CRC32`: the number in decimal, and the checksum of its digits in
+//! hexadecimal.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -37,11 +37,11 @@ pub(crate) struct EpochDirectory {
 }
 
 impl EpochDirectory {
-    /// The current epoch under `state`; the first one when there is none yet, which is then to be
-    /// made current once its environment is there. Removes leftovers.
+    /// Returns the current epoch under `state`, and removes leftovers. If there is none yet, it
+    /// returns the first epoch, which the caller makes current once its environment exists.
     ///
     /// # Errors
-    /// It is not known which is current, or the current one has no environment.
+    /// `CURRENT` is missing or corrupt, or the current epoch has no environment.
     pub(crate) fn open(state: &Path) -> Result<Self, StorageError> {
         let epoch = Self::find(state)?;
         epoch.remove_leftovers()?;
@@ -57,7 +57,8 @@ impl EpochDirectory {
                 path: path.clone(),
                 reason: "it is no number with its checksum".into(),
             })?,
-            // A crash while the first was being made leaves no other.
+            // A crash during the creation of the first epoch leaves no `CURRENT` and no other
+            // epoch.
             None if epochs(state)?.iter().all(|number| *number == FIRST_EPOCH) => {
                 return Ok(Self { state: state.to_owned(), number: FIRST_EPOCH });
             }
@@ -70,12 +71,12 @@ impl EpochDirectory {
         Ok(epoch)
     }
 
-    /// Whether `CURRENT` names an epoch; it does as soon as there was one.
+    /// Returns whether `CURRENT` exists, which it does once any epoch has been made current.
     pub(crate) fn is_named(&self) -> bool {
         self.state.join(CURRENT).exists()
     }
 
-    /// An epoch beyond every one that lies under `state`, whichever is current, with nothing in it.
+    /// Returns an unused epoch whose number is above every epoch under `state`.
     pub(crate) fn beyond(state: &Path) -> Result<Self, StorageError> {
         let mut last = 0;
         let failed = |source| StorageError::io("list", state, source);
@@ -88,7 +89,8 @@ impl EpochDirectory {
         Ok(Self { state: state.to_owned(), number: last.max(pointed) + 1 })
     }
 
-    /// Removes every epoch under `state` but the current one. Without one that is known, nothing.
+    /// Removes every epoch under `state` except the current one. Does nothing if `CURRENT` is
+    /// missing or corrupt.
     pub(crate) fn remove_unused(state: &Path) -> Result<(), StorageError> {
         match pointed(state)? {
             Some(number) => Self { state: state.to_owned(), number }.remove_leftovers(),
@@ -106,17 +108,17 @@ impl EpochDirectory {
         self.path().join(EXPORT)
     }
 
-    /// Where its environment lies.
+    /// The directory of its environment.
     pub(crate) fn path(&self) -> PathBuf {
         self.state.join(self.number.to_string())
     }
 
-    /// Where the file lies that holds what is not in its environment yet.
+    /// The path of the snapshot file with the history that is not in its environment yet.
     pub(crate) fn backfill_path(&self) -> PathBuf {
         self.path().join(BACKLOG)
     }
 
-    /// Removes that file, once all of it is in the environment.
+    /// Removes that file, once all of its records are in the environment.
     pub(crate) fn remove_backfill(&self) {
         match fs::remove_file(self.backfill_path()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -126,7 +128,7 @@ impl EpochDirectory {
         }
     }
 
-    /// Points `CURRENT` here. What is in the directory must be on the disk.
+    /// Points `CURRENT` at this epoch. Its contents must already be durable.
     pub(crate) fn make_current(&self) -> Result<(), StorageError> {
         durable_file::sync_directory(&self.state)?;
         durable_file::replace(&self.state.join(CURRENT), &encode(self.number))
@@ -149,13 +151,13 @@ impl EpochDirectory {
     }
 }
 
-/// The epoch that `CURRENT` names; none when it is missing or damaged.
+/// Returns the epoch that `CURRENT` names, or `None` if that file is missing or corrupt.
 fn pointed(state: &Path) -> Result<Option<u64>, StorageError> {
     let contents = durable_file::read(&state.join(CURRENT))?;
     Ok(contents.and_then(|contents| decode(&contents)))
 }
 
-/// The epochs that there are directories of.
+/// Returns the numbers of all epoch directories.
 fn epochs(state: &Path) -> Result<Vec<u64>, StorageError> {
     let failed = |source| StorageError::io("list", state, source);
     let mut numbers = Vec::new();
@@ -204,7 +206,7 @@ mod tests {
         assert_eq!(decode(b""), None);
     }
 
-    /// The first epoch, with something for an environment.
+    /// Creates the first epoch, with a dummy database file.
     fn first(state: &Path) -> EpochDirectory {
         let first = EpochDirectory::open(state).unwrap();
         assert!(!first.is_named());

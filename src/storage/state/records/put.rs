@@ -1,8 +1,8 @@
-//! Putting records into a table, and removing them, so that its links stay whole.
+//! Inserts and removes records while keeping a table's links consistent.
 //!
-//! In a linked table a new record takes over the link of the record after it, which is linked to the
-//! new one instead; a record that is removed gives its link to the one after it. The link to the
-//! last record is written with the transaction ([`WriteBuffers::keys_end`]).
+//! In a linked table, a new record takes over the link of its successor, and the successor then
+//! links to the new record. A removed record passes its link to its successor. The link to the last
+//! record is written at commit ([`WriteBuffers::keys_end`]).
 
 use heed::{PutFlags, RoTxn, RwTxn};
 
@@ -13,22 +13,23 @@ use crate::storage::layout::sealed_record::link_to;
 /// Where a record is put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Slot {
-    /// Wherever its key belongs.
+    /// At the position of its key.
     ByKey,
-    /// After every other record of the table; an error when its key is not above theirs.
+    /// At the end of the table. It is an error unless its key is the greatest.
     End,
-    /// Over one that has this link, which this transaction has just looked at.
+    /// Over an existing record with this link, which this transaction has just read.
     Over(u32),
 }
 
-/// What a writer keeps from one record to the next.
+/// The buffers and state that a writer keeps between records.
 #[derive(Debug, Default)]
 pub(crate) struct WriteBuffers {
     sealed: Vec<u8>,
-    /// The record after a new one, which is linked to it.
+    /// A copy of the successor that is being relinked.
     next_key: Vec<u8>,
     next_body: Vec<u8>,
-    /// The link to the last record of `keys`, once it is known; to be written with the transaction.
+    /// The link to the last record of `keys`, if this transaction has changed it. It is written at
+    /// commit.
     pub(crate) keys_end: Option<u32>,
 }
 
@@ -55,7 +56,7 @@ impl CheckedTable {
         self.store(txn, flags, (key, link, body), &mut buffers.sealed)
     }
 
-    /// Removes a record; returns whether it was there.
+    /// Removes a record, and returns whether it existed.
     pub(crate) fn delete(
         &self,
         txn: &mut RwTxn<'_>,
@@ -69,8 +70,8 @@ impl CheckedTable {
         self.remove(txn, key)
     }
 
-    /// The link of a record that is put at `key`: that of the one there, or for a new one that of
-    /// the record after it.
+    /// Returns the link for a record at `key`. An existing record keeps its link, and a new one
+    /// takes over that of its successor.
     fn link_at(
         &self,
         txn: &mut RwTxn<'_>,
@@ -83,8 +84,8 @@ impl CheckedTable {
         }
     }
 
-    /// Links the first record after `key`, or the end of the table, to `link`. Returns what it was
-    /// linked to.
+    /// Sets the link of the first record after `key`, or of the end of the table. Returns the
+    /// previous link.
     fn relink_after(
         &self,
         txn: &mut RwTxn<'_>,
@@ -106,7 +107,7 @@ impl CheckedTable {
         Ok(before)
     }
 
-    /// The link to the table's last record, as this transaction has it.
+    /// Returns the link to the table's last record, as of this transaction.
     fn end(&self, txn: &RoTxn<'_>, buffers: &WriteBuffers) -> Result<u32, StorageError> {
         buffers.keys_end.map_or_else(|| self.stored_end(txn), Ok)
     }

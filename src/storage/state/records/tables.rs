@@ -1,4 +1,4 @@
-//! The open tables of one epoch, and a reader that sees them at one moment.
+//! The open tables of one epoch, and a read transaction on them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::storage::state::memory::memtable::VisibleVersion;
 use crate::types::Revision;
 use crate::types::StoreRegistry;
 
-/// Most read transactions open at the same time.
+/// The maximum number of concurrent read transactions.
 pub(crate) const READERS_MAX: u32 = 1_024;
 
 /// An open environment with its tables.
@@ -39,7 +39,7 @@ pub(crate) struct Tables {
 }
 
 impl Tables {
-    /// Opens the environment in `directory`, creating what is not there.
+    /// Opens or creates the environment in `directory`, with all of its tables.
     pub(crate) fn open(
         directory: &Path,
         map_bytes: u64,
@@ -57,7 +57,7 @@ impl Tables {
         Ok(Self { environment, tables, deleted: DeletedSpans::default() })
     }
 
-    /// The environment, for its figures and errors.
+    /// The environment, for its statistics and errors.
     pub(crate) fn environment(&self) -> &Environment {
         &self.environment
     }
@@ -67,7 +67,7 @@ impl Tables {
         &self.tables[table as usize]
     }
 
-    /// The history that was written while there was a backlog, which it comes after; as `history`.
+    /// The table of the history that was written during a backfill. It has the layout of `history`.
     pub(crate) fn recent(&self) -> &CheckedTable {
         let [.., recent] = &self.tables;
         recent
@@ -81,12 +81,12 @@ impl Tables {
         }
     }
 
-    /// Where damage in them is told.
+    /// Where corruption in these tables is reported.
     pub(crate) fn damage(&self) -> &DamageReport {
         self.environment.damage()
     }
 
-    /// How many records LMDB says each of them has.
+    /// Returns LMDB's count of records for each table.
     pub(crate) fn counts(&self, txn: &RoTxn<'_>) -> Result<[u64; Place::ALL.len()], StorageError> {
         let mut counts = [0; Place::ALL.len()];
         for (count, table) in counts.iter_mut().zip(&self.tables) {
@@ -113,7 +113,7 @@ impl Tables {
         Ok(())
     }
 
-    /// The one write transaction; see [`Environment::write`].
+    /// Begins the write transaction (see [`Environment::write`]).
     pub(crate) fn write(&self) -> Result<RwTxn<'_>, StorageError> {
         self.environment.write()
     }
@@ -123,7 +123,7 @@ impl Tables {
         self.environment.commit(txn)
     }
 
-    /// A moment in time, to read at.
+    /// Begins a read transaction.
     pub(crate) fn read(self: &Arc<Self>) -> Result<TableReader, StorageError> {
         let txn = self.environment.heed().clone().static_read_txn();
         let txn = txn.map_err(|source| self.environment.error("read", source))?;
@@ -157,7 +157,7 @@ impl Tables {
         Ok(stored.map_err(|error| self.corrupt(Table::Meta, &error))?.unwrap_or_default())
     }
 
-    /// How far the state in the tables is.
+    /// Reads the applied position and the other metadata.
     pub(crate) fn meta(&self, txn: &RoTxn<'_>) -> Result<StateMeta, StorageError> {
         let corrupt = |error| self.corrupt(Table::Meta, &error);
         let Some(bytes) = self.get(txn, Table::Meta, META_KEY)? else {
@@ -201,7 +201,7 @@ impl Tables {
     }
 }
 
-/// The tables at one moment.
+/// A read transaction on the tables.
 pub(crate) struct TableReader {
     txn: RoTxn<'static, WithoutTls>,
     tables: Arc<Tables>,
@@ -218,7 +218,7 @@ impl TableReader {
         &self.tables
     }
 
-    /// The newest version of `key` at or below main revision `at`; none when there is none left.
+    /// Returns the newest version of `key` at or below main revision `at`, if one is still stored.
     pub(crate) fn version_at(
         &self,
         key: &[u8],
@@ -245,8 +245,8 @@ impl TableReader {
             let (towards, later) = next;
             next = match towards {
                 Step::Missing => return Ok(None),
-                // Before the first version of a key since it last did not exist there is only a
-                // tombstone, which compaction may have removed.
+                // Version 1 of a key can only be preceded by a tombstone, which compaction may have
+                // removed.
                 Step::Found(_) if later.is_some_and(|later| later.version == 1) => return Ok(None),
                 Step::Found(revision) => {
                     let live = self.history(revision, |record| record.version.live)?;
@@ -275,12 +275,12 @@ impl TableReader {
         length.ok_or_else(|| self.missing(revision))
     }
 
-    /// Fails unless the change `revision` is there.
+    /// Fails unless the version at `revision` is stored.
     pub(crate) fn check_version(&self, revision: Revision) -> Result<(), StorageError> {
         self.history(revision, |_| ())?.ok_or_else(|| self.missing(revision))
     }
 
-    /// Has `read` read one version of a key; none when compaction removed it.
+    /// Calls `read` with the version at `revision`. Returns `None` if compaction has removed it.
     pub(crate) fn history<T>(
         &self,
         revision: Revision,

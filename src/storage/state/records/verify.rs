@@ -1,6 +1,7 @@
 //! Verifying a whole environment without LMDB, before it is used.
 //!
-//! Beside the structure of the file ([`pages`](crate::storage::pages)) this checks the checksum of
+//! In addition to the structure of the file ([`pages`](crate::storage::pages)), this checks the
+//! checksum of
 //! every record, the links between keys, and the number of records in each table.
 
 use std::path::Path;
@@ -12,10 +13,10 @@ use crate::storage::layout::{Place, Table};
 use crate::storage::names::DATABASE;
 use crate::storage::pages::{PageError, PageFile};
 
-/// Reads the environment in `directory` through. Blocks for as long as that takes.
+/// Verifies the whole environment in `directory`. Blocks.
 ///
 /// # Errors
-/// It is damaged.
+/// It is corrupt.
 pub(crate) fn verify(directory: &Path) -> Result<(), StorageError> {
     let path = directory.join(DATABASE);
     match PageFile::open(&path)? {

@@ -31,7 +31,7 @@ use crate::types::ClientId;
 /// A response that is now in the `answers` table.
 pub(crate) type Overflowed = (ClientId, u64);
 
-/// A write transaction with the buffers it is fed from.
+/// A write transaction with its encoding buffers.
 pub(crate) struct TableWriter<'a> {
     tables: &'a Arc<Tables>,
     txn: RwTxn<'a>,
@@ -41,8 +41,7 @@ pub(crate) struct TableWriter<'a> {
 }
 
 impl<'a> TableWriter<'a> {
-    /// Begins the one write transaction. To be committed, or dropped to change nothing, on this
-    /// thread.
+    /// Begins the write transaction. It must be committed or dropped on this thread.
     pub(crate) fn begin(tables: &'a Arc<Tables>) -> Result<Self, StorageError> {
         let txn = tables.write()?;
 
@@ -60,7 +59,7 @@ impl<'a> TableWriter<'a> {
         self.tables
     }
 
-    /// Makes everything written durable, or nothing.
+    /// Commits atomically.
     pub(crate) fn commit(mut self) -> Result<(), StorageError> {
         self.describe_tables()?;
         self.tables.commit(self.txn)
@@ -72,7 +71,8 @@ impl<'a> TableWriter<'a> {
         Self::begin(tables)?.commit()
     }
 
-    /// Writes how many records there are, and what comes last.
+    /// Writes the `tables` record: the number of records in each table, and the link to the last
+    /// key.
     fn describe_tables(&mut self) -> Result<(), StorageError> {
         let (keys, meta) = (self.tables.table(Table::Keys), self.tables.table(Table::Meta));
         let is_first = meta.peek(&self.txn, TABLES_KEY)?.is_none();
@@ -85,7 +85,7 @@ impl<'a> TableWriter<'a> {
         self.put(Table::Meta, TABLES_KEY, &encode_tables(&TablesRecord { counts, keys_end }))
     }
 
-    /// The newest version of a key, as this transaction has it.
+    /// Returns the newest version of a key, as of this transaction.
     pub(crate) fn key_record(&self, key: &[u8]) -> Result<Option<KeyRecord<'_>>, StorageError> {
         let bytes = self.tables.table(Table::Keys).peek(&self.txn, key)?;
         bytes.map(|bytes| self.tables.decode_key(bytes)).transpose()
@@ -135,7 +135,7 @@ impl<'a> TableWriter<'a> {
         Ok(overflowed)
     }
 
-    /// Writes how far the state is.
+    /// Writes the applied position and the other metadata.
     pub(crate) fn write_meta(&mut self, meta: &StateMeta) -> Result<(), StorageError> {
         match &meta.backfill {
             Some(mark) => self.put(Table::Meta, BACKLOG_KEY, &encode_backfill(mark))?,
@@ -155,14 +155,14 @@ impl<'a> TableWriter<'a> {
         table.put(&mut self.txn, Slot::ByKey, (key, &[value]), &mut self.buffers)
     }
 
-    /// Puts a record whose key is above every other of the table; an error when it is not.
+    /// Appends a record. It is an error unless its key is the greatest in the table.
     pub(crate) fn append(
         &mut self,
         table: Table,
         key: &[u8],
         value: &[u8],
     ) -> Result<(), StorageError> {
-        // What this environment says of itself there may come after what a file says.
+        // This environment's local records in `meta` may sort after those of a snapshot.
         if table == Table::Meta {
             return self.put(table, key, value);
         }
@@ -175,7 +175,7 @@ impl<'a> TableWriter<'a> {
         self.tables.recent().delete(&mut self.txn, key, &mut self.buffers)
     }
 
-    /// Removes a record; returns whether it was there.
+    /// Removes a record, and returns whether it existed.
     pub(crate) fn delete(&mut self, table: Table, key: &[u8]) -> Result<bool, StorageError> {
         self.tables.table(table).delete(&mut self.txn, key, &mut self.buffers)
     }
@@ -184,7 +184,7 @@ impl<'a> TableWriter<'a> {
     /// the order of the history.
     fn write_versions(&mut self, contents: &Contents) -> Result<(), StorageError> {
         let records = contents.records();
-        // By place: where each version is in its key's chain.
+        // The chain link of each version, by its index in `records`.
         let mut links = vec![Link::default(); records.len()];
         for (key, places) in contents.places() {
             self.write_key(key, places, contents, &mut links)?;
@@ -205,7 +205,8 @@ impl<'a> TableWriter<'a> {
         Ok(())
     }
 
-    /// Links the versions of a key, whose `places` in `contents` ascend, and writes the newest.
+    /// Links the versions of a key, which are at these ascending `indexes` of `contents`, and
+    /// writes the newest.
     fn write_key(
         &mut self,
         key: &[u8],
@@ -225,7 +226,8 @@ impl<'a> TableWriter<'a> {
                 None => stored,
                 Some(newest) => Some(key_record(&records[newest], &links[newest])),
             };
-            // An import brings versions without those before them, and compacts in the same command.
+            // An import may add a version without its predecessors, and compacts in the same
+            // command.
             let needs_previous = record.version.revision.main > contents.compacted()
                 && record.version.live.is_none_or(|live| live.version > 1);
             if previous.is_none() && needs_previous {
@@ -263,7 +265,7 @@ impl<'a> TableWriter<'a> {
             record.responses.drain(..dropped).collect()
         };
         self.forget_responses(client, &dropped)?;
-        // An answer that took another's place.
+        // Drop the stored responses that new ones replace.
         let (replaced, kept) = std::mem::take(&mut record.responses)
             .into_iter()
             .partition::<Vec<_>, _>(|(sequence, _)| changed.responses.contains_key(sequence));

@@ -1,4 +1,4 @@
-//! Deciding when the flusher works. Whoever makes changes wakes it here.
+//! Schedules the flusher's work. Code that makes changes wakes the flusher through this.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -10,21 +10,22 @@ use crate::clock;
 /// What the flusher should do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
-    /// Write the changes there are.
+    /// Flush the changes.
     Flush,
 
-    /// Nothing is to be written: go on removing what was compacted.
+    /// There is nothing to flush, so continue to remove compacted versions.
     Compact,
-    /// Write what is left, and end.
+    /// Flush what is left, and exit.
     Stop,
 }
 
 /// Wakes the flusher.
 #[derive(Debug, Default)]
 pub(crate) struct FlushControl {
-    /// Whether the state below already knows of changes; spares the lock for every one of them.
+    /// Whether `state` already records that there are changes. This saves taking the lock for each
+    /// change.
     dirty: AtomicBool,
-    /// Likewise of a full generation.
+    /// Whether `state` already records that the active generation is full.
     full: AtomicBool,
     state: Mutex<ControlState>,
     wake: Condvar,
@@ -40,11 +41,11 @@ struct ControlState {
 
     compacting: bool,
     stopping: bool,
-    /// How many wait for the right to flush.
+    /// The number of threads that are waiting for the flush lock.
     others: u32,
 }
 
-/// Keeps the flusher from new work while this lives.
+/// Keeps the flusher from starting new work until it is dropped.
 pub(crate) struct Turn<'a>(&'a FlushControl);
 
 impl Drop for Turn<'_> {
@@ -55,15 +56,15 @@ impl Drop for Turn<'_> {
 }
 
 impl FlushControl {
-    /// Lets somebody else have the right to flush after the work at hand. Under load the flusher would
-    /// take it again before anybody who waits for it wakes.
+    /// Lets the caller get the flush lock after the flusher's current work. Under load the flusher
+    /// would otherwise reacquire it before any waiter wakes up.
     pub(crate) fn turn(&self) -> Turn<'_> {
         self.lock().others += 1;
         Turn(self)
     }
 
-    /// Changes are there; `full` when they should be written without waiting for more. Called
-    /// after they can be frozen.
+    /// Reports new changes. With `full`, they are flushed without waiting for the interval. Call
+    /// this only once the changes are in the active generation.
     pub(crate) fn changed(&self, full: bool) {
         let newly_dirty = !self.dirty.swap(true, Ordering::AcqRel);
         let newly_full = full && !self.full.swap(true, Ordering::AcqRel);
@@ -75,19 +76,20 @@ impl FlushControl {
         }
     }
 
-    /// A compaction is among the changes. It frees space only once it is written.
+    /// Shortens the interval because the changes include a compaction, which frees space only once
+    /// it is flushed.
     pub(crate) fn hurry(&self) {
         self.lock().hurried = true;
         self.wake.notify_one();
     }
 
-    /// Somebody waits for what is there to be written.
+    /// Requests an immediate flush.
     pub(crate) fn force(&self) {
         self.lock().forced = true;
         self.wake.notify_one();
     }
 
-    /// Whether there is something left to remove.
+    /// Sets whether compacted versions are left to remove.
     pub(crate) fn set_compacting(&self, compacting: bool) {
         self.lock().compacting = compacting;
         self.wake.notify_one();
@@ -97,19 +99,19 @@ impl FlushControl {
         self.lock().compacting
     }
 
-    /// Asks the flusher to end. Returns false when it was asked before.
+    /// Tells the flusher to exit. Returns false if that was already requested.
     pub(crate) fn stop(&self) -> bool {
         let first = !std::mem::replace(&mut self.lock().stopping, true);
         self.wake.notify_one();
         first
     }
 
-    /// Whether the flusher was asked to end.
+    /// Returns whether the flusher has been told to exit.
     pub(crate) fn is_stopping(&self) -> bool {
         self.lock().stopping
     }
 
-    /// Waits until there is work; for changes, until `interval` after the first of them.
+    /// Waits for work. Changes are due `interval` after the first of them.
     pub(crate) fn wait(&self, interval: Duration) -> Work {
         let mut state = self.lock();
         loop {
@@ -122,7 +124,8 @@ impl FlushControl {
             }
             let now = clock::monotonic();
 
-            // Beside other changes, compaction takes one step with each flush.
+            // While there are writes, compaction advances by one step per flush, so flush more
+            // often.
             let interval =
                 if state.hurried || state.compacting { interval / HURRY } else { interval };
             let wait = match state.dirty_since {
@@ -137,7 +140,7 @@ impl FlushControl {
                     self.wake.wait_for(&mut state, wait);
                 }
                 _ => {
-                    // Before the freeze: what is changed after it must wake the flusher again.
+                    // Reset before the freeze, so that any later change wakes the flusher again.
                     self.dirty.store(false, Ordering::Release);
                     self.full.store(false, Ordering::Release);
                     (state.dirty_since, state.full, state.forced) = (None, false, false);
@@ -153,7 +156,7 @@ impl FlushControl {
     }
 }
 
-/// How many times as often changes are written while history is to be removed.
+/// The factor by which the flush interval is shortened while history is being removed.
 const HURRY: u32 = 10;
 
 /// A bound for systems that cannot add [`Duration::MAX`] to their clock; waking early is harmless.

@@ -1,4 +1,4 @@
-//! The head of the state: how far it is applied, and where its changes are.
+//! The head of the state: its applied position, and the generations and tables that hold its data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use crate::storage::state::memory::memtable::Generation;
 use crate::storage::state::records::tables::Tables;
 use crate::types::{AccessTables, LogId, NodeId, StagedDelete, StateHash, StoreRegistry};
 
-/// Where members say that peers reach them.
+/// The peer address that each member has published.
 pub(crate) type PeerAddrs = Arc<BTreeMap<NodeId, String>>;
 
-/// How far the state is, as everybody may see it.
+/// The applied position, as it is published to subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The last applied entry; none before the first.
+    /// The last applied entry, if any.
     pub log_id: Option<LogId>,
     /// The current main revision.
     pub revision: u64,
@@ -31,7 +31,8 @@ pub struct Applied {
     pub leader_time_ms: u64,
 }
 
-/// How far the state is: what goes to the `meta` table with the changes that led there.
+/// The applied position, which is written to the `meta` table together with the changes that led to
+/// it.
 #[derive(Clone, Debug)]
 pub(crate) struct Position {
     pub(crate) applied: Option<LogId>,
@@ -39,15 +40,15 @@ pub(crate) struct Position {
     pub(crate) revision: u64,
     pub(crate) compact_revision: u64,
     pub(crate) leader_time_ms: u64,
-    /// Of the changes that led here.
+    /// The rolling hash of the changes so far.
     pub(crate) hash: StateHash,
-    /// Deletes that are visible and not written out yet, in the order of their revisions.
+    /// The staged deletes, which are visible but not fully written, in revision order.
     pub(crate) deletes: Arc<Vec<StagedDelete>>,
     pub(crate) forgotten: Forgotten,
 }
 
 impl Position {
-    /// From the `meta` table of `tables`.
+    /// Converts the metadata that was read from `tables`.
     pub(crate) fn from_meta(meta: &StateMeta, tables: &Tables) -> Result<Self, StorageError> {
         let membership = membership_to_openraft(&meta.membership).ok_or_else(|| {
             tables
@@ -66,7 +67,7 @@ impl Position {
         })
     }
 
-    /// For the `meta` table.
+    /// Converts it to the record for the `meta` table.
     pub(crate) fn to_meta(&self, compaction: CompactionProgress) -> StateMeta {
         StateMeta {
             applied: self.applied,
@@ -88,7 +89,7 @@ impl Position {
         removable_revision(self.compact_revision, &self.deletes)
     }
 
-    /// What everybody may see.
+    /// Returns the part that is published to subscribers.
     pub(crate) fn published(&self) -> Applied {
         Applied {
             log_id: self.applied,
@@ -98,31 +99,31 @@ impl Position {
     }
 }
 
-/// The state's position with everything a view of it needs. Behind one lock, so that a view takes
-/// all of it at one moment.
+/// The state's position with everything that a view needs. It is behind one lock, so that a view
+/// can take all of it atomically.
 #[derive(Debug)]
 pub(crate) struct Head {
     pub(crate) position: Position,
-    /// What was published by the members, as of `position`.
+    /// The addresses that the members have published, as of `position`.
     pub(crate) members: BTreeMap<NodeId, MemberRecord>,
-    /// Users, roles and keys, as of `position`.
+    /// Users, roles and access keys, as of `position`.
     pub(crate) access: Arc<AccessTables>,
-    /// What the cluster remembers of its nodes, as of `position`.
+    /// The node registry, as of `position`.
     pub(crate) node_registry: Arc<StoreRegistry>,
     /// The tables on the disk.
     pub(crate) tables: Arc<Tables>,
-    /// Takes changes.
+    /// The generation that receives new changes.
     pub(crate) active: Arc<Generation>,
     /// The memory `active` takes, in bytes.
     pub(crate) active_bytes: usize,
-    /// Is being written to `tables`; dropped after the commit.
+    /// The generation that is being flushed. It is dropped after the commit.
     pub(crate) frozen: Option<Arc<Generation>>,
-    /// Counts changes of `tables`, `active` and `frozen`: tells the one who applies that the view
-    /// it works on is no longer made of them.
+    /// Incremented whenever `tables`, `active` or `frozen` is replaced. It shows apply that its
+    /// view is outdated.
     pub(crate) arrangement: u64,
-    /// The hashes after the last entries, `position`'s among them.
+    /// The hashes after the most recent entries, including the one at `position`.
     pub(crate) hashes: RecentHashes,
-    /// How many keys there are in blocks of keys, as of `position`.
+    /// The cached key counts, as of `position`.
     pub(crate) counts: Arc<KeyCounts>,
 }
 
@@ -136,7 +137,7 @@ pub(crate) struct Frozen {
 }
 
 impl Head {
-    /// Takes the changes so far out of the way of new ones, to be written.
+    /// Freezes the active generation for a flush, and starts a new one.
     pub(crate) fn freeze(&mut self) -> Frozen {
         debug_assert!(self.frozen.is_none(), "one flush at a time");
         let successor = Arc::new(self.active.successor());
@@ -151,13 +152,13 @@ impl Head {
         }
     }
 
-    /// Where each member says that peers reach it.
+    /// Returns the peer address that each member has published.
     pub(crate) fn peer_addrs(&self) -> PeerAddrs {
         let members = self.members.iter();
         Arc::new(members.map(|(id, member)| (*id, member.address.peer_addr.clone())).collect())
     }
 
-    /// What was frozen is on the disk.
+    /// Drops the frozen generation, once it has been flushed.
     pub(crate) fn release(&mut self) {
         self.frozen = None;
         self.arrangement += 1;

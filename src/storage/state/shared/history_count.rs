@@ -9,9 +9,9 @@ use crate::types::Revision;
 /// The running total over the versions that were counted so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HistoryCount {
-    /// The first version that is not counted.
+    /// The first version that has not been counted yet.
     pub(crate) next: Revision,
-    /// Ascending.
+    /// The running totals, in revision order.
     marks: Vec<Mark>,
 }
 
@@ -98,7 +98,7 @@ impl HistoryCount {
     }
 }
 
-/// The first version that compaction will look at.
+/// Returns the first version that compaction will scan.
 fn position(progress: CompactionProgress) -> Revision {
     if progress.complete { Revision::new(progress.target, 0) } else { progress.cursor }
 }

@@ -23,7 +23,7 @@ struct Pins {
     next: u64,
     /// Whether nothing is ever removed.
     is_permanent: bool,
-    /// The revision of each (none for a pause), and when it was last renewed.
+    /// The revision of each pin (`None` for a pause), and the time of its last renewal.
     held: HashMap<u64, (Option<u64>, Instant)>,
 }
 
@@ -58,13 +58,13 @@ impl HistoryPins {
         HistoryPin { pins: self.clone(), id }
     }
 
-    /// Ends all pins, because the space is needed.
+    /// Releases all pins, because the space is needed.
     pub fn release_all(&self) {
         self.0.lock().held.clear();
     }
 
-    /// Returns up to which revision a history that is compacted at `compacted` may be removed;
-    /// none during a pause.
+    /// Returns the revision up to which history may be removed, given that it is compacted at
+    /// `compacted`. Returns `None` during a pause.
     pub(crate) fn limit(&self, compacted: u64) -> Option<u64> {
         let pins = self.0.lock();
         if pins.is_permanent {

@@ -1,4 +1,4 @@
-//! What the node tells its scrub: which log to read as well, and when to end.
+//! Controls the scrub thread: which log it reads, and when it stops.
 
 use std::time::Duration;
 
@@ -6,34 +6,34 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::storage::log::LogReader;
 
-/// Wakes a scrub that rests, to end it.
+/// The scrub's stop signal and its log.
 #[derive(Debug, Default)]
 pub(crate) struct ScrubControl {
     stopping: Mutex<bool>,
     wake: Condvar,
-    /// The log to be read as well.
+    /// The log to scrub in addition to the state.
     log: Mutex<Option<LogReader>>,
 }
 
 impl ScrubControl {
-    /// Ends the scrub at its next slice.
+    /// Stops the scrub after its current slice.
     pub(crate) fn stop(&self) {
         *self.stopping.lock() = true;
         self.wake.notify_all();
         self.take_log(None);
     }
 
-    /// Has `log` read as well from the next pass on.
+    /// Sets the log to scrub from the next pass on.
     pub(crate) fn take_log(&self, log: Option<LogReader>) {
         *self.log.lock() = log;
     }
 
-    /// The log to be read as well.
+    /// Returns the log to scrub.
     pub(crate) fn log(&self) -> Option<LogReader> {
         self.log.lock().clone()
     }
 
-    /// Rests; returns false when it is to end.
+    /// Sleeps for this duration. Returns false as soon as the scrub must stop.
     pub(crate) fn rest(&self, rest: Duration) -> bool {
         let mut stopping = self.stopping.lock();
         self.wake.wait_while_for(&mut stopping, |stopping| !*stopping, rest);

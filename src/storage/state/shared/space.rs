@@ -1,7 +1,7 @@
 //! Measures the disk for its [`budget`].
 //!
-//! Used space is the pages that are in use, plus the changes that are not written yet. Every write
-//! asks for it, so it rests on the last measurement: after a flush, and at least once a second.
+//! Used space is the pages in use plus the unflushed changes. Every write checks it, so it is based
+//! on the last measurement, which is taken after each flush and at least once a second.
 
 use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt as _;
@@ -22,7 +22,7 @@ use crate::storage::names::{
     SNAPSHOTS, STATE,
 };
 
-/// What was measured last.
+/// The last measurement.
 #[derive(Debug, Default)]
 pub(crate) struct Measured {
     pub(crate) last: Mutex<Space>,
@@ -45,12 +45,12 @@ pub struct Space {
 }
 
 impl Measured {
-    /// The space as it is now, with `added_bytes` that were not there when it was measured.
+    /// Returns the last measurement, adjusted for `added_bytes` that were written since.
     pub(crate) fn space(&self, added_bytes: u64) -> Space {
         let mut space = *self.last.lock();
         space.stored_bytes += added_bytes;
         space.used_bytes += added_bytes;
-        // They go to the log and to the state.
+        // These bytes are written twice: to the log and to the state.
         for left in [&mut space.budget.writable, &mut space.budget.growable] {
             *left = left.saturating_sub(2 * added_bytes);
         }
@@ -58,7 +58,7 @@ impl Measured {
     }
 }
 
-/// Measures what is used and what there may be.
+/// Measures the used space, and recomputes the budget.
 pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
     let (directory, options) = (core.directory.path(), &core.options);
     let mut history = core.measured.history.lock();

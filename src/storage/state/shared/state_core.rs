@@ -1,9 +1,10 @@
 //! Everything that the handles, the views and the threads of one state share.
 //!
-//! Locks, in the order in which they are taken: `applying` (one applies or installs at a time),
-//! `building` (one builds or installs another epoch at a time), `flushing` (one flushes or installs at
-//! a time), `whole_entries`, `head`, a generation's contents, `sessions`.
-//! `head` is held for microseconds: to publish the changes of one command, or to make a view.
+//! The lock order is `applying` (held to apply or install), `building` (held to build or install
+//! another epoch), `flushing` (held to flush or install), `whole_entries`, `head`, a generation's
+//! contents, `sessions`.
+//!
+//! `head` is held only for microseconds, to publish the changes of one command or to create a view.
 
 mod publish;
 
@@ -34,8 +35,8 @@ use crate::storage::state::records::epoch::EpochDirectory;
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
 use crate::types::{AccessTables, LogId, StoreRegistry};
 
-/// An exact import gathers this many times as much for each flush. Its keys come in no order, so
-/// every flush rewrites most pages of the key table, and the node serves nobody else meanwhile.
+/// An exact import accumulates this many times as much for each flush. Its keys are unordered, so
+/// every flush rewrites most pages of the key table. The node serves no other clients meanwhile.
 const IMPORT_FLUSH_FACTOR: usize = 4;
 
 /// Returns whether unflushed changes exceed a limit, which is higher during an exact import.
@@ -43,25 +44,25 @@ pub(crate) fn exceeds(bytes: usize, limit: usize, is_importing: impl FnOnce() ->
     bytes > limit && (bytes / IMPORT_FLUSH_FACTOR > limit || !is_importing())
 }
 
-/// See the module's head.
+/// The shared part of one state store.
 pub(crate) struct StateCore {
     pub(crate) directory: DataDir,
     pub(crate) options: StateOptions,
     pub(crate) hooks: Arc<dyn StorageHooks>,
     sessions: Arc<SharedSessions>,
     applied: watch::Sender<Applied>,
-    /// Users, roles and keys; sent under the lock of `head`.
+    /// Users, roles and access keys. Sent under the lock of `head`.
     access: watch::Sender<Arc<AccessTables>>,
     durable: watch::Sender<Option<LogId>>,
     node_registry: watch::Sender<Arc<StoreRegistry>>,
-    /// Where each member says that peers reach it; sent under the lock of `head`.
+    /// The peer address that each member has published. Sent under the lock of `head`.
     peer_addrs: watch::Sender<PeerAddrs>,
     /// Sent under the lock of `head`.
     deletes: watch::Sender<StagedDeletes>,
     failed: watch::Sender<Option<Arc<StorageError>>>,
     pub(crate) fatal: FatalSink,
     pub(crate) control: FlushControl,
-    /// The memory taken by changes that are not on the disk, in bytes.
+    /// The memory that unflushed changes take, in bytes.
     unflushed_bytes: Budget,
     pub(crate) measured: Measured,
     /// Batches that are still to be applied off the runtime's workers.
@@ -74,35 +75,36 @@ pub(crate) struct StateCore {
     /// When a follower last refused a snapshot for lack of space.
     pub(crate) snapshot_refused: Mutex<Option<std::time::Instant>>,
     pub(crate) open_views: Budget,
-    /// Keys put since the start.
+    /// The number of keys put since startup.
     pub(crate) keys_put: AtomicU64,
-    /// Keys deleted since the start.
+    /// The number of keys deleted since startup.
     pub(crate) keys_deleted: AtomicU64,
     pub(crate) scrub: ScrubControl,
     /// The last snapshot file. Locked while the next is written.
     pub(crate) last_export: tokio::sync::Mutex<WeakSnapshotFile>,
 
     pub(crate) applying: tokio::sync::Mutex<RecentKeys>,
-    /// Takes changes out of the way between two entries; none when there are none.
+    /// Lets the flusher freeze the changes between two entries. The value is `None` if there are no
+    /// changes.
     pub(crate) whole_entries: WholeEntries<Option<Frozen>>,
     building: Mutex<()>,
     flushing: Mutex<FlushState>,
     head: RwLock<Head>,
 }
 
-/// What belongs to whoever flushes.
+/// The state that the flush lock protects.
 #[derive(Debug)]
 pub(crate) struct FlushState {
-    /// As of the last commit.
+    /// The progress of compaction, as of the last commit.
     pub(crate) compaction: CompactionProgress,
 
-    /// Where it is written.
+    /// The epoch that flushes are written to.
     pub(crate) epoch: EpochDirectory,
-    /// What was flushed since a copy of the tables was begun; none when nobody makes one.
+    /// The flushes since a defragmentation began its copy, or `None` if none is running.
     pub(crate) missed: Option<Missed>,
 }
 
-/// What an epoch's tables hold, in memory.
+/// The in-memory state that was loaded from an epoch's tables.
 pub(crate) struct Loaded {
     pub(crate) head: Head,
     pub(crate) sessions: SessionTable,
@@ -206,15 +208,15 @@ impl StateCore {
         self.building.lock()
     }
 
-    /// The same, unless somebody has it.
+    /// Takes the lock for building another epoch, unless it is already held.
     pub(crate) fn try_building(&self) -> Option<MutexGuard<'_, ()>> {
         self.building.try_lock()
     }
 
-    /// The state as it is now, and the arrangement it was made of.
+    /// Returns a view of the current state, and the `arrangement` that it was created from.
     pub(crate) fn view(&self) -> Result<(View, u64), StorageError> {
         let head = self.head();
-        // Under the lock: nothing is released between taking the generations and this.
+        // Begin the transaction under the lock, so that no generation is released in between.
         let reader = head.tables.read()?;
         let view = View {
             revision: head.position.revision,
@@ -234,10 +236,10 @@ impl StateCore {
         Ok((view, head.arrangement))
     }
 
-    /// The space as it is now, with `coming_bytes` more that are on their way. Cheap.
+    /// Returns the current space usage, including `coming_bytes` of writes in flight. Cheap.
     ///
-    /// Unflushed changes may take several times their estimate on the disk, so near the limit this
-    /// has them written early.
+    /// Unflushed changes may take several times their estimate on disk, so near the limit this
+    /// triggers an early flush.
     pub(crate) fn space(&self, coming_bytes: u64) -> Space {
         let unflushed_bytes = self.unflushed_bytes() as u64;
         let space = self.measured.space(unflushed_bytes + coming_bytes);
@@ -248,26 +250,27 @@ impl StateCore {
         space
     }
 
-    /// Tells the node when an error says that the state is not what was written.
+    /// Reports the error to the hooks if it shows that the state is corrupt.
     pub(crate) fn note_damage(&self, error: &StorageError) {
         if error.is_damaged_state(self.directory.path()) {
             self.hooks.state_damaged(error);
         }
     }
 
-    /// Takes the changes since the last flush out of the way of new ones; none when there are none. Between
-    /// two entries only.
+    /// Freezes the changes since the last flush, or returns `None` if there are none. Call this
+    /// only between two entries.
     pub(crate) fn freeze(&self) -> Option<Frozen> {
         let mut head = self.head_mut();
         (head.position.applied != *self.durable.borrow()).then(|| head.freeze())
     }
 
-    /// Takes a failure after which the store refuses everything.
+    /// Records a fatal failure, after which the store rejects all writes.
     pub(crate) fn fail(&self, error: StorageError) -> StorageError {
-        // Told at once: whoever then hears that the store failed knows why.
+        // Report corruption first, so that the cause is known by the time the failure is seen.
         self.note_damage(&error);
         let error = Arc::new(error);
-        // Before anybody can find the store failed: the node names the first reason that it hears.
+        // Report before any caller can see the failed state, because the node keeps only the first
+        // error.
         self.fatal.report(Arc::clone(&error));
         self.failed.send_if_modified(|first| {
             let is_first = first.is_none();
@@ -277,7 +280,7 @@ impl StateCore {
         StorageError::Failed(error)
     }
 
-    /// Refuses when the store failed or was shut down.
+    /// Fails if the store has failed or has been shut down.
     pub(crate) fn check(&self) -> Result<(), StorageError> {
         if let Some(error) = &*self.failed.borrow() {
             return Err(StorageError::Failed(Arc::clone(error)));
@@ -285,13 +288,13 @@ impl StateCore {
         if self.control.is_stopping() { Err(StorageError::ShutDown) } else { Ok(()) }
     }
 
-    /// Whether changes that are not on the disk take as much memory as they may.
+    /// Returns whether the unflushed changes exceed their memory limit.
     pub(crate) fn is_full(&self) -> bool {
         let bytes = self.unflushed_bytes();
         exceeds(bytes, self.options.unflushed_bytes_max, || self.access.borrow().is_importing())
     }
 
-    /// Tells the flusher what is unfinished in the tables.
+    /// Makes the flusher resume any unfinished compaction.
     pub(crate) fn resume(&self) {
         let flushing = self.flushing();
         let compacted = self.head().position.removable_revision();
@@ -310,15 +313,15 @@ impl StateCore {
             self.control.set_compacting(removable.and_then(|it| progress.pending(it)).is_some());
             let removed = if progress.complete { progress.target } else { 0 };
             self.removed_revision.store(removable.unwrap_or(removed), Ordering::Relaxed);
-            // If a pin ended meanwhile, this may have overwritten the request to resume.
+            // If a pin was released meanwhile, this may have overwritten its request to resume.
             if self.pins.limit(compacted) == removable {
                 return removable;
             }
         }
     }
 
-    /// Waits until `done` holds, which is looked at after every flush; refuses as
-    /// [`check`](Self::check) does when it never will.
+    /// Waits until `done` returns true, checking it after every flush. Fails like
+    /// [`check`](Self::check) if the store stops first.
     pub(crate) async fn wait_for_flush(&self, done: impl Fn() -> bool) -> Result<(), StorageError> {
         let (mut durable, mut failed) = (self.durable.subscribe(), self.failed.subscribe());
         loop {
@@ -337,10 +340,10 @@ impl StateCore {
     }
 }
 
-/// The memory that it may take. Beyond it nothing is kept, and the copy is given up.
+/// The memory limit for missed flushes. Beyond it they are dropped, and the defragmentation fails.
 pub(crate) const MISSED_BYTES_MAX: usize = 128 << 20;
 
-/// What was flushed since a copy was begun.
+/// The flushes that a defragmentation's copy has missed.
 #[derive(Debug, Default)]
 pub(crate) struct Missed {
     pub(crate) flushed: Vec<(Arc<Generation>, Position)>,
@@ -348,7 +351,7 @@ pub(crate) struct Missed {
 }
 
 impl Missed {
-    /// Takes note of a flush that was committed.
+    /// Adds a committed flush.
     pub(crate) fn add(&mut self, frozen: &Frozen) {
         self.bytes = self.bytes.saturating_add(frozen.bytes);
         if self.bytes > MISSED_BYTES_MAX {

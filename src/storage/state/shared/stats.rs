@@ -1,4 +1,4 @@
-//! Figures of the state, for metrics and `status`.
+//! Statistics of the state, for metrics and `status`.
 
 use std::sync::atomic::Ordering;
 
@@ -9,35 +9,35 @@ use crate::storage::layout::Table;
 /// The state's size and load at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateStats {
-    /// Bytes of the environment's file on the disk.
+    /// The size of the database file.
     pub file_bytes: u64,
-    /// Bytes of it that hold data; the rest is reused before the file grows.
+    /// The size of the pages in use. Free pages are reused before the file grows.
     pub used_bytes: u64,
 
-    /// Bytes the file can grow to.
+    /// The maximum size of the file.
     pub map_bytes: u64,
-    /// User keys on the disk, deleted ones that compaction has not reached included.
+    /// The number of user keys on disk, including deleted ones that are not compacted yet.
     pub keys: u64,
-    /// Versions of keys on the disk.
+    /// The number of versions on disk.
     pub versions: u64,
 
-    /// Clients whose answers are kept.
+    /// The number of client sessions.
     pub sessions: usize,
-    /// Bytes of those answers.
+    /// The size of the responses that the sessions retain.
     pub session_response_bytes: u64,
-    /// Signatures of requests that are remembered.
+    /// The number of retained request signatures.
     pub signatures: usize,
-    /// Bytes of memory taken by changes that are not on the disk.
+    /// The memory that unflushed changes take.
     pub unflushed_bytes: usize,
-    /// Views open now.
+    /// The number of open views.
     pub open_views: usize,
-    /// Keys put since the start.
+    /// The number of keys put since startup.
     pub keys_put: u64,
-    /// Keys deleted since the start.
+    /// The number of keys deleted since startup.
     pub keys_deleted: u64,
 }
 
-/// Reads the figures.
+/// Collects the statistics.
 pub(crate) fn stats(core: &StateCore) -> Result<StateStats, StorageError> {
     let reader = core.head().tables.read()?;
     let tables = reader.tables();

@@ -1,16 +1,16 @@
-//! Keeps half an entry from the disk.
+//! Keeps the flusher from writing a partly applied entry.
 //!
-//! An entry may hold several commands. Each is published when it is applied, because the next one must
-//! see it. What is written to the disk belongs to a position in the log, and there are none inside an
-//! entry: after a restart the whole entry would be applied again. So the flusher takes the changes
-//! between two entries. When it comes in the middle of one, whoever applies hands them over at the end.
+//! An entry may hold several commands. Each is published when it is applied, because the next one
+//! must see it. But the state on disk must correspond to a log index, or a restart would apply the
+//! first commands of the entry twice. So the flusher freezes the changes only between two entries.
+//! If it arrives in the middle of one, apply freezes them on its behalf at the end of the entry.
 //!
-//! What must stay true: whoever applies never waits for the flusher's thread, which may not run for
-//! milliseconds while the processors are busy.
+//! Apply must never wait for the flusher's thread, which may not be scheduled for milliseconds when
+//! the processors are busy.
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-/// See the module's head. `T` is what the flusher takes.
+/// Synchronizes the flusher with entry boundaries. `T` is what the flusher takes at a boundary.
 #[derive(Debug)]
 pub(crate) struct WholeEntries<T> {
     state: Mutex<State<T>>,
@@ -20,11 +20,11 @@ pub(crate) struct WholeEntries<T> {
 #[derive(Debug)]
 struct State<T> {
     under_way: bool,
-    /// An entry ended halfway, by an error or a panic: the memory is good for nothing but reading.
+    /// Whether an error or a panic interrupted an entry. The memtable must then never be flushed.
     is_broken: bool,
-    /// The flusher waits for the end of an entry.
+    /// Whether the flusher is waiting for the end of an entry.
     is_wanted: bool,
-    /// What was taken for it.
+    /// What apply has taken on the flusher's behalf.
     taken: Option<T>,
 }
 
@@ -35,7 +35,8 @@ impl<T> Default for WholeEntries<T> {
     }
 }
 
-/// An entry that is being applied. Dropped before [`complete`](Self::complete), it ended halfway.
+/// A guard for an entry that is being applied. Dropping it without [`complete`](Self::complete)
+/// marks the entry as interrupted.
 pub(crate) struct EntryUnderWay<'a, T>(Option<&'a WholeEntries<T>>);
 
 impl<T> WholeEntries<T> {
@@ -45,7 +46,8 @@ impl<T> WholeEntries<T> {
         EntryUnderWay(Some(self))
     }
 
-    /// For the flusher: what `take` returns between two entries, or nothing after one that ended halfway.
+    /// Has `take` run between two entries, and returns its result to the flusher. Returns `None`
+    /// after an interrupted entry.
     pub(crate) fn between(&self, take: impl FnOnce() -> T) -> Option<T> {
         let mut state = self.lock();
         if !state.under_way {
@@ -64,7 +66,7 @@ impl<T> WholeEntries<T> {
 }
 
 impl<T> EntryUnderWay<'_, T> {
-    /// All of the entry is applied. Calls `take` for a flusher that has come meanwhile.
+    /// Ends the entry. Calls `take` if the flusher is waiting.
     pub(crate) fn complete(mut self, take: impl FnOnce() -> T) {
         let Some(entries) = self.0.take() else { return };
         let mut state = entries.lock();
@@ -101,7 +103,7 @@ mod tests {
         let take = || halves.load(Ordering::Relaxed);
         thread::scope(|scope| {
             scope.spawn(|| {
-                // One entry follows the other without a pause.
+                // Apply entries back to back.
                 while !stops.load(Ordering::Relaxed) {
                     let entry = entries.begin();
                     halves.fetch_add(1, Ordering::Relaxed);

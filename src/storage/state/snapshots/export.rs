@@ -56,13 +56,13 @@ enum Hold {
     Transaction(Mutex<TableReader>),
 }
 
-/// The state at one log entry.
+/// A consistent export of the state at one log entry.
 pub struct Export {
     head: StreamHead,
     header: SnapshotHeader,
     meta: StateMeta,
     hold: Hold,
-    /// They stay readable when another epoch replaces them.
+    /// The tables stay readable even if another epoch replaces them.
     tables: Arc<Tables>,
     /// In the order of [`Table::ALL`].
     parts: Vec<Part>,
@@ -152,7 +152,7 @@ impl Export {
         &self.head
     }
 
-    /// Which state it is.
+    /// The header, which identifies the exported state.
     pub fn header(&self) -> &SnapshotHeader {
         &self.header
     }
@@ -162,7 +162,7 @@ impl Export {
         cursor.records >= self.header.record_count()
     }
 
-    /// Estimates how much of the head's size lies before `cursor`.
+    /// Estimates how many of the head's `size_bytes` precede `cursor`.
     pub fn bytes_before(&self, cursor: &StreamCursor) -> u64 {
         let share = |part: &Part| match cursor.records.saturating_sub(part.first) {
             records if records >= part.records => part.pages_bytes,
@@ -174,7 +174,7 @@ impl Export {
     /// Returns the piece that begins at `from`. Blocks.
     ///
     /// # Errors
-    /// The export is outdated, or the state is damaged.
+    /// The export is outdated, or the state is corrupt.
     pub fn piece(&self, from: &StreamCursor) -> Result<StreamPiece, StorageError> {
         let failed = |source| unencodable(&self.tables, source);
         let mut writer = ChunkWriter::new(Vec::with_capacity(PIECE_BYTES.next_power_of_two()));
@@ -304,7 +304,7 @@ impl Export {
         main <= self.meta.revision && staged.is_none_or(|delete| sub < delete.next_sub)
     }
 
-    /// Returns the record that a key had when the export began; none if it had none.
+    /// Returns the record that a key had when the export began, if any.
     fn key_record<'a>(
         &self,
         reader: &TableReader,
@@ -329,8 +329,9 @@ impl Export {
         Ok(None)
     }
 
-    /// A table has other records than it had at the start. An import can add versions to an earlier
-    /// revision, so only a single transaction proves that this is damage.
+    /// Returns the error for a table whose records differ from those at the start. An import can
+    /// add versions to an earlier revision, so this proves corruption only within a single
+    /// transaction.
     fn mismatch(&self, table: Table) -> StorageError {
         match self.hold {
             Hold::Pause(_) => StorageError::ExportOutdated,

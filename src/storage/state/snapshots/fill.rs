@@ -27,7 +27,7 @@ pub(crate) fn fill(
     file: &SnapshotFile,
     takes: fn(Table, &[u8]) -> bool,
 ) -> Result<(), StorageError> {
-    // One that waits is enough: a sync covers whatever was committed before it began.
+    // One pending request is enough, because a sync covers all earlier commits.
     let (committed, commits) = sync_channel(1);
     let append_all = move || {
         file.read_verified(|chunks| {

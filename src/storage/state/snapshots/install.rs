@@ -14,7 +14,7 @@ use crate::storage::environment::Durability;
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::shared::state_core::StateCore;
 
-/// Makes `prepared` the state. The caller keeps everybody from applying. Blocks.
+/// Makes `prepared` the state. The caller must hold the apply lock. Blocks.
 pub(crate) fn install(core: &StateCore, prepared: Prepared) -> Result<(), StorageError> {
     let _building = core.building();
     let (started, epoch) = (prepared.started(), prepared.into_epoch()?);

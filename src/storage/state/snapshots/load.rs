@@ -1,4 +1,4 @@
-//! Loading an epoch: reading into memory what is kept there of its tables.
+//! Opens an epoch, and loads its in-memory tables.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ pub(crate) fn load_current(
     Ok(loaded)
 }
 
-/// Reads what is kept in memory.
+/// Loads the head and the in-memory tables from `tables`.
 pub(crate) fn load(tables: Arc<Tables>, epoch: EpochDirectory) -> Result<Loaded, StorageError> {
     let reader = tables.read()?;
     tables.check_counts(reader.txn())?;

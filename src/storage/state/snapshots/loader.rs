@@ -1,10 +1,10 @@
 //! Loads a stream or a snapshot file into the staging directory, beside the current state.
 //!
-//! # What must stay true
+//! # Invariants
 //! - One load uses the directory at a time, from its start until it is installed or dropped.
 //! - A commit of a stream is synced while the next is made. A power cut can therefore tear the last
 //!   two, so the directory is verified before a stream resumes. It only ever held records of the export
-//!   that `EXPORT` names, and what passes is a prefix of it.
+//!   that `EXPORT` names, and a directory that passes holds a prefix of that export.
 //! - A [`Prepared`] state is complete, synced, and the one that its header describes.
 //!
 //! # On failure
@@ -33,7 +33,7 @@ use crate::storage::state::records::write::TableWriter;
 use crate::storage::{DataDir, SnapshotError, StorageError, durable_file};
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 
-/// The pieces of one commit. As many are received while they are written.
+/// The number of pieces in one commit. The next batch is received while one is being written.
 const BATCH_PIECES: usize = 8;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -83,7 +83,7 @@ impl Loader {
     /// Returns the header of a stream.
     ///
     /// # Errors
-    /// It is damaged, newer, or of another cluster.
+    /// It is corrupt, has a newer format, or belongs to another cluster.
     pub fn header(&self, head: &StreamHead) -> Result<SnapshotHeader, StorageError> {
         let reader = SnapshotReader::open(&head.header[..]).map_err(|it| self.invalid(it))?;
         let cluster_id = self.directory.identity().cluster_id;
@@ -94,7 +94,7 @@ impl Loader {
     /// Begins or resumes a stream. Waits until the previous load is dropped.
     ///
     /// # Errors
-    /// Those of [`header`](Self::header) and of the disk.
+    /// As for [`header`](Self::header), or an I/O operation fails.
     pub async fn stream(&self, head: &StreamHead) -> Result<StreamLoad, StorageError> {
         let (header, id, loader) = (self.header(head)?, head.id, self.clone());
         let lock = Arc::clone(&self.lock).lock_owned().await;
@@ -115,7 +115,7 @@ impl Loader {
     /// Verifies and loads a file. Waits until the previous load is dropped.
     ///
     /// # Errors
-    /// It is damaged, newer or of another cluster, or the disk is full.
+    /// It is corrupt, has a newer format or belongs to another cluster, or the disk is full.
     pub async fn file(&self, file: SnapshotFile) -> Result<Prepared, StorageError> {
         file.check_cluster(self.directory.identity().cluster_id)?;
         let (loader, lock) = (self.clone(), Arc::clone(&self.lock).lock_owned().await);
@@ -183,10 +183,10 @@ impl StreamLoad {
         self.staged.tables.environment().file_bytes().unwrap_or(0)
     }
 
-    /// Takes the next piece. It is committed in the background.
+    /// Adds the next piece, which is committed in the background.
     ///
     /// # Errors
-    /// It is not the next one, an earlier one is damaged, or the disk is full.
+    /// The piece is out of order, an earlier one is corrupt, or the disk is full.
     pub async fn push(mut self, piece: StreamPiece) -> Result<Self, StorageError> {
         if piece.first != self.cursor.records || piece.next.records <= piece.first {
             let reason = "a piece is out of order";
@@ -208,7 +208,7 @@ impl StreamLoad {
     /// Commits the pieces that have arrived.
     ///
     /// # Errors
-    /// One is damaged, or the disk is full.
+    /// A piece is corrupt, or the disk is full.
     pub async fn flush(mut self) -> Result<Self, StorageError> {
         self.commit().await?;
         self.wait_for_commits(0).await.map(|()| self)
@@ -217,7 +217,7 @@ impl StreamLoad {
     /// Ends the stream.
     ///
     /// # Errors
-    /// Those of [`flush`](Self::flush), or the records are not those that the header describes.
+    /// As for [`flush`](Self::flush), or the records do not match the header.
     pub async fn finish(self) -> Result<Prepared, StorageError> {
         let staged = Arc::into_inner(self.flush().await?.staged).expect("no commit is running");
         blocking(move || {
@@ -303,7 +303,7 @@ impl Staged {
 }
 
 impl Prepared {
-    /// Which state it is.
+    /// The header, which identifies the state.
     pub fn header(&self) -> &SnapshotHeader {
         &self.0.header
     }
@@ -313,14 +313,15 @@ impl Prepared {
         self.0.started
     }
 
-    /// Moves it to a new epoch, which is not current yet. Nobody else may create one meanwhile. Blocks.
+    /// Moves it to a new epoch, which is not current yet. No other epoch may be created
+    /// concurrently. Blocks.
     pub(crate) fn into_epoch(self) -> Result<EpochDirectory, StorageError> {
         let Staged { tables, loader, _lock, .. } = *self.0;
         drop(tables);
         let epoch = EpochDirectory::beyond(&loader.directory.state_path())?;
         fs::rename(loader.staging().path(), epoch.path())
             .map_err(|source| StorageError::io("rename a state to", &epoch.path(), source))?;
-        // It has no meaning outside the staging directory.
+        // `EXPORT` has no meaning outside the staging directory.
         let _removed = fs::remove_file(epoch.export_path());
         Ok(epoch)
     }

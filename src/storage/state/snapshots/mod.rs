@@ -1,4 +1,4 @@
-//! A snapshot becomes the state, and the state a snapshot.
+//! Exports the state as a snapshot, and installs a snapshot as the state.
 
 pub(crate) mod export;
 pub(crate) mod fill;

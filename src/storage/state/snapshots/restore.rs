@@ -16,20 +16,21 @@ use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::write::TableWriter;
 use crate::types::{LogId, MembershipConfig, NodeRegistry};
 
-/// A new cluster that begins with the state of an old one.
+/// How to bootstrap a new cluster from the state of an old one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Founding {
     /// Its members.
     pub members: MembershipConfig,
-    /// How far the revision is moved up; what is below counts as compacted then. The old cluster
-    /// may have gone on after the snapshot was taken: no revision that anybody has seen there may
-    /// come to name another value here. 0 = the revision and the history stay.
+    /// How far the revision is bumped. All earlier revisions then count as compacted. The old
+    /// cluster may have continued after the snapshot, and a revision that a client saw there must
+    /// not refer to a different value here. With 0, the revision and the history are kept.
     pub revision_step: u64,
 }
 
-/// Fills `state` from `file`, verifying it meanwhile. With `founding` it becomes the state of a
-/// new cluster, and what the old cluster knew of its own members is left out. Users, keys and the
-/// answers kept for retries stay. Returns the last entry in it. Blocks.
+/// Fills `state` from `file`, which is verified meanwhile. Returns the last applied entry. Blocks.
+///
+/// With `founding` it becomes the state of a new cluster, and the old cluster's member records are
+/// omitted. Users, access keys and the responses that are retained for retries are kept.
 pub(crate) fn restore(
     state: &Path,
     map_bytes: u64,
@@ -71,7 +72,7 @@ pub(crate) fn restore(
     Ok(meta.applied)
 }
 
-/// What a cluster knows of its own members.
+/// Returns whether a record describes the old cluster's members.
 fn is_of_the_old_cluster(table: Table, key: &[u8]) -> bool {
     match table {
         Table::Members => true,
@@ -88,21 +89,22 @@ fn is_of_the_old_cluster(table: Table, key: &[u8]) -> bool {
     }
 }
 
-/// The file of the current state's database. Removes no other epoch: one may still be being built.
+/// Returns the path of the current database file. Removes no other epoch, because one may still be
+/// under construction.
 pub(crate) fn current_database(state: &Path) -> Result<std::path::PathBuf, StorageError> {
     Ok(EpochDirectory::find(state)?.path().join(DATABASE))
 }
 
-/// What the current state of a directory says of itself.
+/// A summary of the current state of a data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateSummary {
-    /// The last entry in it.
+    /// The last applied entry.
     pub applied: Option<LogId>,
-    /// Where clients reached the members of its cluster, `HOST:PORT`.
+    /// The client addresses (`HOST:PORT`) of its cluster's members.
     pub client_addrs: Vec<String>,
 }
 
-/// What the state of a directory that nobody uses says of itself. Blocks.
+/// Reads the summary of a state that is not open. Blocks.
 pub(crate) fn summary_of(state: &Path, map_bytes: u64) -> Result<StateSummary, StorageError> {
     let epoch = EpochDirectory::find(state)?;
     let tables =

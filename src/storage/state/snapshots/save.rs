@@ -75,7 +75,8 @@ fn write(export: Export, path: &Path) -> Result<(), StorageError> {
     output.file.sync_all().map_err(failed)
 }
 
-/// The file. It is full before the disk is: a flush that finds no room stops the node.
+/// The snapshot file. Writes fail before the disk is full, because a flush that runs out of space
+/// stops the node.
 struct Output<'a> {
     path: &'a Path,
     file: File,

@@ -12,14 +12,14 @@ use crate::storage::log::write::Write;
 
 const SALT: u64 = 7;
 
-/// A body: what decodes encodes to something that decodes to the same.
+/// Fuzzes the body of a record. Whatever decodes must round-trip.
 pub(in crate::storage::log) fn body(bytes: &[u8]) {
     if let Some(writes) = decode_body(bytes) {
         assert_eq!(decode_body(record(&writes).body()), Some(writes));
     }
 }
 
-/// A segment, of blocks whose checksum no fuzzer guesses.
+/// Fuzzes the recovery of a segment. A fuzzer cannot guess the checksums of its blocks.
 pub(in crate::storage::log) fn segment(bytes: &[u8]) {
     let held = JournalRecord {
         salt: SALT,
@@ -29,11 +29,11 @@ pub(in crate::storage::log) fn segment(bytes: &[u8]) {
         closed: false,
     };
     let segments = vec![(PathBuf::from("segment"), bytes.to_vec()); SEGMENTS];
-    // Any outcome is right; a panic is not.
+    // Any result is acceptable. Only a panic is a failure.
     let _ = read(&segments, &held);
 }
 
-/// The body of a record with one of each write but entries, and the whole of it.
+/// Returns the body and the blocks of a record that has every kind of write except an append.
 pub(in crate::storage::log) fn seeds() -> Vec<Vec<u8>> {
     let writes = [
         Write::Truncate(8),

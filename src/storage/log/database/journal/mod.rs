@@ -1,38 +1,39 @@
-//! The journal: it makes a write durable with a single wait for the disk.
+//! The journal, which makes a write durable with a single sync.
 //!
-//! A transaction of LMDB waits for the disk twice (for its pages, and for the meta page), and
-//! LMDB's file grows, which makes the file system write records of its own. So a write that
-//! somebody waits for goes to a file whose blocks already exist: one write in place, which returns
-//! when it is on the disk. The checkpointer later moves many writes at a time into the tables.
-//! Until then they are readable from memory.
+//! An LMDB commit syncs twice, once for its pages and once for the meta page. Its file also grows,
+//! which makes the file system write metadata. So a write that a caller waits for goes to a
+//! preallocated file instead, as one synchronous write in place. The checkpointer later moves many
+//! writes at a time into the tables. Until then they are read from memory.
 //!
 //! ```text
-//! log/journal.0  log/journal.1     two segments, made of filling blocks, written in turn
-//!   header | record | record | ... | what an earlier turn left
+//! log/journal.0  log/journal.1     two segments of filler blocks, written alternately
+//!   header | record | record | ... | stale blocks from earlier use
 //! ```
 //!
-//! What must stay true:
+//! # Invariants
 //!
-//! - A record begins a new block, so no write touches a block that holds acknowledged data.
-//! - One record is written at a time. So the number of a record says that all records before it are
-//!   on the disk.
-//! - Every block is whole at all times and names its record (`block`). So damage can be told from
-//!   an interrupted write, which leaves older blocks among its own.
-//! - A segment is overwritten only when the tables durably hold everything in it. The tables record
-//!   (`JournalRecord`) which journal record they have taken in last and where the next one goes;
-//!   after an orderly end, that there is no next one.
-//! - A batch that goes directly to the tables uses up a record number, and an empty record follows
-//!   it. So tables that fall back to an earlier transaction always leave a gap in the numbers.
+//! - Each record starts a new block, so no write touches a block that holds acknowledged data.
+//! - Records are written one at a time, so each record proves that all earlier ones were durable.
+//! - Every block is valid at all times and carries its record's number (see `block`). This
+//!   distinguishes corruption from a torn write, which leaves stale blocks among the new ones.
+//! - A segment is overwritten only once all of its records are durable in the tables. The tables
+//!   store the number of the last checkpointed record and the position of the next
+//!   (`JournalRecord`). After a clean shutdown they store that there is no next record.
+//! - A batch that goes directly to the tables consumes a record number, and an empty record follows
+//!   it. So tables that revert to an earlier transaction always leave a gap in the numbers.
 //! - Every open draws a new salt, which each block carries and no client can know. So neither a
-//!   record of an earlier run nor a value that imitates one is taken for a record.
+//!   record of an earlier run nor a value that imitates a record is mistaken for one.
 //!
-//! On failure: a failed write or sync is final, as everywhere in the log. When damage is found
-//! while the log is opened, everything behind it is lost. The log then remembers that it lost
-//! acknowledged writes (`LostRecord`) until it is told that the node has them again.
+//! # On failure
 //!
-//! What the journal cannot detect: when all blocks of the last record are old ones (the disk
-//! reported a write that it did not make, or the file was put back from an older copy), the record
-//! looks as if it had never been written. The leader that received the acknowledgement can tell.
+//! A failed write or sync is fatal, as everywhere in the log. If corruption is found when the log
+//! is opened, everything after it is lost. The log then records that it lost acknowledged writes
+//! (`LostRecord`) until the node has received them again.
+//!
+//! The journal cannot detect the loss of the last record if all of its blocks are stale. This
+//! happens when the disk drops a write that it has confirmed, or the file is restored from an older
+//! copy. The record then looks as if it had never been written. Only the leader that received the
+//! acknowledgement can detect this.
 
 #[cfg(fuzzing)]
 pub(in crate::storage::log) mod fuzzing;
@@ -55,9 +56,9 @@ use crate::storage::{StorageError, durable_file};
 #[derive(Debug)]
 pub(super) struct Journal {
     segments: Vec<Segment>,
-    /// Where the next record goes.
+    /// The position of the next record.
     position: JournalPosition,
-    /// Blocks of each segment.
+    /// The number of blocks in each segment.
     blocks: usize,
     salt: u64,
     /// The number of the last record.
@@ -66,9 +67,11 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Opens the segments in `directory`, making those that are not there or have another size,
-    /// or all of them `anew`; nothing in them is needed any more.
-    /// `segment_bytes` comes from [`segment_bytes`]; 0 means no journal at all: no record fits.
+    /// Opens the segments in `directory`, whose records must no longer be needed. Recreates those
+    /// that are missing or have another size, or all of them if `recreate` is set.
+    ///
+    /// `segment_bytes` comes from [`segment_bytes`]. A size of 0 disables the journal, because no
+    /// record fits.
     pub(super) fn create(
         directory: &Path,
         segment_bytes: usize,
@@ -99,33 +102,33 @@ impl Journal {
         self.sequence
     }
 
-    /// Where the next record goes, if it fits.
+    /// The position of the next record, if it fits in the current segment.
     pub(super) fn position(&self) -> JournalPosition {
         self.position
     }
 
-    /// Whether the record fits a segment at all.
+    /// Returns whether the record fits in an empty segment.
     pub(super) fn takes(&self, record: &Record) -> bool {
         FIRST_BLOCK as usize + record.blocks() <= self.blocks
     }
 
-    /// Whether the record fits what is left of the segment being written.
+    /// Returns whether the record fits in the rest of the current segment.
     pub(super) fn has_room(&self, record: &Record) -> bool {
         self.position.block as usize + record.blocks() <= self.blocks
     }
 
-    /// Uses up the next record number, for writes that go directly to the tables.
+    /// Consumes the next record number, for writes that go directly to the tables.
     pub(super) fn skip_record(&mut self) {
         self.sequence += 1;
     }
 
-    /// Goes on in the other segment. The tables hold all that is in it.
+    /// Switches to the other segment. All of its records must be in the tables.
     pub(super) fn switch(&mut self) {
         self.position = self.position.other_segment();
     }
 
-    /// Writes the record, which has room, and returns when it is on the disk.
-    /// When this fails nobody knows what is there.
+    /// Writes a record that fits in the current segment. Durable on return. After a failure the
+    /// outcome is unknown.
     pub(super) fn write(&mut self, record: &Record) -> Result<(), StorageError> {
         let blocks = record.encode(&mut self.buffer, self.salt, self.sequence + 1);
         let segment = &self.segments[self.position.segment as usize];
@@ -136,8 +139,8 @@ impl Journal {
     }
 }
 
-/// The bytes of a segment when so many are asked for: whole blocks, room for its header and a
-/// record. 0 stays 0.
+/// Rounds a requested segment size up to whole blocks, and to at least a header and one record. A
+/// size of 0 stays 0.
 pub(super) fn segment_bytes(asked: usize) -> usize {
     match asked {
         0 => 0,

@@ -1,16 +1,16 @@
-//! Places in a journal: segments, and the blocks in them.
+//! Positions in a journal: a segment, and a block in it.
 
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-/// The segments: one is written while the tables take over the other.
+/// The number of segments. One is written while the other is checkpointed.
 pub(super) const SEGMENTS: usize = 2;
 
-/// Where the first record of a segment begins: behind its header.
+/// The block of a segment's first record, which follows the header.
 pub(super) const FIRST_BLOCK: u32 = 1;
 
-/// Where a record begins.
+/// The position of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::storage::log) struct JournalPosition {
     /// The segment.
@@ -20,22 +20,22 @@ pub(in crate::storage::log) struct JournalPosition {
 }
 
 impl JournalPosition {
-    /// Where the first record goes.
+    /// The position of the first record.
     pub(in crate::storage::log) const FIRST: Self = Self { segment: 0, block: FIRST_BLOCK };
 
-    /// Where the other segment's first record goes.
+    /// Returns the position of the first record in the other segment.
     pub(super) fn other_segment(self) -> Self {
         Self { segment: (self.segment + 1) % SEGMENTS as u32, block: FIRST_BLOCK }
     }
 
-    /// So many blocks on.
+    /// Returns the position this many blocks later.
     pub(super) fn plus(self, blocks: usize) -> Self {
         let blocks = u32::try_from(blocks).unwrap_or(u32::MAX);
         Self { block: self.block.saturating_add(blocks), ..self }
     }
 }
 
-/// Where a segment lies.
+/// Returns the path of a segment.
 pub(super) fn segment_path(directory: &Path, number: usize) -> PathBuf {
     directory.join(format!("journal.{number}"))
 }

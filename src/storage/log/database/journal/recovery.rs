@@ -1,17 +1,16 @@
-//! Reading what the journal holds and the tables do not, when the log is opened.
+//! Recovers the journal records that are not in the tables yet, when the log is opened.
 //!
-//! The tables say where the record after their last one was to be written. From there on the
-//! records follow each other, in the other segment where one does not fit. Reading ends in one of
-//! three ways:
+//! The tables store the position of the first such record. From there the records are consecutive,
+//! and continue in the other segment where one did not fit. Recovery ends in one of three ways:
 //!
-//! | at the place of the next record | meaning |
+//! | at the position of the next record | meaning |
 //! |---|---|
-//! | only old blocks, or some new and some old ones | the end: this write was interrupted and never acknowledged |
-//! | a block that is neither new nor old | damage: the record may have been acknowledged |
-//! | anything, while a block of a later record lies somewhere | damage: a record is written only when the one before it is on the disk, so this one was acknowledged |
+//! | only stale blocks, or a mix of new and stale ones | the end: the write was torn and never acknowledged |
+//! | a block that is neither new nor stale | corruption: the record may have been acknowledged |
+//! | anything, while a block of a later record exists | corruption: a record is written only once the previous one is durable, so this one was acknowledged |
 //!
-//! A record with an old block among its blocks was never completely on the disk. Everything before
-//! the damage is kept; the rest is given up, and reported as a [`Loss`].
+//! A record with a stale block was never completely written. Everything before the corruption is
+//! kept. The rest is discarded and reported as a [`Loss`].
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -28,34 +27,34 @@ use crate::storage::log::record;
 use crate::storage::log::write::Write;
 use crate::types::LogId;
 
-/// What is to be written into the tables.
+/// The result of recovery, to be committed to the tables.
 #[derive(Debug, Default, PartialEq)]
 pub(in crate::storage::log) struct Replay {
     /// The writes, in order.
     pub(in crate::storage::log) writes: Vec<Write>,
-    /// The number of the last record; the tables' own when there was none after it.
+    /// The number of the last record, or that of the last checkpointed one if none follows it.
     pub(in crate::storage::log) sequence: u64,
-    /// What was acknowledged and is not there, if anything is.
+    /// The acknowledged writes that are missing, if any.
     pub(in crate::storage::log) loss: Option<Loss>,
-    /// Whether a block is damaged, needed or not: the segments are to be made anew.
+    /// Whether any block is corrupt, even an unused one. The segments must then be recreated.
     pub(in crate::storage::log) damaged: bool,
 }
 
-/// Acknowledged writes that a journal held and does not hold any more.
+/// Acknowledged writes that the journal has lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::storage::log) struct Loss {
-    /// The first record that is gone.
+    /// The number of the first lost record.
     pub(in crate::storage::log) record: u64,
-    /// No entry after this one was acknowledged; none when nothing tells.
+    /// An upper bound on the acknowledged entries, or `None` if it is unknown.
     pub(in crate::storage::log) last: Option<LogId>,
-    /// What was found, for the operator.
+    /// A description of the corruption for the operator.
     pub(in crate::storage::log) reason: String,
 }
 
 /// Reads the records of the journal in `directory` that follow those the tables hold.
 ///
 /// # Errors
-/// A segment cannot be read; a whole record does not hold writes.
+/// A segment cannot be read, or the body of an intact record is malformed.
 pub(in crate::storage::log) fn replay(
     directory: &Path,
     held: &JournalRecord,
@@ -74,9 +73,9 @@ pub(in crate::storage::log) fn replay(
         .map_err(|error| StorageError::envelope("the log's journal", directory, &error))
 }
 
-/// Detects records of a run that the tables do not know, when they say that there is nothing to
-/// replay. Such tables are older than the journal: a damaged pointer leads to an old page, or the
-/// file is an old copy.
+/// Detects records of a run that the tables do not know about, when the tables claim that there is
+/// nothing to replay. Such tables are older than the journal, because a corrupt pointer leads to a
+/// stale page or the file is an old copy.
 pub(in crate::storage::log) fn later_run(
     directory: &Path,
     held: Option<&JournalRecord>,
@@ -94,7 +93,7 @@ pub(in crate::storage::log) fn later_run(
     Ok(is_later.then_some(Loss { record: sequence + 1, last: None, reason }))
 }
 
-/// The first `bytes_max` bytes of a segment; a missing one is empty.
+/// Reads up to `bytes_max` bytes of a segment. A missing segment reads as empty.
 fn read_start(path: &Path, bytes_max: u64) -> Result<Vec<u8>, StorageError> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes)) {
@@ -105,7 +104,7 @@ fn read_start(path: &Path, bytes_max: u64) -> Result<Vec<u8>, StorageError> {
     }
 }
 
-/// [`replay`] of these segments' bytes.
+/// Like [`replay`], on segments that are already in memory.
 pub(super) fn read(
     segments: &[(PathBuf, Vec<u8>)],
     held: &JournalRecord,
@@ -145,40 +144,40 @@ pub(super) fn read(
 struct Segments<'bytes> {
     segments: &'bytes [(PathBuf, Vec<u8>)],
     salt: u64,
-    /// Blocks of each segment.
+    /// The number of blocks in each segment.
     blocks: usize,
 }
 
-/// What comes after a record.
+/// What follows a record, in either segment.
 enum Next {
     Record { body: Vec<u8>, after: JournalPosition },
     End,
     Damaged(JournalPosition),
 }
 
-/// What lies where a record would begin.
+/// What is at one position where a record may start.
 enum Look {
     Record {
         body: Vec<u8>,
         after: JournalPosition,
     },
-    /// Some of its blocks, and some of before.
+    /// A torn write: some blocks of the record, and some stale ones.
     CutShort,
-    /// None of it.
+    /// A stale block, so the record does not start here.
     Before,
     Damaged(JournalPosition),
 }
 
-/// What all blocks together say.
+/// The result of a scan of all blocks.
 #[derive(Default)]
 struct Survey {
-    /// Why something acknowledged must be missing, if the blocks say so.
+    /// Evidence that an acknowledged record is missing, if there is any.
     evidence: Option<String>,
-    /// A segment that is not this journal's.
+    /// Describes a segment that belongs to another journal.
     foreign: Option<String>,
-    /// Whether any block is damaged.
+    /// Whether any block is corrupt.
     damaged: bool,
-    /// The last entry that any record said, when that record was the last.
+    /// The highest last entry of any later record. Set only if no further record can have existed.
     last: Option<LogId>,
 }
 
@@ -190,7 +189,7 @@ impl<'bytes> Segments<'bytes> {
         bytes.map_or(Block::Damaged, block::read)
     }
 
-    /// The block's header, when it is one of a record of this journal.
+    /// Returns the block's header if the block belongs to a record of this journal.
     fn ours(&self, place: JournalPosition) -> Option<Header> {
         match self.block(place) {
             Block::Whole(header, _) if header.salt == self.salt && header.number > 0 => {
@@ -204,8 +203,8 @@ impl<'bytes> Segments<'bytes> {
         (place.block as usize) < self.blocks
     }
 
-    /// The record `number`, which was to be written to `place`, or to the other segment's
-    /// beginning when it had no room there.
+    /// Reads record `number`. It is at `place`, or at the start of the other segment if it did not
+    /// fit there.
     fn next(&self, place: JournalPosition, number: u64) -> Next {
         let here = if self.has(place) { self.look(place, number) } else { Look::Before };
         let here = match here {
@@ -259,7 +258,7 @@ impl<'bytes> Segments<'bytes> {
         }
     }
 
-    /// Looks at every block, for records after `sequence` of which the next belongs at `place`.
+    /// Scans all blocks for records after `sequence`. The next one is expected at `place`.
     fn survey(&self, place: JournalPosition, sequence: u64) -> Survey {
         let mut survey = Survey::default();
         let (mut newest, mut last) = (None::<(u64, JournalPosition)>, None);
@@ -300,7 +299,7 @@ impl<'bytes> Segments<'bytes> {
                 }
             }
         }
-        // Something acknowledged may have lain where nothing can be read.
+        // A corrupt block after the newest record may hide another acknowledged record.
         let unreadable = |at: JournalPosition| self.has(at) && self.block(at) == Block::Damaged;
         survey.last = match newest {
             Some((_, after)) if !unreadable(after) && !unreadable(after.other_segment()) => last,
@@ -309,7 +308,7 @@ impl<'bytes> Segments<'bytes> {
         survey
     }
 
-    /// What is wrong with a block, for people.
+    /// Describes what is wrong with a block, for the operator.
     fn describe(&self, at: JournalPosition) -> String {
         let (path, bytes) = &self.segments[at.segment as usize];
         let name = path.file_name().map_or_else(String::new, |name| name.to_string_lossy().into());

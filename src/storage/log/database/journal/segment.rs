@@ -1,13 +1,13 @@
 //! One segment of the journal: a file of fixed size that is overwritten in place.
 //!
-//! A write is one call that returns when the data is on the disk (`O_DSYNC`). `O_DIRECT` bypasses
-//! the page cache, from which nobody would read: that saves a quarter of the time and a third of
-//! the processor time for a block. It requires an aligned buffer, place and length. On a file
-//! system without direct writes, ordinary ones are used.
+//! A write is a single system call that returns once the data is durable (`O_DSYNC`). `O_DIRECT`
+//! bypasses the page cache, from which the journal is never read. For one block that saves a
+//! quarter of the latency and a third of the processor time. It requires an aligned buffer, offset
+//! and length. Buffered writes are used on a file system without direct I/O.
 //!
-//! A new segment is filled with valid blocks. A hole would cost a second wait when a block is first
-//! written, and zeros must always mean damage (see `block`). The first block is a header that says
-//! which segment of which journal this is.
+//! A new segment is filled with valid blocks. A hole would cost a second sync when a block is first
+//! written, and zeros must always mean corruption (see `block`). The first block is a header that
+//! identifies the journal and the segment.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -20,7 +20,7 @@ use crate::storage::log::block::{
 
 use crate::storage::{StorageError, durable_file};
 
-/// The first byte of a header's body, by which it is told from a filling block.
+/// The first byte of a header's body, which distinguishes it from a filler block.
 const IS_HEADER: u8 = 1;
 
 /// A segment open for writing.
@@ -31,8 +31,8 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// Opens the segment `number` at `path` and writes its header; makes it anew when it is not
-    /// there, has another size, or `anew` asks for it. No record in it is needed any more.
+    /// Opens segment `number` at `path` and writes its header. Its records must no longer be
+    /// needed. Recreates the file if it is missing, has another size, or `recreate` is set.
     pub(super) fn open(
         path: PathBuf,
         number: usize,
@@ -50,7 +50,7 @@ impl Segment {
         }
         let mut buffer = AlignedBuffer::default();
         let header = header_block(&mut buffer, number, salt);
-        // Some file systems refuse to open a file for direct writes, others to write to it.
+        // Without direct I/O, some file systems reject the open and others the first write.
         let open = |flags| {
             let file = open_synchronous(&path, flags)?;
             durable_file::overwrite(&file, header, 0)?;
@@ -62,8 +62,8 @@ impl Segment {
         Ok(Self { file, path })
     }
 
-    /// Writes whole blocks at a block's beginning, and returns when they are on the disk. When
-    /// this fails nobody knows what is there.
+    /// Writes whole blocks, starting at `block`. Durable on return. After a failure the outcome is
+    /// unknown.
     pub(super) fn write(&self, blocks: &[u8], block: usize) -> Result<(), StorageError> {
         durable_file::overwrite(&self.file, blocks, (block * BLOCK_BYTES) as u64)
             .map_err(|source| StorageError::io("write", &self.path, source))

@@ -1,7 +1,7 @@
-//! The journal on a real disk: what it replays, what it takes for an end, and what for damage.
+//! Tests of journal recovery on real files: replay, torn writes and corruption.
 //!
-//! The rule that all tests of damage hold it to: whatever is acknowledged is replayed, or a loss is
-//! told; and a write that was cut short in any way is neither.
+//! Every corruption test checks the same rule. An acknowledged write is either replayed or reported
+//! as lost. A torn write is neither replayed nor reported.
 
 use std::path::PathBuf;
 
@@ -33,7 +33,7 @@ fn last(index: u64) -> Option<LogId> {
     Some(LogId { term: 1, index })
 }
 
-/// A journal that is written as the writer thread does, and the tables beside it.
+/// A journal that is written in the same way as by the writer thread, with a model of the tables.
 struct Log {
     directory: tempfile::TempDir,
     journal: Journal,
@@ -60,7 +60,7 @@ impl Log {
         Self { directory, journal, held, written: Vec::new(), last: None }
     }
 
-    /// Entries from 0 on, of so many bytes each.
+    /// Creates a journal with entries from index 0 on, with these payload sizes.
     fn with(blocks: usize, payloads: &[usize]) -> Self {
         let mut log = Self::new(blocks);
         for (index, bytes) in payloads.iter().enumerate() {
@@ -84,7 +84,7 @@ impl Log {
         self.written.push(write);
     }
 
-    /// The tables hold all that was written so far.
+    /// Simulates a checkpoint of everything written so far.
     fn take_over(&mut self) {
         self.held.sequence = self.journal.sequence();
         self.held.position = self.journal.position();
@@ -107,7 +107,7 @@ impl Log {
         replay(self.directory.path(), &self.held).unwrap()
     }
 
-    /// Holds what is there to the rule; everything written was acknowledged. Returns the loss.
+    /// Checks the recovery rule, treating every write as acknowledged. Returns the reported loss.
     fn check(&self, what: &str) -> Option<Loss> {
         let replay = self.replay();
         let kept = replay.writes.len();
@@ -167,11 +167,11 @@ fn another_run_s_records_are_not_replayed() {
     assert_eq!(found, Replay { sequence: 3, ..Replay::default() });
 }
 
-/// Every block of the record under way is what it was to be or what was there before.
+/// Each block of the record being written is either new or stale.
 #[test]
 fn a_record_under_way_may_be_cut_short_in_every_way() {
     const BLOCKS: usize = 5;
-    // Before it: nothing but filling blocks; or another run's records; or an earlier turn's.
+    // The stale blocks are fillers, records of another run, or earlier records of this run.
     let fresh = || Log::with(12, &[10, 5000]);
     let reused = || {
         let mut other = Log::begun(tempfile::tempdir().unwrap(), 12, SALT ^ 1);
@@ -217,7 +217,7 @@ fn a_record_under_way_may_be_cut_short_in_every_way() {
     }
 }
 
-/// The same for a record that did not fit and went to the other segment.
+/// A record that does not fit goes to the other segment, and may be torn there.
 #[test]
 fn a_record_under_way_may_be_cut_short_in_the_other_segment() {
     let mut log = Log::with(4, &[10, 10]);
@@ -269,7 +269,7 @@ fn what_was_lost_is_known_when_any_block_of_the_last_record_can_be_read() {
 
 #[test]
 fn flipped_bits_all_over_acknowledged_blocks_are_told() {
-    // Whole blocks of small records; the last spans two.
+    // Each small record takes one block, and the last record takes two.
     let log = Log::with(8, &[10, 900, 5000]);
     let whole = log.bytes(0);
     for bit in (BLOCK_BYTES * 8..5 * BLOCK_BYTES * 8).step_by(331) {
@@ -333,7 +333,7 @@ fn segments_that_are_gone_cut_zeroed_or_another_journal_s_are_named() {
     }
 }
 
-/// A record that the disk wrote elsewhere, and one that it never wrote.
+/// Covers a misdirected write and a write that the disk dropped.
 #[test]
 fn writes_that_went_astray_or_were_lost_before_a_later_one_are_told() {
     let log = Log::with(8, &[10, 10, 10]);
@@ -396,7 +396,7 @@ fn no_single_fault_in_a_random_journal_goes_untold() {
     assert!(losses > faults / 4, "the faults hit what counts: {losses} of {faults}");
 }
 
-/// What a client stores is never taken for a record, wherever it comes to lie.
+/// A client's value is never mistaken for a record, whatever its offset.
 #[test]
 fn a_value_made_like_a_block_is_not_one() {
     let mut forged = Record::begin(Vec::new(), None);

@@ -15,7 +15,8 @@ use crate::storage::state::shared::head::{Frozen, Head};
 use crate::types::KeyRange;
 
 impl StateCore {
-    /// Puts changes where readers find them once the position says so. Returns the memory they take.
+    /// Adds changes to the memtable and the in-memory tables, and returns the memory that they
+    /// take. Readers see them once the lock of `head` is released.
     pub(crate) fn take_changes(&self, head: &mut Head, changes: Vec<Change>) -> usize {
         let active = Arc::clone(&head.active);
         let mut contents = active.write();
@@ -97,7 +98,7 @@ impl StateCore {
         self.applied.send_replace(applied);
     }
 
-    /// What was frozen is on the disk: lets the memory go and tells everybody.
+    /// Releases a flushed generation, and publishes its position as durable.
     pub(crate) fn release(&self, frozen: &Frozen, overflowed: &[Overflowed]) {
         self.head_mut().release();
         if !overflowed.is_empty() {
@@ -117,7 +118,7 @@ impl StateCore {
         let mut flushing = self.flushing();
         self.check()?;
         crash_point("install.before_switch");
-        // After a failure nobody knows which of them is current.
+        // After a failure it is unknown which epoch is current.
         flush.epoch.make_current().map_err(|error| self.fail(error))?;
         crash_point("install.after_switch");
         let mut head = self.head_mut();
@@ -133,13 +134,14 @@ impl StateCore {
         let deletes = Arc::clone(&head.position.deletes);
         self.deletes.send_modify(|known| known.open = deletes);
         drop(head);
-        // Outside the lock: the old environment may be closed by it, and the old tables are long.
+        // Drop these outside the lock, because that may close the old environment and frees large
+        // tables.
         drop((old_head, old_sessions));
         Ok(std::mem::replace(&mut *flushing, flush).epoch)
     }
 }
 
-/// Tells the caches of readers about a change that is not visible yet.
+/// Updates the read caches for a change before it becomes visible.
 fn update_caches(head: &Head, change: &Change) {
     match change {
         Change::Put { key, meta, .. } if meta.version == 1 || head.access.is_importing() => {
