@@ -254,7 +254,7 @@ mod tests {
         }
 
         #[test]
-        fn history_gives_way_exactly_when_that_lets_writes_go_on(
+        fn history_is_compacted_exactly_when_that_lets_writes_continue(
             current in 0..2_000_u64, history in 0..2_000_u64, limit in 0..=1_024_u64,
         ) {
             let (used, capacity) = (current + history, 1_024);

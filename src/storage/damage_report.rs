@@ -14,7 +14,7 @@ pub(crate) struct DamageReport(Arc<OnceLock<Arc<dyn StorageHooks>>>);
 
 impl DamageReport {
     /// Reports corruption to `hooks` from now on. Only the first call has an effect.
-    pub(crate) fn tell(&self, hooks: Arc<dyn StorageHooks>) {
+    pub(crate) fn register(&self, hooks: Arc<dyn StorageHooks>) {
         self.0.get_or_init(|| hooks);
     }
 

@@ -31,7 +31,7 @@ use crate::types::{ClusterId, NodeId};
 /// The node ID of a detached directory. It is never assigned to a member.
 pub const NO_NODE: NodeId = 0;
 
-/// Creates a data directory from a snapshot file. With `founding` it bootstraps a new cluster, and
+/// Creates a data directory from a snapshot file. With `new_cluster` it bootstraps a new cluster, and
 /// without it the directory is detached. It becomes a valid data directory only if this succeeds.
 /// `listed` is the ID of the initial cluster that its node may be started with. Blocks.
 ///
@@ -42,16 +42,16 @@ pub fn restore_snapshot(
     identity: Identity,
     map_bytes: u64,
     file: &SnapshotFile,
-    founding: Option<Founding>,
+    new_cluster: Option<Founding>,
     listed: Option<ClusterId>,
 ) -> Result<StateSummary, StorageError> {
     let node_id = identity.node_id;
     DataDir::create_filled(path, identity, |directory| {
-        if let Some(Founding { members, .. }) = &founding {
+        if let Some(Founding { members, .. }) = &new_cluster {
             let peers = members.nodes.iter().map(|(id, node)| (*id, node.peer_addr.clone()));
             PeerBook::write(directory, &peers.collect())?;
         }
-        let applied = restore(&directory.join(STATE), map_bytes, file, founding)?;
+        let applied = restore(&directory.join(STATE), map_bytes, file, new_cluster)?;
         reset(&directory.join(LOG), map_bytes, applied, node_id)?;
         listed.map_or(Ok(()), |listed| restored::write(directory, listed))?;
         summary_of(&directory.join(STATE), map_bytes)
@@ -101,7 +101,7 @@ pub fn detach(
     let cluster_id = directory.identity().cluster_id;
     let identity = Identity { cluster_id, node_id: NO_NODE, incarnation, name: name.to_owned() };
     directory.set_identity(&identity)?;
-    let held = forget_the_log(&directory, NO_NODE, map_bytes)?;
+    let held = reset_log(&directory, NO_NODE, map_bytes)?;
     Ok((cluster_id, held))
 }
 
@@ -124,7 +124,7 @@ pub fn held(
     }
     check_trusted(&directory)?;
     let held = summary_of(&directory.state_path(), map_bytes)?;
-    directory.forget_claims()?;
+    directory.clear_claims()?;
     Ok(Some((identity.cluster_id, held)))
 }
 
@@ -168,19 +168,19 @@ pub fn create_open_or_adopt(
     if found.node_id != NO_NODE || found.cluster_id != identity.cluster_id {
         return Ok((directory, fresh));
     }
-    forget_the_log(&directory, identity.node_id, map_bytes)?;
+    reset_log(&directory, identity.node_id, map_bytes)?;
     directory.set_identity(&identity)?;
     drop(directory);
     DataDir::create_or_open(path, || identity)
 }
 
-fn forget_the_log(
+fn reset_log(
     directory: &DataDir,
     node_id: NodeId,
     map_bytes: u64,
 ) -> Result<StateSummary, StorageError> {
     let held = summary_of(&directory.state_path(), map_bytes)?;
-    directory.forget_claims()?;
+    directory.clear_claims()?;
     log_link::unlink(directory.path())?;
     reset(&directory.log_path(), map_bytes, held.applied, node_id)?;
     // The new log starts after the state, so it does not continue any existing snapshot.

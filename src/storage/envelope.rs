@@ -19,7 +19,7 @@ pub(crate) const ENVELOPE_BYTES: usize = 5;
 pub(crate) enum EnvelopeError {
     /// The record is shorter than the header.
     #[error("it is cut off at {length} bytes")]
-    CutOff {
+    Truncated {
         /// The length of the record.
         length: usize,
     },
@@ -48,11 +48,11 @@ pub(crate) enum EnvelopeError {
 pub(crate) fn seal_into<T: Serialize + ?Sized>(buffer: &mut Vec<u8>, version: u8, value: &T) {
     let start = buffer.len();
     buffer.extend_from_slice(&[version, 0, 0, 0, 0]);
-    let mut whole = postcard::to_io(value, std::mem::take(buffer))
+    let mut sealed = postcard::to_io(value, std::mem::take(buffer))
         .expect("a vector takes every byte and no field refuses to be serialised");
-    let checksum = checksum(version, &whole[start + ENVELOPE_BYTES..]);
-    whole[start + 1..start + ENVELOPE_BYTES].copy_from_slice(&checksum.to_le_bytes());
-    *buffer = whole;
+    let checksum = checksum(version, &sealed[start + ENVELOPE_BYTES..]);
+    sealed[start + 1..start + ENVELOPE_BYTES].copy_from_slice(&checksum.to_le_bytes());
+    *buffer = sealed;
 }
 
 /// Like [`seal_into`], with a new buffer.
@@ -65,7 +65,7 @@ pub(crate) fn seal<T: Serialize + ?Sized>(version: u8, value: &T) -> Vec<u8> {
 /// Verifies an envelope of any version up to `newest`, and returns its version and body.
 pub(crate) fn unwrap_body(newest: u8, bytes: &[u8]) -> Result<(u8, &[u8]), EnvelopeError> {
     let Some((header, body)) = bytes.split_first_chunk::<ENVELOPE_BYTES>() else {
-        return Err(EnvelopeError::CutOff { length: bytes.len() });
+        return Err(EnvelopeError::Truncated { length: bytes.len() });
     };
     let [version, stored @ ..] = *header;
     let (found, computed) = (u32::from_le_bytes(stored), checksum(version, body));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_told_apart_from_corruption() {
+    fn a_newer_version_is_distinguished_from_corruption() {
         let newer = seal(9, "x");
         assert_eq!(
             unseal::<String>(2, &newer),
@@ -117,14 +117,14 @@ mod tests {
     }
 
     #[test]
-    fn trailing_bytes_under_a_right_checksum_are_malformed() {
+    fn trailing_bytes_under_a_valid_checksum_are_malformed() {
         let long = seal(1, &(7u8, 8u8));
         assert_eq!(unseal::<u8>(1, &long), Err(EnvelopeError::Malformed));
     }
 
     proptest! {
         #[test]
-        fn every_value_survives_the_way_there_and_back(value in any::<(u64, Vec<u8>, String)>()) {
+        fn every_value_round_trips(value in any::<(u64, Vec<u8>, String)>()) {
             prop_assert_eq!(unseal::<(u64, Vec<u8>, String)>(1, &seal(1, &value)), Ok(value));
         }
 
@@ -140,7 +140,7 @@ mod tests {
         }
 
         #[test]
-        fn random_bytes_never_open(bytes in any::<Vec<u8>>()) {
+        fn random_bytes_never_decode(bytes in any::<Vec<u8>>()) {
             prop_assert!(unseal::<Vec<u8>>(1, &bytes).is_err());
         }
     }

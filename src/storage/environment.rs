@@ -135,7 +135,7 @@ impl Environment {
         let (path, length) = (directory.to_owned(), Arc::default());
         let (durability, damage) = (options.durability, DamageReport::default());
         let environment = Self { env, path, map_bytes, page_bytes, durability, length, damage };
-        environment.keep_a_hole();
+        environment.extend_hole();
         Ok(environment)
     }
 
@@ -146,7 +146,7 @@ impl Environment {
 
     /// Extends the hole at the end of the file if it has become too short. A failure is only
     /// logged.
-    fn keep_a_hole(&self) {
+    fn extend_hole(&self) {
         let used = self.used_bytes();
         let with = |hole: u64| used.saturating_add(hole).min(self.map_bytes);
         if self.length.load(Ordering::Relaxed) >= with(HOLE_BYTES_MIN) {
@@ -195,7 +195,7 @@ impl Environment {
         let txn = self.env.write_txn().map_err(|source| self.error("write to", source))?;
         // Extend the file only under the write lock. A concurrent commit could grow it beyond the
         // new length, and `set_len` would then truncate it.
-        self.keep_a_hole();
+        self.extend_hole();
         Ok(txn)
     }
 
@@ -203,7 +203,7 @@ impl Environment {
     pub(crate) fn commit(&self, txn: RwTxn<'_>) -> Result<(), StorageError> {
         txn.commit().map_err(|source| match source {
             heed::Error::Io(error) if error.raw_os_error() == Some(EIO) => {
-                let source = self.probe_room().err().filter(is_disk_full).unwrap_or(error);
+                let source = self.probe_free_space().err().filter(is_disk_full).unwrap_or(error);
                 self.error("commit to", heed::Error::Io(source))
             }
             source => self.error("commit to", source),
@@ -269,7 +269,7 @@ impl Environment {
 
     /// Tests whether a file can be written at the offset where the database file ends. LMDB returns
     /// EIO both for a failing disk and for a short write on a full disk, and this tells them apart.
-    fn probe_room(&self) -> io::Result<()> {
+    fn probe_free_space(&self) -> io::Result<()> {
         let end = self.used_bytes();
         let path = self.path.join(PROBE_NAME);
         let write = || {
@@ -354,7 +354,7 @@ pub(super) fn allocate_after(_file: &fs::File, _end: u64, _bytes: u64) -> io::Re
 
 /// The size and the free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DiskRoom {
+pub(crate) struct DiskSpace {
     /// The size of the file system.
     pub(crate) total_bytes: u64,
     /// The free space that is available to this process.
@@ -362,15 +362,15 @@ pub(crate) struct DiskRoom {
 }
 
 /// Returns the size and the free space of the file system that holds `path`, which must exist.
-pub(crate) fn disk_room(path: &Path) -> Result<DiskRoom, StorageError> {
+pub(crate) fn disk_room(path: &Path) -> Result<DiskSpace, StorageError> {
     if let Some((total_bytes, free_bytes)) = crate::failpoint::small_disk() {
-        return Ok(DiskRoom { total_bytes, free_bytes });
+        return Ok(DiskSpace { total_bytes, free_bytes });
     }
     // Unlike libc's, rustix's fields are 64 bits wide on every system.
     let found = rustix::fs::statvfs(path)
         .map_err(|source| StorageError::io("ask for the room of", path, source.into()))?;
     let block_bytes = found.f_frsize;
-    Ok(DiskRoom {
+    Ok(DiskSpace {
         total_bytes: found.f_blocks.saturating_mul(block_bytes),
         free_bytes: found.f_bavail.saturating_mul(block_bytes),
     })
@@ -385,15 +385,15 @@ const NO_FILE: i32 = -1;
 static FAULT_FILES: [AtomicI32; FAULT_FILES_MAX] =
     [const { AtomicI32::new(NO_FILE) }; FAULT_FILES_MAX];
 /// The previous handlers of these signals. They are restored once the marks are written.
-static FORMER: OnceLock<Vec<(libc::c_int, libc::sigaction)>> = OnceLock::new();
+static PREVIOUS_ACTIONS: OnceLock<Vec<(libc::c_int, libc::sigaction)>> = OnceLock::new();
 
 /// Keeps a file registered with the fault signal handler until it is dropped.
 #[derive(Debug)]
-pub(super) struct FaultWatch {
+pub(super) struct FaultRegistration {
     slot: usize,
 }
 
-impl Drop for FaultWatch {
+impl Drop for FaultRegistration {
     fn drop(&mut self) {
         FAULT_FILES[self.slot].store(NO_FILE, Ordering::SeqCst);
     }
@@ -402,12 +402,12 @@ impl Drop for FaultWatch {
 /// Registers the open file `descriptor`, so that a byte is written to it if this process dies of a
 /// fault signal. Returns `None` if too many files are registered. The file must stay open as long
 /// as the returned guard lives.
-pub(super) fn watch_faults(descriptor: RawFd) -> Option<FaultWatch> {
-    FORMER.get_or_init(|| FAULTS.into_iter().filter_map(handle_fault).collect());
+pub(super) fn register_fault_file(descriptor: RawFd) -> Option<FaultRegistration> {
+    PREVIOUS_ACTIONS.get_or_init(|| FAULTS.into_iter().filter_map(handle_fault).collect());
     let free = |file: &AtomicI32| {
         file.compare_exchange(NO_FILE, descriptor, Ordering::SeqCst, Ordering::SeqCst).is_ok()
     };
-    FAULT_FILES.iter().position(free).map(|slot| FaultWatch { slot })
+    FAULT_FILES.iter().position(free).map(|slot| FaultRegistration { slot })
 }
 
 fn handle_fault(signal: libc::c_int) -> Option<(libc::c_int, libc::sigaction)> {
@@ -416,12 +416,12 @@ fn handle_fault(signal: libc::c_int) -> Option<(libc::c_int, libc::sigaction)> {
     // it only loads atomics and makes system calls.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
-        let mut former: libc::sigaction = std::mem::zeroed();
+        let mut previous: libc::sigaction = std::mem::zeroed();
         action.sa_sigaction = handler as usize;
         // Run on Rust's alternate signal stack if the thread has one, because its own stack may
         // have overflowed.
         action.sa_flags = libc::SA_ONSTACK;
-        (libc::sigaction(signal, &action, &mut former) == 0).then_some((signal, former))
+        (libc::sigaction(signal, &action, &mut previous) == 0).then_some((signal, previous))
     }
 }
 
@@ -435,10 +435,10 @@ extern "C" fn on_fault(signal: libc::c_int) {
             let _written = unsafe { libc::write(descriptor, b"F".as_ptr().cast(), 1) };
         }
     }
-    for (former_signal, former) in FORMER.get().into_iter().flatten() {
-        if *former_signal == signal {
-            // SAFETY: `sigaction` is async-signal-safe, and `former` is a value that it returned.
-            unsafe { libc::sigaction(signal, former, std::ptr::null_mut()) };
+    for (previous_signal, previous) in PREVIOUS_ACTIONS.get().into_iter().flatten() {
+        if *previous_signal == signal {
+            // SAFETY: `sigaction` is async-signal-safe, and `previous` is a value that it returned.
+            unsafe { libc::sigaction(signal, previous, std::ptr::null_mut()) };
         }
     }
     // The signal recurs: the faulting instruction runs again, or `abort` raises its signal again.

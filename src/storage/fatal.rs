@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_first_failure_stays() {
+    async fn only_the_first_failure_is_kept() {
         let (sink, mut watch) = FatalSink::channel();
         assert!(watch.current().is_none());
         sink.report(Arc::new(StorageError::ThreadPanicked { name: "first" }));

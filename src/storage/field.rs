@@ -54,7 +54,7 @@ mod tests {
     const NUMBER: Field<4> = NAME.then();
 
     #[test]
-    fn fields_lie_one_after_the_other() {
+    fn fields_are_consecutive() {
         let mut record = [0; 7];
         NAME.put(&mut record, *b"ab");
         NUMBER.put(&mut record, 0x0102_0304_u32.to_be_bytes());

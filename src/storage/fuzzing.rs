@@ -26,7 +26,7 @@ use crate::types::{ClusterId, MembershipConfig};
 const VERSION: u8 = 1;
 
 /// Calls `attempt` with `bytes`, and again with `bytes` in an envelope with a valid checksum.
-pub(super) fn tried_twice(bytes: &[u8], attempt: impl Fn(&[u8])) {
+pub(super) fn try_raw_and_sealed(bytes: &[u8], attempt: impl Fn(&[u8])) {
     attempt(bytes);
     let mut sealed = envelope::seal(VERSION, &());
     sealed.extend_from_slice(bytes);
@@ -37,7 +37,7 @@ pub(super) fn tried_twice(bytes: &[u8], attempt: impl Fn(&[u8])) {
 
 /// Fuzzes the `IDENTITY` and `FORMAT` files of a data directory.
 pub fn data_directory(bytes: &[u8]) {
-    tried_twice(bytes, |bytes| {
+    try_raw_and_sealed(bytes, |bytes| {
         if let Ok(identity) = envelope::unseal::<Identity>(VERSION, bytes) {
             let again = envelope::unseal(VERSION, &envelope::seal(VERSION, &identity));
             assert_eq!(again, Ok(identity));
@@ -67,24 +67,24 @@ pub fn state_records(bytes: &[u8]) {
         encode_history_record(&mut again, &record);
         assert_eq!(again, bytes);
     }
-    tried_twice(bytes, |bytes| {
-        decodes_to_the_same(bytes, decode_meta, encode_meta);
-        decodes_to_the_same(bytes, decode_session, encode_session);
-        decodes_to_the_same(bytes, decode_member, encode_member);
-        decodes_to_the_same(bytes, decode_response, encode_response);
-        decodes_to_the_same(bytes, meta::decode_backfill, meta::encode_backfill);
-        decodes_to_the_same(bytes, meta::decode_tables, meta::encode_tables);
-        decodes_to_the_same(bytes, signatures::decode_signature, signatures::encode_signature);
+    try_raw_and_sealed(bytes, |bytes| {
+        assert_round_trip(bytes, decode_meta, encode_meta);
+        assert_round_trip(bytes, decode_session, encode_session);
+        assert_round_trip(bytes, decode_member, encode_member);
+        assert_round_trip(bytes, decode_response, encode_response);
+        assert_round_trip(bytes, meta::decode_backfill, meta::encode_backfill);
+        assert_round_trip(bytes, meta::decode_tables, meta::encode_tables);
+        assert_round_trip(bytes, signatures::decode_signature, signatures::encode_signature);
         let (decode, encode) =
             (node_registry::decode_node_registry, node_registry::encode_node_registry);
-        decodes_to_the_same(bytes, decode, encode);
+        assert_round_trip(bytes, decode, encode);
     });
     // The first byte is the length of a key, which determines the kind of record.
     let Some((length, rest)) = bytes.split_first() else { return };
     let Some((key, value)) = rest.split_at_checked(usize::from(*length)) else { return };
     // Any result is acceptable. Only a panic is a failure.
     let _ = (leases::decode_leased_key(key), signatures::decode_signature_key(key));
-    tried_twice(value, |value| {
+    try_raw_and_sealed(value, |value| {
         let _ = access::load(&mut Default::default(), key, value);
         let _ = leases::StoredLeases::default().add(key, value);
     });
@@ -173,7 +173,7 @@ fn read_to_the_end(bytes: &[u8]) {
     }
 }
 
-fn decodes_to_the_same<T: PartialEq + Debug>(
+fn assert_round_trip<T: PartialEq + Debug>(
     bytes: &[u8],
     decode: impl Fn(&[u8]) -> Result<T, LayoutError>,
     encode: impl Fn(&T) -> Vec<u8>,

@@ -36,15 +36,15 @@ pub(crate) const TAKEOVER: &str = "TAKEOVER";
 /// The audit log.
 pub(crate) const AUDIT: &str = "audit.log";
 /// The rotated audit log.
-pub(crate) const AUDIT_BEFORE: &str = "audit.log.1";
+pub(crate) const AUDIT_ROTATED: &str = "audit.log.1";
 /// The audit log of administrators' changes.
 pub(crate) const ADMIN: &str = "audit-admin.log";
 /// The rotated audit log of administrators' changes.
-pub(crate) const ADMIN_BEFORE: &str = "audit-admin.log.1";
+pub(crate) const ADMIN_ROTATED: &str = "audit-admin.log.1";
 /// The audit log of rejected requests.
 pub(crate) const REFUSED: &str = "audit-refused.log";
 /// The rotated audit log of rejected requests.
-pub(crate) const REFUSED_BEFORE: &str = "audit-refused.log.1";
+pub(crate) const REFUSED_ROTATED: &str = "audit-refused.log.1";
 
 /// The directory of the log.
 pub(crate) const LOG: &str = "log";

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use super::directory::{Identity, Joining, claim, format};
 use super::layout::meta::{self, BACKLOG_KEY, META_KEY, TABLES_KEY};
-use super::layout::node_registry::{ROSTER_KEY, decode_node_registry};
-use super::layout::{LayoutError, Place, Table, sealed_record};
+use super::layout::node_registry::{NODE_REGISTRY_KEY, decode_node_registry};
+use super::layout::{LayoutError, Table, TableId, sealed_record};
 use super::names::{CLAIM, DISTRUSTED, IDENTITY, LOG, PEERS, SNAPSHOTS, STATE, STOPPED};
 use super::pages::read_table;
 use super::snapshot::SnapshotFile;
@@ -57,14 +57,16 @@ fn check_state(path: &Path) -> Result<(), StorageError> {
     only_newer(SnapshotFile::open(&epoch.backfill_path()))?;
     let mut commands = 0;
     read_table(&epoch.path(), Table::Meta.name(), &mut |key, stored| {
-        let Ok((_, body)) = sealed_record::open(Place::Of(Table::Meta), key, stored) else {
+        let Ok((_, body)) = sealed_record::open(TableId::Of(Table::Meta), key, stored) else {
             return Ok(());
         };
         let decoded = match key {
             META_KEY => meta::decode_meta(body).map(drop),
             BACKLOG_KEY => meta::decode_backfill(body).map(drop),
             TABLES_KEY => meta::decode_tables(body).map(drop),
-            ROSTER_KEY => decode_node_registry(body).map(|it| commands = it.written_format()),
+            NODE_REGISTRY_KEY => {
+                decode_node_registry(body).map(|it| commands = it.written_format())
+            }
             _ => meta::check_key(key),
         };
         let Err(LayoutError::Envelope(error)) = decoded else { return Ok(()) };

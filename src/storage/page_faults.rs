@@ -6,7 +6,7 @@
 /// Returns the number of major page faults of this thread, or `None` if the platform does not count
 /// them per thread.
 #[cfg(target_os = "linux")]
-pub(crate) fn pages_waited_for() -> Option<u64> {
+pub(crate) fn major_page_faults() -> Option<u64> {
     let mut usage = std::mem::MaybeUninit::<libc::rusage>::uninit();
     // SAFETY: the pointer is valid for an `rusage`, which is fully initialized if the call returns
     // 0.
@@ -21,7 +21,7 @@ pub(crate) fn pages_waited_for() -> Option<u64> {
 
 /// This platform does not count page faults per thread.
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn pages_waited_for() -> Option<u64> {
+pub(crate) fn major_page_faults() -> Option<u64> {
     None
 }
 
@@ -30,12 +30,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_in_memory_is_not_waited_for() {
+    fn resident_memory_causes_no_major_faults() {
         let work = || {
-            let before = pages_waited_for().expect("Linux tells it");
+            let before = major_page_faults().expect("Linux tells it");
             let bytes = vec![7_u8; 1 << 20];
             assert_eq!(bytes.iter().map(|byte| u64::from(*byte)).sum::<u64>(), 7 << 20);
-            pages_waited_for().expect("Linux tells it") - before
+            major_page_faults().expect("Linux tells it") - before
         };
         // The first run may fault in pages of the program itself.
         work();

@@ -17,7 +17,7 @@ pub(crate) struct ReadAhead {
     /// The current window of the scan: its address divided by the window size.
     window: usize,
     /// At most one entry for each MiB of the file.
-    asked: HashSet<usize>,
+    prefetched: HashSet<usize>,
 }
 
 impl ReadAhead {
@@ -30,7 +30,7 @@ impl ReadAhead {
         }
         self.window = window;
         for window in [window, window + 1] {
-            if self.asked.insert(window) {
+            if self.prefetched.insert(window) {
                 will_need(window * WINDOW_BYTES);
             }
         }
@@ -54,17 +54,17 @@ pub(crate) mod tests {
     thread_local!(pub(crate) static REQUESTS: std::cell::Cell<usize> = Default::default());
 
     #[test]
-    fn each_part_is_asked_for_once_and_before_the_walk_comes_to_it() {
+    fn each_window_is_prefetched_once_before_the_scan_reaches_it() {
         let mut ahead = ReadAhead::default();
         let file = vec![7_u8; 4 * WINDOW_BYTES];
         let first = file.as_ptr().addr() / WINDOW_BYTES;
         for record in file[..2 * WINDOW_BYTES].chunks(1_000) {
             ahead.reached(record);
-            assert!(ahead.asked.contains(&(ahead.window + 1)));
+            assert!(ahead.prefetched.contains(&(ahead.window + 1)));
         }
         ahead.reached(&file);
         let last = file[2 * WINDOW_BYTES - 1..].as_ptr().addr() / WINDOW_BYTES;
-        assert_eq!(ahead.asked.len(), last - first + 2);
+        assert_eq!(ahead.prefetched.len(), last - first + 2);
         assert!(file.iter().all(|byte| *byte == 7));
     }
 }

@@ -12,7 +12,7 @@ use super::names::RESERVE;
 /// Removes the file from a data directory when the disk is full. Blocks.
 pub fn release_if_full(data_dir: &Path) {
     let is_full = disk_room(data_dir)
-        .is_ok_and(|room| room.free_bytes < reserve_file(room.total_bytes) / 8 * 3);
+        .is_ok_and(|disk| disk.free_bytes < reserve_file(disk.total_bytes) / 8 * 3);
     if is_full && fs::remove_file(data_dir.join(RESERVE)).is_ok() {
         tracing::warn!("the disk is full; released the reserved space");
     }
@@ -20,16 +20,16 @@ pub fn release_if_full(data_dir: &Path) {
 
 /// Reserves the space if plenty is free. It is released only at startup. A running node would use
 /// it up or lose it to the other program, and then could not restart. Blocks.
-pub(super) fn tend(data_dir: &Path) {
+pub(super) fn ensure_reserved(data_dir: &Path) {
     let path = data_dir.join(RESERVE);
     if fs::metadata(&path).is_ok_and(|file| file.blocks() > 0) {
         return;
     }
-    let Ok(room) = disk_room(data_dir) else { return };
-    if room.free_bytes > 2 * margin(room.total_bytes) {
+    let Ok(disk) = disk_room(data_dir) else { return };
+    if disk.free_bytes > 2 * margin(disk.total_bytes) {
         let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path);
         if let Err(error) =
-            file.and_then(|file| allocate_after(&file, 0, reserve_file(room.total_bytes)))
+            file.and_then(|file| allocate_after(&file, 0, reserve_file(disk.total_bytes)))
         {
             tracing::debug!(%error, "no space is reserved");
         }

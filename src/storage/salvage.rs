@@ -60,7 +60,7 @@ pub async fn save_from_directory(
     log: LogOptions,
     state: StateOptions,
 ) -> Result<Salvaged, StorageError> {
-    let in_the_way = |path: &Path| StorageError::NotEmpty {
+    let already_exists = |path: &Path| StorageError::NotEmpty {
         path: path.parent().unwrap_or(Path::new("")).to_owned(),
         found: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
     };
@@ -68,7 +68,7 @@ pub async fn save_from_directory(
     name.push(COPY_SUFFIX);
     let copy = PathBuf::from(name);
     if let Some(found) = [path, &copy].into_iter().find(|it| it.exists()) {
-        return Err(in_the_way(found));
+        return Err(already_exists(found));
     }
     // Holding the lock keeps a node from starting on the directory.
     let original = DataDir::open_existing(data_dir)?;

@@ -12,7 +12,7 @@ use crate::net::TlsClient;
 use crate::net::tls::{EtcdPeerFiles, system_ca};
 
 /// The sources of credentials. Without one, the library would ask the instance metadata service.
-const SOURCES: [&[Key]; 5] = [
+const CREDENTIAL_SOURCES: [&[Key]; 5] = [
     &[Key::AccessKeyId],
     &[Key::WebIdentityTokenFile, Key::RoleArn],
     &[Key::ContainerCredentialsRelativeUri],
@@ -44,7 +44,10 @@ pub(super) fn open(bucket: &str) -> Result<AmazonS3, String> {
             builder = builder.with_config(key, value);
         }
     }
-    if !SOURCES.iter().any(|keys| keys.iter().all(|key| builder.get_config_value(key).is_some())) {
+    if !CREDENTIAL_SOURCES
+        .iter()
+        .any(|keys| keys.iter().all(|key| builder.get_config_value(key).is_some()))
+    {
         return Err("no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or see docs/operations/archive.md".to_owned());
     }
     let ca = env::var_os("AWS_CA_BUNDLE")

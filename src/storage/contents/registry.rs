@@ -4,7 +4,7 @@ use std::io::Read;
 
 use crate::storage::SnapshotError;
 use crate::storage::layout::Table;
-use crate::storage::layout::node_registry::{ROSTER_KEY, decode_node_registry};
+use crate::storage::layout::node_registry::{NODE_REGISTRY_KEY, decode_node_registry};
 use crate::storage::snapshot::SnapshotReader;
 use crate::types::{ClusterId, StoreRegistry};
 
@@ -24,7 +24,7 @@ pub fn read_node_registry(
     let index = reader.header().last_log_id.map_or(0, |last| last.index);
     while let Some(mut chunk) = reader.next_chunk()? {
         while let Some((key, value)) = chunk.next_record()? {
-            if chunk.table == Table::Meta && key == ROSTER_KEY {
+            if chunk.table == Table::Meta && key == NODE_REGISTRY_KEY {
                 let reason = "its node registry cannot be decoded";
                 let registry = decode_node_registry(value);
                 let registry = registry.map_err(|_| SnapshotError::Contradiction { reason })?;

@@ -43,9 +43,9 @@ impl Revisions {
             return Ok(());
         }
         // Keep the margin free, because a node on the same disk stops when it is full.
-        let room = disk_room(&self.directory)?;
-        let has_room = room.free_bytes >= self.run_bytes() + margin(room.total_bytes);
-        let spilled = if has_room { self.spill() } else { Err(io::ErrorKind::StorageFull.into()) };
+        let disk = disk_room(&self.directory)?;
+        let has_space = disk.free_bytes >= self.run_bytes() + margin(disk.total_bytes);
+        let spilled = if has_space { self.spill() } else { Err(io::ErrorKind::StorageFull.into()) };
         spilled.map_err(|source| self.failed(source))
     }
 

@@ -28,40 +28,44 @@ pub(in crate::storage) const CLAIM_VERSION: u8 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Claims {
     /// The last claim that is known to be accepted, if any.
-    taken: Option<Claim>,
+    accepted: Option<Claim>,
     /// The nonces of the later starts, oldest first. Any of them may have been accepted.
-    since: Vec<u64>,
+    pending: Vec<u64>,
 }
 
 impl Claims {
     /// Merges in the last accepted claim according to the state. Returns whether it belongs to the
     /// same chain.
-    fn learn(&mut self, known: Option<Claim>) -> bool {
+    fn merge(&mut self, known: Option<Claim>) -> bool {
         let Some(known) = known else { return true };
-        if let Some(place) = self.since.iter().position(|nonce| *nonce == known.nonce) {
-            self.taken = Some(known);
+        if let Some(position) = self.pending.iter().position(|nonce| *nonce == known.nonce) {
+            self.accepted = Some(known);
             // Keep the later nonces, because one of them may have been accepted too.
-            self.since.drain(..=place);
+            self.pending.drain(..=position);
             return true;
         }
         // The state may lag behind the file, because a crash loses unflushed changes.
-        self.taken.is_some_and(|taken| taken == known || known.counter < taken.counter)
+        self.accepted.is_some_and(|accepted| accepted == known || known.counter < accepted.counter)
     }
 
     /// Adds a start. If too many starts are unconfirmed, the last nonce is reused. A copy could
     /// then pass for this directory, but the node is never locked out.
     fn start(&mut self, nonce: u64) -> StartClaim {
-        if self.since.len() + 1 < CLAIMS_CONTINUED_MAX {
-            self.since.push(nonce);
+        if self.pending.len() + 1 < CLAIMS_CONTINUED_MAX {
+            self.pending.push(nonce);
         }
-        let nonce = self.since.last().copied().unwrap_or(nonce);
-        let before = self.taken.map(|taken| taken.nonce);
-        let before = before.into_iter().chain(self.since.iter().copied());
+        let nonce = self.pending.last().copied().unwrap_or(nonce);
+        let before = self.accepted.map(|accepted| accepted.nonce);
+        let before = before.into_iter().chain(self.pending.iter().copied());
         let mut continues = [0; CLAIMS_CONTINUED_MAX];
-        for (place, before) in continues.iter_mut().zip(before.filter(|it| *it != nonce)) {
-            *place = before;
+        for (slot, before) in continues.iter_mut().zip(before.filter(|it| *it != nonce)) {
+            *slot = before;
         }
-        StartClaim { counter: self.taken.map_or(0, |taken| taken.counter) + 1, nonce, continues }
+        StartClaim {
+            counter: self.accepted.map_or(0, |accepted| accepted.counter) + 1,
+            nonce,
+            continues,
+        }
     }
 }
 
@@ -91,7 +95,7 @@ pub(in crate::storage) fn claim(
         None if known.is_none() => Claims::default(),
         None => return Err(StorageError::Missing { path }),
     };
-    if !claims.learn(known) {
+    if !claims.merge(known) {
         return Err(StorageError::PutBack { path });
     }
     let nonce = nonce.max(1);
@@ -101,15 +105,15 @@ pub(in crate::storage) fn claim(
 }
 
 /// Removes the record of all claims. Blocks.
-pub(in crate::storage) fn forget(path: &Path) -> Result<(), StorageError> {
+pub(in crate::storage) fn clear(path: &Path) -> Result<(), StorageError> {
     let path = path.join(CLAIM);
     durable_file::remove(&path)?;
     durable_file::sync_parent(&path)
 }
 
 /// Records that the claim was accepted. Durable on return. Blocks.
-pub(in crate::storage) fn taken(path: &Path, claim: Claim) -> Result<(), StorageError> {
-    let claims = Claims { taken: Some(claim), since: Vec::new() };
+pub(in crate::storage) fn accepted(path: &Path, claim: Claim) -> Result<(), StorageError> {
+    let claims = Claims { accepted: Some(claim), pending: Vec::new() };
     durable_file::replace(&path.join(CLAIM), &envelope::seal(CLAIM_VERSION, &claims))
 }
 
@@ -134,12 +138,12 @@ mod tests {
     }
 
     #[test]
-    fn each_start_continues_the_last_claim_taken_and_every_start_since() {
+    fn each_start_continues_the_last_accepted_claim_and_every_later_start() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
         let first = start(path, None, 10);
         assert_eq!((first.counter, first.nonce, before(&first)), (1, 10, vec![]));
-        taken(path, FIRST).unwrap();
+        accepted(path, FIRST).unwrap();
         let second = start(path, Some(FIRST), 20);
         assert_eq!((second.counter, second.nonce, before(&second)), (2, 20, vec![10]));
         let third = start(path, Some(FIRST), 30);
@@ -150,9 +154,9 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_lags_is_no_fault_and_one_that_is_ahead_is() {
+    fn the_state_may_lag_behind_the_file_but_not_be_ahead() {
         let directory = tempfile::tempdir().unwrap();
-        taken(directory.path(), Claim { counter: 5, nonce: 50 }).unwrap();
+        accepted(directory.path(), Claim { counter: 5, nonce: 50 }).unwrap();
         claim(directory.path(), Some(Claim { counter: 4, nonce: 40 }), 60).unwrap();
         claim(directory.path(), None, 61).unwrap();
         for (counter, nonce) in [(5, 51), (6, 70)] {
@@ -162,11 +166,11 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_gone_or_damaged_is_named() {
+    fn a_missing_or_corrupt_file_is_named_in_the_error() {
         let directory = tempfile::tempdir().unwrap();
         let gone = claim(directory.path(), Some(FIRST), 20).unwrap_err().to_string();
         assert!(gone.contains("CLAIM is missing"), "{gone}");
-        taken(directory.path(), FIRST).unwrap();
+        accepted(directory.path(), FIRST).unwrap();
         let path = directory.path().join(CLAIM);
         let mut bytes = std::fs::read(&path).unwrap();
         assert_eq!(bytes[5..], [1, 1, 10, 0], "pinned");
@@ -177,9 +181,9 @@ mod tests {
     }
 
     #[test]
-    fn starts_that_nobody_answers_are_bounded_and_never_shut_out() {
+    fn unconfirmed_starts_are_bounded_and_never_lock_the_node_out() {
         let directory = tempfile::tempdir().unwrap();
-        taken(directory.path(), FIRST).unwrap();
+        accepted(directory.path(), FIRST).unwrap();
         let starts: Vec<StartClaim> =
             (20..40).map(|nonce| start(directory.path(), Some(FIRST), nonce)).collect();
         let last = starts.last().unwrap();

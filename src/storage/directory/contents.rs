@@ -14,8 +14,8 @@ use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::auth::credentials::ROOT_CREDENTIALS_FILE;
 use crate::storage::names::TAKEOVER;
 use crate::storage::names::{
-    ADMIN, ADMIN_BEFORE, AUDIT, AUDIT_BEFORE, BACKUPS, CLAIM, DISTRUSTED, ETCD_MEMBER, FAULT,
-    FORMAT, IDENTITY, INCOMING, JOINING, LOCK, LOG, PEERS, REFUSED, REFUSED_BEFORE, RESERVE,
+    ADMIN, ADMIN_ROTATED, AUDIT, AUDIT_ROTATED, BACKUPS, CLAIM, DISTRUSTED, ETCD_MEMBER, FAULT,
+    FORMAT, IDENTITY, INCOMING, JOINING, LOCK, LOG, PEERS, REFUSED, REFUSED_ROTATED, RESERVE,
     RESTORED, SNAPSHOTS, STATE, STOPPED,
 };
 use crate::storage::{StorageError, durable_file};
@@ -39,11 +39,11 @@ pub(super) const REMOVED: [&str; 22] = [
     SNAPSHOTS,
     INCOMING,
     AUDIT,
-    AUDIT_BEFORE,
+    AUDIT_ROTATED,
     ADMIN,
-    ADMIN_BEFORE,
+    ADMIN_ROTATED,
     REFUSED,
-    REFUSED_BEFORE,
+    REFUSED_ROTATED,
     RESERVE,
     FAULT,
     LOCK,
@@ -139,17 +139,22 @@ fn check(path: &Path, is_tolerated: fn(&str) -> bool) -> Result<(), StorageError
     for entry in fs::read_dir(path).map_err(failed)? {
         let name = entry.map_err(failed)?.file_name();
         let name = name.to_string_lossy();
-        let whole = name.strip_suffix(durable_file::UNFINISHED_SUFFIX).unwrap_or(&name);
-        let is_part_of_key = whole != name && KEYS.iter().any(|key| whole.starts_with(key));
+        let final_name = name.strip_suffix(durable_file::UNFINISHED_SUFFIX).unwrap_or(&name);
+        let is_part_of_key =
+            final_name != name && KEYS.iter().any(|key| final_name.starts_with(key));
         let is_guard = name == ETCD_MEMBER && etcd_guard::exists(path);
-        if is_part_of_key || is_guard || BEFORE_FORMAT.contains(&whole) || is_tolerated(whole) {
+        if is_part_of_key
+            || is_guard
+            || BEFORE_FORMAT.contains(&final_name)
+            || is_tolerated(final_name)
+        {
             continue;
         }
-        if !SUBDIRECTORIES.contains(&whole) {
+        if !SUBDIRECTORIES.contains(&final_name) {
             let found = name.into_owned();
             return Err(StorageError::ForeignDirectory { path: path.to_owned(), found });
         }
-        if fs::read_dir(path.join(whole)).map_err(failed)?.next().is_some() {
+        if fs::read_dir(path.join(final_name)).map_err(failed)?.next().is_some() {
             return Err(StorageError::Missing { path: path.join(FORMAT) });
         }
     }
@@ -213,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_else_can_look_into_a_directory_that_is_made() {
+    fn a_new_directory_is_accessible_only_to_its_owner() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("deep").join("data");
         create_directories(&path).unwrap();

@@ -151,12 +151,12 @@ impl DataDir {
 
     /// Returns whether a process crashed by a fault signal while it used the directory, and the
     /// files have not been verified since.
-    pub(in crate::storage) fn is_suspect(&self) -> bool {
+    pub(in crate::storage) fn has_fault_mark(&self) -> bool {
         self.open.faults.is_set()
     }
 
     /// Clears the fault mark, once all files have been verified.
-    pub(in crate::storage) fn clear_suspicion(&self) -> Result<(), StorageError> {
+    pub(in crate::storage) fn clear_fault_mark(&self) -> Result<(), StorageError> {
         self.open.faults.clear(&self.open.path)
     }
 
@@ -176,12 +176,12 @@ impl DataDir {
 
     /// Records that this start's claim was accepted. Durable on return. Blocks.
     pub fn claim_taken(&self, claim: Claim) -> Result<(), StorageError> {
-        claim::taken(&self.open.path, claim)
+        claim::accepted(&self.open.path, claim)
     }
 
     /// Removes the record of all claims, before another node adopts the directory. Blocks.
-    pub(in crate::storage) fn forget_claims(&self) -> Result<(), StorageError> {
-        claim::forget(&self.open.path)
+    pub(in crate::storage) fn clear_claims(&self) -> Result<(), StorageError> {
+        claim::clear(&self.open.path)
     }
 
     /// The directory, as an absolute path.
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_creation_cut_short_is_done_again() {
+    fn an_interrupted_creation_is_repeated() {
         let (_parent, path) = created();
         fs::remove_file(path.join(FORMAT)).unwrap();
         fs::write(path.join("FORMAT.unfinished"), "chain").unwrap();
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_lost_a_part_is_refused_by_the_part_s_name() {
+    fn a_missing_part_of_a_directory_is_named_in_the_error() {
         let (_parent, path) = created();
         fs::remove_file(path.join(IDENTITY)).unwrap();
         assert!(refusal(&path).contains("IDENTITY is missing"), "{}", refusal(&path));
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_somebody_else_is_refused_and_left_as_it_is() {
+    fn a_foreign_directory_is_rejected_and_left_unchanged() {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("thesis.tex"), "x").unwrap();
         let message = refusal(directory.path());

@@ -13,7 +13,7 @@ use std::fs::File;
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 
-use crate::storage::environment::{FaultWatch, watch_faults};
+use crate::storage::environment::{FaultRegistration, register_fault_file};
 use crate::storage::names::FAULT;
 use crate::storage::{StorageError, durable_file};
 
@@ -22,7 +22,7 @@ use crate::storage::{StorageError, durable_file};
 pub(in crate::storage) struct FaultMark {
     file: File,
     // Registers the file with the signal handler.
-    _watch: Option<FaultWatch>,
+    _watch: Option<FaultRegistration>,
 }
 
 impl FaultMark {
@@ -35,7 +35,7 @@ impl FaultMark {
         if is_new {
             durable_file::sync_parent(&path)?;
         }
-        let watch = watch_faults(file.as_raw_fd());
+        let watch = register_fault_file(file.as_raw_fd());
         Ok(Self { file, _watch: watch })
     }
 
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_death_by_a_fault_is_remembered_until_it_is_looked_into() {
+    fn a_crash_by_a_fault_signal_is_marked_until_the_mark_is_cleared() {
         let directory = tempfile::tempdir().expect("a directory");
         let mark = FaultMark::open(directory.path()).expect("a mark");
         assert!(!mark.is_set());

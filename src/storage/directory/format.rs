@@ -93,10 +93,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         write(directory.path()).unwrap();
         assert!(check(directory.path()).unwrap());
-        let whole = fs::read(directory.path().join(FORMAT)).unwrap();
-        assert_eq!(whole, b"chainfire data format 1 e425f5aa\n");
-        for bit in 0..whole.len() * 8 {
-            let mut flipped = whole.clone();
+        let intact = fs::read(directory.path().join(FORMAT)).unwrap();
+        assert_eq!(intact, b"chainfire data format 1 e425f5aa\n");
+        for bit in 0..intact.len() * 8 {
+            let mut flipped = intact.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(parse_line(&flipped), None, "bit {bit}");
         }

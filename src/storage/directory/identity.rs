@@ -67,7 +67,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_is_named() {
+    fn a_flipped_bit_is_reported_as_corruption() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("IDENTITY");
         identity().write(&path).unwrap();

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_made_beside_the_record_and_nothing_stays_of_a_discarded_join() {
+    fn a_directory_is_created_around_the_record_and_a_discarded_join_leaves_nothing() {
         let parent = tempfile::tempdir().unwrap();
         let path = parent.path().join("data");
         joining().write(&path).unwrap();
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_completed_join_is_forgotten() {
+    fn completing_a_join_removes_its_record() {
         let directory = tempfile::tempdir().unwrap();
         joining().write(directory.path()).unwrap();
         Joining::complete(directory.path()).unwrap();

@@ -28,7 +28,7 @@ fn table(environment: &Environment) -> Database<'static, Str, Str> {
 }
 
 #[test]
-fn what_was_committed_is_there_after_a_reopen() {
+fn commits_survive_a_reopen() {
     for durability in [Durability::EveryCommit, Durability::OnDemand] {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("env");
@@ -59,7 +59,7 @@ fn a_second_open_in_this_process_is_an_error() {
 }
 
 #[test]
-fn records_and_free_lists_that_shrank_in_their_transaction_are_no_damage() {
+fn records_and_free_lists_that_shrank_in_their_transaction_are_valid() {
     // Freeing about this many pages makes LMDB reserve one more for its free list than it then
     // needs.
     for pages in 1_010..1_024 {

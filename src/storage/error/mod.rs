@@ -350,7 +350,7 @@ mod tests {
 
     /// ENOSPC, EDQUOT and EFBIG on Linux.
     #[test]
-    fn every_way_a_disk_can_be_full_is_called_a_full_disk() {
+    fn every_out_of_space_error_is_reported_as_a_full_disk() {
         for code in [28, 122, 27] {
             let raw = || io::Error::from_raw_os_error(code);
             let direct = StorageError::io("write", Path::new("/d"), raw());
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_state_is_told_from_a_damaged_log_and_from_a_disk_that_refuses() {
+    fn a_corrupt_state_is_distinguished_from_a_corrupt_log_and_from_io_errors() {
         let data = Path::new("/d");
         let corrupt = |path: &str| StorageError::Corrupt {
             what: "a record",

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_loaded_and_a_record_in_another_place_is_refused() {
+    fn records_round_trip_and_are_rejected_under_another_key() {
         let mut loaded = AccessTables::default();
         let written = AccessTables::default().edited(7, &edits());
         for (key, value) in edits().iter().map(encode_edit).chain([encode_revision(7)]) {

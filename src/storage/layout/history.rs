@@ -79,7 +79,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_record_survives_the_way_there_and_back(
+        fn a_record_round_trips(
             live in prop::option::of(live_versions()),
             (depth, pointers) in chains(),
             key in prop::collection::vec(any::<u8>(), 0..300),

@@ -72,7 +72,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_record_survives_the_way_there_and_back(
+        fn a_record_round_trips(
             revision in revisions(),
             live in prop::option::of(live_versions()),
             (depth, pointers) in chains(),

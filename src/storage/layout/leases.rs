@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Leases are renewed constantly, and a renewal changes only the deadline. So deadlines are stored
-//! together in groups. Each lease has a slot, and one record holds the `GROUP_PLACES` slots from
-//! `GROUP_PLACES * group` on. The value of an unused slot is meaningless. No lease has an ID in the
+//! together in groups. Each lease has a slot, and one record holds the `GROUP_SLOTS` slots from
+//! `GROUP_SLOTS * group` on. The value of an unused slot is meaningless. No lease has an ID in the
 //! range of the groups' keys. Before command format 2, all IDs are positive.
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use crate::types::{LeaseId, Principal};
 const VERSION: u8 = 2;
 
 /// The number of deadlines in one record, chosen so that the record fits in a page.
-pub(crate) const GROUP_PLACES: usize = 500;
+pub(crate) const GROUP_SLOTS: usize = 500;
 
 /// Marks the key of a group.
 const IS_GROUP: u64 = 1 << 63;
@@ -42,7 +42,7 @@ pub(crate) struct StoredLease {
     /// Its TTL, in milliseconds of replicated time.
     pub(crate) ttl_ms: u64,
     /// The slot of its deadline.
-    pub(crate) place: u64,
+    pub(crate) slot: u64,
 }
 
 /// All records of the table `leases`.
@@ -64,7 +64,7 @@ impl StoredLeases {
             return Ok(());
         }
         let (deadlines, rest) = value.as_chunks::<8>();
-        if deadlines.len() != GROUP_PLACES || !rest.is_empty() {
+        if deadlines.len() != GROUP_SLOTS || !rest.is_empty() {
             return Err(LayoutError::Length { length: value.len() });
         }
         let deadlines = deadlines.iter().map(|deadline| u64::from_le_bytes(*deadline));
@@ -109,12 +109,12 @@ mod tests {
 
     #[test]
     fn the_bytes_are_pinned() {
-        let lease = StoredLease { owner: Principal("ann".to_owned()), ttl_ms: 300, place: 5 };
+        let lease = StoredLease { owner: Principal("ann".to_owned()), ttl_ms: 300, slot: 5 };
         let (key, value) = lease_record(0x0102, &lease);
         let value = value.expect("it is there");
         assert_eq!(key, [0, 0, 0, 0, 0, 0, 1, 2]);
         assert_eq!(value[envelope::ENVELOPE_BYTES..], [3, b'a', b'n', b'n', 0xac, 2, 5]);
-        let deadlines: Vec<u64> = (0..GROUP_PLACES as u64).collect();
+        let deadlines: Vec<u64> = (0..GROUP_SLOTS as u64).collect();
         let (group_key, group) = group_record(3, &deadlines);
         let group = group.expect("it is there");
         assert_eq!(group_key, [0x80, 0, 0, 0, 0, 0, 0, 3]);

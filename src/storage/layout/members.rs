@@ -66,7 +66,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_member_survives_the_way_there_and_back(
+        fn a_member_round_trips(
             node in any::<u64>(), name in ".*", peer in ".*", client in ".*",
         ) {
             let record = member(&name, &peer, &client);

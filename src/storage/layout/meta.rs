@@ -19,7 +19,7 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{LayoutError, Place};
+use super::{LayoutError, TableId};
 use crate::machine::Forgotten;
 use crate::storage::envelope::{self, EnvelopeError};
 use crate::types::{LogId, MembershipConfig, Revision, StagedDelete, StateHash};
@@ -49,7 +49,7 @@ pub(crate) fn is_local(key: &[u8]) -> bool {
 
 /// Refuses a key that this release does not know.
 pub(crate) fn check_key(key: &[u8]) -> Result<(), LayoutError> {
-    if [META_KEY, BACKLOG_KEY, TABLES_KEY, super::node_registry::ROSTER_KEY].contains(&key) {
+    if [META_KEY, BACKLOG_KEY, TABLES_KEY, super::node_registry::NODE_REGISTRY_KEY].contains(&key) {
         return Ok(());
     }
     let newest = LAYOUT_VERSION;
@@ -164,8 +164,8 @@ pub(crate) fn decode_backfill(bytes: &[u8]) -> Result<BackfillMark, LayoutError>
 /// Facts about the tables, stored under a checksum because LMDB's own pages have none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TablesRecord {
-    /// The number of records in each table, indexed by [`Place`](Place).
-    pub(crate) counts: [u64; Place::ALL.len()],
+    /// The number of records in each table, indexed by [`TableId`](TableId).
+    pub(crate) counts: [u64; TableId::ALL.len()],
     /// The link to the last record of `keys`.
     pub(crate) keys_end: u32,
 }
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_layout_is_told_apart() {
+    fn a_newer_layout_is_detected() {
         let newer =
             |found, newest| LayoutError::Envelope(EnvelopeError::NewerVersion { found, newest });
         let bytes = envelope::seal(LAYOUT_VERSION + 1, &StateMeta::empty());
@@ -281,7 +281,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_meta_record_survives_the_way_there_and_back(
+        fn a_meta_record_round_trips(
             numbers in any::<[u64; 7]>(), sub in any::<u32>(), complete in any::<bool>(),
             hash in any::<[u8; 16]>(),
         ) {

@@ -37,14 +37,14 @@ pub(crate) mod leases;
 pub(crate) mod members;
 pub(crate) mod meta;
 pub(crate) mod node_registry;
-mod place;
 pub(crate) mod responses;
 pub(crate) mod sealed_record;
 pub(crate) mod sessions;
 pub(crate) mod signatures;
+mod table_id;
 pub(crate) mod version;
 
-pub(crate) use place::Place;
+pub(crate) use table_id::TableId;
 
 use crate::types::limits::{
     ENVELOPE_BYTES_MAX, KEY_BYTES_MAX, REQUEST_BYTES_CEILING, TXN_ANSWER_BYTES_MAX,
@@ -65,7 +65,7 @@ pub(crate) enum Table {
     Keys,
     History,
     Sessions,
-    Answers,
+    Responses,
     Members,
     Meta,
     Access,
@@ -81,7 +81,7 @@ impl Table {
         Self::Keys,
         Self::History,
         Self::Sessions,
-        Self::Answers,
+        Self::Responses,
         Self::Members,
         Self::Meta,
         Self::Access,
@@ -97,7 +97,7 @@ impl Table {
             Self::Keys => "keys",
             Self::History => "history",
             Self::Sessions => "sessions",
-            Self::Answers => "answers",
+            Self::Responses => "answers",
             Self::Members => "members",
             Self::Meta => "meta",
             Self::Access => "access",

@@ -24,7 +24,7 @@ const VERSION_WITH_ID: u8 = 2;
 const VERSION: u8 = 3;
 
 /// The record's key.
-pub(crate) const ROSTER_KEY: &[u8] = b"roster";
+pub(crate) const NODE_REGISTRY_KEY: &[u8] = b"roster";
 
 /// Encodes the registry in the oldest version that can hold it.
 pub(crate) fn encode_node_registry(node_registry: &StoreRegistry) -> Vec<u8> {

@@ -50,7 +50,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_answer_survives_the_way_there_and_back(value in any::<Vec<u8>>()) {
+        fn a_response_round_trips(value in any::<Vec<u8>>()) {
             let kv = KeyValue {
                 key: "key".into(),
                 value: value.into(),

@@ -10,7 +10,7 @@
 //! key or in the wrong table. Snapshot files store only the bodies, because their chunks have
 //! checksums of their own.
 
-use super::{Place, VALUE_BYTES_MAX};
+use super::{TableId, VALUE_BYTES_MAX};
 use crate::failpoint::{Fault, planted};
 
 /// The length of the checksum.
@@ -66,7 +66,7 @@ pub(crate) fn link_to(key: &[u8]) -> u32 {
 /// Verifies a value stored under `key`, and returns its link and body. The link is 0 in a table
 /// without links.
 pub(crate) fn open<'a>(
-    place: Place,
+    table_id: TableId,
     key: &[u8],
     stored: &'a [u8],
 ) -> Result<(u32, &'a [u8]), RecordError> {
@@ -78,11 +78,11 @@ pub(crate) fn open<'a>(
     if body.len() > VALUE_BYTES_MAX + LINK_BYTES {
         return Err(RecordError::Length { length });
     }
-    let (found, computed) = (u32::from_le_bytes(*found), checksum(place, key, body));
+    let (found, computed) = (u32::from_le_bytes(*found), checksum(table_id, key, body));
     if found != computed && !planted(Fault::NoChecksum) {
         return Err(RecordError::Checksum { found, computed });
     }
-    if !place.is_linked() {
+    if !table_id.is_linked() {
         return Ok((NO_LINK, body));
     }
     let split = body.split_first_chunk::<LINK_BYTES>();
@@ -92,7 +92,7 @@ pub(crate) fn open<'a>(
 
 /// Replaces the contents of `buffer` with the stored form of a record.
 pub(crate) fn seal(
-    place: Place,
+    table_id: TableId,
     key: &[u8],
     link: Option<u32>,
     body: &[&[u8]],
@@ -104,15 +104,15 @@ pub(crate) fn seal(
         buffer.extend_from_slice(&link.to_le_bytes());
     }
     body.iter().for_each(|part| buffer.extend_from_slice(part));
-    let checksum = checksum(place, key, &buffer[CHECKSUM_BYTES..]);
+    let checksum = checksum(table_id, key, &buffer[CHECKSUM_BYTES..]);
     buffer[..CHECKSUM_BYTES].copy_from_slice(&checksum.to_le_bytes());
 }
 
 /// Computes the checksum over the table, the key and the bytes after the checksum field.
-fn checksum(place: Place, key: &[u8], rest: &[u8]) -> u32 {
+fn checksum(table_id: TableId, key: &[u8], rest: &[u8]) -> u32 {
     // The table number and the key length seed the CRC. The key length is needed so that moving a
     // byte from the end of the key to the start of the value changes the checksum.
-    let start = (usize::from(place.number()) << 16) | (key.len() & 0xffff);
+    let start = (usize::from(table_id.number()) << 16) | (key.len() & 0xffff);
     let mut hasher = crc32fast::Hasher::new_with_initial(start as u32);
     hasher.update(key);
     hasher.update(rest);
@@ -129,12 +129,12 @@ impl CheckedRecords {
     /// Verifies a record and its link, and returns its body.
     pub(crate) fn check<'a>(
         &mut self,
-        place: Place,
+        table_id: TableId,
         key: &[u8],
         stored: &'a [u8],
     ) -> Result<&'a [u8], RecordError> {
-        let (linked, body) = open(place, key, stored)?;
-        if place.is_linked() {
+        let (linked, body) = open(table_id, key, stored)?;
+        if table_id.is_linked() {
             let found = std::mem::replace(&mut self.keys_end, link_to(key));
             if linked != found {
                 return Err(RecordError::Link { linked, found });
@@ -156,9 +156,9 @@ mod tests {
     use super::*;
     use crate::storage::layout::Table;
 
-    fn sealed(place: Place, key: &[u8], body: &[u8]) -> Vec<u8> {
+    fn sealed(table_id: TableId, key: &[u8], body: &[u8]) -> Vec<u8> {
         let mut buffer = Vec::new();
-        seal(place, key, place.is_linked().then_some(7), &[body], &mut buffer);
+        seal(table_id, key, table_id.is_linked().then_some(7), &[body], &mut buffer);
         buffer
     }
 
@@ -166,49 +166,49 @@ mod tests {
 
     #[test]
     fn the_bytes_are_pinned() {
-        let stored = sealed(Place::Of(Table::History), b"key", b"body");
+        let stored = sealed(TableId::Of(Table::History), b"key", b"body");
         assert_eq!(stored, [&CHECKSUM[..], b"body"].concat());
-        let linked = sealed(Place::Of(Table::Keys), b"key", b"body");
+        let linked = sealed(TableId::Of(Table::Keys), b"key", b"body");
         assert_eq!(linked[CHECKSUM_BYTES..], *b"\x07\0\0\0body");
-        let other = sealed(Place::Recent, b"key", b"body");
+        let other = sealed(TableId::Recent, b"key", b"body");
         assert_ne!(other[..CHECKSUM_BYTES], CHECKSUM);
     }
 
     #[test]
-    fn a_length_that_no_record_has_is_refused_before_its_bytes_are_read() {
-        let place = Place::Of(Table::Keys);
-        assert_eq!(open(place, b"k", &[1, 2, 3]), Err(RecordError::Length { length: 3 }));
+    fn an_invalid_length_is_rejected_before_the_record_is_read() {
+        let table_id = TableId::Of(Table::Keys);
+        assert_eq!(open(table_id, b"k", &[1, 2, 3]), Err(RecordError::Length { length: 3 }));
         let long = vec![0; VALUE_BYTES_MAX + CHECKSUM_BYTES + LINK_BYTES + 1];
-        assert_eq!(open(place, b"k", &long), Err(RecordError::Length { length: long.len() }));
+        assert_eq!(open(table_id, b"k", &long), Err(RecordError::Length { length: long.len() }));
     }
 
     proptest! {
         #[test]
-        fn a_flipped_bit_anywhere_is_found(
+        fn a_flipped_bit_anywhere_is_detected(
             key in prop::collection::vec(any::<u8>(), 1..40),
             body in prop::collection::vec(any::<u8>(), 0..300),
             bit in any::<prop::sample::Index>(),
         ) {
-            let place = Place::Of(Table::Keys);
-            let stored = sealed(place, &key, &body);
-            prop_assert_eq!(open(place, &key, &stored), Ok((7, &body[..])));
+            let table_id = TableId::Of(Table::Keys);
+            let stored = sealed(table_id, &key, &body);
+            prop_assert_eq!(open(table_id, &key, &stored), Ok((7, &body[..])));
             let mut damaged = [&key[..], &stored].concat();
             let bit = bit.index(damaged.len() * 8);
             damaged[bit / 8] ^= 1 << (bit % 8);
             let (damaged_key, damaged_stored) = damaged.split_at(key.len());
-            prop_assert!(open(place, damaged_key, damaged_stored).is_err());
-            prop_assert!(open(Place::Of(Table::History), &key, &stored).is_err());
+            prop_assert!(open(table_id, damaged_key, damaged_stored).is_err());
+            prop_assert!(open(TableId::Of(Table::History), &key, &stored).is_err());
         }
 
         #[test]
-        fn a_byte_between_key_and_body_belongs_to_one_of_them(
+        fn moving_a_byte_from_the_key_to_the_body_is_detected(
             bytes in prop::collection::vec(any::<u8>(), 2..60), at in any::<prop::sample::Index>(),
         ) {
-            let place = Place::Of(Table::Keys);
+            let table_id = TableId::Of(Table::Keys);
             let at = 1 + at.index(bytes.len() - 1);
-            let stored = sealed(place, &bytes[..at], &bytes[at..]);
+            let stored = sealed(table_id, &bytes[..at], &bytes[at..]);
             let moved = [&stored[..CHECKSUM_BYTES], &bytes[at - 1..]].concat();
-            prop_assert!(open(place, &bytes[..at - 1], &moved).is_err());
+            prop_assert!(open(table_id, &bytes[..at - 1], &moved).is_err());
         }
     }
 }

@@ -17,7 +17,7 @@ const VERSION: u8 = 1;
 
 /// The longest encoded response that is stored in the session's record. A longer one is stored in
 /// `answers`, so that the client's next write does not rewrite it.
-pub(crate) const INLINE_ANSWER_BYTES_MAX: usize = 1_024;
+pub(crate) const INLINE_RESPONSE_BYTES_MAX: usize = 1_024;
 
 /// One client's session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +75,7 @@ impl ResponseRecord {
 impl ResponseSlot {
     /// Returns whether this is an inline response that belongs in the `answers` table.
     pub(crate) fn is_long(&self) -> bool {
-        matches!(self, Self::Inline(response) if response_bytes(response) > INLINE_ANSWER_BYTES_MAX)
+        matches!(self, Self::Inline(response) if response_bytes(response) > INLINE_RESPONSE_BYTES_MAX)
     }
 }
 
@@ -146,7 +146,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_session_survives_the_way_there_and_back(
+        fn a_session_round_trips(
             last_active_ms in any::<u64>(),
             responses in prop::collection::vec((any::<u64>(), prop::option::of(any::<u64>())), 0..9),
         ) {
@@ -170,7 +170,7 @@ mod tests {
         }
 
         #[test]
-        fn a_client_survives_the_way_there_and_back(client in any::<u128>()) {
+        fn a_client_round_trips(client in any::<u128>()) {
             let client = ClientId(client);
             prop_assert_eq!(decode_client(&encode_client(client)), Ok(client));
         }

@@ -213,7 +213,7 @@ pub(super) mod tests {
 
     proptest! {
         #[test]
-        fn a_version_survives_the_way_there_and_back(
+        fn a_version_round_trips(
             live in prop::option::of(live_versions()), (depth, pointers) in chains(),
         ) {
             let record = VersionRecord { live, depth, pointers: Pointers::new(&pointers) };

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! [crc32: u32, over the rest of the block][magic "CFJ2"][salt: u64]
-//! [number: u64][part: u32][bytes: u32][last term: u64][last index + 1: u64][body, zeros]
+//! [number: u64][ordinal: u32][bytes: u32][last term: u64][last index + 1: u64][body, zeros]
 //! ```
 //!
-//! Integers are little-endian. `number` is the record's number, `part` is the block's index in the
+//! Integers are little-endian. `number` is the record's number, `ordinal` is the block's index in the
 //! record, and `bytes` is the length of the record's whole body. `last` is the log's last entry
 //! after the record, or 0 if the log is empty. A block with number 0 belongs to no record. It is a
 //! filler in a new segment, or the header of a segment in log format 2.
@@ -16,7 +16,7 @@
 //!   blocks, and writing a block leaves either the old or the new one. So an invalid block, such as
 //!   zeros or one with a flipped bit, always means corruption.
 //! - A block is identified by its header, not by its offset. A misdirected write is detected by its
-//!   `number` and `part`.
+//!   `number` and `ordinal`.
 
 use crate::storage::field::Field;
 use crate::types::LogId;
@@ -29,8 +29,8 @@ const CHECKSUM: Field<4> = Field::at(0);
 const MAGIC: Field<4> = CHECKSUM.then();
 const SALT: Field<8> = MAGIC.then();
 const NUMBER: Field<8> = SALT.then();
-const PLACE: Field<4> = NUMBER.then();
-const BYTES: Field<4> = PLACE.then();
+const ORDINAL: Field<4> = NUMBER.then();
+const BYTES: Field<4> = ORDINAL.then();
 const LAST_TERM: Field<8> = BYTES.then();
 const LAST_END: Field<8> = LAST_TERM.then();
 
@@ -50,7 +50,7 @@ pub(super) struct Header {
     /// The record's number, or 0 if the block belongs to no record.
     pub(super) number: u64,
     /// The block's index in the record. In a segment's header, the number of the segment.
-    pub(super) place: u32,
+    pub(super) ordinal: u32,
     /// The length of the record's body.
     pub(super) bytes: u32,
     /// The log's last entry after this record.
@@ -73,7 +73,7 @@ pub(super) fn blocks_of(body_bytes: usize) -> usize {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Block<'bytes> {
     /// A valid block, with its part of the body and any padding.
-    Whole(Header, &'bytes [u8]),
+    Valid(Header, &'bytes [u8]),
     /// The length, the magic number or the checksum is wrong.
     Damaged,
 }
@@ -94,11 +94,11 @@ pub(super) fn read(block: &[u8]) -> Block<'_> {
     let header = Header {
         salt: long(SALT),
         number: long(NUMBER),
-        place: short(PLACE),
+        ordinal: short(ORDINAL),
         bytes: short(BYTES),
         last,
     };
-    Block::Whole(header, &block[HEADER_BYTES..])
+    Block::Valid(header, &block[HEADER_BYTES..])
 }
 
 /// Writes the header and the checksum into `block`, which already holds its body.
@@ -107,7 +107,7 @@ pub(super) fn seal(block: &mut [u8], header: &Header) {
     MAGIC.put(block, CFJ2);
     SALT.put(block, header.salt.to_le_bytes());
     NUMBER.put(block, header.number.to_le_bytes());
-    PLACE.put(block, header.place.to_le_bytes());
+    ORDINAL.put(block, header.ordinal.to_le_bytes());
     BYTES.put(block, header.bytes.to_le_bytes());
     LAST_TERM.put(block, term.to_le_bytes());
     LAST_END.put(block, end.to_le_bytes());
@@ -116,9 +116,9 @@ pub(super) fn seal(block: &mut [u8], header: &Header) {
 }
 
 /// Returns `bytes` of filler blocks.
-pub(super) fn filling(bytes: usize, salt: u64) -> Vec<u8> {
+pub(super) fn fillers(bytes: usize, salt: u64) -> Vec<u8> {
     let mut block = vec![0; BLOCK_BYTES];
-    seal(&mut block, &Header { salt, number: 0, place: 0, bytes: 0, last: None });
+    seal(&mut block, &Header { salt, number: 0, ordinal: 0, bytes: 0, last: None });
     block.repeat(bytes / BLOCK_BYTES)
 }
 
@@ -153,7 +153,7 @@ mod tests {
     const HEADER: Header = Header {
         salt: 0x0102_0304_0506_0708,
         number: 9,
-        place: 1,
+        ordinal: 1,
         bytes: 5000,
         last: Some(LogId { term: 3, index: 299 }),
     };
@@ -166,12 +166,12 @@ mod tests {
         assert_eq!(block[8..24], [8, 7, 6, 5, 4, 3, 2, 1, 9, 0, 0, 0, 0, 0, 0, 0]);
         assert_eq!(block[24..32], [1, 0, 0, 0, 0x88, 0x13, 0, 0]);
         assert_eq!(block[32..48], [3, 0, 0, 0, 0, 0, 0, 0, 44, 1, 0, 0, 0, 0, 0, 0]);
-        assert_eq!(read(&block), Block::Whole(HEADER, &block[HEADER_BYTES..]));
+        assert_eq!(read(&block), Block::Valid(HEADER, &block[HEADER_BYTES..]));
         assert_eq!(HEADER.blocks(), 2);
     }
 
     #[test]
-    fn a_flipped_bit_is_damage_wherever_it_is_and_so_are_zeros_and_a_cut() {
+    fn a_flipped_zeroed_or_truncated_block_is_corrupt() {
         let mut block = vec![7; BLOCK_BYTES];
         seal(&mut block, &HEADER);
         let (header, body) = (0..HEADER_BYTES * 8, HEADER_BYTES * 8..BLOCK_BYTES * 8);

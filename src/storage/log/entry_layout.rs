@@ -176,7 +176,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_entry_survives_the_way_there_and_back(entry in any_entry()) {
+        fn every_entry_round_trips(entry in any_entry()) {
             prop_assert_eq!(decode(entry.log_id.index, &encoded(&entry)), Ok(entry));
         }
 
@@ -194,7 +194,7 @@ mod tests {
         }
 
         #[test]
-        fn every_cut_is_detected(entry in any_entry(), cut in any::<prop::sample::Index>()) {
+        fn every_truncation_is_detected(entry in any_entry(), cut in any::<prop::sample::Index>()) {
             let bytes = encoded(&entry);
             let cut = cut.index(bytes.len());
             prop_assert!(decode(entry.log_id.index, &bytes[..cut]).is_err());

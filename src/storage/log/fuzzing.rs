@@ -6,13 +6,13 @@ use std::path::Path;
 use super::database::{journal, meta_layout};
 use super::{LogBuilder, entry_layout};
 use crate::consensus::entry_to_openraft;
-use crate::storage::fuzzing::{body, tried_twice};
+use crate::storage::fuzzing::{body, try_raw_and_sealed};
 use crate::storage::names::DATABASE;
 use crate::types::{LogEntry, LogEntryPayload, LogId, MembershipConfig};
 
 /// Fuzzes a log entry. Whatever decodes must round-trip.
 pub fn entry(bytes: &[u8]) {
-    tried_twice(bytes, |bytes| {
+    try_raw_and_sealed(bytes, |bytes| {
         // Expect the index that the input holds.
         let index = match entry_layout::decode(u64::MAX, bytes) {
             Err(entry_layout::EntryError::Misplaced { found }) => found,
@@ -62,7 +62,7 @@ pub fn journal(bytes: &[u8]) {
 /// Fuzzes the records of the `meta` table.
 pub fn records(bytes: &[u8]) {
     let path = Path::new("/fuzzed");
-    tried_twice(bytes, |bytes| {
+    try_raw_and_sealed(bytes, |bytes| {
         // Any result is acceptable. Only a panic is a failure.
         let _ = meta_layout::decode::<meta_layout::FormatRecord>(path, bytes);
         let _ = meta_layout::decode::<meta_layout::LogRecord>(path, bytes);

@@ -23,7 +23,7 @@ use super::rebuild;
 use super::recovered::{LostRecord, Recovered};
 use super::segments::{SegmentWriter, Segments};
 use super::tail::{self, Tail};
-use super::write::{Outcome, Pending, Task, Waiting, Write};
+use super::write::{Outcome, Pending, QueuedWrite, Waiter, Write};
 use crate::clock;
 use crate::consensus::{RaftEntry, RaftLogId, RaftVote, TypeConfig};
 use crate::storage::{FatalSink, StorageError};
@@ -41,7 +41,7 @@ pub type SavingVote = (RaftVote, Option<RaftLogId>);
 /// All writes that were queued at one moment. They are written as one record.
 pub(super) struct Batch {
     /// The writes, in order. The commit index comes last, if it has not been saved yet.
-    tasks: Vec<Task>,
+    tasks: Vec<QueuedWrite>,
     /// The sequence number of the last write.
     pub(super) sequence: u64,
     /// The log's last entry after this batch.
@@ -51,19 +51,19 @@ pub(super) struct Batch {
 impl Batch {
     /// Its writes, in order.
     pub(super) fn writes(&self) -> impl Iterator<Item = &Write> {
-        self.tasks.iter().map(|task| &task.write)
+        self.tasks.iter().map(|queued| &queued.write)
     }
 
     /// Sends the outcome to every waiting caller.
     pub(super) fn finish(self, outcome: &Outcome) {
-        for task in self.tasks {
-            task.waiting.finish(outcome);
+        for queued in self.tasks {
+            queued.waiter.finish(outcome);
         }
     }
 }
 
 /// The next piece of work for the writer thread.
-pub(super) enum Taken {
+pub(super) enum WriterWork {
     /// Write this batch.
     Batch(Batch),
     /// The wait timed out without a write.
@@ -108,7 +108,7 @@ pub(super) struct LockedState {
     /// Acknowledged entries that were lost.
     pub(super) lost: Option<LostRecord>,
     /// The first entry that may be truncated. All earlier ones are committed.
-    cut_first: u64,
+    truncatable_from: u64,
     /// An estimate of the duration of a write, from the recent ones.
     pub(super) write_time: Duration,
     /// Since when writes have been pending without one completing.
@@ -120,7 +120,7 @@ pub(super) struct LockedState {
     pub(super) is_converting: bool,
     successor: Option<SegmentWriter>,
     committed_unsaved: bool,
-    queue: Vec<Task>,
+    queue: Vec<QueuedWrite>,
     sequence: u64,
     phase: Phase,
 }
@@ -153,7 +153,7 @@ impl LogCore {
             vote,
             committed,
             lost,
-            cut_first: committed.map_or(0, |committed| committed.index + 1),
+            truncatable_from: committed.map_or(0, |committed| committed.index + 1),
             write_time: Duration::ZERO,
             pending_since: None,
             tail: Tail::default(),
@@ -202,8 +202,8 @@ impl LogCore {
         for entry in &entries {
             state.tail.push(entry.clone(), sequence);
         }
-        let waiting = Waiting::Callback { flushed, permit };
-        self.enqueue(state, Task { write: Write::Append(entries), waiting });
+        let waiter = Waiter::Callback { flushed, permit };
+        self.enqueue(state, QueuedWrite { write: Write::Append(entries), waiter });
         Ok(())
     }
 
@@ -214,7 +214,10 @@ impl LogCore {
         state.sequence += 1;
         let (done, outcome) = oneshot::channel();
         self.saving_vote.send_replace(Some((vote, state.last)));
-        self.enqueue(state, Task { write: Write::SaveVote(vote), waiting: Waiting::Caller(done) });
+        self.enqueue(
+            state,
+            QueuedWrite { write: Write::SaveVote(vote), waiter: Waiter::Caller(done) },
+        );
         Ok(outcome)
     }
 
@@ -225,14 +228,14 @@ impl LogCore {
         state.check_open()?;
         state.sequence += 1;
         let (done, outcome) = oneshot::channel();
-        self.enqueue(state, Task { write: Write::MadeGood, waiting: Waiting::Caller(done) });
+        self.enqueue(state, QueuedWrite { write: Write::ClearLoss, waiter: Waiter::Caller(done) });
         Ok(outcome)
     }
 
     /// Forbids the truncation of entries up to `index` from now on.
     pub(super) fn is_applied(&self, index: u64) {
         let mut state = self.lock();
-        state.cut_first = state.cut_first.max(index + 1);
+        state.truncatable_from = state.truncatable_from.max(index + 1);
     }
 
     /// Records the commit index. It is saved with the next batch.
@@ -241,7 +244,7 @@ impl LogCore {
         state.check_open()?;
         state.committed = Some(committed);
         state.committed_unsaved = true;
-        state.cut_first = state.cut_first.max(committed.index + 1);
+        state.truncatable_from = state.truncatable_from.max(committed.index + 1);
         Ok(())
     }
 
@@ -261,8 +264,8 @@ impl LogCore {
             (keep, _) => keep,
         };
         let first = keep.map_or(0, |keep| keep.index + 1);
-        if first < state.cut_first {
-            let applied = state.cut_first - 1;
+        if first < state.truncatable_from {
+            let applied = state.truncatable_from - 1;
             drop(state);
             let error = StorageError::CutBelowApplied { first, applied };
             return Err(StorageError::Failed(self.fail(Arc::new(error))));
@@ -274,7 +277,10 @@ impl LogCore {
         state.last = keep;
         state.tail.truncate(first);
         let (done, outcome) = oneshot::channel();
-        self.enqueue(state, Task { write: Write::Truncate(first), waiting: Waiting::Caller(done) });
+        self.enqueue(
+            state,
+            QueuedWrite { write: Write::Truncate(first), waiter: Waiter::Caller(done) },
+        );
         Ok(Some(outcome))
     }
 
@@ -293,7 +299,7 @@ impl LogCore {
             state.last = Some(log_id);
         }
         state.tail.purge(log_id.index);
-        self.enqueue(state, Task { write: Write::Purge(log_id), waiting: Waiting::Nobody });
+        self.enqueue(state, QueuedWrite { write: Write::Purge(log_id), waiter: Waiter::Nobody });
         Ok(())
     }
 
@@ -318,11 +324,11 @@ impl LogCore {
     }
 
     /// Waits for work, at most for `wait_max`, and takes all queued writes.
-    pub(super) fn take_batch(&self, wait_max: Option<Duration>) -> Taken {
+    pub(super) fn take_batch(&self, wait_max: Option<Duration>) -> WriterWork {
         let mut state = self.lock();
         loop {
             if let Some(successor) = state.successor.take() {
-                return Taken::Successor(successor);
+                return WriterWork::Successor(successor);
             }
             if !state.queue.is_empty() {
                 break;
@@ -337,20 +343,20 @@ impl LogCore {
                         }
                     };
                     if timed_out && state.queue.is_empty() && matches!(state.phase, Phase::Open) {
-                        return Taken::Idle;
+                        return WriterWork::Idle;
                     }
                 }
                 Phase::Closing if state.committed_unsaved => break,
-                Phase::Closing | Phase::Failed(_) => return Taken::Closed,
+                Phase::Closing | Phase::Failed(_) => return WriterWork::Closed,
             }
         }
         let mut tasks = std::mem::take(&mut state.queue);
         if let Some(committed) = state.committed.filter(|_| state.committed_unsaved) {
             let write = Write::SaveCommitted(committed);
-            tasks.push(Task { write, waiting: Waiting::Nobody });
+            tasks.push(QueuedWrite { write, waiter: Waiter::Nobody });
         }
         state.committed_unsaved = false;
-        Taken::Batch(Batch { tasks, sequence: state.sequence, last: state.last })
+        WriterWork::Batch(Batch { tasks, sequence: state.sequence, last: state.last })
     }
 
     /// Records that the batch is durable, and notifies its callers.
@@ -365,7 +371,7 @@ impl LogCore {
                     state.vote = Some(*vote);
                     self.saving_vote.send_replace(None);
                 }
-                Write::MadeGood => state.lost = None,
+                Write::ClearLoss => state.lost = None,
                 _ => {}
             }
         }
@@ -438,8 +444,8 @@ impl LogCore {
         }
     }
 
-    fn enqueue(&self, mut state: MutexGuard<'_, LockedState>, task: Task) {
-        state.queue.push(task);
+    fn enqueue(&self, mut state: MutexGuard<'_, LockedState>, queued: QueuedWrite) {
+        state.queue.push(queued);
         state.pending_since.get_or_insert_with(clock::monotonic);
         drop(state);
         self.work.notify_one();

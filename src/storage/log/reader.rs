@@ -181,9 +181,9 @@ fn end_of(range: &impl RangeBounds<u64>) -> u64 {
 }
 
 /// Returns the intersection of two ranges, which may be empty.
-fn intersection(asked: &impl RangeBounds<u64>, readable: &Range<u64>) -> Range<u64> {
-    let start = first_of(asked).max(readable.start);
-    start..end_of(asked).min(readable.end).max(start)
+fn intersection(requested: &impl RangeBounds<u64>, readable: &Range<u64>) -> Range<u64> {
+    let start = first_of(requested).max(readable.start);
+    start..end_of(requested).min(readable.end).max(start)
 }
 
 /// Reads a bounded number of entries from the start of `range`. Returns nothing if the first is not
@@ -291,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_is_cut_to_what_can_be_read_and_never_reaches_below_it() {
+    fn a_range_is_clamped_to_the_readable_entries() {
         let readable = 5..10;
         assert_eq!(intersection(&(0..20), &readable), 5..10);
         assert_eq!(intersection(&(7..=8), &readable), 7..9);

@@ -24,7 +24,7 @@ const ENTRY: u8 = 1;
 const TRUNCATION: u8 = 3;
 const PURGE: u8 = 4;
 const COMMITTED: u8 = 5;
-const MADE_GOOD: u8 = 6;
+const CLEAR_LOSS: u8 = 6;
 const LOG_ID_VERSION: u8 = 1;
 /// The length of a write's kind and length fields.
 const PREFIX_BYTES: usize = 5;
@@ -57,7 +57,7 @@ impl Record {
             }
             Write::SaveVote(_) => {}
             Write::Truncate(first) => self.put(TRUNCATION, &first.to_le_bytes()),
-            Write::MadeGood => self.put(MADE_GOOD, &[]),
+            Write::ClearLoss => self.put(CLEAR_LOSS, &[]),
             Write::Purge(log_id) => self.put(PURGE, &encode_log_id(log_id_from_openraft(log_id))),
             Write::SaveCommitted(log_id) => {
                 self.put(COMMITTED, &encode_log_id(log_id_from_openraft(log_id)));
@@ -115,15 +115,15 @@ impl Record {
         blocks
     }
 
-    /// Fills `blocks` with its blocks, starting with the one at index `part`.
-    pub(super) fn encode_from(&self, place: u32, blocks: &mut [u8], salt: u64, number: u64) {
+    /// Fills `blocks` with its blocks, starting with the one at `ordinal`.
+    pub(super) fn encode_from(&self, ordinal: u32, blocks: &mut [u8], salt: u64, number: u64) {
         let bytes = u32::try_from(self.body.len()).expect("the queue of writes is bounded");
-        for (place, block) in (place..).zip(blocks.chunks_exact_mut(BLOCK_BYTES)) {
-            let part = &self.body[place as usize * BODY_BYTES..];
+        for (ordinal, block) in (ordinal..).zip(blocks.chunks_exact_mut(BLOCK_BYTES)) {
+            let part = &self.body[ordinal as usize * BODY_BYTES..];
             let part = &part[..part.len().min(BODY_BYTES)];
             block[HEADER_BYTES..][..part.len()].copy_from_slice(part);
             block[HEADER_BYTES + part.len()..].fill(0);
-            block::seal(block, &Header { salt, number, place, bytes, last: self.last });
+            block::seal(block, &Header { salt, number, ordinal, bytes, last: self.last });
         }
     }
 }
@@ -185,7 +185,7 @@ fn decode_write(kind: u8, bytes: &[u8]) -> Option<Write> {
         TRUNCATION => Write::Truncate(u64::from_le_bytes(bytes.try_into().ok()?)),
         PURGE => Write::Purge(log_id_to_openraft(&decode_log_id(bytes).ok()?)),
         COMMITTED => Write::SaveCommitted(log_id_to_openraft(&decode_log_id(bytes).ok()?)),
-        MADE_GOOD if bytes.is_empty() => Write::MadeGood,
+        CLEAR_LOSS if bytes.is_empty() => Write::ClearLoss,
         _ => return None,
     })
 }

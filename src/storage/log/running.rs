@@ -45,7 +45,7 @@ impl RunningLog {
             Arc::new(LogCore::new(path.clone(), disk, recovered, vote, options, fatal.clone()))
         };
         let (core, output, slots) = if database::is_in_use(&path)? {
-            if directory.is_suspect() {
+            if directory.has_fault_mark() {
                 verify_database(&path)?;
             }
             let (opened, (slots, vote)) = database::open(&path, &options)?;

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_cut_by_bytes_but_has_one_entry() {
+    fn a_range_is_limited_by_bytes_but_has_at_least_one_entry() {
         let tail = tail();
         assert_eq!(indexes(&tail, 10..20, usize::MAX), (10..20).collect::<Vec<_>>());
         assert_eq!(indexes(&tail, 12..14, usize::MAX), [12, 13]);
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_a_write_not_committed_stay() {
+    fn entries_of_an_uncommitted_write_are_not_evicted() {
         let mut tail = tail();
         tail.evict(500, 3);
         assert_eq!((tail.first_index(), tail.bytes()), (Some(13), 700));
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_written_again_stays_until_its_second_writing_is_committed() {
+    fn a_rewritten_index_is_kept_until_its_second_write_is_committed() {
         let mut tail = tail();
         tail.truncate(11);
         tail.push(entry(11, 0), 11);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn both_ends_can_be_cut_off_to_nothing() {
+    fn purge_and_truncate_can_empty_the_tail() {
         let mut tail = tail();
         tail.purge(12);
         tail.truncate(18);

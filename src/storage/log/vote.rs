@@ -71,7 +71,7 @@ impl VoteSlots {
         let found = [read(&paths[0])?, read(&paths[1])?];
         let slot = match found {
             [Ok(first), Ok(second)] if second.number > first.number => second,
-            [Ok(whole), _] | [Err(_), Ok(whole)] => whole,
+            [Ok(intact), _] | [Err(_), Ok(intact)] => intact,
             [Err(Unreadable::Missing), Err(Unreadable::Missing)] if new => {
                 Slot { number: 0, vote: None }
             }
@@ -211,32 +211,32 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_in_one_copy_is_made_good_from_the_other() {
+    fn every_flipped_bit_in_one_copy_is_repaired_from_the_other() {
         for name in FILES {
             let directory = saved();
             let path = directory.path().join(name);
-            let whole = fs::read(&path).unwrap();
+            let intact = fs::read(&path).unwrap();
             for bit in 0..SLOT_BYTES * 8 {
-                let mut flipped = whole.clone();
+                let mut flipped = intact.clone();
                 flipped[bit / 8] ^= 1 << (bit % 8);
                 fs::write(&path, flipped).unwrap();
                 assert_eq!(reopened(directory.path()).unwrap(), Some(VOTE), "{name}, bit {bit}");
-                assert_eq!(fs::read(&path).unwrap(), whole, "{name}, bit {bit}");
+                assert_eq!(fs::read(&path).unwrap(), intact, "{name}, bit {bit}");
             }
         }
     }
 
     #[test]
-    fn a_copy_that_is_gone_cut_zeroed_or_older_is_made_good() {
+    fn a_missing_truncated_zeroed_or_older_copy_is_repaired() {
         for name in FILES {
             let directory = saved();
             let path = directory.path().join(name);
-            let whole = fs::read(&path).unwrap();
+            let intact = fs::read(&path).unwrap();
             let older = encode(&Slot { number: 2, vote: Some(Vote { term: 299, ..VOTE }) });
-            for bytes in [&[][..], &whole[..9], &[0; SLOT_BYTES], &older] {
+            for bytes in [&[][..], &intact[..9], &[0; SLOT_BYTES], &older] {
                 fs::write(&path, bytes).unwrap();
                 assert_eq!(reopened(directory.path()).unwrap(), Some(VOTE));
-                assert_eq!(fs::read(&path).unwrap(), whole);
+                assert_eq!(fs::read(&path).unwrap(), intact);
             }
             fs::remove_file(&path).unwrap();
             assert_eq!(reopened(directory.path()).unwrap(), Some(VOTE));
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_whole_copy_the_log_is_refused_by_name() {
+    fn a_log_without_an_intact_vote_is_rejected() {
         let directory = saved();
         fs::write(directory.path().join(FILES[0]), [0; SLOT_BYTES]).unwrap();
         fs::write(directory.path().join(FILES[1]), b"x").unwrap();
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_beside_tables_that_are_new_is_refused_by_name() {
+    fn a_vote_without_a_database_is_rejected() {
         let message = VoteSlots::open(saved().path(), true).unwrap_err().to_string();
         assert!(message.contains("data.mdb is missing"), "{message}");
     }

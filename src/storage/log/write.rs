@@ -31,17 +31,17 @@ pub(super) enum Write {
     /// Records an entry that is known to be committed.
     SaveCommitted(RaftLogId),
     /// Records that the node has received all lost entries again.
-    MadeGood,
+    ClearLoss,
 }
 
 /// A queued write with its waiter.
-pub(super) struct Task {
+pub(super) struct QueuedWrite {
     pub(super) write: Write,
-    pub(super) waiting: Waiting,
+    pub(super) waiter: Waiter,
 }
 
 /// How the outcome of a write is delivered.
-pub(super) enum Waiting {
+pub(super) enum Waiter {
     /// Through openraft's callback.
     Callback {
         flushed: IOFlushed<TypeConfig>,
@@ -54,7 +54,7 @@ pub(super) enum Waiting {
     Nobody,
 }
 
-impl Waiting {
+impl Waiter {
     /// Delivers the outcome.
     pub(super) fn finish(self, outcome: &Outcome) {
         match self {

@@ -12,7 +12,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use super::database::{DatabaseWriter, convert};
-use super::log_core::{Batch, Disk, LogCore, Taken};
+use super::log_core::{Batch, Disk, LogCore, WriterWork};
 use super::record::Record;
 use super::segments::SegmentWriter;
 use super::vote::VoteSlots;
@@ -72,10 +72,10 @@ impl Writer {
                 Output::Segments(_) => None,
             };
             match self.core.take_batch(database.as_ref().and_then(|it| it.idle_wait())) {
-                Taken::Batch(batch) => self.write_and_answer(batch)?,
-                Taken::Idle => database.iter_mut().for_each(|it| it.offer_pending()),
-                Taken::Successor(successor) => self.or_fail(|it| it.switch_to(successor))?,
-                Taken::Closed => return Ok(()),
+                WriterWork::Batch(batch) => self.write_and_notify(batch)?,
+                WriterWork::Idle => database.iter_mut().for_each(|it| it.offer_pending()),
+                WriterWork::Successor(successor) => self.or_fail(|it| it.switch_to(successor))?,
+                WriterWork::Closed => return Ok(()),
             }
         }
     }
@@ -90,7 +90,7 @@ impl Writer {
             .map_err(|error| self.core.fail(Arc::new(error)))
     }
 
-    fn write_and_answer(&mut self, batch: Batch) -> Outcome {
+    fn write_and_notify(&mut self, batch: Batch) -> Outcome {
         let begin = clock::monotonic();
         match self.or_fail(|it| it.write(&batch)) {
             Ok((entries, bytes)) => {
@@ -118,7 +118,7 @@ impl Writer {
                 Write::Append(entries) => count += entries.len(),
                 Write::SaveVote(saved) => vote = Some(vote_from_openraft(saved)),
                 Write::Truncate(_) => crash_point("log.truncate"),
-                Write::Purge(_) | Write::SaveCommitted(_) | Write::MadeGood => {}
+                Write::Purge(_) | Write::SaveCommitted(_) | Write::ClearLoss => {}
             }
         }
         crash_point("log.before_commit");

@@ -70,32 +70,32 @@ impl OldCommand {
 fn decode_operation(bytes: &[u8]) -> Option<Operation> {
     const ACCESS: u8 = 5;
     const CLUSTER: u8 = 6;
-    let key = |bytes| whole::<OldAccessKey>(bytes).map(|key| Box::new(key.into()));
+    let key = |bytes| decode_exactly::<OldAccessKey>(bytes).map(|key| Box::new(key.into()));
     Some(match bytes {
         [ACCESS, 0, rest @ ..] => Operation::Access(AccessOperation::Bootstrap(key(rest)?)),
         [ACCESS, 10, rest @ ..] => {
             Operation::Access(AccessOperation::CreateKey { key: key(rest)?, now_seconds: 0 })
         }
         [CLUSTER, 0, rest @ ..] => {
-            let (request, member_id_max): (OldJoinRequest, _) = whole(rest)?;
+            let (request, member_id_max): (OldJoinRequest, _) = decode_exactly(rest)?;
             let request = request.into();
             Operation::Cluster(ClusterOperation::StartJoin { request, member_id_max })
         }
         [CLUSTER, 4, rest @ ..] => {
-            let (node_id, incarnation) = whole(rest)?;
+            let (node_id, incarnation) = decode_exactly(rest)?;
             // Any nonce is accepted as a node's first claim; `restrict_registry` drops it again.
             let claim = StartClaim { nonce: 1, ..StartClaim::NONE };
             Operation::Cluster(ClusterOperation::Claim { node_id, incarnation, claim })
         }
         [CLUSTER, 5, rest @ ..] => {
-            let (node_id, leaving) = whole(rest)?;
+            let (node_id, leaving) = decode_exactly(rest)?;
             Operation::Cluster(ClusterOperation::SetLeaving { node_id, leaving, force: false })
         }
-        _ => whole(bytes)?,
+        _ => decode_exactly(bytes)?,
     })
 }
 
-fn whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
+fn decode_exactly<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
     rest.is_empty().then_some(value)
 }

@@ -14,7 +14,7 @@ use crate::storage::envelope::{self, EnvelopeError};
 use crate::storage::layout::Table;
 use crate::storage::layout::access::encode_edit;
 use crate::storage::layout::meta::{CompactionProgress, META_KEY, StateMeta, encode_meta};
-use crate::storage::layout::node_registry::{ROSTER_KEY, encode_node_registry};
+use crate::storage::layout::node_registry::{NODE_REGISTRY_KEY, encode_node_registry};
 use crate::storage::snapshot::SnapshotHeader;
 use crate::types::access::KeyLimits;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
@@ -82,9 +82,9 @@ pub(super) fn convert<'a>(
 ) -> Result<Option<Cow<'a, [u8]>>, EnvelopeError> {
     let converted = match (table, key) {
         (Table::Sessions, _) => Some(sessions::convert(value)?),
-        (Table::Answers, _) => None,
+        (Table::Responses, _) => None,
         (Table::Meta, META_KEY) => Some(encode_meta(&decode_meta(value)?)),
-        (Table::Meta, ROSTER_KEY) => {
+        (Table::Meta, NODE_REGISTRY_KEY) => {
             let old: OldRegistry = envelope::unseal(OLD_LAYOUT, value)?;
             Some(encode_node_registry(&NodeRegistry::from(old).into()))
         }

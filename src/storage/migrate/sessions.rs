@@ -92,8 +92,8 @@ fn expire<V: StateView>(
     let oldest = view.overdue_sessions(None, u64::MAX, EXPIRED_PER_COMMAND_MAX + 1)?;
     let others = oldest.into_iter().filter(|(client, _)| Some(*client) != own);
     let expired =
-        others.take(EXPIRED_PER_COMMAND_MAX).enumerate().take_while(|(place, (_, active_ms))| {
-            *place < surplus || active_ms.saturating_add(TTL_MS) < now_ms
+        others.take(EXPIRED_PER_COMMAND_MAX).enumerate().take_while(|(rank, (_, active_ms))| {
+            *rank < surplus || active_ms.saturating_add(TTL_MS) < now_ms
         });
     Ok(expired.map(|(_, (client, _))| Change::ExpireSession(client)).collect())
 }

@@ -18,7 +18,7 @@ pub fn converted_digest(file: &SnapshotFile) -> Result<[u8; 32], StorageError> {
     let mut header = file.header().clone();
     if file.header().layout_version == OLD_LAYOUT {
         header.layout_version = LAYOUT_VERSION;
-        header.records.0[Table::Answers as usize] = 0;
+        header.records.0[Table::Responses as usize] = 0;
     }
     let mut writer = SnapshotWriter::new(io::sink(), &header).map_err(failed)?;
     let mut reader = file.reader()?;

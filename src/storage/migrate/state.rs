@@ -9,7 +9,7 @@ use crate::storage::StorageError;
 use crate::storage::environment::{Durability, Environment};
 use crate::storage::layout::meta::{META_KEY, StateMeta, TABLES_KEY, check_key};
 use crate::storage::layout::version::encode_revision;
-use crate::storage::layout::{Place, Table, access, members};
+use crate::storage::layout::{Table, TableId, access, members};
 use crate::storage::pages::{read_record, read_table, verify_pages};
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state::records::verify;
@@ -143,7 +143,7 @@ fn read_converted(
     read_table(&path, table.name(), &mut |key, value| {
         if key > &last[..] { visit(key, value) } else { Ok(()) }
     })?;
-    read_table(&path, Place::Recent.name(), visit)
+    read_table(&path, TableId::Recent.name(), visit)
 }
 
 fn corrupt(old: &EpochDirectory, table: Table, reason: &str) -> StorageError {

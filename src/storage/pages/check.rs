@@ -71,11 +71,11 @@ impl PageFile {
         for (name, tree) in self.tables(&mut used)? {
             Walk::new(self, &mut used).tree(&name, &tree, &mut |_, node| {
                 let outcome = match node.data {
-                    Data::Here { bytes, is_tree: false } => visit(&name, node.key, bytes),
-                    Data::Large { page, length } => {
-                        visit(&name, node.key, &self.large(page, length)?)
+                    Data::Inline { bytes, is_tree: false } => visit(&name, node.key, bytes),
+                    Data::Overflow { page, length } => {
+                        visit(&name, node.key, &self.overflow_value(page, length)?)
                     }
-                    Data::Here { .. } | Data::Child(_) => Err("a record is a tree".to_owned()),
+                    Data::Inline { .. } | Data::Child(_) => Err("a record is a tree".to_owned()),
                 };
                 outcome.map_err(|reason| PageError::Record { name: name.clone(), reason })
             })?;
@@ -101,7 +101,7 @@ impl PageFile {
         let mut walk = Walk::new(self, &mut used);
         (walk.from, walk.pages_max) = (cursor.key.as_deref(), pages_max);
         let next = walk.tree(name, tree, &mut |page, node| match node.data {
-            Data::Here { is_tree: true, .. } => {
+            Data::Inline { is_tree: true, .. } => {
                 Err(PageError::Page { page, reason: "a record is a tree" })
             }
             _ => Ok(()),
@@ -134,8 +134,8 @@ impl PageFile {
                 free.extend(numbers.iter().skip(1).map(|number| u64::from_ne_bytes(*number)));
             };
             match node.data {
-                Data::Here { bytes, .. } => add(bytes),
-                Data::Large { page, length } => add(&self.large(page, length)?),
+                Data::Inline { bytes, .. } => add(bytes),
+                Data::Overflow { page, length } => add(&self.overflow_value(page, length)?),
                 Data::Child(_) => {}
             }
             Ok(())
@@ -156,11 +156,11 @@ impl PageFile {
         let mut tables = Vec::new();
         Walk::new(self, used).tree(NAMES, &self.meta.names, &mut |page, node| {
             let tree = match node.data {
-                Data::Here { bytes, is_tree: true } => Tree::decode(bytes),
+                Data::Inline { bytes, is_tree: true } => Tree::decode(bytes),
                 _ => None,
             };
-            let wrong = PageError::Page { page, reason: "it has a table that is no tree" };
-            tables.push((String::from_utf8_lossy(node.key).into_owned(), tree.ok_or(wrong)?));
+            let corrupt = PageError::Page { page, reason: "it has a table that is no tree" };
+            tables.push((String::from_utf8_lossy(node.key).into_owned(), tree.ok_or(corrupt)?));
             Ok(())
         })?;
         Ok(tables)
@@ -185,8 +185,8 @@ impl PageFile {
     pub(crate) fn pages_in_use(&self) -> Vec<u64> {
         let mut used = PageSet::new(self.pages());
         for (name, tree) in self.tables(&mut used).expect("a right file") {
-            let whole = Walk::new(self, &mut used).tree(&name, &tree, &mut |_, _| Ok(()));
-            whole.expect("a right file");
+            let walked = Walk::new(self, &mut used).tree(&name, &tree, &mut |_, _| Ok(()));
+            walked.expect("a right file");
         }
         (2..=self.meta.last_page).filter(|page| used.contains(*page)).collect()
     }

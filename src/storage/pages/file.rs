@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::PageError;
 use super::meta::Meta;
-use super::node::{HEADER_BYTES, LARGE, LARGE_PAGES, kind, u32_of};
+use super::node::{HEADER_BYTES, OVERFLOW, OVERFLOW_PAGES, kind, u32_of};
 use crate::storage::StorageError;
 
 /// An LMDB database file, as of its last transaction.
@@ -64,26 +64,26 @@ impl PageFile {
 
     /// Checks the header of overflow data on page `number`, and returns how many pages it has. That can
     /// be more than it needs: LMDB keeps the pages of a record that shrinks within one transaction.
-    pub(super) fn large_pages(&self, number: u64, length: usize) -> Result<u64, PageError> {
-        let wrong = |reason| PageError::Page { page: number, reason };
+    pub(super) fn overflow_pages(&self, number: u64, length: usize) -> Result<u64, PageError> {
+        let corrupt = |reason| PageError::Page { page: number, reason };
         let last_of = |pages: u64| {
             let last = number.checked_add(pages - 1).filter(|last| *last <= self.meta.last_page);
-            last.ok_or_else(|| wrong("it reaches past the last page"))
+            last.ok_or_else(|| corrupt("it reaches past the last page"))
         };
         let needed = self.pages_needed(length);
         self.check_end(number, last_of(needed)?, HEADER_BYTES + length)?;
         let mut header = [0; HEADER_BYTES];
         self.read(number, &mut header)?;
-        let pages = u32_of(&header, LARGE_PAGES).map_or(0, u64::from);
-        if kind(&header, number)? != LARGE || pages < needed {
-            return Err(wrong("it is not the begin of data of that length"));
+        let pages = u32_of(&header, OVERFLOW_PAGES).map_or(0, u64::from);
+        if kind(&header, number)? != OVERFLOW || pages < needed {
+            return Err(corrupt("it is not the begin of data of that length"));
         }
         last_of(pages).map(|_| pages)
     }
 
     /// Reads the overflow value that starts on page `number`.
-    pub(super) fn large(&self, number: u64, length: usize) -> Result<Vec<u8>, PageError> {
-        self.large_pages(number, length)?;
+    pub(super) fn overflow_value(&self, number: u64, length: usize) -> Result<Vec<u8>, PageError> {
+        self.overflow_pages(number, length)?;
         let mut bytes = vec![0; HEADER_BYTES + length];
         self.read(number, &mut bytes)?;
         bytes.drain(..HEADER_BYTES);

@@ -32,8 +32,8 @@ const TREE_FLAGS: Field<2> = TREE_PAGE_BYTES.then();
 const TREE_DEPTH: Field<2> = TREE_FLAGS.then();
 const TREE_BRANCH_PAGES: Field<8> = TREE_DEPTH.then();
 const TREE_LEAF_PAGES: Field<8> = TREE_BRANCH_PAGES.then();
-const TREE_LARGE_PAGES: Field<8> = TREE_LEAF_PAGES.then();
-const TREE_RECORDS: Field<8> = TREE_LARGE_PAGES.then();
+const TREE_OVERFLOW_PAGES: Field<8> = TREE_LEAF_PAGES.then();
+const TREE_RECORDS: Field<8> = TREE_OVERFLOW_PAGES.then();
 const TREE_ROOT: Field<8> = TREE_RECORDS.then();
 const TREE_BYTES: usize = TREE_ROOT.end();
 
@@ -48,7 +48,7 @@ pub(super) struct Tree {
     pub(super) depth: u16,
     pub(super) branch_pages: u64,
     pub(super) leaf_pages: u64,
-    pub(super) large_pages: u64,
+    pub(super) overflow_pages: u64,
     pub(super) records: u64,
     /// `None` if the tree is empty.
     pub(super) root: Option<u64>,
@@ -61,7 +61,7 @@ impl Tree {
             depth: u16_of(bytes, TREE_DEPTH)?,
             branch_pages: u64_of(bytes, TREE_BRANCH_PAGES)?,
             leaf_pages: u64_of(bytes, TREE_LEAF_PAGES)?,
-            large_pages: u64_of(bytes, TREE_LARGE_PAGES)?,
+            overflow_pages: u64_of(bytes, TREE_OVERFLOW_PAGES)?,
             records: u64_of(bytes, TREE_RECORDS)?,
             root: u64_of(bytes, TREE_ROOT).filter(|root| *root != NO_ROOT),
         })

@@ -14,7 +14,8 @@
 //!         branch: low, high and flags are the child's page number; the first key is ignored
 //!         leaf:   low and high are the value's length; flags 1: the data is the number of an
 //!                 overflow page; flags 2: the data is a tree
-//! overflow [number: u64][pad: u16][flags: u16][pages: u32][data]
+//! overflow page
+//!         [number: u64][pad: u16][flags: u16][pages: u32][data]
 //! meta    pages 0 and 1, [page header][magic: u32][version: u32][address: u64][map bytes: u64]
 //!         [tree of free pages][tree of names][last page: u64][transaction: u64]
 //! tree    [page bytes or 0: u32][flags: u16][depth: u16][branch pages: u64][leaf pages: u64]

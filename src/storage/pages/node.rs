@@ -9,7 +9,7 @@ pub(super) const PAGE_FLAGS: Field<2> = PAGE_PAD.then();
 const PAGE_LOWER: Field<2> = PAGE_FLAGS.then();
 const PAGE_UPPER: Field<2> = PAGE_LOWER.then();
 /// On the first page of an overflow value, this replaces `PAGE_LOWER` and `PAGE_UPPER`.
-pub(super) const LARGE_PAGES: Field<4> = PAGE_FLAGS.then();
+pub(super) const OVERFLOW_PAGES: Field<4> = PAGE_FLAGS.then();
 /// The length of the page header, which the offsets of the nodes follow.
 pub(super) const HEADER_BYTES: usize = PAGE_UPPER.end();
 
@@ -22,11 +22,11 @@ const NODE_BYTES: usize = NODE_KEY_BYTES.end();
 
 pub(super) const BRANCH: u16 = 1;
 pub(super) const LEAF: u16 = 2;
-pub(super) const LARGE: u16 = 4;
+pub(super) const OVERFLOW: u16 = 4;
 pub(super) const META: u16 = 8;
 
 /// Leaf node flag: the value is on overflow pages.
-const NODE_LARGE: u16 = 1;
+const NODE_OVERFLOW: u16 = 1;
 /// Leaf node flag: the value is a tree.
 const NODE_TREE: u16 = 2;
 
@@ -36,9 +36,9 @@ pub(super) enum Data<'a> {
     /// The number of a child page.
     Child(u64),
     /// An inline value.
-    Here { bytes: &'a [u8], is_tree: bool },
+    Inline { bytes: &'a [u8], is_tree: bool },
     /// A value of this length on overflow pages, starting at this page.
-    Large { page: u64, length: usize },
+    Overflow { page: u64, length: usize },
 }
 
 /// A node of a page.
@@ -62,47 +62,47 @@ pub(super) fn u64_of(bytes: &[u8], field: Field<8>) -> Option<u64> {
 
 /// Checks that the page holds its own `number`, and returns its flags.
 pub(super) fn kind(page: &[u8], number: u64) -> Result<u16, PageError> {
-    let wrong = |reason| PageError::Page { page: number, reason };
+    let corrupt = |reason| PageError::Page { page: number, reason };
     if u64_of(page, PAGE_NUMBER) != Some(number) {
-        return Err(wrong("it has another page's number"));
+        return Err(corrupt("it has another page's number"));
     }
-    u16_of(page, PAGE_FLAGS).ok_or_else(|| wrong("it has no header"))
+    u16_of(page, PAGE_FLAGS).ok_or_else(|| corrupt("it has no header"))
 }
 
 /// Decodes the nodes of a branch or leaf page, with all checks that need no other page.
 pub(super) fn nodes(page: &[u8], number: u64) -> Result<Vec<Node<'_>>, PageError> {
-    let wrong = |reason| PageError::Page { page: number, reason };
+    let corrupt = |reason| PageError::Page { page: number, reason };
     let is_branch = match kind(page, number)? {
         BRANCH => true,
         LEAF => false,
-        _ => return Err(wrong("it is neither a branch nor a leaf")),
+        _ => return Err(corrupt("it is neither a branch nor a leaf")),
     };
     let bounds = u16_of(page, PAGE_LOWER).zip(u16_of(page, PAGE_UPPER));
-    let (lower, upper) = bounds.ok_or_else(|| wrong("it has no header"))?;
+    let (lower, upper) = bounds.ok_or_else(|| corrupt("it has no header"))?;
     let (lower, upper) = (usize::from(lower), usize::from(upper));
     if lower < HEADER_BYTES || lower % 2 != 0 || lower > upper || upper > page.len() {
-        return Err(wrong("its free space is impossible"));
+        return Err(corrupt("its free space is impossible"));
     }
     let offsets = page[HEADER_BYTES..lower].chunks_exact(2);
     let mut nodes = Vec::with_capacity(offsets.len());
-    let mut places = Vec::with_capacity(offsets.len());
+    let mut extents = Vec::with_capacity(offsets.len());
     for offset in offsets {
         let offset = usize::from(u16::from_ne_bytes([offset[0], offset[1]]));
-        let (node, length) =
-            node_at(page, offset, is_branch).ok_or_else(|| wrong("a node reaches past its end"))?;
-        places.push((offset, length));
+        let (node, length) = node_at(page, offset, is_branch)
+            .ok_or_else(|| corrupt("a node reaches past its end"))?;
+        extents.push((offset, length));
         nodes.push(node);
     }
-    places.sort_unstable();
+    extents.sort_unstable();
     let mut next = upper;
-    for (offset, length) in places {
+    for (offset, length) in extents {
         if offset != next {
-            return Err(wrong("its nodes do not fill it"));
+            return Err(corrupt("its nodes do not fill it"));
         }
         next += length;
     }
     if next != page.len() {
-        return Err(wrong("its nodes do not fill it"));
+        return Err(corrupt("its nodes do not fill it"));
     }
     Ok(nodes)
 }
@@ -121,10 +121,10 @@ fn node_at(page: &[u8], offset: usize, is_branch: bool) -> Option<(Node<'_>, usi
     }
     let length = usize::try_from(low | high << 16).ok()?;
     let (data, stored) = match flags {
-        NODE_LARGE => (Data::Large { page: u64_of(page, Field::at(key_end))?, length }, 8),
+        NODE_OVERFLOW => (Data::Overflow { page: u64_of(page, Field::at(key_end))?, length }, 8),
         0 | NODE_TREE => {
             let bytes = page.get(key_end..key_end.checked_add(length)?)?;
-            (Data::Here { bytes, is_tree: flags == NODE_TREE }, length)
+            (Data::Inline { bytes, is_tree: flags == NODE_TREE }, length)
         }
         _ => return None,
     };

@@ -24,14 +24,14 @@ impl PageSet {
     }
 
     /// Adds `count` pages from `first` on. Fails if one is already in the set.
-    pub(super) fn take(&mut self, first: u64, count: u64) -> Result<(), PageError> {
+    pub(super) fn insert(&mut self, first: u64, count: u64) -> Result<(), PageError> {
         for page in first..first + count {
-            let wrong = |reason| PageError::Page { page, reason };
+            let corrupt = |reason| PageError::Page { page, reason };
             if page < META_PAGES || self.contains(page) {
-                return Err(wrong("it is used twice"));
+                return Err(corrupt("it is used twice"));
             }
             let word = usize::try_from(page / 64).ok().and_then(|word| self.bits.get_mut(word));
-            *word.ok_or_else(|| wrong("it lies past the last page"))? |= 1 << (page % 64);
+            *word.ok_or_else(|| corrupt("it lies past the last page"))? |= 1 << (page % 64);
         }
         Ok(())
     }

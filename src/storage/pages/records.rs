@@ -51,9 +51,9 @@ fn walk(path: &Path, table: &str, visit: &mut Visitor<'_>) -> Result<bool, Stora
     let walked = Walk::new(&file, &mut used).tree(table, tree, &mut |page, node| {
         let stop = PageError::Page { page, reason: "it has an invalid record" };
         visited = match node.data {
-            Data::Here { bytes, is_tree: false } => visit(node.key, bytes),
-            Data::Large { page, length } => visit(node.key, &file.large(page, length)?),
-            Data::Here { .. } | Data::Child(_) => return Err(stop),
+            Data::Inline { bytes, is_tree: false } => visit(node.key, bytes),
+            Data::Overflow { page, length } => visit(node.key, &file.overflow_value(page, length)?),
+            Data::Inline { .. } | Data::Child(_) => return Err(stop),
         };
         if visited.is_ok() { Ok(()) } else { Err(stop) }
     });

@@ -30,22 +30,22 @@ pub(super) struct Walk<'a> {
     pub(super) pages_max: u64,
     /// Whether a record had more overflow pages than it needs.
     pub(super) has_surplus: bool,
-    found: Found,
+    found: TreeCounts,
 }
 
 /// The pages and records counted so far.
 #[derive(Default)]
-struct Found {
+struct TreeCounts {
     branch_pages: u64,
     leaf_pages: u64,
-    large_pages: u64,
+    overflow_pages: u64,
     records: u64,
 }
 
 impl<'a> Walk<'a> {
     /// Creates a walk over a whole tree of `file`. It adds the pages that it visits to `used`.
     pub(super) fn new(file: &'a PageFile, used: &'a mut PageSet) -> Self {
-        let found = Found::default();
+        let found = TreeCounts::default();
         Self {
             file,
             used,
@@ -89,7 +89,7 @@ impl<'a> Walk<'a> {
         let counts = [
             ("branch pages", found.branch_pages, tree.branch_pages),
             ("leaf pages", found.leaf_pages, tree.leaf_pages),
-            ("large pages", found.large_pages, tree.large_pages),
+            ("large pages", found.overflow_pages, tree.overflow_pages),
             ("records", found.records, tree.records),
         ];
         match counts.into_iter().find(|(_, found, expected)| found != expected) {
@@ -110,19 +110,19 @@ impl<'a> Walk<'a> {
     ) -> Result<Option<Vec<u8>>, PageError> {
         let mut bytes = Vec::new();
         self.file.page(number, &mut bytes)?;
-        self.used.take(number, 1)?;
+        self.used.insert(number, 1)?;
         let nodes = nodes(&bytes, number)?;
-        self.check_place(number, depth, bounds, &nodes)?;
+        self.check_bounds(number, depth, bounds, &nodes)?;
         if depth > 1 {
             self.found.branch_pages += 1;
             return self.children(depth, bounds, &nodes, visit);
         }
         self.found.leaf_pages += 1;
         for node in &nodes {
-            if let Data::Large { page, length } = node.data {
-                let pages = self.file.large_pages(page, length)?;
-                self.used.take(page, pages)?;
-                self.found.large_pages += pages;
+            if let Data::Overflow { page, length } = node.data {
+                let pages = self.file.overflow_pages(page, length)?;
+                self.used.insert(page, pages)?;
+                self.found.overflow_pages += pages;
                 self.has_surplus |= pages > self.file.pages_needed(length);
             }
             self.found.records += 1;
@@ -156,17 +156,17 @@ impl<'a> Walk<'a> {
     }
 
     /// Fails unless the page has the right kind for its depth, and its keys ascend within `bounds`.
-    fn check_place(
+    fn check_bounds(
         &self,
         number: u64,
         depth: usize,
         bounds: Bounds<'_>,
         nodes: &[Node<'_>],
     ) -> Result<(), PageError> {
-        let wrong = |reason| PageError::Page { page: number, reason };
+        let corrupt = |reason| PageError::Page { page: number, reason };
         let is_branch = matches!(nodes.first(), Some(Node { data: Data::Child(_), .. }));
         if is_branch == (depth == 1) || nodes.is_empty() {
-            return Err(wrong("it is at the wrong depth of its tree"));
+            return Err(corrupt("it is at the wrong depth of its tree"));
         }
         // The first key of a branch is ignored, because its child holds everything below the second
         // key.
@@ -177,7 +177,7 @@ impl<'a> Walk<'a> {
                 && bounds.1.is_none_or(|end| self.is_before(key, end))
         };
         if !ascends || !keyed.iter().all(|node| is_within(node.key)) {
-            return Err(wrong("its keys are out of order"));
+            return Err(corrupt("its keys are out of order"));
         }
         Ok(())
     }

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_of_a_peer_book_are_pinned_and_damage_makes_it_empty() {
+    fn the_bytes_of_a_peer_book_are_pinned_and_a_corrupt_one_reads_as_empty() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(PEERS);
         assert_eq!(PeerBook::read(directory.path()).unwrap(), BTreeMap::new());

@@ -98,7 +98,7 @@ pub async fn replace_state(
 ) -> Result<Option<LogId>, StorageError> {
     let applied = prepared.header().last_log_id;
     if let Some(applied) = applied {
-        cut_what_contradicts(directory, options, log_id_to_openraft(&applied)).await?;
+        truncate_conflicting(directory, options, log_id_to_openraft(&applied)).await?;
     }
     let directory = directory.clone();
     blocking(move || {
@@ -113,7 +113,7 @@ pub async fn replace_state(
 
 /// Truncates the log from the index of `applied` on, if it has a different entry there. That entry
 /// was never committed, and so neither was any later one.
-async fn cut_what_contradicts(
+async fn truncate_conflicting(
     directory: &DataDir,
     options: &LogOptions,
     applied: RaftLogId,

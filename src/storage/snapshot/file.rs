@@ -49,7 +49,7 @@ impl WeakSnapshotFile {
 #[derive(Debug)]
 struct OpenFile {
     path: PathBuf,
-    source: Source,
+    source: SnapshotRange,
     header: SnapshotHeader,
     /// The offset of the first chunk.
     head_bytes: u64,
@@ -64,7 +64,7 @@ struct OpenFile {
 
 /// The byte range of a file that holds the snapshot.
 #[derive(Debug)]
-struct Source {
+struct SnapshotRange {
     file: File,
     /// The offset of the snapshot, which is 0 unless it is `embedded`. Other offsets are relative
     /// to it.
@@ -109,7 +109,7 @@ impl SnapshotFile {
         let start = embedded::snapshot_start(&file, file_bytes).map_err(failed)?;
         let end = super::trailer::snapshot_end(&file, file_bytes).map_err(io)?;
         let size_bytes = end.saturating_sub(start);
-        let source = Source { file, start, size_bytes, file_bytes };
+        let source = SnapshotRange { file, start, size_bytes, file_bytes };
         let (header, head_bytes) = source.head().map_err(failed)?;
         let mut digest = [0; DIGEST_BYTES];
         let end = end
@@ -147,7 +147,7 @@ impl SnapshotFile {
     /// # Errors
     /// It is corrupt, or has a newer format.
     pub fn verify(&self, mut read: impl FnMut(u64)) -> Result<(), StorageError> {
-        let Source { file, start, file_bytes, .. } = &self.open.source;
+        let SnapshotRange { file, start, file_bytes, .. } = &self.open.source;
         let mut reader = self.hashing_reader()?;
         if *start > 0 {
             let database = |offset: u64| read(offset.min(*start));
@@ -332,7 +332,7 @@ impl StoredChunks<'_> {
     }
 }
 
-impl Source {
+impl SnapshotRange {
     /// Returns the header and the offset of the first chunk.
     fn head(&self) -> Result<(SnapshotHeader, u64), SnapshotError> {
         let reader = SnapshotReader::open(self.from(0))?;
@@ -363,7 +363,7 @@ impl Source {
 
 /// A reader with its own offset, because all handles share the file's offset.
 struct FromOffset<'a> {
-    source: &'a Source,
+    source: &'a SnapshotRange,
     offset: u64,
 }
 

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_chunk_header_is_pinned_and_survives_the_way_there_and_back() {
+    fn a_chunk_header_is_pinned_and_round_trips() {
         let header = ChunkHeader {
             table: Some(Table::History),
             records: 2,

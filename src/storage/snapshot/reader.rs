@@ -161,9 +161,9 @@ mod tests {
     use super::*;
     use crate::types::{ClusterId, LogId, MembershipConfig, StateHash};
 
-    type Whole = (Table, Vec<u8>, Vec<u8>);
+    type OwnedRecord = (Table, Vec<u8>, Vec<u8>);
 
-    fn header(records: &[Whole]) -> SnapshotHeader {
+    fn header(records: &[OwnedRecord]) -> SnapshotHeader {
         let mut counts = [0; Table::ALL.len()];
         for (table, ..) in records {
             counts[*table as usize] += 1;
@@ -181,7 +181,7 @@ mod tests {
         }
     }
 
-    fn write_with(header: &SnapshotHeader, records: &[Whole]) -> Vec<u8> {
+    fn write_with(header: &SnapshotHeader, records: &[OwnedRecord]) -> Vec<u8> {
         let mut writer = SnapshotWriter::new(Vec::new(), header).unwrap();
         for (table, key, value) in records {
             writer.record(*table, key, value).unwrap();
@@ -191,11 +191,11 @@ mod tests {
         bytes
     }
 
-    fn write(records: &[Whole]) -> Vec<u8> {
+    fn write(records: &[OwnedRecord]) -> Vec<u8> {
         write_with(&header(records), records)
     }
 
-    fn read(bytes: &[u8]) -> Result<(SnapshotHeader, Vec<Whole>), SnapshotError> {
+    fn read(bytes: &[u8]) -> Result<(SnapshotHeader, Vec<OwnedRecord>), SnapshotError> {
         let mut reader = SnapshotReader::open(bytes)?;
         let mut records = Vec::new();
         while let Some(mut chunk) = reader.next_chunk()? {
@@ -207,7 +207,7 @@ mod tests {
         Ok((reader.header().clone(), records))
     }
 
-    fn few() -> Vec<Whole> {
+    fn few() -> Vec<OwnedRecord> {
         vec![
             (Table::Keys, b"a".to_vec(), b"1".to_vec()),
             (Table::Keys, b"b".to_vec(), b"2".to_vec()),
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_found() {
+    fn every_flipped_bit_is_detected() {
         let bytes = write(&few());
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
@@ -253,7 +253,7 @@ mod tests {
 
     #[test]
     fn a_flipped_bit_in_a_chunk_names_the_chunk() {
-        let records: Vec<Whole> =
+        let records: Vec<OwnedRecord> =
             (0..9u8).map(|key| (Table::Keys, vec![key], vec![key; 100_000])).collect();
         let mut writer = SnapshotWriter::new(Vec::new(), &header(&records)).unwrap();
         let mut noise = 1u64;
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn every_truncation_is_found() {
+    fn every_truncation_is_detected() {
         let bytes = write(&few());
         for length in 0..bytes.len() {
             let error = read(&bytes[..length]).unwrap_err();
@@ -288,14 +288,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_after_the_end_is_refused() {
+    fn trailing_bytes_are_rejected() {
         let mut bytes = write(&few());
         bytes.push(0);
         assert!(matches!(read(&bytes), Err(SnapshotError::TrailingBytes)));
     }
 
     #[test]
-    fn a_newer_format_is_told_apart_from_damage() {
+    fn a_newer_format_is_distinguished_from_corruption() {
         let mut bytes = write(&few());
         bytes[..PREFIX_BYTES].copy_from_slice(&encode_prefix(2, 0x15));
         let error = read(&bytes).unwrap_err();
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn records_left_out_are_found() {
+    fn missing_records_are_detected() {
         let records = few();
         let bytes = write_with(&header(&records), &records[1..]);
         let error = read(&bytes).unwrap_err();
@@ -325,12 +325,12 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
-        fn a_snapshot_survives_the_way_there_and_back(
+        fn a_snapshot_round_trips(
             records in prop::collection::vec(
                 (0..6usize, any::<[u8; 3]>(), any::<u8>(), 0..70_000usize), 0..40,
             ),
         ) {
-            let mut records: Vec<Whole> = records
+            let mut records: Vec<OwnedRecord> = records
                 .into_iter()
                 .map(|(table, key, byte, length)| {
                     (Table::ALL[table], key.to_vec(), vec![byte; length])
@@ -344,9 +344,9 @@ mod tests {
 
         #[test]
         fn random_bytes_never_panic(bytes in any::<Vec<u8>>()) {
-            let mut whole = encode_prefix(1, 0).to_vec();
-            whole.extend(bytes);
-            prop_assert!(read(&whole).is_err());
+            let mut file = encode_prefix(1, 0).to_vec();
+            file.extend(bytes);
+            prop_assert!(read(&file).is_err());
         }
     }
 }

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_that_is_cut_or_has_a_flipped_bit_is_rejected() {
+    fn a_truncated_or_corrupt_piece_is_rejected() {
         let mut writer = ChunkWriter::new(Vec::new());
         writer.record(Table::Keys, b"key", b"value").expect("it is in memory");
         let piece = writer.finish().expect("it is in memory");

@@ -39,8 +39,9 @@ const KEYS: u64 = 160;
 const CLIENTS: u64 = 6;
 /// The variables that give the child the corrupt directory and the intact original.
 const DAMAGED: &str = "CHAINFIRE_TEST_DAMAGED";
-const RIGHT: &str = "CHAINFIRE_TEST_RIGHT";
-const CHILD: &str = "storage::state::damage_tests::a_damaged_state_reads_as_the_right_one";
+const INTACT: &str = "CHAINFIRE_TEST_INTACT";
+const CHILD: &str =
+    "storage::state::damage_tests::a_corrupt_state_reads_like_the_intact_one_or_fails";
 
 fn open(path: &Path) -> Result<StateStore, StorageError> {
     let identity =
@@ -121,12 +122,12 @@ fn pairs(store: &StateStore, range: &KeyRange, at: u64) -> Result<Pairs, Storage
 /// Describes how two results differ. A corruption error does not count as a difference.
 fn differ<T: PartialEq>(
     what: &str,
-    right: Result<T, StorageError>,
+    intact: Result<T, StorageError>,
     damaged: Result<T, StorageError>,
 ) -> Option<String> {
-    let right = right.expect("nothing is wrong with it");
+    let intact = intact.expect("nothing is wrong with it");
     match damaged {
-        Ok(damaged) if damaged == right => None,
+        Ok(damaged) if damaged == intact => None,
         Ok(_) => Some(format!("another answer to {what}")),
         Err(error) if error.is_damage() => None,
         Err(error) => Some(format!("no damage is named by {what}: {error}")),
@@ -135,14 +136,14 @@ fn differ<T: PartialEq>(
 
 /// Compares reads of existing and absent keys and of every kind of range, at current and past
 /// revisions.
-fn differences(right: &StateStore, damaged: &StateStore) -> Vec<String> {
+fn differences(intact: &StateStore, damaged: &StateStore) -> Vec<String> {
     let (revision, compacted) = {
-        let view = right.view().expect("a view");
+        let view = intact.view().expect("a view");
         (view.revision(), view.compact_revision())
     };
     let revisions = || (compacted..=revision).step_by(71).chain([revision]);
     let both = |read: &dyn Fn(&StateStore) -> Result<Pairs, StorageError>, what: String| {
-        differ(&what, read(right), read(damaged))
+        differ(&what, read(intact), read(damaged))
     };
     let mut found = Vec::new();
     for at in revisions() {
@@ -163,26 +164,26 @@ fn differences(right: &StateStore, damaged: &StateStore) -> Vec<String> {
     }
     for client in 0..CLIENTS + 1 {
         let session = |store: &StateStore| store.view()?.session(ClientId(u128::from(client)));
-        found.extend(differ("a session", session(right), session(damaged)));
+        found.extend(differ("a session", session(intact), session(damaged)));
     }
     let hash = |store: &StateStore| Ok(store.hash_at(ENTRIES - 1));
-    found.extend(differ("the hash", hash(right), hash(damaged)));
+    found.extend(differ("the hash", hash(intact), hash(damaged)));
     found
 }
 
 #[tokio::test]
 #[ignore = "the sweep below runs it, in a process for each flip"]
-async fn a_damaged_state_reads_as_the_right_one() {
+async fn a_corrupt_state_reads_like_the_intact_one_or_fails() {
     let directory = |name| PathBuf::from(std::env::var_os(name).expect("the sweep names it"));
-    let right = open(&directory(RIGHT)).expect("nothing is wrong with it");
+    let intact = open(&directory(INTACT)).expect("nothing is wrong with it");
     match open(&directory(DAMAGED)) {
         Ok(damaged) => {
-            let differences = differences(&right, &damaged);
+            let differences = differences(&intact, &damaged);
             assert!(differences.is_empty(), "{differences:?}");
         }
         Err(error) => {
-            let is_named = error.is_damage() || matches!(error, StorageError::Missing { .. });
-            assert!(is_named, "{error}");
+            let is_detected = error.is_damage() || matches!(error, StorageError::Missing { .. });
+            assert!(is_detected, "{error}");
         }
     }
 }
@@ -217,7 +218,7 @@ fn flip(path: &Path, bit: u64) {
 }
 
 /// Returns the error that verifying the pages reports, if any.
-fn named_by_the_pages(path: &Path) -> Option<String> {
+fn page_error(path: &Path) -> Option<String> {
     let file = match PageFile::open(path) {
         Ok(file) => file.expect("it is not empty"),
         Err(error) => return Some(error.to_string()),
@@ -232,34 +233,34 @@ async fn no_flipped_bit_of_a_state_changes_what_is_read() {
     let seed = seed.unwrap_or(SEED);
     println!("seed {seed}");
     let directory = tempfile::tempdir().expect("a directory");
-    let right = directory.path().join("right");
-    make(&right).await;
-    let data = right.join("state/1/data.mdb");
+    let intact = directory.path().join("intact");
+    make(&intact).await;
+    let data = intact.join("state/1/data.mdb");
     let file = PageFile::open(&data).expect("a database").expect("it is not empty");
-    assert_eq!(named_by_the_pages(&data), None, "nothing is wrong with it yet");
+    assert_eq!(page_error(&data), None, "nothing is wrong with it yet");
     let pages = file.pages_in_use();
     assert!(pages.len() > 40, "{} pages in use", pages.len());
     let mut rng = SmallRng::seed_from_u64(seed);
-    let (mut unnamed, mut killed) = (0, 0);
+    let (mut undetected, mut killed) = (0, 0);
     for number in 0..FLIPS {
         let page = pages[rng.random_range(0..pages.len())];
         let bytes = file.page_bytes() as u64;
         let bit = (page * bytes + rng.random_range(0..bytes)) * 8 + rng.random_range(0..8);
         let place = format!("flip {number}, page {page}, bit {bit}");
         let damaged = directory.path().join("damaged");
-        copy(&right, &damaged);
+        copy(&intact, &damaged);
         let damaged_data = damaged.join("state/1/data.mdb");
         flip(&damaged_data, bit);
         let child = Process::new(std::env::current_exe().expect("this program"))
             .args([CHILD, "--exact", "--ignored", "--nocapture"])
-            .envs([(RIGHT, &right), (DAMAGED, &damaged)])
+            .envs([(INTACT, &intact), (DAMAGED, &damaged)])
             .output()
             .expect("a child");
-        let named = named_by_the_pages(&damaged_data);
-        unnamed += usize::from(named.is_none());
+        let detected = page_error(&damaged_data);
+        undetected += usize::from(detected.is_none());
         if child.status.signal().is_some() {
             killed += 1;
-            assert!(named.is_some(), "{place}: a death that nothing explains");
+            assert!(detected.is_some(), "{place}: a death that nothing explains");
         } else {
             let output = String::from_utf8_lossy(&child.stdout);
             let errors = String::from_utf8_lossy(&child.stderr);
@@ -268,7 +269,7 @@ async fn no_flipped_bit_of_a_state_changes_what_is_read() {
         }
         fs::remove_dir_all(&damaged).expect("removed");
     }
-    println!("{FLIPS} flips: {killed} deaths by signal, {unnamed} in bytes that hold nothing");
+    println!("{FLIPS} flips: {killed} deaths by signal, {undetected} in bytes that hold nothing");
 }
 
 /// Checks the pages in small parts, as the scrub does.
@@ -282,7 +283,7 @@ fn check_in_parts(path: &Path) -> Result<usize, PageError> {
 }
 
 #[tokio::test]
-async fn a_part_of_the_pages_at_a_time_shows_branches_that_lead_elsewhere() {
+async fn an_incremental_page_check_detects_corrupt_branch_pointers() {
     let directory = tempfile::tempdir().expect("a directory");
     make(directory.path()).await;
     let data = directory.path().join("state/1/data.mdb");
@@ -309,9 +310,10 @@ async fn a_part_of_the_pages_at_a_time_shows_branches_that_lead_elsewhere() {
                     // The pointer leads to a page of another table. The checksums of its records
                     // cover the table, so they fail as soon as the scrub reads them.
                     Ok(_) => {
-                        let named = named_by_the_pages(&data).expect("it leads elsewhere");
-                        let by_its_records = named.contains("checksum") || named.contains("twice");
-                        assert!(by_its_records, "{named}");
+                        let detected = page_error(&data).expect("it leads elsewhere");
+                        let by_its_records =
+                            detected.contains("checksum") || detected.contains("twice");
+                        assert!(by_its_records, "{detected}");
                         left_to_records += 1;
                     }
                 }

@@ -46,12 +46,12 @@ const SNAPSHOT_REFUSED_FOR: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct StateStore {
     pub(super) core: Arc<StateCore>,
-    flusher: Arc<Flusher>,
+    threads: Arc<BackgroundThreads>,
     loader: Loader,
 }
 
 /// Stops the flusher and the scrub when the last handle is dropped.
-struct Flusher {
+struct BackgroundThreads {
     core: Arc<StateCore>,
     thread: Mutex<Option<JoinHandle<()>>>,
     scrub: Mutex<Option<JoinHandle<()>>>,
@@ -90,11 +90,11 @@ impl StateStore {
         core.resume();
         let thread = Mutex::new(Some(flusher::spawn(Arc::clone(&core))?));
         let scrub = Mutex::new(None);
-        let flusher = Arc::new(Flusher { core: Arc::clone(&core), thread, scrub });
+        let threads = Arc::new(BackgroundThreads { core: Arc::clone(&core), thread, scrub });
         let scrub = scrub::spawn(Arc::clone(&core))?;
-        *flusher.scrub.lock() = scrub;
+        *threads.scrub.lock() = scrub;
         let loader = Loader::new(directory.clone(), core.options.map_bytes);
-        Ok(Self { core, flusher, loader })
+        Ok(Self { core, threads, loader })
     }
 
     /// Makes the node distrust the state if the error shows that it is corrupt. Callers pass every
@@ -207,7 +207,7 @@ impl StateStore {
         let core = self.core.clone();
         blocking(move || {
             if is_made(core.directory.path()) {
-                reserve::tend(core.directory.path());
+                reserve::ensure_reserved(core.directory.path());
             }
             let space = core.space(0);
             let limit = space.budget.limit.min(history_limit);
@@ -318,7 +318,7 @@ impl StateStore {
 
     /// Makes the scrub verify the log too.
     pub fn scrub_log_too(&self, log: LogReader) {
-        self.core.scrub.take_log(Some(log));
+        self.core.scrub.set_log(Some(log));
     }
 
     /// Returns statistics. May block on the disk.
@@ -399,11 +399,11 @@ impl StateStore {
     /// Flushes the remaining changes and stops the threads. Blocks. Afterwards reads still work,
     /// but apply is rejected. Further calls do nothing.
     pub fn shutdown(&self) {
-        self.flusher.shutdown();
+        self.threads.shutdown();
     }
 }
 
-impl Flusher {
+impl BackgroundThreads {
     fn shutdown(&self) {
         self.core.scrub.stop();
         let scrub = self.scrub.lock().take();
@@ -422,7 +422,7 @@ impl Flusher {
     }
 }
 
-impl Drop for Flusher {
+impl Drop for BackgroundThreads {
     fn drop(&mut self) {
         self.shutdown();
     }

@@ -138,7 +138,7 @@ impl Checkpointer {
                     Write::SaveVote(_)
                     | Write::Truncate(_)
                     | Write::SaveCommitted(_)
-                    | Write::MadeGood => {}
+                    | Write::ClearLoss => {}
                 }
             }
             self.journal_sequence = checkpoint.journal_sequence;

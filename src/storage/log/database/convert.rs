@@ -92,7 +92,7 @@ fn copy_page(
     writes.push(Write::Append(page));
     if is_complete && is_final {
         writes.extend(committed.map(Write::SaveCommitted));
-        writes.push(Write::MadeGood);
+        writes.push(Write::ClearLoss);
     }
     let mut record = Record::begin(Vec::new(), last.as_ref().map(log_id_from_openraft));
     for write in &writes {

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn every_record_survives_the_way_there_and_back() {
+    fn every_record_round_trips() {
         let path = Path::new("/d/log");
         assert_eq!(decode::<LogRecord>(path, &encode(&RECORD)).unwrap(), RECORD);
         assert_eq!(decode_log_id(&encode_log_id(LOG_ID)), Ok(LOG_ID));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_losses_the_one_that_nothing_tells_of_counts() {
+    fn merging_losses_keeps_the_higher_or_unknown_bound() {
         let known = |index| LostRecord { last: Some(LogId { term: 3, index }) };
         assert_eq!(known(5).and(None), known(5));
         assert_eq!(known(5).and(Some(known(9))), known(9));

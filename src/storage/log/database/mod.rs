@@ -93,14 +93,14 @@ fn open_journal(
     tables: &LogTables,
     options: &LogOptions,
 ) -> Result<Journal, StorageError> {
-    let held = tables.journal()?;
-    let was_open = held.is_some_and(|held| !held.closed);
-    let Replay { writes, sequence, mut loss, damaged } = match &held {
-        Some(held) => journal::replay(directory, held)?,
+    let checkpointed = tables.journal()?;
+    let was_open = checkpointed.is_some_and(|checkpointed| !checkpointed.closed);
+    let Replay { writes, sequence, mut loss, damaged } = match &checkpointed {
+        Some(checkpointed) => journal::replay(directory, checkpointed)?,
         None => Replay::default(),
     };
     if !was_open {
-        loss = journal::later_run(directory, held.as_ref())?;
+        loss = journal::later_run(directory, checkpointed.as_ref())?;
     }
     if was_open || loss.is_some() {
         // After this commit the segments are no longer needed, and may be recreated.
@@ -117,8 +117,8 @@ fn open_journal(
     }
     let (segment_bytes, salt) =
         (journal::segment_bytes(options.journal_segment_bytes), entropy::draw());
-    let anew = damaged || loss.is_some();
-    let journal = Journal::create(directory, segment_bytes, salt, sequence, anew)?;
+    let recreate = damaged || loss.is_some();
+    let journal = Journal::create(directory, segment_bytes, salt, sequence, recreate)?;
     tables.replay(&[], |record| {
         record.journal = (segment_bytes > 0).then(|| JournalRecord {
             salt,

@@ -249,7 +249,7 @@ impl LogTables {
                 txn.record.committed = Some(log_id_from_openraft(log_id));
                 Ok(())
             }
-            Write::MadeGood => {
+            Write::ClearLoss => {
                 txn.record.lost = None;
                 Ok(())
             }

@@ -93,7 +93,8 @@ impl DatabaseWriter {
         batch: &Batch,
         record: &Record,
     ) -> Result<(), StorageError> {
-        let is_journaled = record.body().len() <= JOURNALED_BYTES_MAX && self.journal.takes(record);
+        let is_journaled = record.body().len() <= JOURNALED_BYTES_MAX
+            && self.journal.fits_in_empty_segment(record);
         if is_journaled {
             self.write_record(record)?;
         }
@@ -111,13 +112,13 @@ impl DatabaseWriter {
         self.journal.skip_record();
         self.checkpoint()?;
         let empty = Record::begin(Vec::new(), record.last());
-        if self.journal.takes(&empty) { self.write_record(&empty) } else { Ok(()) }
+        if self.journal.fits_in_empty_segment(&empty) { self.write_record(&empty) } else { Ok(()) }
     }
 
     /// Writes a record that fits a segment, to the other segment if this one is full.
     fn write_record(&mut self, record: &Record) -> Result<(), StorageError> {
-        if !self.journal.has_room(record) {
-            self.hand_over(None)?;
+        if !self.journal.fits_in_current_segment(record) {
+            self.send_checkpoint(None)?;
             self.journal.switch();
         }
         self.journal.write(record)
@@ -126,7 +127,7 @@ impl DatabaseWriter {
     /// Returns when the tables hold every write.
     pub(super) fn checkpoint(&mut self) -> Result<(), StorageError> {
         let (done, outcome) = mpsc::channel();
-        self.hand_over(Some(done))?;
+        self.send_checkpoint(Some(done))?;
         outcome.recv().map_err(|_| self.checkpointer_failed())
     }
 
@@ -142,7 +143,7 @@ impl DatabaseWriter {
 
     /// Sends the pending writes to the checkpointer. Returns once all earlier checkpoints are in
     /// the tables.
-    fn hand_over(&mut self, done: Option<mpsc::Sender<()>>) -> Result<(), StorageError> {
+    fn send_checkpoint(&mut self, done: Option<mpsc::Sender<()>>) -> Result<(), StorageError> {
         let checkpoint = self.pending_checkpoint(done);
         self.checkpoints.send(checkpoint).map_err(|_| self.checkpointer_failed())
     }

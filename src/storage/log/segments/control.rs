@@ -92,7 +92,7 @@ pub(in crate::storage::log) fn check_format(directory: &Path) -> Result<(), Stor
 /// Returns a copy and its number, or `None` if it is missing or corrupt.
 fn read(path: &Path) -> Result<Option<(u64, Control)>, StorageError> {
     let bytes = durable_file::read(path)?.unwrap_or_default();
-    let Block::Whole(header, body) = block::read(&bytes) else { return Ok(None) };
+    let Block::Valid(header, body) = block::read(&bytes) else { return Ok(None) };
     match envelope::unseal::<Control>(LOG_FORMAT, body.get(..header.bytes as usize).unwrap_or(body))
     {
         Err(error @ envelope::EnvelopeError::NewerVersion { .. }) => {
@@ -107,7 +107,7 @@ fn encode(number: u64, control: &Control) -> Vec<u8> {
     envelope::seal_into(&mut block, LOG_FORMAT, control);
     let bytes = (block.len() - HEADER_BYTES) as u32;
     block.resize(BLOCK_BYTES, 0);
-    block::seal(&mut block, &Header { salt: 0, number, place: 0, bytes, last: None });
+    block::seal(&mut block, &Header { salt: 0, number, ordinal: 0, bytes, last: None });
     block
 }
 
@@ -130,7 +130,7 @@ mod tests {
             lost: Some(LostRecord { last: id(11) }),
         };
         let block = encode(12, &control);
-        let Block::Whole(header, body) = block::read(&block) else { panic!("damaged") };
+        let Block::Valid(header, body) = block::read(&block) else { panic!("damaged") };
         assert_eq!((header.number, body[0]), (12, 3));
         assert_eq!(
             body[5..header.bytes as usize],

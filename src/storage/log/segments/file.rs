@@ -71,14 +71,14 @@ impl Layout {
 
     /// Durably creates a segment of filler blocks.
     pub(super) fn create(&self, segment: u64) -> Result<(), StorageError> {
-        let blocks = block::filling(self.segment_bytes() as usize, self.salt);
+        let blocks = block::fillers(self.segment_bytes() as usize, self.salt);
         with_descriptor(|| durable_file::replace(&self.path(segment), &blocks))
     }
 
     /// Durably overwrites the rest of a segment with filler blocks. The file may be missing.
     pub(super) fn clear_from(&self, position: u64) -> Result<(), StorageError> {
         let path = self.path(self.segment(position));
-        let blocks = block::filling(self.blocks_left(position) as usize * BLOCK_BYTES, self.salt);
+        let blocks = block::fillers(self.blocks_left(position) as usize * BLOCK_BYTES, self.salt);
         let clear = || {
             let file = File::options().write(true).create(true).truncate(false).open(&path)?;
             file.write_all_at(&blocks, self.offset(position))?;
@@ -95,10 +95,10 @@ impl Layout {
         if !disk_room(&self.directory).is_ok_and(|disk| disk.free_bytes > 2 * bytes) {
             return;
         }
-        for (place, segment) in segments.enumerate() {
+        for (ordinal, segment) in segments.enumerate() {
             let (from, to) =
                 (self.path(*segment), self.directory.join(format!("{LOST_PREFIX}{segment:010}")));
-            let kept = match place {
+            let kept = match ordinal {
                 _ if to.exists() => continue,
                 // The log continues in this one.
                 0 => fs::copy(from, &to).and_then(|_| File::open(&to)?.sync_all()),
@@ -190,7 +190,7 @@ pub(super) fn with_descriptor<T>(
 }
 
 /// The contents of the block at a position.
-pub(super) enum Found<'a> {
+pub(super) enum BlockContent<'a> {
     /// Part of a record that was written there.
     Written(Header, &'a [u8]),
     /// A filler, or a block left by an earlier use of the file or by an abandoned record.
@@ -236,7 +236,11 @@ impl BlockIo {
     }
 
     /// Reads a block. One with a salt below `salt_min` is stale.
-    pub(super) fn read(&mut self, position: u64, salt_min: u64) -> Result<Found<'_>, StorageError> {
+    pub(super) fn read(
+        &mut self,
+        position: u64,
+        salt_min: u64,
+    ) -> Result<BlockContent<'_>, StorageError> {
         if !self.buffered.contains(&position) {
             let wanted = self.limit.saturating_sub(position).clamp(1, READ_BLOCKS);
             let blocks = wanted.min(self.layout.blocks_left(position));
@@ -252,13 +256,15 @@ impl BlockIo {
         }
         let skipped = (position - self.buffered.start) as usize;
         let bytes = &self.buffer.blocks(skipped + 1)[skipped * BLOCK_BYTES..];
-        let Block::Whole(header, body) = block::read(bytes) else { return Ok(Found::Damaged) };
-        Ok(match position.checked_sub(header.number.saturating_add(header.place.into())) {
-            _ if header.salt >> 32 != self.layout.salt >> 32 => Found::Damaged,
-            _ if header.number == 0 => Found::Stale,
-            Some(0) if header.salt >= salt_min => Found::Written(header, body),
-            Some(age) if age.is_multiple_of(self.layout.segment_blocks) => Found::Stale,
-            _ => Found::Damaged,
+        let Block::Valid(header, body) = block::read(bytes) else {
+            return Ok(BlockContent::Damaged);
+        };
+        Ok(match position.checked_sub(header.number.saturating_add(header.ordinal.into())) {
+            _ if header.salt >> 32 != self.layout.salt >> 32 => BlockContent::Damaged,
+            _ if header.number == 0 => BlockContent::Stale,
+            Some(0) if header.salt >= salt_min => BlockContent::Written(header, body),
+            Some(age) if age.is_multiple_of(self.layout.segment_blocks) => BlockContent::Stale,
+            _ => BlockContent::Damaged,
         })
     }
 

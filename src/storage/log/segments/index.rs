@@ -81,7 +81,7 @@ impl Index {
                 Item::Other(Write::SaveCommitted(id)) => {
                     self.state.committed = Some(log_id_from_openraft(&id))
                 }
-                Item::Other(Write::MadeGood) => self.state.lost = None,
+                Item::Other(Write::ClearLoss) => self.state.lost = None,
                 Item::Other(Write::Append(_) | Write::SaveVote(_)) => return None,
             }
         }

@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 
 use super::control::Control;
-use super::file::{BlockIo, Found, Layout};
+use super::file::{BlockContent, BlockIo, Layout};
 use super::index::Index;
 use crate::failpoint::{Fault, planted};
 use crate::storage::StorageError;
@@ -113,13 +113,13 @@ impl Scanner<'_> {
     fn block(&mut self, position: u64) -> Result<Result<Header, Stop>, StorageError> {
         let salt_min = if position < self.control.end { 0 } else { self.control.salt };
         Ok(match self.io.read(position, salt_min)? {
-            Found::Written(header, part) => {
+            BlockContent::Written(header, part) => {
                 self.salt_max = self.salt_max.max(header.salt);
                 self.body.extend_from_slice(part);
                 Ok(header)
             }
-            Found::Stale => Err(Stop::Stale),
-            Found::Damaged => Err(Stop::Damaged(position)),
+            BlockContent::Stale => Err(Stop::Stale),
+            BlockContent::Damaged => Err(Stop::Damaged(position)),
         })
     }
 
@@ -131,13 +131,13 @@ impl Scanner<'_> {
     /// Reads the record at `position` into `body`.
     fn record(&mut self, position: u64) -> Result<Result<Header, Stop>, StorageError> {
         let first = match self.first_block(position)? {
-            Ok(first) if first.place == 0 => first,
+            Ok(first) if first.ordinal == 0 => first,
             other => return Ok(other.and(Err(Stop::Damaged(position)))),
         };
         let mut outcome = Ok(first);
-        for (place, position) in (0..).zip(position..).take(first.blocks()).skip(1) {
+        for (ordinal, position) in (0..).zip(position..).take(first.blocks()).skip(1) {
             match self.block(position)? {
-                Ok(header) if header == Header { place, ..first } => {}
+                Ok(header) if header == Header { ordinal, ..first } => {}
                 Err(Stop::Stale) => return Ok(Err(Stop::Stale)),
                 _ => outcome = outcome.and(Err(Stop::Damaged(position))),
             }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use super::control::{Control, ControlFiles};
-use super::file::{BlockIo, Found, Layout, remove_all, with_descriptor};
+use super::file::{BlockContent, BlockIo, Layout, remove_all, with_descriptor};
 use super::index::{Extent, Index};
 use super::recovery::{Recovery, recover};
 use crate::consensus::RaftEntry;
@@ -41,13 +41,13 @@ pub(in crate::storage::log) struct Segments {
     /// The first segment when the log was opened.
     first_segment: u64,
     /// Never held during I/O.
-    pub(super) shared: Mutex<Shared>,
+    pub(super) series: Mutex<SeriesState>,
     /// Also held while segments are created, renamed or removed.
     control: Mutex<ControlFiles>,
 }
 
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct SeriesState {
     pub(super) index: Index,
     /// The segments that exist durably.
     files: Range<u64>,
@@ -140,20 +140,20 @@ impl Segments {
 
     fn new(layout: Layout, index: Index, files: Range<u64>, control: ControlFiles) -> Self {
         let first_segment = files.start;
-        let shared = Mutex::new(Shared { index, files, pins: Vec::new() });
-        Self { layout, first_segment, shared, control: Mutex::new(control) }
+        let series = Mutex::new(SeriesState { index, files, pins: Vec::new() });
+        Self { layout, first_segment, series, control: Mutex::new(control) }
     }
 
     /// Returns what is durable.
     pub(in crate::storage::log) fn recovered(&self) -> Recovered {
-        self.shared.lock().index.recovered()
+        self.series.lock().index.recovered()
     }
 
     /// Returns the number of entries, their size, and the size of all segments. The size of the
     /// entries includes the padding of their blocks beyond one segment, which exists in any case.
     pub(in crate::storage::log) fn sizes(&self) -> (u64, u64, u64) {
-        let (Shared { index, files, .. }, segment_bytes) =
-            (&*self.shared.lock(), self.layout.segment_bytes());
+        let (SeriesState { index, files, .. }, segment_bytes) =
+            (&*self.series.lock(), self.layout.segment_bytes());
         let block_bytes = (index.state.end - index.state.start) * BLOCK_BYTES as u64;
         let bytes = index.entry_bytes.max(block_bytes.saturating_sub(segment_bytes));
         (index.entries().count() as u64, bytes, (files.end - files.start) * segment_bytes)
@@ -161,7 +161,7 @@ impl Segments {
 
     /// Plans a read of `range`, or of as many entries from its start as fit into `bytes_max`.
     pub(in crate::storage::log) fn plan(&self, range: Range<u64>, bytes_max: usize) -> PlannedRead {
-        self.plan_in(&mut self.shared.lock(), range, bytes_max)
+        self.plan_in(&mut self.series.lock(), range, bytes_max)
     }
 
     /// Plans a read of the first durable entries in `range`. Returns `None` if there are none.
@@ -170,31 +170,36 @@ impl Segments {
         range: Range<u64>,
         bytes_max: usize,
     ) -> Option<PlannedRead> {
-        let mut shared = self.shared.lock();
-        let durable = shared.index.entries();
+        let mut series = self.series.lock();
+        let durable = series.index.entries();
         let range = range.start.max(durable.start)..range.end.min(durable.end);
-        (!range.is_empty()).then(|| self.plan_in(&mut shared, range, bytes_max))
+        (!range.is_empty()).then(|| self.plan_in(&mut series, range, bytes_max))
     }
 
-    fn plan_in(&self, shared: &mut Shared, range: Range<u64>, bytes_max: usize) -> PlannedRead {
-        let extents = shared.index.locate(&range, bytes_max);
+    fn plan_in(
+        &self,
+        series: &mut SeriesState,
+        range: Range<u64>,
+        bytes_max: usize,
+    ) -> PlannedRead {
+        let extents = series.index.locate(&range, bytes_max);
         let pin = Arc::new(extents.first().map_or(u64::MAX, |first| first.record));
-        shared.pins.retain(|pin| pin.strong_count() > 0);
-        shared.pins.push(Arc::downgrade(&pin));
+        series.pins.retain(|pin| pin.strong_count() > 0);
+        series.pins.push(Arc::downgrade(&pin));
         let mut io = BlockIo::new(self.layout.clone());
         io.limit = extents.last().map_or(0, |last| last.positions().end);
         PlannedRead { io, range, bytes_max, extents, _pin: pin }
     }
 
     /// Returns whether [`maintain`](Self::maintain) has work.
-    pub(super) fn needs_maintenance(&self, shared: &Shared) -> bool {
-        shared.files.start < self.layout.segment(shared.index.state.start)
-            || shared.files.end <= self.layout.segment(self.horizon(shared))
+    pub(super) fn needs_maintenance(&self, series: &SeriesState) -> bool {
+        series.files.start < self.layout.segment(series.index.state.start)
+            || series.files.end <= self.layout.segment(self.horizon(series))
     }
 
     /// Returns the position up to which segments are created in advance.
-    fn horizon(&self, shared: &Shared) -> u64 {
-        shared.index.state.end + self.layout.segment_blocks * 3 / 4
+    fn horizon(&self, series: &SeriesState) -> u64 {
+        series.index.state.end + self.layout.segment_blocks * 3 / 4
     }
 
     /// Recycles purged segments and creates the next one. Returns whether it recycled any.
@@ -203,7 +208,7 @@ impl Segments {
         if disk_room(&self.layout.directory)?.free_bytes / self.layout.segment_bytes()
             >= FREE_SEGMENTS_MIN
         {
-            let horizon = self.horizon(&self.shared.lock());
+            let horizon = self.horizon(&self.series.lock());
             self.allocate(horizon)?;
         }
         Ok(recycled)
@@ -212,14 +217,14 @@ impl Segments {
     /// Returns when all segments up to that of `position` exist durably.
     pub(super) fn allocate(&self, position: u64) -> Result<(), StorageError> {
         let missing =
-            || Some(self.shared.lock().files.end).filter(|it| *it <= self.layout.segment(position));
+            || Some(self.series.lock().files.end).filter(|it| *it <= self.layout.segment(position));
         while missing().is_some() {
             let mut control = self.control.lock();
             self.recycle(&mut control)?;
             if let Some(segment) = missing() {
                 self.layout.create(segment)?;
                 crash_point("log.segment_created");
-                self.shared.lock().files.end += 1;
+                self.series.lock().files.end += 1;
             }
         }
         Ok(())
@@ -228,11 +233,11 @@ impl Segments {
     /// Renames purged segments to the end of the series, and removes the surplus. Can be repeated
     /// after a failure.
     fn recycle(&self, control: &mut ControlFiles) -> Result<bool, StorageError> {
-        let (layout, shared) = (&self.layout, self.shared.lock());
-        let (state, mut files) = (shared.index.state, shared.files.clone());
-        let pinned = shared.pins.iter().filter_map(Weak::upgrade).map(|pin| *pin);
+        let (layout, series) = (&self.layout, self.series.lock());
+        let (state, mut files) = (series.index.state, series.files.clone());
+        let pinned = series.pins.iter().filter_map(Weak::upgrade).map(|pin| *pin);
         let purged = files.start..layout.segment(pinned.fold(state.start, u64::min));
-        drop(shared);
+        drop(series);
         if purged.is_empty() {
             return Ok(false);
         }
@@ -260,13 +265,13 @@ impl Segments {
             files.start += 1;
         }
         with_descriptor(|| durable_file::sync_directory(&layout.directory))?;
-        self.shared.lock().files = files;
+        self.series.lock().files = files;
         Ok(true)
     }
 
     /// Records that no record follows.
     pub(super) fn close(&self) -> Result<(), StorageError> {
-        let state = self.shared.lock().index.state;
+        let state = self.series.lock().index.state;
         self.control.lock().write(&Control { is_closed: true, ..state })
     }
 }
@@ -280,7 +285,7 @@ impl PlannedRead {
             body.clear();
             for position in extent.positions() {
                 match self.io.read(position, 0)? {
-                    Found::Written(header, part)
+                    BlockContent::Written(header, part)
                         if (header.number, header.salt) == (extent.record, extent.salt) =>
                     {
                         body.extend_from_slice(part)

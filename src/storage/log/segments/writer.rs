@@ -43,27 +43,27 @@ impl SegmentWriter {
     /// Returns when the record is durable. After a failure its outcome is unknown.
     pub(in crate::storage::log) fn write(&mut self, record: &Record) -> Result<(), StorageError> {
         let (segments, layout) = (&self.segments, &self.segments.layout);
-        let number = segments.shared.lock().index.state.end;
+        let number = segments.series.lock().index.state.end;
         let (mut position, end) = (number, number + record.blocks() as u64);
         segments.allocate(end)?;
         while position < end {
-            let (place, blocks) =
+            let (ordinal, blocks) =
                 ((position - number) as u32, layout.blocks_left(position).min(end - position));
-            if place > 0 {
+            if ordinal > 0 {
                 crash_point("log.between_segments");
             }
             self.io.write(position, blocks, |bytes| {
-                record.encode_from(place, bytes, layout.salt, number)
+                record.encode_from(ordinal, bytes, layout.salt, number)
             })?;
             position += blocks;
         }
-        let mut shared = segments.shared.lock();
-        shared
+        let mut series = segments.series.lock();
+        series
             .index
             .apply(record.body(), layout.salt, record.last())
             .expect("a new record is well formed");
         if let Some((wake, _)) =
-            self.maintenance.as_ref().filter(|_| segments.needs_maintenance(&shared))
+            self.maintenance.as_ref().filter(|_| segments.needs_maintenance(&series))
         {
             let _already_woken = wake.try_send(());
         }

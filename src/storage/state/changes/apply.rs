@@ -31,7 +31,7 @@ use crate::machine::{self, Change, StateView as _, StoredResponse};
 use crate::runtime::in_place;
 use crate::storage::StorageError;
 use crate::storage::migrate::commands::OldCommand;
-use crate::storage::page_faults::pages_waited_for;
+use crate::storage::page_faults::major_page_faults;
 use crate::storage::state::memory::change_hash::ChangeHasher;
 use crate::storage::state::memory::recent_keys::RecentKeys;
 use crate::storage::state::read::view::View;
@@ -47,7 +47,7 @@ const ANNOUNCED_COMMANDS: usize = 64;
 /// tasks.
 const SLOW_BATCH: Duration = Duration::from_millis(2);
 /// The number of batches after a slow one that are applied off the runtime's workers.
-const BATCHES_OFF_THE_WORKER: u32 = 256;
+const OFFLOADED_BATCHES: u32 = 256;
 
 /// Applies every entry of a stream.
 pub(crate) async fn apply_stream<S>(core: &StateCore, mut entries: S) -> Result<(), ApplyError>
@@ -67,13 +67,13 @@ where
         let timed = || {
             let stopwatch = Stopwatch::start();
             apply_ready(core, &mut recent_keys, first, &mut entries)
-                .map(|()| stopwatch.waited_for_a_disk())
+                .map(|()| stopwatch.waited_for_disk())
         };
         let waited = match slow {
             0 => timed()?,
             _ => in_place(timed)?,
         };
-        let slow = if waited { BATCHES_OFF_THE_WORKER } else { slow.saturating_sub(1) };
+        let slow = if waited { OFFLOADED_BATCHES } else { slow.saturating_sub(1) };
         core.slow_batches.store(slow, Ordering::Relaxed);
     }
     Ok(())
@@ -105,13 +105,13 @@ struct Stopwatch {
 
 impl Stopwatch {
     fn start() -> Self {
-        Self { started: monotonic(), pages: pages_waited_for() }
+        Self { started: monotonic(), pages: major_page_faults() }
     }
 
     /// Returns whether the batch was slow because of page faults rather than processor contention.
-    fn waited_for_a_disk(self) -> bool {
+    fn waited_for_disk(self) -> bool {
         self.started.elapsed() > SLOW_BATCH
-            && (self.pages.is_none() || pages_waited_for() > self.pages)
+            && (self.pages.is_none() || major_page_faults() > self.pages)
     }
 }
 
@@ -180,7 +180,7 @@ where
 struct Applier<'a> {
     core: &'a StateCore,
     view: View,
-    arrangement: u64,
+    sources_version: u64,
     applied: Option<LogId>,
     leader_time_ms: u64,
     hash: StateHash,
@@ -199,14 +199,14 @@ struct Effect {
 
 impl<'a> Applier<'a> {
     fn new(core: &'a StateCore, recent_keys: RecentKeys) -> Result<Self, StorageError> {
-        let (mut view, arrangement) = core.view()?;
+        let (mut view, sources_version) = core.view()?;
         view.recent_keys = recent_keys;
         let head = core.head();
         let (applied, hash) = (head.position.applied, head.position.hash);
         let leader_time_ms = head.position.leader_time_ms;
         drop(head);
         let hasher = ChangeHasher::default();
-        Ok(Self { core, view, arrangement, applied, leader_time_ms, hash, hasher })
+        Ok(Self { core, view, sources_version, applied, leader_time_ms, hash, hasher })
     }
 
     fn apply(&mut self, entry: RaftEntry) -> Result<ApplyResponse, StorageError> {
@@ -234,7 +234,7 @@ impl<'a> Applier<'a> {
         let core = self.core;
         let count = commands_of(commands).count();
         // A single command is published atomically anyway.
-        let under_way = (count > 1).then(|| core.whole_entries.begin());
+        let in_progress = (count > 1).then(|| core.entry_barrier.begin());
         let mut responses = Vec::with_capacity(count);
         for command in commands_of(commands) {
             let command = command.and_then(LogCommand::decode);
@@ -246,8 +246,8 @@ impl<'a> Applier<'a> {
             responses.push(response);
             self.publish(log_id, effect, responses.len() == count)?;
         }
-        if let Some(under_way) = under_way {
-            under_way.complete(|| core.freeze());
+        if let Some(in_progress) = in_progress {
+            in_progress.complete(|| core.freeze());
         }
         Ok(ApplyResponse(responses))
     }
@@ -339,7 +339,7 @@ impl<'a> Applier<'a> {
         self.view.recent_keys.note(changes);
 
         let mut head = self.core.head_mut();
-        let bytes = self.core.take_changes(&mut head, effect.changes);
+        let bytes = self.core.add_changes(&mut head, effect.changes);
         head.active_bytes += bytes;
         if ends {
             head.hashes.push(log_id.index, self.hash);
@@ -366,17 +366,17 @@ impl<'a> Applier<'a> {
         if !std::sync::Arc::ptr_eq(&head.node_registry, &self.view.node_registry) {
             self.view.node_registry = std::sync::Arc::clone(&head.node_registry);
         }
-        let rearranged = head.arrangement != self.arrangement;
+        let sources_changed = head.sources_version != self.sources_version;
         self.core.add_unflushed(bytes);
         drop(head);
 
         if compact_revision > self.view.compact_revision {
-            self.core.control.hurry();
+            self.core.control.expedite();
         }
         self.core.control.changed(is_full);
-        if rearranged {
+        if sources_changed {
             let recent_keys = std::mem::take(&mut self.view.recent_keys);
-            (self.view, self.arrangement) = self.core.view()?;
+            (self.view, self.sources_version) = self.core.view()?;
             self.view.recent_keys = recent_keys;
         } else {
             (self.view.revision, self.view.compact_revision) = (revision, compact_revision);

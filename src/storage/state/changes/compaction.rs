@@ -36,9 +36,9 @@ use crate::storage::state::shared::state_core::StateCore;
 use crate::types::Revision;
 
 /// The minimum number of versions that are scanned in a transaction that also flushes changes.
-const STEP_BESIDE_A_FLUSH_MIN: usize = 1_000;
+const FLUSH_STEP_VERSIONS_MIN: usize = 1_000;
 /// The number of versions that are scanned in a separate transaction.
-const STEP_ALONE: usize = 10_000;
+const IDLE_STEP_VERSIONS: usize = 10_000;
 /// The pages that removing one version may copy, in bytes. They are reused two transactions later.
 const COPIED_BYTES: u64 = 32 << 10;
 /// The size of a record in `keys`, excluding its key.
@@ -49,18 +49,19 @@ const COUNT_STEP: usize = 50_000;
 const COUNT_RESOLUTION_PARTS: u64 = 1_024;
 
 /// Returns how many versions a separate transaction scans, given how much the state can grow.
-pub(crate) fn step_alone(growable_bytes: u64) -> usize {
-    usize::try_from(growable_bytes / COPIED_BYTES).map_or(STEP_ALONE, |it| it.clamp(16, STEP_ALONE))
+pub(crate) fn idle_step_versions(growable_bytes: u64) -> usize {
+    usize::try_from(growable_bytes / COPIED_BYTES)
+        .map_or(IDLE_STEP_VERSIONS, |it| it.clamp(16, IDLE_STEP_VERSIONS))
 }
 
 /// Returns how many versions a flush of this many changes scans. Every new revision is a change
 /// too, so this exceeds the number of new versions, and compaction keeps up with continuous writes.
-pub(crate) fn step_beside_a_flush(changes: usize, growable_bytes: u64) -> usize {
-    changes.max(STEP_BESIDE_A_FLUSH_MIN.min(step_alone(growable_bytes)))
+pub(crate) fn flush_step_versions(changes: usize, growable_bytes: u64) -> usize {
+    changes.max(FLUSH_STEP_VERSIONS_MIN.min(idle_step_versions(growable_bytes)))
 }
 
 /// A version found by a scan of the history.
-struct Seen {
+struct ScannedVersion {
     revision: Revision,
     key: bytes::Bytes,
     is_tombstone: bool,
@@ -95,7 +96,8 @@ pub(crate) fn compact_step(
     progress: CompactionProgress,
     limit: usize,
 ) -> Result<CompactionProgress, StorageError> {
-    let seen = look(writer.tables(), writer.txn(), progress.cursor, progress.target, limit)?;
+    let seen =
+        scan_history(writer.tables(), writer.txn(), progress.cursor, progress.target, limit)?;
     let last = match seen.last() {
         Some(last) if seen.len() == limit => last.revision,
         _ => Revision::new(progress.target, u32::MAX),
@@ -122,7 +124,7 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
     let mut count: HistoryCount = core.measured.history.lock().clone();
     count.skip_to(meta.compaction);
     let last = removable_revision(meta.revision, &meta.deletes);
-    let seen = look(tables, txn, count.next, last, COUNT_STEP)?;
+    let seen = scan_history(tables, txn, count.next, last, COUNT_STEP)?;
     // A deleted key also frees its record in `keys`, and that table's pages are partly empty.
     let keys = tables.table(Table::Keys).stat(txn)?;
     let pages = keys.branch_pages + keys.leaf_pages + keys.overflow_pages;
@@ -173,13 +175,13 @@ fn key_bytes_max(key_bytes: usize, page_bytes: u32) -> u64 {
 }
 
 /// Returns up to `limit` versions, from `first` to the end of the main revision `last`.
-fn look(
+fn scan_history(
     tables: &Tables,
     txn: &RoTxn<'_>,
     first: Revision,
     last: u64,
     limit: usize,
-) -> Result<Vec<Seen>, StorageError> {
+) -> Result<Vec<ScannedVersion>, StorageError> {
     let (first, last) = (encode_revision(first), encode_revision(Revision::new(last, u32::MAX)));
     let bounds = (Bound::Included(&first[..]), Bound::Included(&last[..]));
     let range_of = |table| tables.table(table).range(txn, bounds);
@@ -200,7 +202,7 @@ fn look(
         })?;
         let record =
             decode_history_record(bytes).map_err(|error| tables.corrupt(Table::History, &error))?;
-        seen.push(Seen {
+        seen.push(ScannedVersion {
             revision: decode_revision(revision),
             key: bytes::Bytes::copy_from_slice(record.key),
             is_tombstone: record.version.live.is_none(),
@@ -220,7 +222,10 @@ fn remove_version(writer: &mut TableWriter<'_>, revision: Revision) -> Result<()
     Ok(())
 }
 
-fn remove_tombstone(writer: &mut TableWriter<'_>, version: &Seen) -> Result<(), StorageError> {
+fn remove_tombstone(
+    writer: &mut TableWriter<'_>,
+    version: &ScannedVersion,
+) -> Result<(), StorageError> {
     remove_version(writer, version.revision)?;
     let newest = writer.key_record(&version.key)?;
     if newest.is_some_and(|newest| newest.revision == version.revision) {

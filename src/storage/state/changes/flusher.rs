@@ -13,7 +13,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use super::compaction::{compact_step, step_alone, step_beside_a_flush};
+use super::compaction::{compact_step, flush_step_versions, idle_step_versions};
 use crate::clock;
 use crate::failpoint::crash_point;
 use crate::runtime::panic_point;
@@ -22,7 +22,7 @@ use crate::storage::StorageError;
 use crate::storage::layout::meta::CompactionProgress;
 
 use crate::storage::state::records::write::{Overflowed, TableWriter};
-use crate::storage::state::shared::control::Work;
+use crate::storage::state::shared::flush_control::Work;
 use crate::storage::state::shared::head::Frozen;
 use crate::storage::state::shared::space::measure;
 use crate::storage::state::shared::state_core::{FlushState, StateCore};
@@ -48,7 +48,7 @@ fn work(core: &StateCore) -> Result<(), StorageError> {
         match core.control.wait(core.options.flush_interval) {
             Work::Flush => flush(core)?,
 
-            Work::Compact => compact_alone(core)?,
+            Work::Compact => compact_while_idle(core)?,
             Work::Stop => return flush(core),
         }
     }
@@ -57,7 +57,7 @@ fn work(core: &StateCore) -> Result<(), StorageError> {
 /// Writes the accumulated changes, if there are any.
 fn flush(core: &StateCore) -> Result<(), StorageError> {
     let mut flushing = core.flushing();
-    let frozen = core.whole_entries.between(|| core.freeze());
+    let frozen = core.entry_barrier.between(|| core.freeze());
     // Nothing is written after a partly applied entry. The next start applies it again.
     let Some(frozen) = frozen.flatten() else { return Ok(()) };
     let started = clock::monotonic();
@@ -91,7 +91,7 @@ fn write(
     let compaction = match removable.and_then(|it| before.compaction.pending(it)) {
         Some(pending) => {
             let growable = core.measured.space(0).budget.growable;
-            compact_step(&mut writer, pending, step_beside_a_flush(generation.changes(), growable))?
+            compact_step(&mut writer, pending, flush_step_versions(generation.changes(), growable))?
         }
         None => before.compaction,
     };
@@ -104,7 +104,7 @@ fn write(
 
 /// Runs one step of compaction in a separate transaction. The applied position on disk is
 /// unchanged.
-fn compact_alone(core: &StateCore) -> Result<(), StorageError> {
+fn compact_while_idle(core: &StateCore) -> Result<(), StorageError> {
     let mut flushing = core.flushing();
     let tables = Arc::clone(&core.head().tables);
     let mut writer = TableWriter::begin(&tables)?;
@@ -113,7 +113,7 @@ fn compact_alone(core: &StateCore) -> Result<(), StorageError> {
     let Some(pending) = removable.and_then(|it| flushing.compaction.pending(it)) else {
         return Ok(());
     };
-    let versions = step_alone(core.measured.space(0).budget.growable);
+    let versions = idle_step_versions(core.measured.space(0).budget.growable);
     meta.compaction = compact_step(&mut writer, pending, versions)?;
     writer.write_meta(&meta)?;
     crash_point("state.before_compaction_commit");

@@ -27,7 +27,7 @@ use crate::storage::state::records::verify::{verify, verify_pages};
 use crate::storage::state::records::write::TableWriter;
 use crate::storage::state::shared::space::{check_fits, measure};
 use crate::storage::state::shared::state_core::{FlushState, StateCore};
-use crate::storage::state::shared::state_core::{MISSED_BYTES_MAX, Missed};
+use crate::storage::state::shared::state_core::{MISSED_BYTES_MAX, MissedFlushes};
 use crate::types::Defragmented;
 
 /// The maximum number of catch-up rounds. Under load the copy may never catch up, so the last round
@@ -47,7 +47,7 @@ pub enum DefragmentError {
         "a copy of the state takes {needed_bytes} bytes beside the old one, and the disk has {free_bytes} \
          free; free some room first"
     )]
-    NoRoom {
+    NoSpace {
         /// The size of the copy.
         needed_bytes: u64,
         /// The free space on the disk.
@@ -67,7 +67,7 @@ pub enum DefragmentError {
 pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentError> {
     // Do not queue: each waiter would hold a thread, and then copy everything again.
     let _building = core.try_building().ok_or(DefragmentError::Busy)?;
-    let epoch = EpochDirectory::beyond(&core.directory.state_path())?;
+    let epoch = EpochDirectory::after_all(&core.directory.state_path())?;
     // Verify the original first. LMDB's copy trusts every page, and a corrupt copy would not show
     // which of the two is at fault.
     let current = Arc::clone(&core.head().tables);
@@ -107,32 +107,36 @@ fn begin(core: &StateCore) -> Result<(Arc<Tables>, EpochDirectory), DefragmentEr
     let needed_bytes = core.measured.space(0).stored_bytes;
     if check_fits(core.directory.path(), needed_bytes, needed_bytes).is_err() {
         let free_bytes = disk_room(core.directory.path())?.free_bytes;
-        return Err(DefragmentError::NoRoom { needed_bytes, free_bytes });
+        return Err(DefragmentError::NoSpace { needed_bytes, free_bytes });
     }
     let mut flushing = core.flushing();
 
-    flushing.missed = Some(Missed::default());
+    flushing.missed = Some(MissedFlushes::default());
     Ok((Arc::clone(&core.head().tables), flushing.epoch.clone()))
 }
 
 /// Makes the copy and verifies it.
-fn build(core: &StateCore, old: &Tables, epoch: &EpochDirectory) -> Result<Copy, DefragmentError> {
+fn build(
+    core: &StateCore,
+    old: &Tables,
+    epoch: &EpochDirectory,
+) -> Result<CompactedCopy, DefragmentError> {
     old.environment().copy_without_free_pages(&epoch.path())?;
     crash_point("defragment.copied");
     verify(&epoch.path())?;
     let tables = Tables::open(&epoch.path(), core.options.map_bytes, Durability::EveryCommit)?;
     let tables = Arc::new(tables);
     let compaction = tables.meta(tables.read()?.txn())?.compaction;
-    Ok(Copy { tables, compaction })
+    Ok(CompactedCopy { tables, compaction })
 }
 
 /// A copy of the state that is not current yet.
-struct Copy {
+struct CompactedCopy {
     tables: Arc<Tables>,
     compaction: CompactionProgress,
 }
 
-impl Copy {
+impl CompactedCopy {
     /// Brings the copy up to date and makes it the state.
     fn switch(
         &mut self,
@@ -148,14 +152,14 @@ impl Copy {
         }
         // The other meta page of a fresh copy describes an empty database.
         TableWriter::repeat_commit(&self.tables)?;
-        self.tables.damage().tell(Arc::clone(&core.hooks));
+        self.tables.damage().register(Arc::clone(&core.hooks));
         crash_point("defragment.before_switch");
         // After a failure it is unknown which epoch is current.
         epoch.make_current().map_err(|error| core.fail(error))?;
         crash_point("defragment.after_switch");
         let old = {
             let mut head = core.head_mut();
-            head.arrangement += 1;
+            head.sources_version += 1;
             std::mem::replace(&mut head.tables, Arc::clone(&self.tables))
         };
         // Drop it outside the lock, because this may close the old environment.
@@ -173,7 +177,7 @@ impl Copy {
     ) -> Result<parking_lot::MutexGuard<'a, FlushState>, DefragmentError> {
         for round in 1.. {
             let mut flushing = core.flushing();
-            let missed = flushing.missed.replace(Missed::default()).unwrap_or_default();
+            let missed = flushing.missed.replace(MissedFlushes::default()).unwrap_or_default();
             if missed.bytes > MISSED_BYTES_MAX {
                 return Err(DefragmentError::Outpaced);
             }
@@ -189,7 +193,7 @@ impl Copy {
         unreachable!("the last round returns")
     }
 
-    fn write(&self, missed: &Missed) -> Result<(), StorageError> {
+    fn write(&self, missed: &MissedFlushes) -> Result<(), StorageError> {
         let Some((_, last)) = missed.flushed.last() else { return Ok(()) };
         let mut writer = TableWriter::begin(&self.tables)?;
         let held = self.tables.meta(writer.txn())?.applied;

@@ -25,13 +25,13 @@ use std::time::Duration;
 use crate::clock;
 use crate::runtime::panic_point;
 use crate::storage::StorageError;
-use crate::storage::layout::{Place, Table};
+use crate::storage::layout::{Table, TableId};
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::shared::state_core::StateCore;
 
 const NAME: &str = "state-scrub";
 /// The delay before the initial check of the pages and the log.
-const FIRST_REST: Duration = Duration::from_millis(500);
+const INITIAL_DELAY: Duration = Duration::from_millis(500);
 /// The approximate number of bytes that are read in one transaction.
 const SLICE_BYTES: usize = 256 << 10;
 
@@ -46,7 +46,7 @@ pub(crate) fn spawn(core: Arc<StateCore>) -> Result<Option<JoinHandle<()>>, Stor
 fn run(core: &StateCore) {
     // The initial check skips the records, because every read verifies them and a starting node is
     // busy.
-    if !core.scrub.rest(FIRST_REST.min(core.options.scrub_rest)) {
+    if !core.scrub.sleep(INITIAL_DELAY.min(core.options.scrub_rest)) {
         return;
     }
     panic_point();
@@ -57,7 +57,7 @@ fn run(core: &StateCore) {
             tracing::error!(%error, "the initial scrub was interrupted")
         }
     }
-    while core.scrub.rest(core.options.scrub_rest) {
+    while core.scrub.sleep(core.options.scrub_rest) {
         let started = clock::monotonic();
         match pass(core) {
             Ok(Pass::Complete) => core.hooks.scrub_completed(started.elapsed().as_secs_f64()),
@@ -104,7 +104,7 @@ fn in_slices<C: Default>(
         let Some(bytes) = slice(&tables, &mut cursor)? else { return Ok(Pass::Complete) };
         // Do not keep the tables open while sleeping, because they may be replaced.
         drop(tables);
-        if !rate_limiter(core, bytes) {
+        if !throttle(core, bytes) {
             return Ok(Pass::Stopped);
         }
     }
@@ -113,21 +113,21 @@ fn in_slices<C: Default>(
 /// The position of the pass over the records.
 #[derive(Debug, Default)]
 struct RecordCursor {
-    /// An index into [`Place::ALL`].
-    place: usize,
+    /// An index into [`TableId::ALL`].
+    table_id: usize,
     /// The last key read from that table.
     key: Option<Vec<u8>>,
 }
 
 /// Reads the next slice of records and returns its size, or `None` after the last table.
 fn records(tables: &Arc<Tables>, cursor: &mut RecordCursor) -> Result<Option<usize>, StorageError> {
-    let Some(&place) = Place::ALL.get(cursor.place) else { return Ok(None) };
+    let Some(&table_id) = TableId::ALL.get(cursor.table_id) else { return Ok(None) };
     let reader = tables.read()?;
     let start = cursor.key.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
     let mut bytes = 0;
-    for record in tables.at(place).range(reader.txn(), (start, Bound::Unbounded))? {
+    for record in tables.at(table_id).range(reader.txn(), (start, Bound::Unbounded))? {
         let (key, body) = record?;
-        if place == Place::Of(Table::Keys) {
+        if table_id == TableId::Of(Table::Keys) {
             reader.check_version(tables.decode_key(body)?.revision)?;
         }
         bytes += key.len() + body.len();
@@ -136,13 +136,13 @@ fn records(tables: &Arc<Tables>, cursor: &mut RecordCursor) -> Result<Option<usi
             return Ok(Some(bytes));
         }
     }
-    (cursor.place, cursor.key) = (cursor.place + 1, None);
+    (cursor.table_id, cursor.key) = (cursor.table_id + 1, None);
     Ok(Some(bytes))
 }
 
 fn log(core: &StateCore) -> Result<Pass, StorageError> {
     let Some(log) = core.scrub.log() else { return Ok(Pass::Complete) };
-    match log.read_through(&|bytes| rate_limiter(core, bytes)) {
+    match log.read_through(&|bytes| throttle(core, bytes)) {
         Ok(true) => Ok(Pass::Complete),
         Ok(false) => Ok(Pass::Stopped),
         // A corrupt log has already reported a fatal error, so the node is stopping.
@@ -152,8 +152,8 @@ fn log(core: &StateCore) -> Result<Pass, StorageError> {
 
 /// Reports the bytes read, and sleeps to keep to the rate limit. Returns false if the scrub must
 /// stop.
-fn rate_limiter(core: &StateCore, bytes: usize) -> bool {
+fn throttle(core: &StateCore, bytes: usize) -> bool {
     core.hooks.scrubbed(bytes as u64);
     let rate = core.options.scrub_bytes_per_second as f64;
-    core.scrub.rest(Duration::from_secs_f64(bytes as f64 / rate))
+    core.scrub.sleep(Duration::from_secs_f64(bytes as f64 / rate))
 }

@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_differs_makes_another_hash() {
+    fn any_difference_changes_the_hash() {
         let base = after(&changes());
         for left_out in 0..changes().len() {
             let mut fewer = changes();

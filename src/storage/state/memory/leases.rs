@@ -16,36 +16,36 @@ use bytes::Bytes;
 use crate::machine::{Change, LeaseTotals};
 use crate::storage::layout::LayoutError;
 use crate::storage::layout::leases::{
-    GROUP_PLACES, LeaseRecord, StoredLease, StoredLeases, group_record, lease_key, lease_record,
+    GROUP_SLOTS, LeaseRecord, StoredLease, StoredLeases, group_record, lease_key, lease_record,
 };
 use crate::types::{Lease, LeaseId, Principal};
 
 /// Every lease, and every key that is attached to one.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseTable {
-    leases: HashMap<LeaseId, PlacedLease>,
+    leases: HashMap<LeaseId, LeaseEntry>,
     /// The lease IDs, in order.
-    names: BTreeSet<LeaseId>,
+    ids: BTreeSet<LeaseId>,
     users: HashMap<Principal, usize>,
     by_deadline: BTreeSet<(u64, LeaseId)>,
     /// The deadlines by group and slot, as they are stored.
     groups: BTreeMap<u64, Vec<u64>>,
     /// The number of slots, including free ones.
-    places: u64,
+    slots: u64,
     free: BTreeSet<u64>,
     keys: BTreeSet<(LeaseId, Bytes)>,
 }
 
 #[derive(Debug)]
-struct PlacedLease {
+struct LeaseEntry {
     lease: Lease,
-    place: u64,
+    slot: u64,
 }
 
 /// Returns the group of a slot, and its index in that group.
-fn in_group(place: u64) -> (u64, usize) {
-    let places = GROUP_PLACES as u64;
-    (place / places, (place % places) as usize)
+fn in_group(slot: u64) -> (u64, usize) {
+    let slots = GROUP_SLOTS as u64;
+    (slot / slots, (slot % slots) as usize)
 }
 
 impl LeaseTable {
@@ -53,16 +53,16 @@ impl LeaseTable {
     pub(crate) fn load(stored: StoredLeases) -> Result<Self, LayoutError> {
         let mut table = Self { groups: stored.groups, ..Self::default() };
         let mut taken = BTreeSet::new();
-        for (id, StoredLease { owner, ttl_ms, place }) in stored.leases {
-            let (group, at) = in_group(place);
+        for (id, StoredLease { owner, ttl_ms, slot }) in stored.leases {
+            let (group, at) = in_group(slot);
             let deadlines = table.groups.get(&group);
             let deadline_ms =
-                deadlines.map(|deadlines| deadlines[at]).filter(|_| taken.insert(place));
-            let deadline_ms = deadline_ms.ok_or(LayoutError::Field { field: "place" })?;
-            table.insert(id, Lease { owner, ttl_ms, deadline_ms }, place);
+                deadlines.map(|deadlines| deadlines[at]).filter(|_| taken.insert(slot));
+            let deadline_ms = deadline_ms.ok_or(LayoutError::Field { field: "slot" })?;
+            table.insert(id, Lease { owner, ttl_ms, deadline_ms }, slot);
         }
-        table.places = taken.last().map_or(0, |last| last + 1);
-        table.free = (0..table.places).filter(|place| !taken.contains(place)).collect();
+        table.slots = taken.last().map_or(0, |last| last + 1);
+        table.free = (0..table.slots).filter(|slot| !taken.contains(slot)).collect();
         Ok(table)
     }
 
@@ -79,23 +79,23 @@ impl LeaseTable {
         Vec::new()
     }
 
-    fn insert(&mut self, id: LeaseId, lease: Lease, place: u64) {
+    fn insert(&mut self, id: LeaseId, lease: Lease, slot: u64) {
         self.by_deadline.insert((lease.deadline_ms, id));
         *self.users.entry(lease.owner.clone()).or_default() += 1;
-        self.leases.insert(id, PlacedLease { lease, place });
-        self.names.insert(id);
+        self.leases.insert(id, LeaseEntry { lease, slot });
+        self.ids.insert(id);
     }
 
     /// Adds a lease. Its ID must not be in use.
     fn grant(&mut self, id: LeaseId, lease: Lease) -> Vec<LeaseRecord> {
-        let place = self.free.pop_first().unwrap_or(self.places);
-        self.places = self.places.max(place + 1);
-        let (group, at) = in_group(place);
-        let deadlines = self.groups.entry(group).or_insert_with(|| vec![0; GROUP_PLACES]);
+        let slot = self.free.pop_first().unwrap_or(self.slots);
+        self.slots = self.slots.max(slot + 1);
+        let (group, at) = in_group(slot);
+        let deadlines = self.groups.entry(group).or_insert_with(|| vec![0; GROUP_SLOTS]);
         deadlines[at] = lease.deadline_ms;
-        let stored = StoredLease { owner: lease.owner.clone(), ttl_ms: lease.ttl_ms, place };
+        let stored = StoredLease { owner: lease.owner.clone(), ttl_ms: lease.ttl_ms, slot };
         let records = vec![lease_record(id, &stored), group_record(group, deadlines)];
-        self.insert(id, lease, place);
+        self.insert(id, lease, slot);
         records
     }
 
@@ -103,7 +103,7 @@ impl LeaseTable {
     fn renew(&mut self, ids: &[LeaseId], now_ms: u64) -> Vec<LeaseRecord> {
         let mut changed = BTreeSet::new();
         for id in ids {
-            let Some(PlacedLease { lease, place }) = self.leases.get_mut(id) else { continue };
+            let Some(LeaseEntry { lease, slot }) = self.leases.get_mut(id) else { continue };
             let (before_ms, deadline_ms) = (lease.deadline_ms, lease.renewed_until(now_ms));
             if before_ms == deadline_ms {
                 continue;
@@ -111,7 +111,7 @@ impl LeaseTable {
             lease.deadline_ms = deadline_ms;
             self.by_deadline.remove(&(before_ms, *id));
             self.by_deadline.insert((deadline_ms, *id));
-            let (group, at) = in_group(*place);
+            let (group, at) = in_group(*slot);
             if let Some(deadlines) = self.groups.get_mut(&group) {
                 deadlines[at] = deadline_ms;
             }
@@ -124,9 +124,9 @@ impl LeaseTable {
     /// Removes a lease. Its group is kept, so the number of groups is bounded by the peak number of
     /// leases.
     fn remove(&mut self, id: LeaseId) -> Vec<LeaseRecord> {
-        let Some(PlacedLease { lease, place }) = self.leases.remove(&id) else { return Vec::new() };
-        self.free.insert(place);
-        self.names.remove(&id);
+        let Some(LeaseEntry { lease, slot }) = self.leases.remove(&id) else { return Vec::new() };
+        self.free.insert(slot);
+        self.ids.remove(&id);
         self.by_deadline.remove(&(lease.deadline_ms, id));
         if let Some(count) = self.users.get_mut(&lease.owner) {
             *count -= 1;
@@ -154,7 +154,7 @@ impl LeaseTable {
 
     /// Returns the lease with this ID.
     pub(crate) fn get(&self, id: LeaseId) -> Option<&Lease> {
-        self.leases.get(&id).map(|placed| &placed.lease)
+        self.leases.get(&id).map(|entry| &entry.lease)
     }
 
     /// Returns the number of leases of `user`, and of all users.
@@ -182,7 +182,7 @@ impl LeaseTable {
     /// first ID, which may be negative.
     pub(crate) fn ids(&self, after: LeaseId, limit: usize) -> Vec<LeaseId> {
         let from = if after == 0 { Bound::Unbounded } else { Bound::Excluded(after) };
-        self.names.range((from, Bound::Unbounded)).copied().take(limit).collect()
+        self.ids.range((from, Bound::Unbounded)).copied().take(limit).collect()
     }
 }
 
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_loaded_is_what_there_was() {
+    fn stored_leases_load_back_unchanged() {
         let (mut table, mut disk) = (LeaseTable::default(), BTreeMap::new());
         let all: Vec<LeaseId> = (1..=1_200).collect();
         for id in &all {
@@ -248,25 +248,25 @@ mod tests {
         for id in 2_001..=2_600 {
             store(&mut disk, again.grant(id, lease("bob", 9)));
         }
-        assert_eq!((again.places, again.groups.len()), (1_200, 3));
+        assert_eq!((again.slots, again.groups.len()), (1_200, 3));
         assert_eq!(loaded(&disk).due(99, 9_999), again.due(99, 9_999));
     }
 
     #[test]
-    fn leases_without_a_place_of_their_own_are_damage() {
-        let stored = |place| StoredLease { owner: Principal("ann".to_owned()), ttl_ms: 1, place };
+    fn a_lease_with_a_shared_or_missing_slot_is_corrupt() {
+        let stored = |slot| StoredLease { owner: Principal("ann".to_owned()), ttl_ms: 1, slot };
         let load = |leases: &[(LeaseId, StoredLease)]| {
-            let groups = BTreeMap::from([(0, vec![7; GROUP_PLACES])]);
+            let groups = BTreeMap::from([(0, vec![7; GROUP_SLOTS])]);
             LeaseTable::load(StoredLeases { leases: leases.iter().cloned().collect(), groups })
                 .is_ok()
         };
         assert!(load(&[(1, stored(0)), (2, stored(1))]));
         assert!(!load(&[(1, stored(0)), (2, stored(0))]));
-        assert!(!load(&[(1, stored(GROUP_PLACES as u64))]));
+        assert!(!load(&[(1, stored(GROUP_SLOTS as u64))]));
     }
 
     #[test]
-    fn the_keys_of_a_lease_are_its_own_in_their_order() {
+    fn a_lease_lists_only_its_own_keys_in_order() {
         let mut table = LeaseTable::default();
         for (id, key) in [(1, "b"), (1, "a"), (2, "c"), (0, "z"), (1, "d")] {
             table.attach(id, key.as_bytes());

@@ -220,8 +220,9 @@ impl Contents {
 
     fn push_record(&mut self, record: MemoryRecord) -> usize {
         if record.is_staged && !self.has_staged {
-            let places = 0..self.records.len();
-            self.in_order = places.map(|place| u32::try_from(place).unwrap_or(u32::MAX)).collect();
+            let positions = 0..self.records.len();
+            self.in_order =
+                positions.map(|position| u32::try_from(position).unwrap_or(u32::MAX)).collect();
             self.has_staged = true;
         }
         let bytes = record.key.len() + record.value.len() + RECORD_OVERHEAD_BYTES;
@@ -249,30 +250,31 @@ impl Contents {
         &self.records
     }
 
-    /// Returns every changed key in ascending order, with the ascending indexes of its versions in
+    /// Returns every changed key in ascending order, with the ascending positions of its versions in
     /// [`records`](Self::records).
-    pub(crate) fn places(&self) -> impl Iterator<Item = (&[u8], impl Iterator<Item = usize>)> {
+    pub(crate) fn positions(&self) -> impl Iterator<Item = (&[u8], impl Iterator<Item = usize>)> {
         self.keys.iter().map(|(key, slot)| {
-            let places = slot.older.iter().chain([&slot.newest]).map(|place| *place as usize);
-            (&key[..], places)
+            let positions =
+                slot.older.iter().chain([&slot.newest]).map(|position| *position as usize);
+            (&key[..], positions)
         })
     }
 
     /// Returns the versions from revision `from` on, in revision order, except the tombstones of
     /// staged deletes.
     pub(crate) fn records_from(&self, from: Revision) -> impl Iterator<Item = &MemoryRecord> {
-        let revision = |place: usize| self.records[place].version.revision;
-        let places = if self.has_staged { self.in_order.len() } else { self.records.len() };
-        let place = |index: usize| match self.has_staged {
+        let revision = |position: usize| self.records[position].version.revision;
+        let positions = if self.has_staged { self.in_order.len() } else { self.records.len() };
+        let position = |index: usize| match self.has_staged {
             true => self.in_order[index] as usize,
             false => index,
         };
-        let (mut low, mut high) = (0, places);
+        let (mut low, mut high) = (0, positions);
         while low < high {
             let middle = low.midpoint(high);
-            if revision(place(middle)) < from { low = middle + 1 } else { high = middle }
+            if revision(position(middle)) < from { low = middle + 1 } else { high = middle }
         }
-        (low..places).map(move |index| &self.records[place(index)])
+        (low..positions).map(move |index| &self.records[position(index)])
     }
 
     /// The tombstones that staged deletes wrote in their steps.
@@ -348,7 +350,7 @@ impl Contents {
         }
         let revision_of = |record: &MemoryRecord| record.version.revision;
         let index = if self.has_staged {
-            let of = |place: &u32| revision_of(&self.records[*place as usize]);
+            let of = |position: &u32| revision_of(&self.records[*position as usize]);
             self.in_order[self.in_order.binary_search_by_key(&revision, of).ok()?] as usize
         } else {
             self.records.binary_search_by_key(&revision, revision_of).ok()?
@@ -406,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn collecting_stops_at_the_limit_and_says_whether_more_is_there() {
+    fn collecting_stops_at_the_limit_and_reports_whether_keys_are_left() {
         let mut contents = Contents::default();
         for (index, key) in ["a", "b", "c"].into_iter().enumerate() {
             contents.push(put(key, 2 + index as u64, 0));
@@ -420,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_of_the_past_hides_no_value_and_keeps_its_keys_order() {
+    fn a_staged_tombstone_hides_no_value_and_keeps_its_key_in_revision_order() {
         let mut contents = Contents::default();
         contents.push(put("a", 2, 0));
         contents.push(put("b", 4, 0));

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_change_of_a_key_counts() {
+    fn the_last_change_of_a_key_wins() {
         let mut recent = RecentKeys::default();
         assert_eq!(seen(&recent, b"a"), None);
         recent.note(&[put("a", 2), put("b", 3), put("a", 4)]);
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_bounded_and_keeps_what_was_written_last() {
+    fn the_cache_is_bounded_and_keeps_the_most_recent_keys() {
         let mut recent = RecentKeys::default();
         let keys = 5 * KEYS_MAX as u64 + 1;
         for main in 0..keys {

@@ -8,7 +8,7 @@ use crate::storage::layout::sessions::response_bytes;
 use crate::types::Principal;
 
 /// A high estimate of the memory that a response takes in addition to its encoded bytes.
-const ANSWER_OVERHEAD_BYTES: usize = 256;
+const RESPONSE_OVERHEAD_BYTES: usize = 256;
 
 /// The net change of a session. The default is "no change".
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl SessionDelta {
     pub(crate) fn record(&mut self, recorded: Recorded) -> usize {
         let Recorded { begins, sequence, lowest_unanswered, now_ms, window_ms, response } =
             recorded;
-        let bytes = response_bytes(&response.response) + ANSWER_OVERHEAD_BYTES;
+        let bytes = response_bytes(&response.response) + RESPONSE_OVERHEAD_BYTES;
         let changed = self.changed.get_or_insert_default();
         if begins.is_some() {
             changed.owner = begins;
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_below_the_lowest_unanswered_are_dropped_and_it_never_runs_back() {
+    fn responses_below_the_lowest_unanswered_are_dropped_and_it_never_decreases() {
         let mut delta = SessionDelta::default();
         record(&mut delta, [1, 1, 10], Ok(OperationResponse::RegisterMember));
         record(&mut delta, [3, 3, 11], Err(OperationError::KeyNotFound));
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_begins_anew_forgets_the_earlier_one() {
+    fn a_restarted_session_discards_the_expired_one() {
         let mut delta = SessionDelta::default();
         record(&mut delta, [7, 7, 10], Ok(OperationResponse::RegisterMember));
         delta.expire();

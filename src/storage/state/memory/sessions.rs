@@ -97,7 +97,7 @@ impl SessionTable {
         let SessionRecord { owner, last_active_ms, window_ms, lowest_unanswered, responses } =
             record;
         self.expire(client);
-        let mut session = self.begun(client, owner, due_ms(last_active_ms, window_ms));
+        let mut session = self.new_session(client, owner, due_ms(last_active_ms, window_ms));
         session.last_active_ms = last_active_ms;
         session.window_ms = window_ms;
         session.lowest_unanswered = lowest_unanswered;
@@ -109,7 +109,7 @@ impl SessionTable {
     }
 
     /// Creates an empty session and indexes it. The caller inserts it into the table.
-    fn begun(&mut self, client: ClientId, name: Principal, indexed_ms: u64) -> KeptSession {
+    fn new_session(&mut self, client: ClientId, name: Principal, indexed_ms: u64) -> KeptSession {
         let owned = self.owners.entry(name).or_insert_with_key(|name| OwnedSessions {
             owner: Arc::new(Owner { name: name.clone(), response_bytes: Budget::default() }),
             by_due: BTreeSet::new(),
@@ -214,7 +214,7 @@ impl SessionTable {
         if let Some(owner) = begins
             && !self.sessions.contains_key(&client)
         {
-            let session = self.begun(client, owner, due_ms(now_ms, window_ms));
+            let session = self.new_session(client, owner, due_ms(now_ms, window_ms));
             self.sessions.insert(client, session);
         }
         let session =
@@ -241,12 +241,12 @@ impl SessionTable {
     /// Removes a session.
     pub(crate) fn expire(&mut self, client: ClientId) {
         let Some(session) = self.sessions.remove(&client) else { return };
-        let place = (session.indexed_ms, client);
-        self.by_due.remove(&place);
+        let index_entry = (session.indexed_ms, client);
+        self.by_due.remove(&index_entry);
         self.response_bytes -= session.response_bytes;
         session.owner.response_bytes.give_back(session.response_bytes as usize);
         if let Some(owned) = self.owners.get_mut(&session.owner.name) {
-            owned.by_due.remove(&place);
+            owned.by_due.remove(&index_entry);
             if owned.by_due.is_empty() {
                 self.owners.remove(&session.owner.name);
             }
@@ -292,7 +292,7 @@ impl SharedSessions {
 mod tests {
     use super::*;
     use crate::machine::{KeptResponse, StoredResponse, kept_bytes};
-    use crate::storage::layout::sessions::INLINE_ANSWER_BYTES_MAX;
+    use crate::storage::layout::sessions::INLINE_RESPONSE_BYTES_MAX;
     use crate::types::limits::SESSION_GRACE_MS;
     use crate::types::{OperationError, OperationResponse};
 
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn users_are_counted_each_for_itself() {
+    fn each_user_is_counted_separately() {
         let mut table = SessionTable::default();
         for (client, name) in [(1, "ann"), (2, "bob"), (3, "ann")] {
             let recorded = Recorded { begins: Some(user(name)), ..recorded(1, 1, client) };
@@ -347,11 +347,11 @@ mod tests {
     }
 
     fn long_response() -> StoredResponse {
-        Err(OperationError::InvalidMember { reason: "x".repeat(INLINE_ANSWER_BYTES_MAX) })
+        Err(OperationError::InvalidMember { reason: "x".repeat(INLINE_RESPONSE_BYTES_MAX) })
     }
 
     #[test]
-    fn answers_are_kept_from_the_lowest_unanswered_on_and_counted() {
+    fn responses_are_kept_and_counted_from_the_lowest_unanswered_on() {
         let mut table = SessionTable::default();
         let client = ClientId(1);
         for sequence in 1..=4 {

@@ -89,7 +89,7 @@ mod tests {
     use crate::types::OperationResponse;
 
     #[test]
-    fn they_are_counted_for_each_user_and_forgotten_by_date() {
+    fn signatures_are_counted_per_user_and_ordered_by_date() {
         let mut table = SignatureTable::default();
         let key = |dated_seconds| SignatureKey { dated_seconds, signature: [7; 32] };
         let of = |name: &str| Principal(name.to_owned());

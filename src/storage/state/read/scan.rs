@@ -31,7 +31,7 @@ const CHUNK_KEYS_MAX: usize = 512;
 
 /// The revision at which a scan reads.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Moment {
+pub(crate) struct ScanRevision {
     /// The main revision.
     pub(crate) at: u64,
     /// The compact revision.
@@ -40,24 +40,24 @@ pub(crate) struct Moment {
     pub(crate) is_current: bool,
 }
 
-/// Visits the keys of `range` that exist at `moment` in ascending order, and reports every key that
+/// Visits the keys of `range` that exist at `read_at` in ascending order, and reports every key that
 /// it passes to `visits`. `generations` must be ordered newest first.
 pub(crate) fn scan(
     generations: &[Option<Arc<Generation>>],
     reader: &TableReader,
     range: &KeyRange,
-    moment: Moment,
+    read_at: ScanRevision,
     visits: &Visits<'_>,
     visit: &mut VersionVisitor<'_>,
 ) -> Result<(), StorageError> {
-    let (spans, at) = (&reader.tables().deleted, moment.at);
-    let skips = !visits.counts_deleted(moment.is_current);
+    let (spans, at) = (&reader.tables().deleted, read_at.at);
+    let skips = !visits.counts_deleted(read_at.is_current);
     let (mut rest, mut run) = (range.clone(), Run::new(spans, at));
     while !rest.is_empty() {
         let span = if skips { spans.first_in(&rest, at) } else { None };
         let each = |key: &[u8], seen: SeenKey| {
             let meta = seen.visible.and_then(VisibleVersion::existing);
-            visits.key(key, meta.is_some() || !skips && counts(seen, moment.compact_revision))?;
+            visits.key(key, meta.is_some() || !skips && counts(seen, read_at.compact_revision))?;
             // A span must also be valid for later revisions.
             if meta.is_some() || seen.has_later {
                 run.end_before(key);

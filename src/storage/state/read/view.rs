@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::count::count;
-use super::scan::{Moment, scan};
+use super::scan::{ScanRevision, scan};
 use crate::budget::Reservation;
 use crate::machine::{
     Forgotten, KeptResponse, KeptSignature, LeaseTotals, Session, SessionLookup, SessionTotals,
@@ -131,10 +131,10 @@ impl View {
         }
         let tables = self.reader.tables();
         let key = encode_response_key(client, sequence);
-        let bytes = tables.get(self.reader.txn(), Table::Answers, &key)?.ok_or_else(|| {
-            tables.broken(Table::Answers, format!("answer {sequence} of {client:?} is missing"))
+        let bytes = tables.get(self.reader.txn(), Table::Responses, &key)?.ok_or_else(|| {
+            tables.broken(Table::Responses, format!("answer {sequence} of {client:?} is missing"))
         })?;
-        decode_response(bytes).map_err(|error| tables.corrupt(Table::Answers, &error))
+        decode_response(bytes).map_err(|error| tables.corrupt(Table::Responses, &error))
     }
 }
 
@@ -177,9 +177,12 @@ impl StateView for View {
             }
             return Ok(());
         }
-        let moment =
-            Moment { at, compact_revision: self.compact_revision, is_current: at == self.revision };
-        scan(&self.generations, &self.reader, range, moment, visits, &mut visit)
+        let read_at = ScanRevision {
+            at,
+            compact_revision: self.compact_revision,
+            is_current: at == self.revision,
+        };
+        scan(&self.generations, &self.reader, range, read_at, visits, &mut visit)
     }
 
     fn count(&self, range: &KeyRange, at: u64, visits: &Visits<'_>) -> Result<u64, StorageError> {

@@ -48,7 +48,7 @@ pub(crate) fn link(previous: Option<(Revision, &VersionRecord<'_>)>) -> Link {
 
 /// The next step of a search through a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum ChainStep {
     /// Continue at this version, which is above the target revision.
     Follow(Revision),
     /// This version is the newest at or below the target revision, unless it has been removed.
@@ -58,12 +58,12 @@ pub(crate) enum Step {
 }
 
 /// The next step from a version above main revision `at` towards the newest one at or below it.
-pub(crate) fn step(pointers: Pointers<'_>, at: u64) -> Step {
+pub(crate) fn step(pointers: Pointers<'_>, at: u64) -> ChainStep {
     let mut levels = (0..pointers.levels()).rev().filter_map(|level| pointers.get(level));
     if let Some(above) = levels.find(|pointer| pointer.main > at) {
-        return Step::Follow(above);
+        return ChainStep::Follow(above);
     }
-    pointers.get(0).map_or(Step::Missing, Step::Found)
+    pointers.get(0).map_or(ChainStep::Missing, ChainStep::Found)
 }
 
 #[cfg(test)]
@@ -102,9 +102,9 @@ mod tests {
         while revision.main > at {
             steps += 1;
             match step(link.pointers(), at) {
-                Step::Found(found) => return (Some(found), steps),
-                Step::Missing => return (None, steps),
-                Step::Follow(next) => {
+                ChainStep::Found(found) => return (Some(found), steps),
+                ChainStep::Missing => return (None, steps),
+                ChainStep::Follow(next) => {
                     let found = chain.binary_search_by_key(&next, |(revision, _)| *revision);
                     (revision, link) = chain[found.expect("pointers name versions")].clone();
                 }

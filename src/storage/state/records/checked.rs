@@ -28,7 +28,7 @@ use crate::storage::StorageError;
 use crate::storage::environment::Environment;
 use crate::storage::layout::meta::{TABLES_KEY, decode_tables};
 use crate::storage::layout::sealed_record::{self, NO_LINK, RecordError, link_to, seal};
-use crate::storage::layout::{Place, Table};
+use crate::storage::layout::{Table, TableId};
 
 /// A record's key, link (0 when the table has none) and body.
 pub(crate) type LinkedRecord<'txn> = (&'txn [u8], u32, &'txn [u8]);
@@ -37,31 +37,31 @@ pub(crate) type LinkedRecord<'txn> = (&'txn [u8], u32, &'txn [u8]);
 #[derive(Clone, Debug)]
 pub(crate) struct CheckedTable {
     database: Database<'static, Raw, Raw>,
-    place: Place,
+    table_id: TableId,
     environment: Environment,
     /// The `meta` table, which holds the link to the last record of a linked table.
     meta: Database<'static, Raw, Raw>,
 }
 
-/// Opens or creates every table of `environment`, in the order of [`Place::ALL`].
+/// Opens or creates every table of `environment`, in the order of [`TableId::ALL`].
 pub(crate) fn open_all(
     environment: &Environment,
-) -> Result<[CheckedTable; Place::ALL.len()], StorageError> {
+) -> Result<[CheckedTable; TableId::ALL.len()], StorageError> {
     let created =
         environment.heed().create_databases_and_commit(environment.write()?, |opener, txn| {
-            let create = |place: Place| opener.create_database(txn, Some(place.name()));
-            let created = Place::ALL.into_iter().map(create).collect::<heed::Result<Vec<_>>>()?;
+            let create = |table_id: TableId| opener.create_database(txn, Some(table_id.name()));
+            let created = TableId::ALL.into_iter().map(create).collect::<heed::Result<Vec<_>>>()?;
             let mut created = created.into_iter();
-            let created = Place::ALL.map(|_| created.next().expect("one for each place"));
+            let created = TableId::ALL.map(|_| created.next().expect("one for each place"));
             heed::Result::Ok(CommitOrAbort::<_, std::convert::Infallible>::Commit(created))
         });
     let created = created.map_err(|source| environment.error("create tables in", source))?;
     let databases = created.commit().expect("the closure above never aborts");
     let meta = databases[Table::Meta as usize];
-    let mut places = Place::ALL.into_iter();
+    let mut table_ids = TableId::ALL.into_iter();
     Ok(databases.map(|database| {
-        let place = places.next().expect("there are as many as databases");
-        CheckedTable { database, place, environment: environment.clone(), meta }
+        let table_id = table_ids.next().expect("there are as many as databases");
+        CheckedTable { database, table_id, environment: environment.clone(), meta }
     }))
 }
 
@@ -74,7 +74,7 @@ impl CheckedTable {
         key: &[u8],
     ) -> Result<Option<&'txn [u8]>, StorageError> {
         let found = self.peek(txn, key)?;
-        if found.is_none() && self.place.is_linked() {
+        if found.is_none() && self.table_id.is_linked() {
             self.confirm_missing(txn, key)?;
         }
         Ok(found)
@@ -106,7 +106,7 @@ impl CheckedTable {
         txn: &'txn RoTxn<'_>,
         (start, end): (Bound<&[u8]>, Bound<&'txn [u8]>),
     ) -> Result<Records<'txn>, StorageError> {
-        let is_linked = self.place.is_linked();
+        let is_linked = self.table_id.is_linked();
         // Read one record beyond the range, because its link proves that the range is complete.
         let until = if is_linked { Bound::Unbounded } else { end };
         let records = self.database.range(txn, &(start, until));
@@ -169,7 +169,7 @@ impl CheckedTable {
         (key, link, body): (&[u8], Option<u32>, &[&[u8]]),
         buffer: &mut Vec<u8>,
     ) -> Result<(), StorageError> {
-        seal(self.place, key, link, body, buffer);
+        seal(self.table_id, key, link, body, buffer);
         let outcome = self.database.put_with_flags(txn, flags, key, buffer);
         outcome.map_err(|source| self.failed("write to", source))
     }
@@ -182,7 +182,7 @@ impl CheckedTable {
 
     /// Returns whether each of its records links to the previous one.
     pub(crate) fn is_linked(&self) -> bool {
-        self.place.is_linked()
+        self.table_id.is_linked()
     }
 
     /// The link to the table's last record, as it was last committed.
@@ -191,10 +191,10 @@ impl CheckedTable {
         let Some(stored) = stored.map_err(|source| self.failed("read", source))? else {
             return Ok(NO_LINK);
         };
-        let place = Place::Of(Table::Meta);
-        let opened = sealed_record::open(place, TABLES_KEY, stored);
-        let (_, body) = opened.map_err(|error| self.damaged(place, error))?;
-        let tables = decode_tables(body).map_err(|error| self.damaged(place, error))?;
+        let table_id = TableId::Of(Table::Meta);
+        let opened = sealed_record::open(table_id, TABLES_KEY, stored);
+        let (_, body) = opened.map_err(|error| self.damaged(table_id, error))?;
+        let tables = decode_tables(body).map_err(|error| self.damaged(table_id, error))?;
         Ok(tables.keys_end)
     }
 
@@ -225,20 +225,20 @@ impl CheckedTable {
         if linked == found || planted(Fault::NoChecksum) {
             return Ok(());
         }
-        Err(self.damaged(self.place, RecordError::Link { linked, found }))
+        Err(self.damaged(self.table_id, RecordError::Link { linked, found }))
     }
 
     /// Verifies a value stored under `key`, and returns its link and body. The link is 0 in a table
     /// without links.
     fn open<'a>(&self, key: &[u8], stored: &'a [u8]) -> Result<(u32, &'a [u8]), StorageError> {
-        sealed_record::open(self.place, key, stored)
-            .map_err(|error| self.damaged(self.place, error))
+        sealed_record::open(self.table_id, key, stored)
+            .map_err(|error| self.damaged(self.table_id, error))
     }
 
     #[cold]
-    fn damaged(&self, place: Place, error: impl std::fmt::Display) -> StorageError {
+    fn damaged(&self, table_id: TableId, error: impl std::fmt::Display) -> StorageError {
         let path = self.environment.path().to_owned();
-        let (what, reason) = (place.name(), error.to_string());
+        let (what, reason) = (table_id.name(), error.to_string());
         self.environment.damage().report(StorageError::Corrupt { what, path, reason })
     }
 
@@ -293,7 +293,7 @@ impl<'txn> Records<'txn> {
     /// At the end of the table, returns an error if records are missing.
     fn end(&mut self) -> Option<StorageError> {
         if let Some(left @ 1..) = self.left.take() {
-            return Some(self.table.damaged(self.table.place, RecordError::Count { left }));
+            return Some(self.table.damaged(self.table.table_id, RecordError::Count { left }));
         }
         let links = self.links.take()?;
         let end = self.table.stored_end(links.txn);
@@ -311,7 +311,7 @@ impl<'txn> Iterator for Records<'txn> {
             None => return self.end().map(Err),
         };
         if self.last.is_some_and(|last| last >= key) {
-            return Some(Err(self.table.damaged(self.table.place, RecordError::Order)));
+            return Some(Err(self.table.damaged(self.table.table_id, RecordError::Order)));
         }
         self.last = Some(key);
         if let Some(left) = &mut self.left {

@@ -72,12 +72,12 @@ impl EpochDirectory {
     }
 
     /// Returns whether `CURRENT` exists, which it does once any epoch has been made current.
-    pub(crate) fn is_named(&self) -> bool {
+    pub(crate) fn has_current_file(&self) -> bool {
         self.state.join(CURRENT).exists()
     }
 
     /// Returns an unused epoch whose number is above every epoch under `state`.
-    pub(crate) fn beyond(state: &Path) -> Result<Self, StorageError> {
+    pub(crate) fn after_all(state: &Path) -> Result<Self, StorageError> {
         let mut last = 0;
         let failed = |source| StorageError::io("list", state, source);
         for entry in fs::read_dir(state).map_err(failed)? {
@@ -85,14 +85,14 @@ impl EpochDirectory {
             let number = name.to_str().and_then(|name| name.parse::<u64>().ok());
             last = number.map_or(last, |number| last.max(number));
         }
-        let pointed = pointed(state)?.unwrap_or(0);
-        Ok(Self { state: state.to_owned(), number: last.max(pointed) + 1 })
+        let read_current = read_current(state)?.unwrap_or(0);
+        Ok(Self { state: state.to_owned(), number: last.max(read_current) + 1 })
     }
 
     /// Removes every epoch under `state` except the current one. Does nothing if `CURRENT` is
     /// missing or corrupt.
     pub(crate) fn remove_unused(state: &Path) -> Result<(), StorageError> {
-        match pointed(state)? {
+        match read_current(state)? {
             Some(number) => Self { state: state.to_owned(), number }.remove_leftovers(),
             None => Ok(()),
         }
@@ -152,7 +152,7 @@ impl EpochDirectory {
 }
 
 /// Returns the epoch that `CURRENT` names, or `None` if that file is missing or corrupt.
-fn pointed(state: &Path) -> Result<Option<u64>, StorageError> {
+fn read_current(state: &Path) -> Result<Option<u64>, StorageError> {
     let contents = durable_file::read(&state.join(CURRENT))?;
     Ok(contents.and_then(|contents| decode(&contents)))
 }
@@ -209,10 +209,10 @@ mod tests {
     /// Creates the first epoch, with a dummy database file.
     fn first(state: &Path) -> EpochDirectory {
         let first = EpochDirectory::open(state).unwrap();
-        assert!(!first.is_named());
+        assert!(!first.has_current_file());
         make(&first);
         first.make_current().unwrap();
-        assert!(first.is_named());
+        assert!(first.has_current_file());
         first
     }
 
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_current_is_removed_at_the_next_open() {
+    fn other_epochs_are_removed_at_the_next_open() {
         let directory = tempfile::tempdir().unwrap();
         let first = first(directory.path());
         assert_eq!(first.number, 1);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_of_an_epoch_is_never_replaced_by_an_empty_one() {
+    fn a_lost_epoch_is_never_replaced_by_an_empty_one() {
         let directory = tempfile::tempdir().unwrap();
         let first = first(directory.path());
         fs::write(first.path().join("data.mdb"), b"").unwrap();
@@ -255,20 +255,20 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_beyond_is_new_whatever_lies_there() {
+    fn a_new_epoch_is_numbered_above_every_existing_one() {
         let directory = tempfile::tempdir().unwrap();
-        let beyond = |directory: &Path| EpochDirectory::beyond(directory).unwrap().number;
-        assert_eq!(beyond(directory.path()), 1);
+        let next_number = |directory: &Path| EpochDirectory::after_all(directory).unwrap().number;
+        assert_eq!(next_number(directory.path()), 1);
         let first = first(directory.path());
-        assert_eq!(beyond(directory.path()), 2);
+        assert_eq!(next_number(directory.path()), 2);
         fs::create_dir(first.state.join("4")).unwrap();
-        assert_eq!(beyond(directory.path()), 5);
+        assert_eq!(next_number(directory.path()), 5);
         fs::write(directory.path().join(CURRENT), b"damaged").unwrap();
-        assert_eq!(beyond(directory.path()), 5);
+        assert_eq!(next_number(directory.path()), 5);
     }
 
     #[test]
-    fn what_was_not_finished_is_removed_only_when_it_is_known_what_is_current() {
+    fn unfinished_epochs_are_removed_only_if_the_current_one_is_known() {
         let directory = tempfile::tempdir().unwrap();
         let first = first(directory.path());
         let unfinished = EpochDirectory { number: 2, ..first.clone() };
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_pointer_is_refused_and_nothing_removed() {
+    fn a_corrupt_current_file_is_rejected_and_nothing_is_removed() {
         let directory = tempfile::tempdir().unwrap();
         let first = first(directory.path());
         fs::write(directory.path().join(CURRENT), b"2 00000000\n").unwrap();

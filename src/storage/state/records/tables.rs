@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use heed::{RoTxn, RwTxn, WithoutTls};
 
-use super::chain::{Step, step};
+use super::chain::{ChainStep, step};
 use super::checked::{self, CheckedTable};
 use super::deleted_spans::DeletedSpans;
 use crate::storage::StorageError;
@@ -18,9 +18,9 @@ use crate::storage::layout::meta::{
     BACKLOG_KEY, META_KEY, StateMeta, TABLES_KEY, TablesRecord, decode_backfill, decode_meta,
     decode_tables,
 };
-use crate::storage::layout::node_registry::{ROSTER_KEY, decode_node_registry};
+use crate::storage::layout::node_registry::{NODE_REGISTRY_KEY, decode_node_registry};
 use crate::storage::layout::version::encode_revision;
-use crate::storage::layout::{LayoutError, Place, Table};
+use crate::storage::layout::{LayoutError, Table, TableId};
 use crate::storage::state::memory::memtable::VisibleVersion;
 use crate::types::Revision;
 use crate::types::StoreRegistry;
@@ -32,7 +32,7 @@ pub(crate) const READERS_MAX: u32 = 1_024;
 #[derive(Debug)]
 pub(crate) struct Tables {
     environment: Environment,
-    tables: [CheckedTable; Place::ALL.len()],
+    tables: [CheckedTable; TableId::ALL.len()],
 
     /// Ranges of `keys` that scans may skip.
     pub(crate) deleted: DeletedSpans,
@@ -48,7 +48,7 @@ impl Tables {
         let options = EnvironmentOptions {
             map_bytes,
             readers_max: READERS_MAX,
-            databases_max: u32::try_from(Place::ALL.len()).expect("there are a few tables"),
+            databases_max: u32::try_from(TableId::ALL.len()).expect("there are a few tables"),
             durability,
             read_ahead: false,
         };
@@ -74,10 +74,10 @@ impl Tables {
     }
 
     /// Any table.
-    pub(crate) fn at(&self, place: Place) -> &CheckedTable {
-        match place {
-            Place::Of(table) => self.table(table),
-            Place::Recent => self.recent(),
+    pub(crate) fn at(&self, table_id: TableId) -> &CheckedTable {
+        match table_id {
+            TableId::Of(table) => self.table(table),
+            TableId::Recent => self.recent(),
         }
     }
 
@@ -87,8 +87,11 @@ impl Tables {
     }
 
     /// Returns LMDB's count of records for each table.
-    pub(crate) fn counts(&self, txn: &RoTxn<'_>) -> Result<[u64; Place::ALL.len()], StorageError> {
-        let mut counts = [0; Place::ALL.len()];
+    pub(crate) fn counts(
+        &self,
+        txn: &RoTxn<'_>,
+    ) -> Result<[u64; TableId::ALL.len()], StorageError> {
+        let mut counts = [0; TableId::ALL.len()];
         for (count, table) in counts.iter_mut().zip(&self.tables) {
             *count = table.len(txn)?;
         }
@@ -104,10 +107,10 @@ impl Tables {
         };
         let expected = record.map_err(|error| self.corrupt(Table::Meta, &error))?.counts;
         let found = self.counts(txn)?;
-        for ((place, expected), found) in Place::ALL.into_iter().zip(expected).zip(found) {
+        for ((table_id, expected), found) in TableId::ALL.into_iter().zip(expected).zip(found) {
             if expected != found {
                 let reason = format!("it has {found} records, {expected} were written");
-                return Err(self.broken_at(place, reason));
+                return Err(self.broken_at(table_id, reason));
             }
         }
         Ok(())
@@ -143,17 +146,18 @@ impl Tables {
 
     /// The error for records of `table` that contradict each other.
     pub(crate) fn broken(&self, table: Table, reason: String) -> StorageError {
-        self.broken_at(Place::Of(table), reason)
+        self.broken_at(TableId::Of(table), reason)
     }
 
-    fn broken_at(&self, place: Place, reason: String) -> StorageError {
+    fn broken_at(&self, table_id: TableId, reason: String) -> StorageError {
         let path = self.environment.path().to_owned();
-        self.damage().report(StorageError::Corrupt { what: place.name(), path, reason })
+        self.damage().report(StorageError::Corrupt { what: table_id.name(), path, reason })
     }
 
     /// The stored node registry.
     pub(crate) fn node_registry(&self, txn: &RoTxn<'_>) -> Result<StoreRegistry, StorageError> {
-        let stored = self.get(txn, Table::Meta, ROSTER_KEY)?.map(decode_node_registry).transpose();
+        let stored =
+            self.get(txn, Table::Meta, NODE_REGISTRY_KEY)?.map(decode_node_registry).transpose();
         Ok(stored.map_err(|error| self.corrupt(Table::Meta, &error))?.unwrap_or_default())
     }
 
@@ -244,16 +248,18 @@ impl TableReader {
         loop {
             let (towards, later) = next;
             next = match towards {
-                Step::Missing => return Ok(None),
+                ChainStep::Missing => return Ok(None),
                 // Version 1 of a key can only be preceded by a tombstone, which compaction may have
                 // removed.
-                Step::Found(_) if later.is_some_and(|later| later.version == 1) => return Ok(None),
-                Step::Found(revision) => {
+                ChainStep::Found(_) if later.is_some_and(|later| later.version == 1) => {
+                    return Ok(None);
+                }
+                ChainStep::Found(revision) => {
                     let live = self.history(revision, |record| record.version.live)?;
                     let live = live.ok_or_else(|| self.missing(revision))?;
                     return Ok(Some(VisibleVersion { revision, live }));
                 }
-                Step::Follow(revision) => {
+                ChainStep::Follow(revision) => {
                     let further = self.history(revision, |record| {
                         (step(record.version.pointers, at), record.version.live)
                     });

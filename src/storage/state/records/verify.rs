@@ -9,7 +9,7 @@ use std::path::Path;
 use crate::storage::StorageError;
 use crate::storage::layout::meta::{TABLES_KEY, TablesRecord, decode_tables};
 use crate::storage::layout::sealed_record::CheckedRecords;
-use crate::storage::layout::{Place, Table};
+use crate::storage::layout::{Table, TableId};
 use crate::storage::names::DATABASE;
 use crate::storage::pages::{PageError, PageFile};
 
@@ -26,23 +26,24 @@ pub(crate) fn verify(directory: &Path) -> Result<(), StorageError> {
 }
 
 pub(crate) fn verify_pages(file: &PageFile) -> Result<(), PageError> {
-    let mut counts = [0; Place::ALL.len()];
+    let mut counts = [0; TableId::ALL.len()];
     let mut records = CheckedRecords::default();
     let mut tables = None;
     file.verify(&mut |name, key, stored| {
-        let known = Place::ALL.iter().position(|place| place.name() == name);
+        let known = TableId::ALL.iter().position(|table_id| table_id.name() == name);
         let at = known.ok_or("there is no such table")?;
-        let body = records.check(Place::ALL[at], key, stored).map_err(|error| error.to_string())?;
+        let body =
+            records.check(TableId::ALL[at], key, stored).map_err(|error| error.to_string())?;
         counts[at] += 1;
-        if Place::ALL[at] == Place::Of(Table::Meta) && key == TABLES_KEY {
+        if TableId::ALL[at] == TableId::Of(Table::Meta) && key == TABLES_KEY {
             tables = Some(decode_tables(body).map_err(|error| error.to_string())?);
         }
         Ok(())
     })?;
     let tables: TablesRecord = tables.unwrap_or_default();
-    for ((place, found), expected) in Place::ALL.into_iter().zip(counts).zip(tables.counts) {
+    for ((table_id, found), expected) in TableId::ALL.into_iter().zip(counts).zip(tables.counts) {
         if found != expected {
-            let (name, what) = (place.name().to_owned(), "records");
+            let (name, what) = (table_id.name().to_owned(), "records");
             return Err(PageError::Count { name, what, found, expected });
         }
     }

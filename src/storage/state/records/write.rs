@@ -17,7 +17,7 @@ use crate::storage::layout::meta::{
     BACKLOG_KEY, META_KEY, StateMeta, TABLES_KEY, TablesRecord, encode_backfill, encode_meta,
     encode_tables,
 };
-use crate::storage::layout::node_registry::{ROSTER_KEY, encode_node_registry};
+use crate::storage::layout::node_registry::{NODE_REGISTRY_KEY, encode_node_registry};
 use crate::storage::layout::responses::{encode_response, encode_response_key};
 use crate::storage::layout::sessions::{
     ResponseRecord, ResponseSlot, SessionRecord, decode_session, encode_client, encode_session,
@@ -126,7 +126,7 @@ impl<'a> TableWriter<'a> {
             }
         }
         if let Some(node_registry) = contents.node_registry() {
-            self.put(Table::Meta, ROSTER_KEY, &encode_node_registry(node_registry))?;
+            self.put(Table::Meta, NODE_REGISTRY_KEY, &encode_node_registry(node_registry))?;
         }
         let mut overflowed = Vec::new();
         for (client, delta) in contents.sessions() {
@@ -184,10 +184,10 @@ impl<'a> TableWriter<'a> {
     /// the order of the history.
     fn write_versions(&mut self, contents: &Contents) -> Result<(), StorageError> {
         let records = contents.records();
-        // The chain link of each version, by its index in `records`.
+        // The chain link of each version, by its position in `records`.
         let mut links = vec![Link::default(); records.len()];
-        for (key, places) in contents.places() {
-            self.write_key(key, places, contents, &mut links)?;
+        for (key, positions) in contents.positions() {
+            self.write_key(key, positions, contents, &mut links)?;
         }
         for (record, link) in records.iter().zip(&links) {
             let MemoryRecord { key, value, .. } = record;
@@ -205,12 +205,12 @@ impl<'a> TableWriter<'a> {
         Ok(())
     }
 
-    /// Links the versions of a key, which are at these ascending `indexes` of `contents`, and
+    /// Links the versions of a key, which are at these ascending `positions` in `contents`, and
     /// writes the newest.
     fn write_key(
         &mut self,
         key: &[u8],
-        places: impl Iterator<Item = usize>,
+        positions: impl Iterator<Item = usize>,
         contents: &Contents,
         links: &mut [Link],
     ) -> Result<(), StorageError> {
@@ -220,8 +220,8 @@ impl<'a> TableWriter<'a> {
         let slot = stored.map_or(Slot::ByKey, |(link, _)| Slot::Over(link));
         let stored = stored.map(|(_, bytes)| self.tables.decode_key(bytes)).transpose()?;
         let mut newest: Option<usize> = None;
-        for place in places {
-            let record = &records[place];
+        for position in positions {
+            let record = &records[position];
             let previous = match newest {
                 None => stored,
                 Some(newest) => Some(key_record(&records[newest], &links[newest])),
@@ -234,8 +234,8 @@ impl<'a> TableWriter<'a> {
                 let reason = "the version before a change is missing".to_owned();
                 return Err(self.tables.broken(Table::Keys, reason));
             }
-            links[place] = link(previous.as_ref().map(|it| (it.revision, &it.version)));
-            newest = Some(place);
+            links[position] = link(previous.as_ref().map(|it| (it.revision, &it.version)));
+            newest = Some(position);
         }
         let newest = newest.expect("a key that is here was changed");
         encode_key_record(&mut self.buffer, &key_record(&records[newest], &links[newest]));
@@ -275,7 +275,7 @@ impl<'a> TableWriter<'a> {
             let mut response = ResponseRecord::inline(kept.clone());
             if response.slot.is_long() {
                 let key = encode_response_key(client, *sequence);
-                self.put(Table::Answers, &key, &encode_response(&kept.response))?;
+                self.put(Table::Responses, &key, &encode_response(&kept.response))?;
                 overflowed.push((client, *sequence));
                 response.slot = ResponseSlot::Overflow { kept_bytes: response.kept_bytes() };
             }
@@ -305,7 +305,7 @@ impl<'a> TableWriter<'a> {
     ) -> Result<(), StorageError> {
         for (sequence, response) in responses {
             if matches!(response.slot, ResponseSlot::Overflow { .. }) {
-                self.delete(Table::Answers, &encode_response_key(client, *sequence))?;
+                self.delete(Table::Responses, &encode_response_key(client, *sequence))?;
             }
         }
         Ok(())

@@ -120,7 +120,7 @@ pub(crate) struct Head {
     pub(crate) frozen: Option<Arc<Generation>>,
     /// Incremented whenever `tables`, `active` or `frozen` is replaced. It shows apply that its
     /// view is outdated.
-    pub(crate) arrangement: u64,
+    pub(crate) sources_version: u64,
     /// The hashes after the most recent entries, including the one at `position`.
     pub(crate) hashes: RecentHashes,
     /// The cached key counts, as of `position`.
@@ -143,7 +143,7 @@ impl Head {
         let successor = Arc::new(self.active.successor());
         let generation = std::mem::replace(&mut self.active, successor);
         self.frozen = Some(Arc::clone(&generation));
-        self.arrangement += 1;
+        self.sources_version += 1;
         Frozen {
             generation,
             bytes: std::mem::take(&mut self.active_bytes),
@@ -161,6 +161,6 @@ impl Head {
     /// Drops the frozen generation, once it has been flushed.
     pub(crate) fn release(&mut self) {
         self.frozen = None;
-        self.arrangement += 1;
+        self.sources_version += 1;
     }
 }

@@ -1,6 +1,7 @@
 //! What the handles and the threads of one state share.
 
-pub(crate) mod control;
+pub(crate) mod entry_barrier;
+pub(crate) mod flush_control;
 pub(crate) mod head;
 pub(crate) mod history_count;
 pub(crate) mod pins;
@@ -8,4 +9,3 @@ pub(crate) mod scrub_control;
 pub(crate) mod space;
 pub(crate) mod state_core;
 pub(crate) mod stats;
-pub(crate) mod whole_entries;

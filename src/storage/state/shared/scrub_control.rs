@@ -20,11 +20,11 @@ impl ScrubControl {
     pub(crate) fn stop(&self) {
         *self.stopping.lock() = true;
         self.wake.notify_all();
-        self.take_log(None);
+        self.set_log(None);
     }
 
     /// Sets the log to scrub from the next pass on.
-    pub(crate) fn take_log(&self, log: Option<LogReader>) {
+    pub(crate) fn set_log(&self, log: Option<LogReader>) {
         *self.log.lock() = log;
     }
 
@@ -34,9 +34,9 @@ impl ScrubControl {
     }
 
     /// Sleeps for this duration. Returns false as soon as the scrub must stop.
-    pub(crate) fn rest(&self, rest: Duration) -> bool {
+    pub(crate) fn sleep(&self, duration: Duration) -> bool {
         let mut stopping = self.stopping.lock();
-        self.wake.wait_while_for(&mut stopping, |stopping| !*stopping, rest);
+        self.wake.wait_while_for(&mut stopping, |stopping| !*stopping, duration);
         !*stopping
     }
 }
@@ -46,10 +46,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rest_ends_when_the_scrub_is_to_end() {
+    fn stopping_the_scrub_interrupts_its_sleep() {
         let control = ScrubControl::default();
-        assert!(control.rest(Duration::ZERO));
+        assert!(control.sleep(Duration::ZERO));
         control.stop();
-        assert!(!control.rest(Duration::from_secs(3_600)));
+        assert!(!control.sleep(Duration::from_secs(3_600)));
     }
 }

@@ -18,7 +18,7 @@ use crate::storage::budget::{self, Budget, Usage};
 use crate::storage::environment::disk_room;
 use crate::storage::log::overhead_bytes;
 use crate::storage::names::{
-    ADMIN, ADMIN_BEFORE, AUDIT, AUDIT_BEFORE, INCOMING, LOG, REFUSED, REFUSED_BEFORE, RESERVE,
+    ADMIN, ADMIN_ROTATED, AUDIT, AUDIT_ROTATED, INCOMING, LOG, REFUSED, REFUSED_ROTATED, RESERVE,
     SNAPSHOTS, STATE,
 };
 
@@ -62,7 +62,7 @@ impl Measured {
 pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
     let (directory, options) = (core.directory.path(), &core.options);
     let mut history = core.measured.history.lock();
-    let (stats, room) = (stats(core)?, disk_room(directory)?);
+    let (stats, disk) = (stats(core)?, disk_room(directory)?);
     let reader = core.head().tables.read()?;
 
     let allocated_bytes = reader.tables().environment().allocated_bytes()?;
@@ -73,15 +73,22 @@ pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
         names.iter().map(|name| bytes_on_disk(&directory.join(name), &mut seen)).sum()
     };
     let usage = Usage {
-        total: room.total_bytes,
-        free: room.free_bytes,
+        total: disk.total_bytes,
+        free: disk.free_bytes,
         state_used: stats.used_bytes,
         state_file: stats.file_bytes.max(allocated_bytes),
         state_files: on_disk(&[STATE, SNAPSHOTS, INCOMING]),
         log_file: on_disk(&[LOG]),
-        log_overhead: overhead_bytes(&directory.join(LOG), room.total_bytes),
+        log_overhead: overhead_bytes(&directory.join(LOG), disk.total_bytes),
         fixed_files: on_disk(&[RESERVE]),
-        audit_files: on_disk(&[AUDIT, AUDIT_BEFORE, ADMIN, ADMIN_BEFORE, REFUSED, REFUSED_BEFORE]),
+        audit_files: on_disk(&[
+            AUDIT,
+            AUDIT_ROTATED,
+            ADMIN,
+            ADMIN_ROTATED,
+            REFUSED,
+            REFUSED_ROTATED,
+        ]),
         audit_max: options.audit_bytes_max,
         // With `--wal-dir` the log has another disk, of which it takes the same share.
         log_max: options.log_bytes_max.min(disk_room(&directory.join(LOG))?.total_bytes / 8),
@@ -114,11 +121,11 @@ fn bytes_on_disk(path: &Path, seen: &mut HashSet<u64>) -> u64 {
 /// Fails with [`StorageError::DiskFull`] unless `bytes` more of a copy of `copy_bytes` fit on the disk
 /// of `path`. A copy must fail before the disk is full, because a flush that fails stops the node.
 pub(crate) fn check_fits(path: &Path, bytes: u64, copy_bytes: u64) -> Result<(), StorageError> {
-    let room = disk_room(path)?;
-    if budget::fits(bytes, copy_bytes, room.free_bytes, room.total_bytes) {
+    let disk = disk_room(path)?;
+    if budget::fits(bytes, copy_bytes, disk.free_bytes, disk.total_bytes) {
         return Ok(());
     }
-    let reason = format!("{bytes} more bytes are needed, and {} are free", room.free_bytes);
+    let reason = format!("{bytes} more bytes are needed, and {} are free", disk.free_bytes);
     let source = io::Error::new(io::ErrorKind::StorageFull, reason);
     Err(StorageError::DiskFull { path: path.to_owned(), source })
 }

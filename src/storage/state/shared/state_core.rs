@@ -1,7 +1,7 @@
 //! Everything that the handles, the views and the threads of one state share.
 //!
 //! The lock order is `applying` (held to apply or install), `building` (held to build or install
-//! another epoch), `flushing` (held to flush or install), `whole_entries`, `head`, a generation's
+//! another epoch), `flushing` (held to flush or install), `entry_barrier`, `head`, a generation's
 //! contents, `sessions`.
 //!
 //! `head` is held only for microseconds, to publish the changes of one command or to create a view.
@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
-use super::control::FlushControl;
+use super::entry_barrier::EntryBarrier;
+use super::flush_control::FlushControl;
 use super::head::{Applied, Frozen, Head, PeerAddrs, Position};
 use super::pins::HistoryPins;
 use super::scrub_control::ScrubControl;
 use super::space::{Measured, Space};
-use super::whole_entries::WholeEntries;
 use crate::budget::Budget;
 use crate::storage::budget::NEGLIGIBLE_PARTS;
 use crate::storage::layout::meta::CompactionProgress;
@@ -86,7 +86,7 @@ pub(crate) struct StateCore {
     pub(crate) applying: tokio::sync::Mutex<RecentKeys>,
     /// Lets the flusher freeze the changes between two entries. The value is `None` if there are no
     /// changes.
-    pub(crate) whole_entries: WholeEntries<Option<Frozen>>,
+    pub(crate) entry_barrier: EntryBarrier<Option<Frozen>>,
     building: Mutex<()>,
     flushing: Mutex<FlushState>,
     head: RwLock<Head>,
@@ -101,7 +101,7 @@ pub(crate) struct FlushState {
     /// The epoch that flushes are written to.
     pub(crate) epoch: EpochDirectory,
     /// The flushes since a defragmentation began its copy, or `None` if none is running.
-    pub(crate) missed: Option<Missed>,
+    pub(crate) missed: Option<MissedFlushes>,
 }
 
 /// The in-memory state that was loaded from an epoch's tables.
@@ -148,7 +148,7 @@ impl StateCore {
             last_export: Default::default(),
 
             applying: Default::default(),
-            whole_entries: Default::default(),
+            entry_barrier: Default::default(),
             building: Default::default(),
             flushing: Mutex::new(flush),
             head: RwLock::new(head),
@@ -213,7 +213,7 @@ impl StateCore {
         self.building.try_lock()
     }
 
-    /// Returns a view of the current state, and the `arrangement` that it was created from.
+    /// Returns a view of the current state, and the `sources_version` that it was created from.
     pub(crate) fn view(&self) -> Result<(View, u64), StorageError> {
         let head = self.head();
         // Begin the transaction under the lock, so that no generation is released in between.
@@ -233,7 +233,7 @@ impl StateCore {
             recent_keys: RecentKeys::default(),
             _open: self.open_views.reserve(1),
         };
-        Ok((view, head.arrangement))
+        Ok((view, head.sources_version))
     }
 
     /// Returns the current space usage, including `coming_bytes` of writes in flight. Cheap.
@@ -345,12 +345,12 @@ pub(crate) const MISSED_BYTES_MAX: usize = 128 << 20;
 
 /// The flushes that a defragmentation's copy has missed.
 #[derive(Debug, Default)]
-pub(crate) struct Missed {
+pub(crate) struct MissedFlushes {
     pub(crate) flushed: Vec<(Arc<Generation>, Position)>,
     pub(crate) bytes: usize,
 }
 
-impl Missed {
+impl MissedFlushes {
     /// Adds a committed flush.
     pub(crate) fn add(&mut self, frozen: &Frozen) {
         self.bytes = self.bytes.saturating_add(frozen.bytes);

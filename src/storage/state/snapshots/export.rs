@@ -29,7 +29,7 @@ use crate::storage::read_ahead::ReadAhead;
 use crate::storage::snapshot::{
     ChunkWriter, RecordCounts, SnapshotHeader, StreamedFile, data_format, encode_head,
 };
-use crate::storage::state::records::chain::{Step, step};
+use crate::storage::state::records::chain::{ChainStep, step};
 use crate::storage::state::records::tables::{TableReader, Tables};
 use crate::storage::state::shared::pins::HistoryPin;
 use crate::storage::state::shared::state_core::StateCore;
@@ -316,7 +316,7 @@ impl Export {
             return Ok(Some(current));
         }
         let mut next = step(newest.version.pointers, self.meta.revision);
-        while let Step::Follow(revision) | Step::Found(revision) = next {
+        while let ChainStep::Follow(revision) | ChainStep::Found(revision) = next {
             let earlier = reader.history(revision, |record| {
                 encode_key_record(buffer, &KeyRecord { revision, version: record.version });
                 step(record.version.pointers, self.meta.revision)

@@ -20,18 +20,18 @@ use crate::storage::state::shared::space::check_fits;
 const TRANSACTION_BYTES: usize = 8 << 20;
 const THREAD_NAME: &str = "state-fill-sync";
 
-/// Appends the records of `file` for which `takes` returns true, and verifies the file. A second thread
+/// Appends the records of `file` for which `includes` returns true, and verifies the file. A second thread
 /// syncs each commit while the next is made; the caller syncs at the end. Blocks.
 pub(crate) fn fill(
     tables: &Arc<Tables>,
     file: &SnapshotFile,
-    takes: fn(Table, &[u8]) -> bool,
+    includes: fn(Table, &[u8]) -> bool,
 ) -> Result<(), StorageError> {
     // One pending request is enough, because a sync covers all earlier commits.
     let (committed, commits) = sync_channel(1);
     let append_all = move || {
         file.read_verified(|chunks| {
-            let has_more = append(tables, file.header(), file.path(), chunks, takes)?;
+            let has_more = append(tables, file.header(), file.path(), chunks, includes)?;
             if has_more {
                 let _ = committed.try_send(());
             }
@@ -50,7 +50,7 @@ pub(super) fn append(
     header: &SnapshotHeader,
     path: &Path,
     chunks: &mut dyn Chunks,
-    takes: fn(Table, &[u8]) -> bool,
+    includes: fn(Table, &[u8]) -> bool,
 ) -> Result<bool, StorageError> {
     let invalid = |source| StorageError::Snapshot { path: path.to_owned(), source };
     let (mut writer, mut bytes) = (TableWriter::begin(tables)?, 0);
@@ -59,7 +59,7 @@ pub(super) fn append(
     {
         while let Some((key, value)) = chunk.next_record().map_err(invalid)? {
             let value = records::of_snapshot(header, chunk.table, key, value).map_err(invalid)?;
-            if let Some(value) = value.filter(|_| takes(chunk.table, key)) {
+            if let Some(value) = value.filter(|_| includes(chunk.table, key)) {
                 writer.append(chunk.table, key, &value)?;
                 bytes += key.len() + value.len();
             }

@@ -21,7 +21,7 @@ pub(crate) fn install(core: &StateCore, prepared: Prepared) -> Result<(), Storag
     let tables = Tables::open(&epoch.path(), core.options.map_bytes, Durability::EveryCommit)?;
     let bytes = tables.environment().file_bytes()?;
     let loaded = load(Arc::new(tables), epoch)?;
-    loaded.head.tables.damage().tell(Arc::clone(&core.hooks));
+    loaded.head.tables.damage().register(Arc::clone(&core.hooks));
     crash_point("install.loaded");
     let old_epoch = core.switch(loaded)?;
     if let Err(error) = old_epoch.remove() {

@@ -35,17 +35,17 @@ pub(crate) fn load_current(
     purged: Option<u64>,
 ) -> Result<Loaded, StorageError> {
     let epoch = EpochDirectory::open(&directory.state_path())?;
-    if directory.is_suspect() && epoch.is_named() {
+    if directory.has_fault_mark() && epoch.has_current_file() {
         tracing::warn!("the last run crashed; verifying the state");
         verify(&epoch.path())?;
     }
-    directory.clear_suspicion()?;
+    directory.clear_fault_mark()?;
     let tables = Arc::new(Tables::open(&epoch.path(), options.map_bytes, Durability::EveryCommit)?);
-    if !epoch.is_named() {
+    if !epoch.has_current_file() {
         TableWriter::begin(&tables)?.commit()?;
         epoch.make_current()?;
     }
-    tables.damage().tell(Arc::clone(hooks));
+    tables.damage().register(Arc::clone(hooks));
     backlog::merge(&tables, &epoch)?;
     let loaded = load(tables, epoch)?;
     let next = loaded.head.position.applied.map_or(0, |applied| applied.index + 1);
@@ -110,7 +110,7 @@ pub(crate) fn load(tables: Arc<Tables>, epoch: EpochDirectory) -> Result<Loaded,
         active: Arc::default(),
         active_bytes: 0,
         frozen: None,
-        arrangement: 0,
+        sources_version: 0,
         hashes,
         counts: Arc::new(KeyCounts::new(meta.revision)),
     };

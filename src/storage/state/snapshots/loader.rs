@@ -318,7 +318,7 @@ impl Prepared {
     pub(crate) fn into_epoch(self) -> Result<EpochDirectory, StorageError> {
         let Staged { tables, loader, _lock, .. } = *self.0;
         drop(tables);
-        let epoch = EpochDirectory::beyond(&loader.directory.state_path())?;
+        let epoch = EpochDirectory::after_all(&loader.directory.state_path())?;
         fs::rename(loader.staging().path(), epoch.path())
             .map_err(|source| StorageError::io("rename a state to", &epoch.path(), source))?;
         // `EXPORT` has no meaning outside the staging directory.

@@ -8,7 +8,7 @@ use crate::storage::environment::Durability;
 use crate::storage::layout::Table;
 use crate::storage::layout::members::{decode_member, decode_node};
 
-use crate::storage::layout::node_registry::{ROSTER_KEY, encode_node_registry};
+use crate::storage::layout::node_registry::{NODE_REGISTRY_KEY, encode_node_registry};
 use crate::storage::names::DATABASE;
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state::records::epoch::EpochDirectory;
@@ -29,19 +29,19 @@ pub struct Founding {
 
 /// Fills `state` from `file`, which is verified meanwhile. Returns the last applied entry. Blocks.
 ///
-/// With `founding` it becomes the state of a new cluster, and the old cluster's member records are
+/// With `new_cluster` it becomes the state of a new cluster, and the old cluster's member records are
 /// omitted. Users, access keys and the responses that are retained for retries are kept.
 pub(crate) fn restore(
     state: &Path,
     map_bytes: u64,
     file: &SnapshotFile,
-    founding: Option<Founding>,
+    new_cluster: Option<Founding>,
 ) -> Result<Option<LogId>, StorageError> {
     let epoch = EpochDirectory::open(state)?;
 
     let tables = std::sync::Arc::new(Tables::open(&epoch.path(), map_bytes, Durability::OnDemand)?);
-    match founding {
-        Some(_) => fill(&tables, file, |table, key| !is_of_the_old_cluster(table, key))?,
+    match new_cluster {
+        Some(_) => fill(&tables, file, |table, key| !is_member_record(table, key))?,
         None => fill(&tables, file, |_, _| true)?,
     }
     let mut meta = tables.meta(tables.read()?.txn())?;
@@ -52,16 +52,16 @@ pub(crate) fn restore(
         return Err(file.contradiction("its position in the log"));
     }
     let mut writer = TableWriter::begin(&tables)?;
-    if let Some(Founding { members: initial_members, revision_step }) = founding {
+    if let Some(Founding { members: initial_members, revision_step }) = new_cluster {
         let last_node_id = initial_members.nodes.keys().next_back().copied().unwrap_or(0);
         let format_in_use = file.header().format_in_use();
         let node_registry = NodeRegistry { last_node_id, format_in_use, ..NodeRegistry::default() };
-        writer.put(Table::Meta, ROSTER_KEY, &encode_node_registry(&node_registry.into()))?;
+        writer.put(Table::Meta, NODE_REGISTRY_KEY, &encode_node_registry(&node_registry.into()))?;
         meta.membership = initial_members;
         meta.membership_log_id = meta.applied;
         if revision_step > 0 {
-            let beyond = || file.contradiction("its revision leaves no room to be moved up");
-            let moved = meta.revision.checked_add(revision_step).ok_or_else(beyond)?;
+            let overflow = || file.contradiction("its revision leaves no room to be moved up");
+            let moved = meta.revision.checked_add(revision_step).ok_or_else(overflow)?;
             (meta.revision, meta.compact_revision) = (moved, moved);
         }
     }
@@ -73,14 +73,14 @@ pub(crate) fn restore(
 }
 
 /// Returns whether a record describes the old cluster's members.
-fn is_of_the_old_cluster(table: Table, key: &[u8]) -> bool {
+fn is_member_record(table: Table, key: &[u8]) -> bool {
     match table {
         Table::Members => true,
-        Table::Meta => key == ROSTER_KEY,
+        Table::Meta => key == NODE_REGISTRY_KEY,
         Table::Keys
         | Table::History
         | Table::Sessions
-        | Table::Answers
+        | Table::Responses
         | Table::Access
         | Table::Tombstones
         | Table::Signatures

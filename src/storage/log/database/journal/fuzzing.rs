@@ -21,7 +21,7 @@ pub(in crate::storage::log) fn body(bytes: &[u8]) {
 
 /// Fuzzes the recovery of a segment. A fuzzer cannot guess the checksums of its blocks.
 pub(in crate::storage::log) fn segment(bytes: &[u8]) {
-    let held = JournalRecord {
+    let checkpointed = JournalRecord {
         salt: SALT,
         segment_bytes: bytes.len().next_multiple_of(BLOCK_BYTES) as u64,
         sequence: 0,
@@ -30,7 +30,7 @@ pub(in crate::storage::log) fn segment(bytes: &[u8]) {
     };
     let segments = vec![(PathBuf::from("segment"), bytes.to_vec()); SEGMENTS];
     // Any result is acceptable. Only a panic is a failure.
-    let _ = read(&segments, &held);
+    let _ = read(&segments, &checkpointed);
 }
 
 /// Returns the body and the blocks of a record that has every kind of write except an append.
@@ -39,7 +39,7 @@ pub(in crate::storage::log) fn seeds() -> Vec<Vec<u8>> {
         Write::Truncate(8),
         Write::Purge(RaftLogId::new_term_index(1, 6)),
         Write::SaveCommitted(RaftLogId::new_term_index(1, 6)),
-        Write::MadeGood,
+        Write::ClearLoss,
     ];
     let record = record(&writes);
     let blocks = record.encode(&mut AlignedBuffer::default(), SALT, 1).to_vec();

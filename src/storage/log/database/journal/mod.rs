@@ -77,14 +77,14 @@ impl Journal {
         segment_bytes: usize,
         salt: u64,
         sequence: u64,
-        anew: bool,
+        recreate: bool,
     ) -> Result<Self, StorageError> {
         let mut segments = Vec::new();
         for number in 0..SEGMENTS {
             let path = segment_path(directory, number);
             match segment_bytes {
                 0 => durable_file::remove(&path)?,
-                _ => segments.push(Segment::open(path, number, segment_bytes, salt, anew)?),
+                _ => segments.push(Segment::open(path, number, segment_bytes, salt, recreate)?),
             }
         }
         Ok(Self {
@@ -108,12 +108,12 @@ impl Journal {
     }
 
     /// Returns whether the record fits in an empty segment.
-    pub(super) fn takes(&self, record: &Record) -> bool {
+    pub(super) fn fits_in_empty_segment(&self, record: &Record) -> bool {
         FIRST_BLOCK as usize + record.blocks() <= self.blocks
     }
 
     /// Returns whether the record fits in the rest of the current segment.
-    pub(super) fn has_room(&self, record: &Record) -> bool {
+    pub(super) fn fits_in_current_segment(&self, record: &Record) -> bool {
         self.position.block as usize + record.blocks() <= self.blocks
     }
 
@@ -141,10 +141,10 @@ impl Journal {
 
 /// Rounds a requested segment size up to whole blocks, and to at least a header and one record. A
 /// size of 0 stays 0.
-pub(super) fn segment_bytes(asked: usize) -> usize {
-    match asked {
+pub(super) fn segment_bytes(requested: usize) -> usize {
+    match requested {
         0 => 0,
-        asked => asked.next_multiple_of(BLOCK_BYTES).max(2 * BLOCK_BYTES),
+        requested => requested.next_multiple_of(BLOCK_BYTES).max(2 * BLOCK_BYTES),
     }
 }
 

@@ -57,19 +57,19 @@ pub(in crate::storage::log) struct Loss {
 /// A segment cannot be read, or the body of an intact record is malformed.
 pub(in crate::storage::log) fn replay(
     directory: &Path,
-    held: &JournalRecord,
+    checkpointed: &JournalRecord,
 ) -> Result<Replay, StorageError> {
-    let sequence = held.sequence;
-    if held.closed {
+    let sequence = checkpointed.sequence;
+    if checkpointed.closed {
         return Ok(Replay { sequence, ..Replay::default() });
     }
     let mut segments = Vec::new();
     for number in 0..SEGMENTS {
         let path = segment_path(directory, number);
-        let bytes = read_start(&path, held.segment_bytes)?;
+        let bytes = read_start(&path, checkpointed.segment_bytes)?;
         segments.push((path, bytes));
     }
-    read(&segments, held)
+    read(&segments, checkpointed)
         .map_err(|error| StorageError::envelope("the log's journal", directory, &error))
 }
 
@@ -78,15 +78,18 @@ pub(in crate::storage::log) fn replay(
 /// stale page or the file is an old copy.
 pub(in crate::storage::log) fn later_run(
     directory: &Path,
-    held: Option<&JournalRecord>,
+    checkpointed: Option<&JournalRecord>,
 ) -> Result<Option<Loss>, StorageError> {
     // The first record of every run follows the header of segment 0.
     let bytes = read_start(&segment_path(directory, 0), 2 * BLOCK_BYTES as u64)?;
     let mut blocks = bytes.chunks(BLOCK_BYTES).map(block::read);
-    let (Some(header), Some(Block::Whole(first, _))) = (blocks.next(), blocks.next()) else {
+    let (Some(header), Some(Block::Valid(first, _))) = (blocks.next(), blocks.next()) else {
         return Ok(None);
     };
-    let (salt, sequence) = (held.map(|held| held.salt), held.map_or(0, |held| held.sequence));
+    let (salt, sequence) = (
+        checkpointed.map(|checkpointed| checkpointed.salt),
+        checkpointed.map_or(0, |checkpointed| checkpointed.sequence),
+    );
     let is_later =
         is_header(header, 0, first.salt) && Some(first.salt) != salt && first.number > sequence;
     let reason = "the log's database is older than its journal".to_owned();
@@ -107,30 +110,30 @@ fn read_start(path: &Path, bytes_max: u64) -> Result<Vec<u8>, StorageError> {
 /// Like [`replay`], on segments that are already in memory.
 pub(super) fn read(
     segments: &[(PathBuf, Vec<u8>)],
-    held: &JournalRecord,
+    checkpointed: &JournalRecord,
 ) -> Result<Replay, EnvelopeError> {
     let segments = Segments {
         segments,
-        salt: held.salt,
-        blocks: usize::try_from(held.segment_bytes).unwrap_or(0) / BLOCK_BYTES,
+        salt: checkpointed.salt,
+        blocks: usize::try_from(checkpointed.segment_bytes).unwrap_or(0) / BLOCK_BYTES,
     };
-    let mut replay = Replay { sequence: held.sequence, ..Replay::default() };
-    let mut place = held.position;
+    let mut replay = Replay { sequence: checkpointed.sequence, ..Replay::default() };
+    let mut position = checkpointed.position;
     let damage = loop {
         let number = replay.sequence + 1;
-        match segments.next(place, number) {
+        match segments.next(position, number) {
             Next::Record { body, after } => {
                 let writes = record::decode_body(&body).ok_or_else(|| {
                     record::newer_write(&body).unwrap_or(EnvelopeError::Malformed)
                 })?;
                 replay.writes.extend(writes);
-                (replay.sequence, place) = (number, after);
+                (replay.sequence, position) = (number, after);
             }
             Next::End => break None,
             Next::Damaged(damaged) => break Some(segments.describe(damaged)),
         }
     };
-    let survey = segments.survey(place, replay.sequence);
+    let survey = segments.survey(position, replay.sequence);
     replay.damaged = survey.damaged;
     let lost = damage.or(survey.evidence).or(survey.foreign);
     if let Some(reason) = lost.filter(|_| !planted(Fault::DroppedJournalTail)) {
@@ -156,15 +159,15 @@ enum Next {
 }
 
 /// What is at one position where a record may start.
-enum Look {
+enum Candidate {
     Record {
         body: Vec<u8>,
         after: JournalPosition,
     },
     /// A torn write: some blocks of the record, and some stale ones.
-    CutShort,
+    Torn,
     /// A stale block, so the record does not start here.
-    Before,
+    Stale,
     Damaged(JournalPosition),
 }
 
@@ -182,84 +185,85 @@ struct Survey {
 }
 
 impl<'bytes> Segments<'bytes> {
-    fn block(&self, place: JournalPosition) -> Block<'bytes> {
-        let start = place.block as usize * BLOCK_BYTES;
-        let bytes = self.segments.get(place.segment as usize).map(|(_, bytes)| bytes);
+    fn block(&self, position: JournalPosition) -> Block<'bytes> {
+        let start = position.block as usize * BLOCK_BYTES;
+        let bytes = self.segments.get(position.segment as usize).map(|(_, bytes)| bytes);
         let bytes = bytes.and_then(|bytes| bytes.get(start..start + BLOCK_BYTES));
         bytes.map_or(Block::Damaged, block::read)
     }
 
     /// Returns the block's header if the block belongs to a record of this journal.
-    fn ours(&self, place: JournalPosition) -> Option<Header> {
-        match self.block(place) {
-            Block::Whole(header, _) if header.salt == self.salt && header.number > 0 => {
+    fn own_header(&self, position: JournalPosition) -> Option<Header> {
+        match self.block(position) {
+            Block::Valid(header, _) if header.salt == self.salt && header.number > 0 => {
                 Some(header)
             }
             _ => None,
         }
     }
 
-    fn has(&self, place: JournalPosition) -> bool {
-        (place.block as usize) < self.blocks
+    fn has(&self, position: JournalPosition) -> bool {
+        (position.block as usize) < self.blocks
     }
 
-    /// Reads record `number`. It is at `place`, or at the start of the other segment if it did not
+    /// Reads record `number`. It is at `position`, or at the start of the other segment if it did not
     /// fit there.
-    fn next(&self, place: JournalPosition, number: u64) -> Next {
-        let here = if self.has(place) { self.look(place, number) } else { Look::Before };
+    fn next(&self, position: JournalPosition, number: u64) -> Next {
+        let here =
+            if self.has(position) { self.candidate_at(position, number) } else { Candidate::Stale };
         let here = match here {
-            Look::Record { body, after } => return Next::Record { body, after },
-            Look::CutShort => return Next::End,
+            Candidate::Record { body, after } => return Next::Record { body, after },
+            Candidate::Torn => return Next::End,
             here => here,
         };
-        match (self.look(place.other_segment(), number), here) {
-            (Look::Record { body, after }, _) => Next::Record { body, after },
-            (Look::CutShort, _) | (Look::Before, Look::Before) => Next::End,
-            (Look::Damaged(damaged), _) | (Look::Before, Look::Damaged(damaged)) => {
+        match (self.candidate_at(position.other_segment(), number), here) {
+            (Candidate::Record { body, after }, _) => Next::Record { body, after },
+            (Candidate::Torn, _) | (Candidate::Stale, Candidate::Stale) => Next::End,
+            (Candidate::Damaged(damaged), _) | (Candidate::Stale, Candidate::Damaged(damaged)) => {
                 Next::Damaged(damaged)
             }
-            (Look::Before, Look::Record { .. } | Look::CutShort) => {
+            (Candidate::Stale, Candidate::Record { .. } | Candidate::Torn) => {
                 unreachable!("both returned above")
             }
         }
     }
 
-    fn look(&self, begin: JournalPosition, number: u64) -> Look {
+    fn candidate_at(&self, begin: JournalPosition, number: u64) -> Candidate {
         let first = match self.block(begin) {
-            Block::Damaged => return Look::Damaged(begin),
-            Block::Whole(header, _) if (header.salt, header.number) != (self.salt, number) => {
-                return Look::Before;
+            Block::Damaged => return Candidate::Damaged(begin),
+            Block::Valid(header, _) if (header.salt, header.number) != (self.salt, number) => {
+                return Candidate::Stale;
             }
-            Block::Whole(header, _) => header,
+            Block::Valid(header, _) => header,
         };
         let after = begin.plus(first.blocks());
-        if first.place != 0 || after.block as usize > self.blocks {
-            return Look::Damaged(begin);
+        if first.ordinal != 0 || after.block as usize > self.blocks {
+            return Candidate::Damaged(begin);
         }
-        let (mut body, mut damaged, mut cut_short) = (Vec::new(), None, false);
-        for place in 0..first.blocks() {
-            let at = begin.plus(place);
-            let expected = Header { place: u32::try_from(place).unwrap_or(u32::MAX), ..first };
+        let (mut body, mut damaged, mut is_torn) = (Vec::new(), None, false);
+        for ordinal in 0..first.blocks() {
+            let at = begin.plus(ordinal);
+            let expected = Header { ordinal: u32::try_from(ordinal).unwrap_or(u32::MAX), ..first };
             match self.block(at) {
-                Block::Whole(header, part) if header == expected => body.extend_from_slice(part),
-                Block::Whole(header, _) if (header.salt, header.number) != (self.salt, number) => {
-                    cut_short = true;
+                Block::Valid(header, part) if header == expected => body.extend_from_slice(part),
+                Block::Valid(header, _) if (header.salt, header.number) != (self.salt, number) => {
+                    is_torn = true;
                 }
                 _ => damaged = Some(at),
             }
         }
         match damaged {
-            _ if cut_short => Look::CutShort,
-            Some(at) => Look::Damaged(at),
+            _ if is_torn => Candidate::Torn,
+            Some(at) => Candidate::Damaged(at),
             None => {
                 body.truncate(first.bytes as usize);
-                Look::Record { body, after }
+                Candidate::Record { body, after }
             }
         }
     }
 
-    /// Scans all blocks for records after `sequence`. The next one is expected at `place`.
-    fn survey(&self, place: JournalPosition, sequence: u64) -> Survey {
+    /// Scans all blocks for records after `sequence`. The next one is expected at `position`.
+    fn survey(&self, position: JournalPosition, sequence: u64) -> Survey {
         let mut survey = Survey::default();
         let (mut newest, mut last) = (None::<(u64, JournalPosition)>, None);
         for segment in 0..SEGMENTS {
@@ -268,16 +272,17 @@ impl<'bytes> Segments<'bytes> {
             for block in FIRST_BLOCK..u32::try_from(self.blocks).unwrap_or(u32::MAX) {
                 let at = JournalPosition { segment, block };
                 survey.damaged |= self.block(at) == Block::Damaged;
-                let Some(header) = self.ours(at) else { continue };
+                let Some(header) = self.own_header(at) else { continue };
                 is_ours = true;
                 if header.number <= sequence {
                     continue;
                 }
                 last = last.max(header.last);
-                let begin = block.checked_sub(header.place);
+                let begin = block.checked_sub(header.ordinal);
                 let begin = begin.map(|block| JournalPosition { segment, block });
-                let under_way = begin == Some(place) || begin == Some(place.other_segment());
-                if header.number > sequence + 1 || !under_way {
+                let is_in_flight =
+                    begin == Some(position) || begin == Some(position.other_segment());
+                if header.number > sequence + 1 || !is_in_flight {
                     survey.evidence.get_or_insert_with(|| {
                         let number = header.number;
                         format!(
@@ -317,8 +322,8 @@ impl<'bytes> Segments<'bytes> {
             _ if found == 0 => format!("{name} is missing or empty"),
             _ if found != expected => format!("{name} has {found} bytes of {expected}"),
             Block::Damaged => format!("block {} of {name} is damaged", at.block),
-            Block::Whole(..) if at.block == 0 => format!("{name} belongs to another journal"),
-            Block::Whole(..) => format!("block {} of {name}", at.block),
+            Block::Valid(..) if at.block == 0 => format!("{name} belongs to another journal"),
+            Block::Valid(..) => format!("block {} of {name}", at.block),
         }
     }
 }

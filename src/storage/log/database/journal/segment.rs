@@ -15,7 +15,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::storage::log::block::{
-    self, AlignedBuffer, BLOCK_BYTES, DIRECT, HEADER_BYTES, Header, filling,
+    self, AlignedBuffer, BLOCK_BYTES, DIRECT, HEADER_BYTES, Header, fillers,
 };
 
 use crate::storage::{StorageError, durable_file};
@@ -38,15 +38,15 @@ impl Segment {
         number: usize,
         bytes: usize,
         salt: u64,
-        anew: bool,
+        recreate: bool,
     ) -> Result<Self, StorageError> {
         let length = match fs::metadata(&path) {
             Ok(metadata) => Some(metadata.len()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(source) => return Err(StorageError::io("open", &path, source)),
         };
-        if anew || length != Some(bytes as u64) {
-            durable_file::replace(&path, &filling(bytes, salt))?;
+        if recreate || length != Some(bytes as u64) {
+            durable_file::replace(&path, &fillers(bytes, salt))?;
         }
         let mut buffer = AlignedBuffer::default();
         let header = header_block(&mut buffer, number, salt);
@@ -78,15 +78,16 @@ fn header_block(buffer: &mut AlignedBuffer, number: usize, salt: u64) -> &[u8] {
     let block = buffer.blocks(1);
     block.fill(0);
     block[HEADER_BYTES] = IS_HEADER;
-    let place = u32::try_from(number).expect("there are two segments");
-    block::seal(block, &Header { salt, number: 0, place, bytes: 1, last: None });
+    let ordinal = u32::try_from(number).expect("there are two segments");
+    block::seal(block, &Header { salt, number: 0, ordinal, bytes: 1, last: None });
     block
 }
 
 /// Whether a block is the header of segment `number` of the journal with this salt.
 pub(super) fn is_header(block: block::Block<'_>, number: usize, salt: u64) -> bool {
-    let block::Block::Whole(header, body) = block else { return false };
-    (header.salt, header.number, header.place as usize) == (salt, 0, number) && body[0] == IS_HEADER
+    let block::Block::Valid(header, body) = block else { return false };
+    (header.salt, header.number, header.ordinal as usize) == (salt, 0, number)
+        && body[0] == IS_HEADER
 }
 
 #[cfg(test)]
@@ -111,16 +112,16 @@ mod tests {
     }
 
     #[test]
-    fn the_blocks_of_a_record_are_aligned_and_whole_whatever_the_buffer_held_before() {
+    fn the_blocks_of_a_record_are_aligned_and_valid_in_a_reused_buffer() {
         let mut buffer = AlignedBuffer::default();
         for bytes in [1, BLOCK_BYTES, 3 * BLOCK_BYTES + 7, 5] {
             let record = record(bytes);
             let blocks = record.encode(&mut buffer, 7, 9);
             assert_eq!(blocks.as_ptr().align_offset(BLOCK_BYTES), 0);
             let mut body = Vec::new();
-            for (place, block) in blocks.chunks(BLOCK_BYTES).enumerate() {
-                let Block::Whole(header, part) = block::read(block) else { panic!("{place}") };
-                assert_eq!((header.number, header.place as usize), (9, place));
+            for (ordinal, block) in blocks.chunks(BLOCK_BYTES).enumerate() {
+                let Block::Valid(header, part) = block::read(block) else { panic!("{ordinal}") };
+                assert_eq!((header.number, header.ordinal as usize), (9, ordinal));
                 body.extend_from_slice(part);
             }
             assert_eq!(body[..record.body().len()], *record.body());
@@ -129,21 +130,21 @@ mod tests {
     }
 
     #[test]
-    fn a_new_segment_is_whole_and_is_written_where_it_was_asked_to() {
+    fn a_new_segment_has_valid_blocks_and_is_written_at_the_given_position() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("segment");
         let segment = Segment::open(path.clone(), 1, 4 * BLOCK_BYTES, SALT, false).unwrap();
         segment.write(record(1).encode(&mut AlignedBuffer::default(), 7, 9), 2).unwrap();
         let bytes = fs::read(&path).unwrap();
         let numbers = bytes.chunks(BLOCK_BYTES).map(|block| match block::read(block) {
-            Block::Whole(header, _) => header.number,
+            Block::Valid(header, _) => header.number,
             Block::Damaged => u64::MAX,
         });
         assert_eq!(numbers.collect::<Vec<_>>(), [0, 0, 9, 0]);
         let header = block::read(&bytes[..BLOCK_BYTES]);
         assert!(is_header(header, 1, SALT));
         assert!(!is_header(header, 0, SALT) && !is_header(header, 1, SALT + 1));
-        let filling = block::read(&bytes[BLOCK_BYTES..2 * BLOCK_BYTES]);
-        assert!(!is_header(filling, 0, SALT));
+        let fillers = block::read(&bytes[BLOCK_BYTES..2 * BLOCK_BYTES]);
+        assert!(!is_header(fillers, 0, SALT));
     }
 }

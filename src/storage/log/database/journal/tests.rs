@@ -37,27 +37,27 @@ fn last(index: u64) -> Option<LogId> {
 struct Log {
     directory: tempfile::TempDir,
     journal: Journal,
-    held: JournalRecord,
+    checkpointed: JournalRecord,
     written: Vec<Write>,
     last: Option<LogId>,
 }
 
 impl Log {
     fn new(blocks: usize) -> Self {
-        Self::begun(tempfile::tempdir().unwrap(), blocks, SALT)
+        Self::in_directory(tempfile::tempdir().unwrap(), blocks, SALT)
     }
 
-    fn begun(directory: tempfile::TempDir, blocks: usize, salt: u64) -> Self {
+    fn in_directory(directory: tempfile::TempDir, blocks: usize, salt: u64) -> Self {
         let bytes = blocks * BLOCK_BYTES;
         let journal = Journal::create(directory.path(), bytes, salt, 0, false).unwrap();
-        let held = JournalRecord {
+        let checkpointed = JournalRecord {
             salt,
             segment_bytes: bytes as u64,
             sequence: 0,
             position: journal.position(),
             closed: false,
         };
-        Self { directory, journal, held, written: Vec::new(), last: None }
+        Self { directory, journal, checkpointed, written: Vec::new(), last: None }
     }
 
     /// Creates a journal with entries from index 0 on, with these payload sizes.
@@ -75,9 +75,9 @@ impl Log {
         }
         let mut record = Record::begin(Vec::new(), self.last);
         record.push(&write);
-        assert!(self.journal.takes(&record));
-        if !self.journal.has_room(&record) {
-            self.take_over();
+        assert!(self.journal.fits_in_empty_segment(&record));
+        if !self.journal.fits_in_current_segment(&record) {
+            self.checkpoint();
             self.journal.switch();
         }
         self.journal.write(&record).unwrap();
@@ -85,9 +85,9 @@ impl Log {
     }
 
     /// Simulates a checkpoint of everything written so far.
-    fn take_over(&mut self) {
-        self.held.sequence = self.journal.sequence();
-        self.held.position = self.journal.position();
+    fn checkpoint(&mut self) {
+        self.checkpointed.sequence = self.journal.sequence();
+        self.checkpointed.position = self.journal.position();
         self.written.clear();
     }
 
@@ -104,7 +104,7 @@ impl Log {
     }
 
     fn replay(&self) -> Replay {
-        replay(self.directory.path(), &self.held).unwrap()
+        replay(self.directory.path(), &self.checkpointed).unwrap()
     }
 
     /// Checks the recovery rule, treating every write as acknowledged. Returns the reported loss.
@@ -112,13 +112,16 @@ impl Log {
         let replay = self.replay();
         let kept = replay.writes.len();
         assert_eq!(replay.writes, self.written[..kept], "{what}");
-        assert_eq!(replay.sequence, self.held.sequence + kept as u64, "{what}");
-        let whole = kept == self.written.len();
-        assert!(whole || replay.loss.is_some(), "{what}: {kept} writes, and nothing is told");
+        assert_eq!(replay.sequence, self.checkpointed.sequence + kept as u64, "{what}");
+        let is_complete = kept == self.written.len();
+        assert!(is_complete || replay.loss.is_some(), "{what}: {kept} writes, and nothing is told");
         assert!(replay.loss.is_none() || replay.damaged, "{what}");
         if let Some(loss) = &replay.loss {
             assert_eq!(loss.record, replay.sequence + 1, "{what}");
-            assert!(whole || loss.last.is_none_or(|it| Some(it) >= self.last), "{what}: {loss:?}");
+            assert!(
+                is_complete || loss.last.is_none_or(|it| Some(it) >= self.last),
+                "{what}: {loss:?}"
+            );
         }
         replay.loss
     }
@@ -133,26 +136,26 @@ fn every_kind_of_write_is_replayed_in_order_across_segments() {
         Write::Truncate(8),
         Write::Purge(RaftLogId::new_term_index(1, 6)),
         Write::SaveCommitted(RaftLogId::new_term_index(1, 7)),
-        Write::MadeGood,
+        Write::ClearLoss,
     ];
-    let held = log.held;
+    let checkpointed = log.checkpointed;
     for one in &writes {
         log.write(one.clone());
     }
-    log.held = held;
+    log.checkpointed = checkpointed;
     let replay = log.replay();
     assert_eq!(replay.writes, writes);
     assert_eq!((replay.sequence, replay.loss, replay.damaged), (6, None, false));
 }
 
 #[test]
-fn what_the_tables_hold_is_not_replayed_and_nothing_of_a_closed_journal_is() {
+fn checkpointed_records_and_closed_journals_are_not_replayed() {
     let mut log = Log::with(8, &[10, 10, 10]);
-    log.take_over();
+    log.checkpoint();
     log.write(append(3, 10));
     assert_eq!(log.check("one more"), None);
     assert_eq!((log.replay().writes.len(), log.replay().sequence), (1, 4));
-    log.held.closed = true;
+    log.checkpointed.closed = true;
     log.set(0, &[]);
     assert_eq!(log.replay(), Replay { sequence: 3, ..Replay::default() });
 }
@@ -161,36 +164,40 @@ fn what_the_tables_hold_is_not_replayed_and_nothing_of_a_closed_journal_is() {
 fn another_run_s_records_are_not_replayed() {
     let log = Log::with(8, &[10, 10, 6000]);
     drop(Journal::create(log.directory.path(), 8 * BLOCK_BYTES, SALT + 1, 3, false).unwrap());
-    let held =
-        JournalRecord { salt: SALT + 1, sequence: 3, position: JournalPosition::FIRST, ..log.held };
-    let found = replay(log.directory.path(), &held).unwrap();
+    let checkpointed = JournalRecord {
+        salt: SALT + 1,
+        sequence: 3,
+        position: JournalPosition::FIRST,
+        ..log.checkpointed
+    };
+    let found = replay(log.directory.path(), &checkpointed).unwrap();
     assert_eq!(found, Replay { sequence: 3, ..Replay::default() });
 }
 
 /// Each block of the record being written is either new or stale.
 #[test]
-fn a_record_under_way_may_be_cut_short_in_every_way() {
+fn a_torn_record_ends_the_journal_without_a_loss() {
     const BLOCKS: usize = 5;
     // The stale blocks are fillers, records of another run, or earlier records of this run.
     let fresh = || Log::with(12, &[10, 5000]);
     let reused = || {
-        let mut other = Log::begun(tempfile::tempdir().unwrap(), 12, SALT ^ 1);
+        let mut other = Log::in_directory(tempfile::tempdir().unwrap(), 12, SALT ^ 1);
         (0..11).for_each(|index| other.write(append(index, 4000)));
-        let mut log = Log::begun(other.directory, 12, SALT);
+        let mut log = Log::in_directory(other.directory, 12, SALT);
         log.write(append(0, 10));
         log.write(append(1, 5000));
         log
     };
-    let turned = || {
+    let wrapped = || {
         let mut log = Log::with(12, &[4000; 22]);
-        log.take_over();
+        log.checkpoint();
         log.journal.switch();
         log.write(append(22, 10));
         log.write(append(23, 5000));
         log
     };
     let makers: [(&str, &dyn Fn() -> Log); 3] =
-        [("fresh", &fresh), ("reused", &reused), ("turned", &turned)];
+        [("fresh", &fresh), ("reused", &reused), ("turned", &wrapped)];
     for (name, make) in makers {
         let mut log = make();
         let before = log.bytes(0);
@@ -210,8 +217,8 @@ fn a_record_under_way_may_be_cut_short_in_every_way() {
             log.set(0, &bytes);
             let replay = log.replay();
             assert_eq!((&replay.loss, replay.damaged), (&None, false), "{name}, blocks {mask:b}");
-            let whole = mask == (1 << BLOCKS) - 1;
-            let expected = if whole { &log.written } else { &acknowledged };
+            let is_complete = mask == (1 << BLOCKS) - 1;
+            let expected = if is_complete { &log.written } else { &acknowledged };
             assert_eq!(replay.writes, *expected, "{name}, blocks {mask:b}");
         }
     }
@@ -219,13 +226,13 @@ fn a_record_under_way_may_be_cut_short_in_every_way() {
 
 /// A record that does not fit goes to the other segment, and may be torn there.
 #[test]
-fn a_record_under_way_may_be_cut_short_in_the_other_segment() {
+fn a_torn_record_in_the_other_segment_is_not_a_loss() {
     let mut log = Log::with(4, &[10, 10]);
     let before = log.bytes(1);
-    let held = log.held;
+    let checkpointed = log.checkpointed;
     let acknowledged = log.written.clone();
     log.write(append(2, 8000));
-    log.held = held;
+    log.checkpointed = checkpointed;
     let after = log.bytes(1);
     for mask in 0..4 {
         let mut bytes = before.clone();
@@ -254,26 +261,26 @@ fn a_flipped_bit_in_the_last_record_is_a_loss_that_names_the_block() {
 }
 
 #[test]
-fn what_was_lost_is_known_when_any_block_of_the_last_record_can_be_read() {
+fn the_extent_of_a_loss_is_known_if_any_block_of_the_last_record_is_intact() {
     let log = Log::with(8, &[10, 10, 6000]);
     for block in [1, 2, 3, 4] {
-        let whole = log.bytes(0);
-        let mut bytes = whole.clone();
+        let intact = log.bytes(0);
+        let mut bytes = intact.clone();
         bytes[block * BLOCK_BYTES + 9] ^= 1;
         log.set(0, &bytes);
         let loss = log.check("any block").unwrap();
         assert_eq!(loss.last, last(2), "block {block}");
-        log.set(0, &whole);
+        log.set(0, &intact);
     }
 }
 
 #[test]
-fn flipped_bits_all_over_acknowledged_blocks_are_told() {
+fn flipped_bits_in_acknowledged_blocks_are_reported() {
     // Each small record takes one block, and the last record takes two.
     let log = Log::with(8, &[10, 900, 5000]);
-    let whole = log.bytes(0);
+    let intact = log.bytes(0);
     for bit in (BLOCK_BYTES * 8..5 * BLOCK_BYTES * 8).step_by(331) {
-        let mut bytes = whole.clone();
+        let mut bytes = intact.clone();
         bytes[bit / 8] ^= 1 << (bit % 8);
         log.set(0, &bytes);
         assert!(log.check(&format!("bit {bit}")).is_some(), "bit {bit}");
@@ -281,28 +288,28 @@ fn flipped_bits_all_over_acknowledged_blocks_are_told() {
 }
 
 #[test]
-fn a_damaged_header_or_a_damaged_block_that_holds_nothing_costs_nothing() {
+fn a_corrupt_header_or_unused_block_loses_nothing() {
     let log = Log::with(8, &[10, 900]);
     for (segment, block) in [(0, 0), (0, 5), (1, 3)] {
-        let whole = log.bytes(segment);
-        let mut bytes = whole.clone();
+        let intact = log.bytes(segment);
+        let mut bytes = intact.clone();
         bytes[block * BLOCK_BYTES + 70] ^= 1;
         log.set(segment, &bytes);
         let replay = log.replay();
         assert_eq!((replay.writes.len(), replay.loss), (2, None), "{segment} {block}");
         assert!(replay.damaged, "so that it is made anew");
-        log.set(segment, &whole);
+        log.set(segment, &intact);
     }
 }
 
 #[test]
-fn segments_that_are_gone_cut_zeroed_or_another_journal_s_are_named() {
+fn missing_truncated_zeroed_and_foreign_segments_are_reported() {
     let both = || {
         let mut log = Log::with(4, &[10, 10, 10]);
-        let held = log.held;
+        let checkpointed = log.checkpointed;
         let written = log.written.clone();
         log.write(append(3, 10));
-        log.held = held;
+        log.checkpointed = checkpointed;
         log.written = [written, vec![append(3, 10)]].concat();
         assert_eq!(log.check("whole"), None);
         log
@@ -310,13 +317,13 @@ fn segments_that_are_gone_cut_zeroed_or_another_journal_s_are_named() {
     for segment in [0, 1] {
         let log = both();
         let name = format!("journal.{segment}");
-        let whole = log.bytes(segment);
-        let other = Log::begun(tempfile::tempdir().unwrap(), 4, SALT ^ 1);
+        let intact = log.bytes(segment);
+        let other = Log::in_directory(tempfile::tempdir().unwrap(), 4, SALT ^ 1);
         let cases: [(&str, Vec<u8>, String); 5] = [
             ("emptied", vec![], format!("{name} is missing or empty")),
-            ("cut in a block", whole[..5000].to_vec(), format!("{name} has 5000 bytes of 16384")),
-            ("cut", whole[..4096].to_vec(), format!("{name} has 4096 bytes of 16384")),
-            ("zeroed", vec![0; whole.len()], format!("block 1 of {name} is damaged")),
+            ("cut in a block", intact[..5000].to_vec(), format!("{name} has 5000 bytes of 16384")),
+            ("cut", intact[..4096].to_vec(), format!("{name} has 4096 bytes of 16384")),
+            ("zeroed", vec![0; intact.len()], format!("block 1 of {name} is damaged")),
             ("another", other.bytes(segment), "record".to_owned()),
         ];
         for (what, bytes, reason) in cases {
@@ -335,31 +342,31 @@ fn segments_that_are_gone_cut_zeroed_or_another_journal_s_are_named() {
 
 /// Covers a misdirected write and a write that the disk dropped.
 #[test]
-fn writes_that_went_astray_or_were_lost_before_a_later_one_are_told() {
+fn misdirected_and_dropped_writes_are_reported() {
     let log = Log::with(8, &[10, 10, 10]);
-    let whole = log.bytes(0);
+    let intact = log.bytes(0);
     let block = |number: usize| number * BLOCK_BYTES..(number + 1) * BLOCK_BYTES;
-    let filling = whole[block(6)].to_vec();
+    let fillers = intact[block(6)].to_vec();
 
-    let mut lost = whole.clone();
-    lost[block(2)].copy_from_slice(&filling);
+    let mut lost = intact.clone();
+    lost[block(2)].copy_from_slice(&fillers);
     log.set(0, &lost);
     assert!(log.check("lost").unwrap().reason.starts_with("record 2 is gone and record 3"));
 
-    let mut astray = whole.clone();
-    astray.copy_within(block(3), block(6).start);
-    astray[block(3)].copy_from_slice(&filling);
-    log.set(0, &astray);
+    let mut misdirected = intact.clone();
+    misdirected.copy_within(block(3), block(6).start);
+    misdirected[block(3)].copy_from_slice(&fillers);
+    log.set(0, &misdirected);
     assert!(log.check("astray").unwrap().reason.starts_with("record 3 is gone and record 3"));
 
-    let mut over = whole.clone();
+    let mut over = intact.clone();
     over.copy_within(block(3), block(1).start);
     log.set(0, &over);
     assert!(log.check("over another").is_some());
 }
 
 #[test]
-fn no_single_fault_in_a_random_journal_goes_untold() {
+fn no_single_fault_in_a_random_journal_loses_a_write_silently() {
     let seed = std::env::var("CHAINFIRE_TEST_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = seed.unwrap_or(20_260_801);
     println!("CHAINFIRE_TEST_SEED={seed}");
@@ -369,15 +376,15 @@ fn no_single_fault_in_a_random_journal_goes_untold() {
         let mut log = Log::new(16);
         for index in 0..random.random_range(1..40) {
             if random.random_bool(0.2) {
-                log.take_over();
+                log.checkpoint();
             }
             log.write(append(index, random.random_range(0..9000)));
         }
         assert_eq!(log.check("whole"), None, "round {round}");
         for fault in 0..20 {
             let segment = random.random_range(0..SEGMENTS);
-            let whole = log.bytes(segment);
-            let mut bytes = whole.clone();
+            let intact = log.bytes(segment);
+            let mut bytes = intact.clone();
             let block = random.random_range(0..16) * BLOCK_BYTES;
             let kind = random.random_range(0..4);
             match kind {
@@ -390,7 +397,7 @@ fn no_single_fault_in_a_random_journal_goes_untold() {
             let what = format!("round {round}, fault {fault} of kind {kind}");
             losses += usize::from(log.check(&what).is_some());
             faults += 1;
-            log.set(segment, &whole);
+            log.set(segment, &intact);
         }
     }
     assert!(losses > faults / 4, "the faults hit what counts: {losses} of {faults}");
@@ -398,7 +405,7 @@ fn no_single_fault_in_a_random_journal_goes_untold() {
 
 /// A client's value is never mistaken for a record, whatever its offset.
 #[test]
-fn a_value_made_like_a_block_is_not_one() {
+fn a_value_that_imitates_a_block_is_not_replayed() {
     let mut forged = Record::begin(Vec::new(), None);
     forged.push(&append(70, 10));
     let forged = forged.encode(&mut AlignedBuffer::default(), SALT, 2).to_vec();
@@ -406,12 +413,12 @@ fn a_value_made_like_a_block_is_not_one() {
     log.write(Write::Append(vec![entry(0, &[forged.clone(), forged].concat())]));
     assert_eq!(log.check("whole"), None);
     let bytes = log.bytes(0);
-    let place = bytes.windows(4).position(|four| four == b"CFJ2");
-    assert_eq!(place, Some(4), "a block's own header stands where a block begins, and no other");
+    let offset = bytes.windows(4).position(|four| four == b"CFJ2");
+    assert_eq!(offset, Some(4), "a block's own header stands where a block begins, and no other");
 }
 
 #[test]
-fn a_body_that_is_none_is_told_and_does_not_panic() {
+fn a_malformed_body_is_rejected_without_a_panic() {
     for body in [&[1][..], &[1, 0, 0, 0, 0], &[9, 0, 0, 0, 0], &[3, 255, 255, 255, 255, 1]] {
         assert_eq!(decode_body(body), None, "{body:?}");
     }
@@ -422,7 +429,7 @@ fn a_body_that_is_none_is_told_and_does_not_panic() {
 fn the_body_of_a_record_is_pinned() {
     let mut record = Record::begin(b"what was there".to_vec(), last(1));
     record.push(&Write::Truncate(300));
-    record.push(&Write::MadeGood);
+    record.push(&Write::ClearLoss);
     assert_eq!(record.push(&Write::Append(vec![entry(1, b"c")])), 5 + 5 + 5);
     let body = record.body();
     assert_eq!(body[..13], [3, 8, 0, 0, 0, 44, 1, 0, 0, 0, 0, 0, 0]);
@@ -432,7 +439,7 @@ fn the_body_of_a_record_is_pinned() {
 }
 
 #[test]
-fn segments_of_another_size_are_made_anew() {
+fn segments_of_another_size_are_recreated() {
     let directory = tempfile::tempdir().unwrap();
     for bytes in [1, 3 * BLOCK_BYTES, 2 * BLOCK_BYTES] {
         let bytes = segment_bytes(bytes);

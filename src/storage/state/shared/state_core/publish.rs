@@ -17,7 +17,7 @@ use crate::types::KeyRange;
 impl StateCore {
     /// Adds changes to the memtable and the in-memory tables, and returns the memory that they
     /// take. Readers see them once the lock of `head` is released.
-    pub(crate) fn take_changes(&self, head: &mut Head, changes: Vec<Change>) -> usize {
+    pub(crate) fn add_changes(&self, head: &mut Head, changes: Vec<Change>) -> usize {
         let active = Arc::clone(&head.active);
         let mut contents = active.write();
         let (mut bytes, mut deletes_changed, mut finished) = (0, false, None);
@@ -122,7 +122,7 @@ impl StateCore {
         flush.epoch.make_current().map_err(|error| self.fail(error))?;
         crash_point("install.after_switch");
         let mut head = self.head_mut();
-        next.arrangement = head.arrangement + 1;
+        next.sources_version = head.sources_version + 1;
         let old_head = std::mem::replace(&mut *head, next);
         let old_sessions = std::mem::replace(&mut *self.sessions.write(), sessions);
         self.unflushed_bytes.give_back(self.unflushed_bytes());

@@ -37,12 +37,12 @@ struct ControlState {
     full: bool,
     forced: bool,
     /// Whether a compaction is among the changes.
-    hurried: bool,
+    expedited: bool,
 
     compacting: bool,
     stopping: bool,
     /// The number of threads that are waiting for the flush lock.
-    others: u32,
+    waiters: u32,
 }
 
 /// Keeps the flusher from starting new work until it is dropped.
@@ -50,7 +50,7 @@ pub(crate) struct Turn<'a>(&'a FlushControl);
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        self.0.lock().others -= 1;
+        self.0.lock().waiters -= 1;
         self.0.wake.notify_one();
     }
 }
@@ -59,7 +59,7 @@ impl FlushControl {
     /// Lets the caller get the flush lock after the flusher's current work. Under load the flusher
     /// would otherwise reacquire it before any waiter wakes up.
     pub(crate) fn turn(&self) -> Turn<'_> {
-        self.lock().others += 1;
+        self.lock().waiters += 1;
         Turn(self)
     }
 
@@ -78,8 +78,8 @@ impl FlushControl {
 
     /// Shortens the interval because the changes include a compaction, which frees space only once
     /// it is flushed.
-    pub(crate) fn hurry(&self) {
-        self.lock().hurried = true;
+    pub(crate) fn expedite(&self) {
+        self.lock().expedited = true;
         self.wake.notify_one();
     }
 
@@ -118,7 +118,7 @@ impl FlushControl {
             if state.stopping {
                 return Work::Stop;
             }
-            if state.others > 0 {
+            if state.waiters > 0 {
                 self.wake.wait(&mut state);
                 continue;
             }
@@ -126,8 +126,11 @@ impl FlushControl {
 
             // While there are writes, compaction advances by one step per flush, so flush more
             // often.
-            let interval =
-                if state.hurried || state.compacting { interval / HURRY } else { interval };
+            let interval = if state.expedited || state.compacting {
+                interval / COMPACTION_SPEEDUP
+            } else {
+                interval
+            };
             let wait = match state.dirty_since {
                 Some(since) => interval.checked_sub(now.duration_since(since)),
                 None if state.forced => None,
@@ -144,7 +147,7 @@ impl FlushControl {
                     self.dirty.store(false, Ordering::Release);
                     self.full.store(false, Ordering::Release);
                     (state.dirty_since, state.full, state.forced) = (None, false, false);
-                    state.hurried = false;
+                    state.expedited = false;
                     return Work::Flush;
                 }
             }
@@ -157,7 +160,7 @@ impl FlushControl {
 }
 
 /// The factor by which the flush interval is shortened while history is being removed.
-const HURRY: u32 = 10;
+const COMPACTION_SPEEDUP: u32 = 10;
 
 /// A bound for systems that cannot add [`Duration::MAX`] to their clock; waking early is harmless.
 const LONGEST_WAIT: Duration = Duration::from_secs(3_600);
@@ -182,10 +185,10 @@ mod tests {
     }
 
     #[test]
-    fn a_compaction_is_written_after_a_part_of_the_interval() {
+    fn a_compaction_shortens_the_flush_interval() {
         let control = FlushControl::default();
         control.changed(false);
-        control.hurry();
+        control.expedite();
         control.lock().dirty_since = clock::monotonic().checked_sub(Duration::from_secs(1));
         std::thread::scope(|scope| {
             let (done, is_done) = std::sync::mpsc::channel::<()>();
@@ -210,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_waits_for_the_right_to_flush_has_it_next() {
+    fn a_waiter_gets_the_flush_lock_before_the_flusher() {
         let control = FlushControl::default();
         control.changed(true);
         let turn = control.turn();

@@ -12,66 +12,71 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// Synchronizes the flusher with entry boundaries. `T` is what the flusher takes at a boundary.
 #[derive(Debug)]
-pub(crate) struct WholeEntries<T> {
-    state: Mutex<State<T>>,
+pub(crate) struct EntryBarrier<T> {
+    state: Mutex<BarrierState<T>>,
     changed: Condvar,
 }
 
 #[derive(Debug)]
-struct State<T> {
-    under_way: bool,
+struct BarrierState<T> {
+    in_progress: bool,
     /// Whether an error or a panic interrupted an entry. The memtable must then never be flushed.
-    is_broken: bool,
+    is_interrupted: bool,
     /// Whether the flusher is waiting for the end of an entry.
     is_wanted: bool,
     /// What apply has taken on the flusher's behalf.
     taken: Option<T>,
 }
 
-impl<T> Default for WholeEntries<T> {
+impl<T> Default for EntryBarrier<T> {
     fn default() -> Self {
-        let state = State { under_way: false, is_broken: false, is_wanted: false, taken: None };
+        let state = BarrierState {
+            in_progress: false,
+            is_interrupted: false,
+            is_wanted: false,
+            taken: None,
+        };
         Self { state: Mutex::new(state), changed: Condvar::new() }
     }
 }
 
 /// A guard for an entry that is being applied. Dropping it without [`complete`](Self::complete)
 /// marks the entry as interrupted.
-pub(crate) struct EntryUnderWay<'a, T>(Option<&'a WholeEntries<T>>);
+pub(crate) struct EntryGuard<'a, T>(Option<&'a EntryBarrier<T>>);
 
-impl<T> WholeEntries<T> {
+impl<T> EntryBarrier<T> {
     /// Begins an entry.
-    pub(crate) fn begin(&self) -> EntryUnderWay<'_, T> {
-        self.lock().under_way = true;
-        EntryUnderWay(Some(self))
+    pub(crate) fn begin(&self) -> EntryGuard<'_, T> {
+        self.lock().in_progress = true;
+        EntryGuard(Some(self))
     }
 
     /// Has `take` run between two entries, and returns its result to the flusher. Returns `None`
     /// after an interrupted entry.
     pub(crate) fn between(&self, take: impl FnOnce() -> T) -> Option<T> {
         let mut state = self.lock();
-        if !state.under_way {
-            return (!state.is_broken).then(take);
+        if !state.in_progress {
+            return (!state.is_interrupted).then(take);
         }
         state.is_wanted = true;
-        while state.taken.is_none() && !state.is_broken {
+        while state.taken.is_none() && !state.is_interrupted {
             self.changed.wait(&mut state);
         }
         state.taken.take()
     }
 
-    fn lock(&self) -> MutexGuard<'_, State<T>> {
+    fn lock(&self) -> MutexGuard<'_, BarrierState<T>> {
         self.state.lock()
     }
 }
 
-impl<T> EntryUnderWay<'_, T> {
+impl<T> EntryGuard<'_, T> {
     /// Ends the entry. Calls `take` if the flusher is waiting.
     pub(crate) fn complete(mut self, take: impl FnOnce() -> T) {
         let Some(entries) = self.0.take() else { return };
         let mut state = entries.lock();
-        state.under_way = false;
-        if std::mem::take(&mut state.is_wanted) && !state.is_broken {
+        state.in_progress = false;
+        if std::mem::take(&mut state.is_wanted) && !state.is_interrupted {
             state.taken = Some(take());
             drop(state);
             entries.changed.notify_all();
@@ -79,11 +84,11 @@ impl<T> EntryUnderWay<'_, T> {
     }
 }
 
-impl<T> Drop for EntryUnderWay<'_, T> {
+impl<T> Drop for EntryGuard<'_, T> {
     fn drop(&mut self) {
         let Some(entries) = self.0.take() else { return };
         let mut state = entries.lock();
-        (state.under_way, state.is_broken) = (false, true);
+        (state.in_progress, state.is_interrupted) = (false, true);
         drop(state);
         entries.changed.notify_all();
     }
@@ -98,7 +103,7 @@ mod tests {
 
     #[test]
     fn the_flusher_gets_its_turn_and_never_sees_half_an_entry() {
-        let entries = WholeEntries::default();
+        let entries = EntryBarrier::default();
         let (halves, stops) = (AtomicU32::new(0), AtomicBool::new(false));
         let take = || halves.load(Ordering::Relaxed);
         thread::scope(|scope| {
@@ -119,8 +124,8 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_taken_after_an_entry_that_ended_halfway() {
-        let entries = WholeEntries::default();
+    fn nothing_is_taken_after_an_interrupted_entry() {
+        let entries = EntryBarrier::default();
         entries.begin().complete(|| 0);
         assert_eq!(entries.between(|| 1), Some(1));
         thread::scope(|scope| {

@@ -7,20 +7,20 @@ const RECENT: &str = "recent";
 
 /// A table in LMDB. Its number is part of every record's checksum and must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum TableId {
     /// One of the tables of a snapshot file.
     Of(Table),
     /// The history written during a backfill.
     Recent,
 }
 
-impl Place {
+impl TableId {
     /// Every table of an environment.
     pub(crate) const ALL: [Self; Table::ALL.len() + 1] = [
         Self::Of(Table::Keys),
         Self::Of(Table::History),
         Self::Of(Table::Sessions),
-        Self::Of(Table::Answers),
+        Self::Of(Table::Responses),
         Self::Of(Table::Members),
         Self::Of(Table::Meta),
         Self::Of(Table::Access),
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn every_table_has_a_number_of_its_own() {
-        let numbers: BTreeSet<u8> = Place::ALL.iter().map(|place| place.number()).collect();
-        assert_eq!(numbers.len(), Place::ALL.len());
+        let numbers: BTreeSet<u8> = TableId::ALL.iter().map(|table_id| table_id.number()).collect();
+        assert_eq!(numbers.len(), TableId::ALL.len());
     }
 }
