@@ -18,13 +18,13 @@ pub(crate) const ENVELOPE_BYTES: usize = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum EnvelopeError {
     /// The record is shorter than the header.
-    #[error("it is cut off at {length} bytes")]
+    #[error("it is truncated to {length} bytes")]
     Truncated {
         /// The length of the record.
         length: usize,
     },
     /// The checksum does not match.
-    #[error("its checksum is {found:08x}, its bytes give {computed:08x}")]
+    #[error("its checksum is {found:08x}, but the computed one is {computed:08x}")]
     Checksum {
         /// The stored checksum.
         found: u32,
@@ -49,7 +49,7 @@ pub(crate) fn seal_into<T: Serialize + ?Sized>(buffer: &mut Vec<u8>, version: u8
     let start = buffer.len();
     buffer.extend_from_slice(&[version, 0, 0, 0, 0]);
     let mut sealed = postcard::to_io(value, std::mem::take(buffer))
-        .expect("a vector takes every byte and no field refuses to be serialised");
+        .expect("writing to a vector cannot fail, and every field is serializable");
     let checksum = checksum(version, &sealed[start + ENVELOPE_BYTES..]);
     sealed[start + 1..start + ENVELOPE_BYTES].copy_from_slice(&checksum.to_le_bytes());
     *buffer = sealed;

@@ -17,7 +17,7 @@
 
 #![expect(
     unsafe_code,
-    reason = "LMDB maps a file; room is reserved and faults are marked by system calls"
+    reason = "LMDB maps a file; space is reserved and faults are marked by system calls"
 )]
 
 mod reader_table;
@@ -258,7 +258,7 @@ impl Environment {
     pub(crate) fn allocated_bytes(&self) -> Result<u64, StorageError> {
         let path = self.path.join(DATABASE);
         let data = fs::metadata(&path);
-        let data = data.map_err(|source| StorageError::io("ask for the size of", &path, source))?;
+        let data = data.map_err(|source| StorageError::io("read the size of", &path, source))?;
         Ok(data.blocks() * BLOCK_BYTES)
     }
 
@@ -368,7 +368,7 @@ pub(crate) fn disk_room(path: &Path) -> Result<DiskSpace, StorageError> {
     }
     // Unlike libc's, rustix's fields are 64 bits wide on every system.
     let found = rustix::fs::statvfs(path)
-        .map_err(|source| StorageError::io("ask for the room of", path, source.into()))?;
+        .map_err(|source| StorageError::io("read the free space of", path, source.into()))?;
     let block_bytes = found.f_frsize;
     Ok(DiskSpace {
         total_bytes: found.f_blocks.saturating_mul(block_bytes),

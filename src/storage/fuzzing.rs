@@ -163,7 +163,7 @@ fn empty_snapshot() -> Vec<u8> {
         records: RecordCounts::default(),
     };
     let written = SnapshotWriter::new(Vec::new(), &header).and_then(SnapshotWriter::finish);
-    written.expect("a vector takes every byte").0
+    written.expect("writing to a vector cannot fail").0
 }
 
 fn read_to_the_end(bytes: &[u8]) {

@@ -32,10 +32,10 @@ mod tests {
     #[test]
     fn resident_memory_causes_no_major_faults() {
         let work = || {
-            let before = major_page_faults().expect("Linux tells it");
+            let before = major_page_faults().expect("Linux counts them");
             let bytes = vec![7_u8; 1 << 20];
             assert_eq!(bytes.iter().map(|byte| u64::from(*byte)).sum::<u64>(), 7 << 20);
-            major_page_faults().expect("Linux tells it") - before
+            major_page_faults().expect("Linux counts them") - before
         };
         // The first run may fault in pages of the program itself.
         work();

@@ -57,7 +57,7 @@ pub(super) fn check(path: &Path) -> Result<(), StorageError> {
     let mark = path.join(STOPPED);
     let bytes = durable_file::read(&mark)?.ok_or_else(not_stopped)?;
     let known: Stopped = envelope::unseal(STOPPED_VERSION, &bytes)
-        .map_err(|error| StorageError::envelope("the mark of a stop", &mark, &error))?;
+        .map_err(|error| StorageError::envelope("the shutdown marker", &mark, &error))?;
     if known == read_head(path)? { Ok(()) } else { Err(not_stopped()) }
 }
 

@@ -375,7 +375,7 @@ impl Recovered {
             }
         }
         self.point = Point { index, revision: self.revision(), ..goal };
-        let reason = format!("the store never was at revision {}", goal.revision);
+        let reason = format!("the store was never at revision {}", goal.revision);
         (self.revision() == goal.revision)
             .then_some(())
             .ok_or(ArchiveError::Unreachable { reason, nearest: Some(self.point) })

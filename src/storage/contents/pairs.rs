@@ -50,7 +50,7 @@ impl CurrentPairs {
             }
             Ok(())
         })?;
-        let staged = staged.ok_or_else(|| file.contradiction("it does not say where it stands"))?;
+        let staged = staged.ok_or_else(|| file.contradiction("it records no log position"))?;
         let mut has_last_deletes = staged.iter().all(|delete| delete.revision != last);
         visit_table::<StorageError>(file, Table::Tombstones, |key, _| {
             has_last_deletes &= !key.starts_with(&last.to_be_bytes());

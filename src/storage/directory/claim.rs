@@ -187,7 +187,7 @@ mod tests {
         let starts: Vec<StartClaim> =
             (20..40).map(|nonce| start(directory.path(), Some(FIRST), nonce)).collect();
         let last = starts.last().unwrap();
-        assert_eq!(last.nonce, 26, "the last one that had room");
+        assert_eq!(last.nonce, 26, "the last one that fitted");
         assert_eq!(before(last), [10, 20, 21, 22, 23, 24, 25]);
         assert!(!claim(directory.path(), Some(FIRST), 50).unwrap().is_fresh);
     }

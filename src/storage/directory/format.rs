@@ -35,7 +35,7 @@ pub(in crate::storage) fn check(path: &Path) -> Result<bool, StorageError> {
     let what = "the format file";
     match parse_line(&contents) {
         None => {
-            let reason = "it is not the line a release writes".to_owned();
+            let reason = "its line or its checksum is invalid".to_owned();
             Err(StorageError::Corrupt { what, path, reason })
         }
         Some(found) if found > DATA_FORMAT_VERSION => {

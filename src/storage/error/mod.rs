@@ -117,7 +117,8 @@ pub enum StorageError {
     },
     /// The state is untrusted and has not been replaced yet.
     #[error(
-        "the state in {} is not to be trusted: {reason}; let its node repair it, or take another",
+        "the state in {} is untrusted: {reason}; let its node repair it, or use another \
+         member's directory",
         path.display()
     )]
     Distrusted {

@@ -119,7 +119,7 @@ pub(crate) enum LayoutError {
         length: usize,
     },
     /// A field has an invalid value.
-    #[error("its field {field} is impossible")]
+    #[error("its field {field} is invalid")]
     Field {
         /// The name of the field.
         field: &'static str,

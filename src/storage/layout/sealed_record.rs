@@ -24,13 +24,13 @@ pub(crate) const NO_LINK: u32 = 0;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RecordError {
     /// The record is too short or too long to be valid.
-    #[error("a record has an impossible length of {length} bytes")]
+    #[error("a record has an invalid length of {length} bytes")]
     Length {
         /// Its length.
         length: usize,
     },
     /// The checksum does not match the record, its key and its table.
-    #[error("the checksum of a record is {found:08x}, its bytes give {computed:08x}")]
+    #[error("the checksum of a record is {found:08x}, but the computed one is {computed:08x}")]
     Checksum {
         /// The stored checksum.
         found: u32,
@@ -48,7 +48,8 @@ pub(crate) enum RecordError {
     },
     /// Two adjacent records do not link to each other, so a record between them is missing.
     #[error(
-        "a record is missing: the next one links to {linked:08x}, the one before is {found:08x}"
+        "a record is missing: the next one links to {linked:08x}, but the previous one is \
+         {found:08x}"
     )]
     Link {
         /// The link in the next record, or at the end of the table.

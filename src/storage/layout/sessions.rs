@@ -82,7 +82,7 @@ impl ResponseSlot {
 /// Returns the encoded length of a response, without its envelope.
 pub(crate) fn response_bytes(response: &StoredResponse) -> usize {
     postcard::experimental::serialized_size(response)
-        .expect("no field of an answer refuses to be serialised")
+        .expect("every field of a response is serializable")
 }
 
 /// Encodes a client ID as a key.

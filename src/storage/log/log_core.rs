@@ -391,7 +391,10 @@ impl LogCore {
     /// which may be an earlier one.
     pub(super) fn fail(&self, error: Arc<StorageError>) -> Arc<StorageError> {
         if let Err(failed) = rebuild::note_damage(&self.path, &error) {
-            tracing::error!(error = %failed, "the next start may find the same damage again");
+            tracing::error!(
+                error = %failed,
+                "cannot mark the log as corrupt; the next start may fail in the same way"
+            );
         }
         let mut state = self.lock();
         if let Phase::Failed(first) = &state.phase {

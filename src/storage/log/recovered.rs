@@ -52,7 +52,7 @@ impl LostRecord {
         tracing::error!(
             %path, reason, last_entry, lost_up_to,
             "the log's journal is damaged and acknowledged entries are lost; the node does not vote \
-             until a leader has given them to it again"
+             until it has received them again from a leader"
         );
         Some(self)
     }

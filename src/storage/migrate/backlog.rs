@@ -43,7 +43,7 @@ fn merge_file(
     meta: &StateMeta,
     mut mark: BackfillMark,
 ) -> Result<(), StorageError> {
-    let mismatch = || file.contradiction("the state was built from another");
+    let mismatch = || file.contradiction("the state was built from another snapshot");
     if file.digest() != mark.digest {
         return Err(mismatch());
     }

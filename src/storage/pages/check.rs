@@ -144,9 +144,10 @@ impl PageFile {
         free.sort_unstable();
         let twice = free.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| &pair[0]);
         match twice.or(free.iter().find(|page| !(2..=self.meta.last_page).contains(*page))) {
-            Some(&page) => {
-                Err(PageError::Page { page, reason: "it cannot be free, or is free twice" })
-            }
+            Some(&page) => Err(PageError::Page {
+                page,
+                reason: "it is in the free list twice, or is out of range",
+            }),
             None => Ok(free),
         }
     }
@@ -159,7 +160,7 @@ impl PageFile {
                 Data::Inline { bytes, is_tree: true } => Tree::decode(bytes),
                 _ => None,
             };
-            let corrupt = PageError::Page { page, reason: "it has a table that is no tree" };
+            let corrupt = PageError::Page { page, reason: "it has a table that is not a tree" };
             tables.push((String::from_utf8_lossy(node.key).into_owned(), tree.ok_or(corrupt)?));
             Ok(())
         })?;
@@ -184,9 +185,9 @@ impl PageFile {
     #[cfg(test)]
     pub(crate) fn pages_in_use(&self) -> Vec<u64> {
         let mut used = PageSet::new(self.pages());
-        for (name, tree) in self.tables(&mut used).expect("a right file") {
+        for (name, tree) in self.tables(&mut used).expect("an intact file") {
             let walked = Walk::new(self, &mut used).tree(&name, &tree, &mut |_, _| Ok(()));
-            walked.expect("a right file");
+            walked.expect("an intact file");
         }
         (2..=self.meta.last_page).filter(|page| used.contains(*page)).collect()
     }
@@ -194,7 +195,7 @@ impl PageFile {
 
 fn check_free(free: &[u64], used: &PageSet) -> Result<(), PageError> {
     match free.iter().find(|page| used.contains(**page)) {
-        Some(page) => Err(PageError::Page { page: *page, reason: "it is in use, and free" }),
+        Some(page) => Err(PageError::Page { page: *page, reason: "it is both in use and free" }),
         None => Ok(()),
     }
 }

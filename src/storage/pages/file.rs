@@ -76,7 +76,7 @@ impl PageFile {
         self.read(number, &mut header)?;
         let pages = u32_of(&header, OVERFLOW_PAGES).map_or(0, u64::from);
         if kind(&header, number)? != OVERFLOW || pages < needed {
-            return Err(corrupt("it is not the begin of data of that length"));
+            return Err(corrupt("it does not start an overflow value of the expected length"));
         }
         last_of(pages).map(|_| pages)
     }
@@ -99,7 +99,7 @@ impl PageFile {
     /// `last`.
     fn check_end(&self, first: u64, last: u64, length: usize) -> Result<(), PageError> {
         if last > self.meta.last_page {
-            let reason = "it lies past the last page";
+            let reason = "it is beyond the last page";
             return Err(PageError::Page { page: last, reason });
         }
         let (page_bytes, found) = (self.meta.page_bytes, self.length);

@@ -77,7 +77,7 @@ pub(crate) enum PageError {
         reason: &'static str,
     },
     /// The meta pages do not belong to the last transaction.
-    #[error("its meta pages are of transaction {found}, the last one is {expected}")]
+    #[error("its meta pages belong to transaction {found}, but the last one is {expected}")]
     Transaction {
         /// The transaction in the meta page.
         found: u64,
@@ -85,7 +85,7 @@ pub(crate) enum PageError {
         expected: u64,
     },
     /// A tree's contents differ from the counts in its header.
-    #[error("its tree {name} has {found} {what}, and says {expected}")]
+    #[error("its tree {name} has {found} {what} instead of {expected}")]
     Count {
         /// The table.
         name: String,

@@ -81,7 +81,7 @@ pub(super) fn nodes(page: &[u8], number: u64) -> Result<Vec<Node<'_>>, PageError
     let (lower, upper) = bounds.ok_or_else(|| corrupt("it has no header"))?;
     let (lower, upper) = (usize::from(lower), usize::from(upper));
     if lower < HEADER_BYTES || lower % 2 != 0 || lower > upper || upper > page.len() {
-        return Err(corrupt("its free space is impossible"));
+        return Err(corrupt("the bounds of its free space are invalid"));
     }
     let offsets = page[HEADER_BYTES..lower].chunks_exact(2);
     let mut nodes = Vec::with_capacity(offsets.len());

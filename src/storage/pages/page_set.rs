@@ -31,7 +31,7 @@ impl PageSet {
                 return Err(corrupt("it is used twice"));
             }
             let word = usize::try_from(page / 64).ok().and_then(|word| self.bits.get_mut(word));
-            *word.ok_or_else(|| corrupt("it lies past the last page"))? |= 1 << (page % 64);
+            *word.ok_or_else(|| corrupt("it is beyond the last page"))? |= 1 << (page % 64);
         }
         Ok(())
     }

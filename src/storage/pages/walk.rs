@@ -72,7 +72,7 @@ impl<'a> Walk<'a> {
         if let Some(root) = tree.root {
             let depth = usize::from(tree.depth);
             if depth == 0 || depth > DEPTH_MAX {
-                let reason = "its tree's depth is impossible";
+                let reason = "its tree's depth is invalid";
                 return Err(PageError::Page { page: root, reason });
             }
             let next = self.page(root, depth, (None, None), visit)?;
@@ -89,7 +89,7 @@ impl<'a> Walk<'a> {
         let counts = [
             ("branch pages", found.branch_pages, tree.branch_pages),
             ("leaf pages", found.leaf_pages, tree.leaf_pages),
-            ("large pages", found.overflow_pages, tree.overflow_pages),
+            ("overflow pages", found.overflow_pages, tree.overflow_pages),
             ("records", found.records, tree.records),
         ];
         match counts.into_iter().find(|(_, found, expected)| found != expected) {

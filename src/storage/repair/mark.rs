@@ -25,7 +25,7 @@ impl DistrustMark {
         let Some(bytes) = durable_file::read(&data_dir.join(DISTRUSTED))? else { return Ok(None) };
         let reason = envelope::unseal(MARK_VERSION, &bytes);
         Ok(Some(reason.unwrap_or_else(|error| Distrust::StateDamaged {
-            detail: format!("it was marked so, and the reason cannot be read: {error}"),
+            detail: format!("it is marked as untrusted, and the reason cannot be read: {error}"),
         })))
     }
 

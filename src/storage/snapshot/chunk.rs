@@ -35,12 +35,12 @@ impl<'a> Chunk<'a> {
             return Ok(None);
         }
         let split = |bytes: &'a [u8], at: usize| {
-            let cut = "a record is cut off";
+            let cut = "a record is truncated";
             let error = SnapshotError::CorruptChunk { chunk: self.number, reason: cut };
             bytes.split_at_checked(at).ok_or(error)
         };
         let (lengths, rest) = split(self.raw, RECORD_HEADER_BYTES)?;
-        let [a, b, c, d, e, f] = *lengths.first_chunk().expect("it has just been cut");
+        let [a, b, c, d, e, f] = *lengths.first_chunk().expect("it has just been split off");
         let (key, rest) = split(rest, u16::from_be_bytes([a, b]).into())?;
         let (value, rest) = split(rest, u32::from_be_bytes([c, d, e, f]) as usize)?;
         self.raw = rest;

@@ -134,7 +134,7 @@ pub(crate) fn decode_prefix(prefix: &[u8; PREFIX_BYTES]) -> Result<usize, Snapsh
         return Err(SnapshotError::NewerFormat { found, newest });
     }
     match number(PREFIX_HEADER_BYTES) as usize {
-        header_bytes if header_bytes > HEADER_BYTES_MAX => Err(corrupt("its length is impossible")),
+        header_bytes if header_bytes > HEADER_BYTES_MAX => Err(corrupt("its length is invalid")),
         header_bytes => Ok(header_bytes),
     }
 }

@@ -73,7 +73,7 @@ impl<B: Default + Deref<Target = [u8]>> StoredChunk<B> {
         read_exact(input, &mut self.head, || place(number))?;
         let decoded = ChunkHeader::decode(&self.head);
         (self.header, self.expected) =
-            decoded.ok_or_else(|| self.corrupt("its header is impossible"))?;
+            decoded.ok_or_else(|| self.corrupt("its header is invalid"))?;
         Ok(())
     }
 

@@ -128,9 +128,9 @@ fn differ<T: PartialEq>(
     let intact = intact.expect("nothing is wrong with it");
     match damaged {
         Ok(damaged) if damaged == intact => None,
-        Ok(_) => Some(format!("another answer to {what}")),
+        Ok(_) => Some(format!("a different result for {what}")),
         Err(error) if error.is_damage() => None,
-        Err(error) => Some(format!("no damage is named by {what}: {error}")),
+        Err(error) => Some(format!("no corruption is reported by {what}: {error}")),
     }
 }
 
@@ -260,7 +260,7 @@ async fn no_flipped_bit_of_a_state_changes_what_is_read() {
         undetected += usize::from(detected.is_none());
         if child.status.signal().is_some() {
             killed += 1;
-            assert!(detected.is_some(), "{place}: a death that nothing explains");
+            assert!(detected.is_some(), "{place}: a crash without detected corruption");
         } else {
             let output = String::from_utf8_lossy(&child.stdout);
             let errors = String::from_utf8_lossy(&child.stderr);
@@ -269,12 +269,12 @@ async fn no_flipped_bit_of_a_state_changes_what_is_read() {
         }
         fs::remove_dir_all(&damaged).expect("removed");
     }
-    println!("{FLIPS} flips: {killed} deaths by signal, {undetected} in bytes that hold nothing");
+    println!("{FLIPS} flips: {killed} crashes by signal, {undetected} in unused bytes");
 }
 
 /// Checks the pages in small parts, as the scrub does.
 fn check_in_parts(path: &Path) -> Result<usize, PageError> {
-    let file = PageFile::open(path).expect("right meta pages").expect("it is not empty");
+    let file = PageFile::open(path).expect("intact meta pages").expect("it is not empty");
     let (mut cursor, mut parts) = (PageCursor::default(), 0);
     while file.check_part(&mut cursor, 4 * file.page_bytes())?.is_some() {
         parts += 1;

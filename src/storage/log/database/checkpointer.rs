@@ -104,7 +104,7 @@ impl Checkpointer {
 
     /// Returns the next checkpoint, `Some(None)` if there are only purged entries to delete, or
     /// `None` once the writer has disconnected.
-    #[expect(clippy::option_option, reason = "the end, a step of its own, a checkpoint")]
+    #[expect(clippy::option_option, reason = "disconnected, only purging, or a checkpoint")]
     fn next(&self) -> Option<Option<Checkpoint>> {
         if self.purge_target.is_none() {
             return self.checkpoints.recv().ok().map(Some);

@@ -87,11 +87,11 @@ impl LogTables {
                 Err(StorageError::NewerFormat { what, path: path(), found, newest })
             }
             (Some(FormatRecord(found)), _) if found < LOG_FORMAT_VERSION => {
-                corrupt("it is of a release before the first")
+                corrupt("its format predates the first release")
             }
             (Some(_), Some(_)) => Ok(false),
-            (None, Some(_)) => corrupt("its format record is gone"),
-            (Some(_), None) => corrupt("the log record is gone"),
+            (None, Some(_)) => corrupt("its format record is missing"),
+            (Some(_), None) => corrupt("the log record is missing"),
         }
     }
 
@@ -155,7 +155,11 @@ impl LogTables {
     /// Returns the error for a last entry that does not match the log record.
     fn unexpected(&self, index: u64) -> StorageError {
         let path = self.environment.path().to_owned();
-        StorageError::CorruptEntry { index, path, reason: "it is not the log's last one".into() }
+        StorageError::CorruptEntry {
+            index,
+            path,
+            reason: "it does not match the recorded end of the log".into(),
+        }
     }
 
     /// Begins a read transaction.
@@ -188,7 +192,7 @@ impl LogTables {
         let gone = || StorageError::Corrupt {
             what: "the log record",
             path: self.environment.path().to_owned(),
-            reason: "it is gone".to_owned(),
+            reason: "it is missing".to_owned(),
         };
         self.record(txn)?.ok_or_else(gone)
     }

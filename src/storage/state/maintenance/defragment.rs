@@ -39,13 +39,14 @@ const ROUNDS_MAX: usize = 8;
 pub enum DefragmentError {
     /// A snapshot is being installed, or another defragmentation is running.
     #[error(
-        "this node is taking over a snapshot, or is being defragmented already; try again when that is done"
+        "this node is installing a snapshot or is already being defragmented; try again when \
+         that is done"
     )]
     Busy,
     /// The copy does not fit on the disk.
     #[error(
-        "a copy of the state takes {needed_bytes} bytes beside the old one, and the disk has {free_bytes} \
-         free; free some room first"
+        "defragmentation needs {needed_bytes} bytes for a copy of the state, but the disk has \
+         only {free_bytes} free; free some space first"
     )]
     NoSpace {
         /// The size of the copy.
@@ -55,7 +56,8 @@ pub enum DefragmentError {
     },
     /// The writes during the copy exceeded the memory that is set aside for them.
     #[error(
-        "more than {MISSED_BYTES_MAX} bytes were written meanwhile; defragment when less is written"
+        "more than {MISSED_BYTES_MAX} bytes were written during the defragmentation; try \
+         again under a lighter write load"
     )]
     Outpaced,
     /// The copy could not be written.
@@ -93,7 +95,7 @@ pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentErr
     };
     drop(old);
     if let Err(error) = old_epoch.remove() {
-        tracing::warn!(%error, "the old state is removed at the next start");
+        tracing::warn!(%error, "cannot remove the old state; will retry at startup");
     }
     measure(core)?;
     core.resume();

@@ -242,7 +242,7 @@ fn put_bytes(buffer: &mut Vec<u8>, bytes: &[u8]) {
 fn put_postcard<T: Serialize + ?Sized>(buffer: &mut Vec<u8>, value: &T) {
     let start = buffer.len();
     *buffer = postcard::to_io(value, std::mem::take(buffer))
-        .expect("a vector takes every byte and no field refuses to be serialised");
+        .expect("writing to a vector cannot fail, and every field is serializable");
     let length = buffer.len() - start;
     put_length(buffer, length);
 }

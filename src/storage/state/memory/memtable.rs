@@ -418,7 +418,7 @@ mod tests {
         let mut found = VecDeque::new();
         contents.collect((Bound::Unbounded, Bound::Unbounded), 3, 9, &mut found);
         let later: Vec<_> = found.iter().map(|(_, seen)| seen.has_later).collect();
-        assert_eq!(later, [false, false, true], "what is above the revision is told, not shown");
+        assert_eq!(later, [false, false, true], "later versions are only flagged");
     }
 
     #[test]

@@ -97,7 +97,7 @@ mod tests {
         recent.note(&[Change::Delete { key: key.clone(), revision }]);
         assert_eq!(seen(&recent, b"a"), Some(None));
         recent.note(&[put("a", 7), Change::WriteTombstone { key, revision }]);
-        assert_eq!(seen(&recent, b"a"), None, "the tables know which is later");
+        assert_eq!(seen(&recent, b"a"), None, "only the tables have the later version");
     }
 
     #[test]

@@ -89,7 +89,7 @@ mod tests {
         record(&mut delta, [1, 1, 10], Ok(OperationResponse::RegisterMember));
         record(&mut delta, [3, 3, 11], Err(OperationError::KeyNotFound));
         record(&mut delta, [4, 1, 12], Ok(OperationResponse::RegisterMember));
-        let changed = delta.changed.expect("answers were recorded");
+        let changed = delta.changed.expect("responses were recorded");
         assert_eq!(changed.lowest_unanswered, 3);
         assert_eq!((changed.last_active_ms, changed.window_ms), (12, 12));
         assert_eq!(changed.responses.keys().copied().collect::<Vec<_>>(), [3, 4]);
@@ -103,7 +103,7 @@ mod tests {
         delta.expire();
         assert_eq!(delta, SessionDelta { forgets_earlier: true, changed: None });
         record(&mut delta, [1, 1, 20], Ok(OperationResponse::RegisterMember));
-        let changed = delta.changed.as_ref().expect("an answer was recorded");
+        let changed = delta.changed.as_ref().expect("a response was recorded");
         assert_eq!(changed.responses.keys().copied().collect::<Vec<_>>(), [1]);
         assert!(delta.forgets_earlier);
     }

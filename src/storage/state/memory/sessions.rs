@@ -184,7 +184,7 @@ impl SessionTable {
             if indexed_ms >= before_ms {
                 break;
             }
-            let session = self.sessions.get(&client).expect("an index names sessions there are");
+            let session = self.sessions.get(&client).expect("every indexed session exists");
             if session.due_ms() == indexed_ms {
                 found.push((client, session.last_active_ms));
                 from = (indexed_ms, ClientId(client.0.saturating_add(1)));

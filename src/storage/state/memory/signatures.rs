@@ -37,7 +37,7 @@ impl SignatureTable {
         };
         *self.users.entry(Arc::clone(&owner)).or_default() += 1;
         let response = postcard::to_stdvec(&kept.response)
-            .expect("no field of an answer refuses to be serialised")
+            .expect("every field of a response is serializable")
             .into();
         let kept_until_ms = kept.kept_until_ms;
         self.signatures.insert(key, Remembered { owner, kept_until_ms, response });

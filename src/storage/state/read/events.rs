@@ -141,7 +141,7 @@ impl Merge {
         for record in table.range(reader.txn(), bounds)? {
             let (key, value) = record?;
             let Some(key) = key.first_chunk() else {
-                let reason = "a revision of another length".to_owned();
+                let reason = "a revision has the wrong length".to_owned();
                 return Err(reader.tables().broken(Table::History, reason));
             };
             let revision = decode_revision(key);

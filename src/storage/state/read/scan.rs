@@ -138,7 +138,7 @@ fn take_newest(memory: &mut [MemoryCursor<'_>], key: &Bytes) -> SeenKey {
     let mut newest = SeenKey { visible: None, has_later: false };
     for cursor in memory {
         if cursor.peek() == Some(key) {
-            let (_, seen) = cursor.buffer.pop_front().expect("it was just looked at");
+            let (_, seen) = cursor.buffer.pop_front().expect("it was just peeked");
             newest.visible = newest.visible.or(seen.visible);
             newest.has_later |= seen.has_later;
         }

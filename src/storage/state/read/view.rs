@@ -132,7 +132,7 @@ impl View {
         let tables = self.reader.tables();
         let key = encode_response_key(client, sequence);
         let bytes = tables.get(self.reader.txn(), Table::Responses, &key)?.ok_or_else(|| {
-            tables.broken(Table::Responses, format!("answer {sequence} of {client:?} is missing"))
+            tables.broken(Table::Responses, format!("response {sequence} of {client:?} is missing"))
         })?;
         decode_response(bytes).map_err(|error| tables.corrupt(Table::Responses, &error))
     }

@@ -39,7 +39,7 @@ pub(crate) fn link(previous: Option<(Revision, &VersionRecord<'_>)>) -> Link {
         if previous.depth.is_multiple_of(stride) {
             revision
         } else {
-            previous.pointers.get(level).expect("a deeper version than the stride has this level")
+            previous.pointers.get(level).expect("a version deeper than the stride has this level")
         }
     };
     let pointers = (0..pointer_count(depth)).map(|level| encode_revision(pointer(level))).collect();

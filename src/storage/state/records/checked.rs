@@ -52,7 +52,7 @@ pub(crate) fn open_all(
             let create = |table_id: TableId| opener.create_database(txn, Some(table_id.name()));
             let created = TableId::ALL.into_iter().map(create).collect::<heed::Result<Vec<_>>>()?;
             let mut created = created.into_iter();
-            let created = TableId::ALL.map(|_| created.next().expect("one for each place"));
+            let created = TableId::ALL.map(|_| created.next().expect("one for each table"));
             heed::Result::Ok(CommitOrAbort::<_, std::convert::Infallible>::Commit(created))
         });
     let created = created.map_err(|source| environment.error("create tables in", source))?;

@@ -55,7 +55,7 @@ impl EpochDirectory {
             Some(contents) => decode(&contents).ok_or_else(|| StorageError::Corrupt {
                 what: "the current epoch",
                 path: path.clone(),
-                reason: "it is no number with its checksum".into(),
+                reason: "it is not a number with a valid checksum".into(),
             })?,
             // A crash during the creation of the first epoch leaves no `CURRENT` and no other
             // epoch.
@@ -122,7 +122,7 @@ impl EpochDirectory {
     pub(crate) fn remove_backfill(&self) {
         match fs::remove_file(self.backfill_path()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                tracing::warn!(%error, "an unused snapshot is removed at the next start");
+                tracing::warn!(%error, "cannot remove an unused snapshot; will retry at startup");
             }
             _ => {}
         }

@@ -237,7 +237,7 @@ impl<'a> TableWriter<'a> {
             links[position] = link(previous.as_ref().map(|it| (it.revision, &it.version)));
             newest = Some(position);
         }
-        let newest = newest.expect("a key that is here was changed");
+        let newest = newest.expect("every key in a generation has a version");
         encode_key_record(&mut self.buffer, &key_record(&records[newest], &links[newest]));
         keys.put(&mut self.txn, slot, (key, &[&self.buffer]), &mut self.buffers)
     }

@@ -51,8 +51,7 @@ impl Position {
     /// Converts the metadata that was read from `tables`.
     pub(crate) fn from_meta(meta: &StateMeta, tables: &Tables) -> Result<Self, StorageError> {
         let membership = membership_to_openraft(&meta.membership).ok_or_else(|| {
-            tables
-                .broken(crate::storage::layout::Table::Meta, "its membership is impossible".into())
+            tables.broken(crate::storage::layout::Table::Meta, "its membership is invalid".into())
         })?;
         let log_id = meta.membership_log_id.as_ref().map(log_id_to_openraft);
         Ok(Self {

@@ -25,7 +25,7 @@ pub(crate) fn install(core: &StateCore, prepared: Prepared) -> Result<(), Storag
     crash_point("install.loaded");
     let old_epoch = core.switch(loaded)?;
     if let Err(error) = old_epoch.remove() {
-        tracing::warn!(%error, "the old state is removed at the next start");
+        tracing::warn!(%error, "cannot remove the old state; will retry at startup");
     }
     core.resume();
     let elapsed = started.elapsed();

@@ -46,7 +46,7 @@ pub(crate) fn restore(
     }
     let mut meta = tables.meta(tables.read()?.txn())?;
     if meta.applied.is_none() {
-        return Err(file.contradiction("it does not say where it stands"));
+        return Err(file.contradiction("it records no log position"));
     }
     if !file.header().describes(&meta) {
         return Err(file.contradiction("its position in the log"));
@@ -60,7 +60,7 @@ pub(crate) fn restore(
         meta.membership = initial_members;
         meta.membership_log_id = meta.applied;
         if revision_step > 0 {
-            let overflow = || file.contradiction("its revision leaves no room to be moved up");
+            let overflow = || file.contradiction("its revision is too high to be bumped");
             let moved = meta.revision.checked_add(revision_step).ok_or_else(overflow)?;
             (meta.revision, meta.compact_revision) = (moved, moved);
         }

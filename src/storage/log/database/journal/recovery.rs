@@ -286,7 +286,7 @@ impl<'bytes> Segments<'bytes> {
                     survey.evidence.get_or_insert_with(|| {
                         let number = header.number;
                         format!(
-                            "record {} is gone and record {number} is there ({})",
+                            "record {} is missing although record {number} exists ({})",
                             sequence + 1,
                             self.describe(at)
                         )

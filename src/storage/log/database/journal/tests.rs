@@ -114,7 +114,10 @@ impl Log {
         assert_eq!(replay.writes, self.written[..kept], "{what}");
         assert_eq!(replay.sequence, self.checkpointed.sequence + kept as u64, "{what}");
         let is_complete = kept == self.written.len();
-        assert!(is_complete || replay.loss.is_some(), "{what}: {kept} writes, and nothing is told");
+        assert!(
+            is_complete || replay.loss.is_some(),
+            "{what}: {kept} writes, and no loss is reported"
+        );
         assert!(replay.loss.is_none() || replay.damaged, "{what}");
         if let Some(loss) = &replay.loss {
             assert_eq!(loss.record, replay.sequence + 1, "{what}");
@@ -197,7 +200,7 @@ fn a_torn_record_ends_the_journal_without_a_loss() {
         log
     };
     let makers: [(&str, &dyn Fn() -> Log); 3] =
-        [("fresh", &fresh), ("reused", &reused), ("turned", &wrapped)];
+        [("fresh", &fresh), ("reused", &reused), ("wrapped", &wrapped)];
     for (name, make) in makers {
         let mut log = make();
         let before = log.bytes(0);
@@ -257,7 +260,7 @@ fn a_flipped_bit_in_the_last_record_is_a_loss_that_names_the_block() {
     let loss = log.check("the last record").unwrap();
     assert_eq!(loss.record, 2);
     assert_eq!(loss.reason, "block 2 of journal.0 is damaged");
-    assert_eq!(loss.last, None, "nothing that can be read tells what was in it");
+    assert_eq!(loss.last, None, "no intact block shows what it held");
 }
 
 #[test]
@@ -297,7 +300,7 @@ fn a_corrupt_header_or_unused_block_loses_nothing() {
         log.set(segment, &bytes);
         let replay = log.replay();
         assert_eq!((replay.writes.len(), replay.loss), (2, None), "{segment} {block}");
-        assert!(replay.damaged, "so that it is made anew");
+        assert!(replay.damaged, "so that it is recreated");
         log.set(segment, &intact);
     }
 }
@@ -329,7 +332,7 @@ fn missing_truncated_zeroed_and_foreign_segments_are_reported() {
         for (what, bytes, reason) in cases {
             log.set(segment, &bytes);
             let loss = log.check(&format!("{name} {what}"));
-            let loss = loss.unwrap_or_else(|| panic!("{name} {what}: nothing told"));
+            let loss = loss.unwrap_or_else(|| panic!("{name} {what}: no loss reported"));
             let foreign = format!("{name} belongs to another journal");
             let named = loss.reason.contains(&reason) || loss.reason == foreign;
             assert!(named, "{name} {what}: {}", loss.reason);
@@ -351,13 +354,18 @@ fn misdirected_and_dropped_writes_are_reported() {
     let mut lost = intact.clone();
     lost[block(2)].copy_from_slice(&fillers);
     log.set(0, &lost);
-    assert!(log.check("lost").unwrap().reason.starts_with("record 2 is gone and record 3"));
+    assert!(log.check("lost").unwrap().reason.starts_with("record 2 is missing although record 3"));
 
     let mut misdirected = intact.clone();
     misdirected.copy_within(block(3), block(6).start);
     misdirected[block(3)].copy_from_slice(&fillers);
     log.set(0, &misdirected);
-    assert!(log.check("astray").unwrap().reason.starts_with("record 3 is gone and record 3"));
+    assert!(
+        log.check("misdirected")
+            .unwrap()
+            .reason
+            .starts_with("record 3 is missing although record 3")
+    );
 
     let mut over = intact.clone();
     over.copy_within(block(3), block(1).start);
@@ -400,7 +408,7 @@ fn no_single_fault_in_a_random_journal_loses_a_write_silently() {
             log.set(segment, &intact);
         }
     }
-    assert!(losses > faults / 4, "the faults hit what counts: {losses} of {faults}");
+    assert!(losses > faults / 4, "the faults hit acknowledged data: {losses} of {faults}");
 }
 
 /// A client's value is never mistaken for a record, whatever its offset.
@@ -414,7 +422,7 @@ fn a_value_that_imitates_a_block_is_not_replayed() {
     assert_eq!(log.check("whole"), None);
     let bytes = log.bytes(0);
     let offset = bytes.windows(4).position(|four| four == b"CFJ2");
-    assert_eq!(offset, Some(4), "a block's own header stands where a block begins, and no other");
+    assert_eq!(offset, Some(4), "the first magic number is the real header");
 }
 
 #[test]
