@@ -82,7 +82,7 @@ impl StateStore {
     pub async fn install(&self, prepared: Prepared) -> Result<(), StorageError> {
         let core = self.core.clone();
         // Block apply during the install, and clear the cache of the old state's keys.
-        let mut recent_keys = self.core.applying.lock().await;
+        let mut recent_keys = self.core.lock_apply().await;
         *recent_keys = RecentKeys::default();
         core.check()?;
         blocking(move || install(&core, prepared)).await

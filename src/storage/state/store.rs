@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -37,9 +36,6 @@ use crate::types::{
     AccessTables, Defragmented, KeyRange, LeaseId, LogId, NodeId, PeerAddress, StateHash,
     StoreRegistry,
 };
-
-/// How long after its last rejection a follower counts as lacking the space for a snapshot.
-const SNAPSHOT_REFUSED_FOR: Duration = Duration::from_secs(5);
 
 /// The state of one node, on disk and in memory. Cheap to clone. Dropping the last handle shuts it
 /// down.
@@ -93,7 +89,7 @@ impl StateStore {
         let threads = Arc::new(BackgroundThreads { core: Arc::clone(&core), thread, scrub });
         let scrub = scrub::spawn(Arc::clone(&core))?;
         *threads.scrub.lock() = scrub;
-        let loader = Loader::new(directory.clone(), core.options.map_bytes);
+        let loader = Loader::new(directory.clone(), core.options().map_bytes);
         Ok(Self { core, threads, loader })
     }
 
@@ -206,14 +202,14 @@ impl StateStore {
     pub async fn measure_space(&self, history_limit: u64) -> Result<bool, StorageError> {
         let core = self.core.clone();
         blocking(move || {
-            if is_made(core.directory.path()) {
-                reserve::ensure_reserved(core.directory.path());
+            if is_made(core.directory().path()) {
+                reserve::ensure_reserved(core.directory().path());
             }
             let space = core.space(0);
             let limit = space.budget.limit.min(history_limit);
             if space.used_bytes >= limit && core.unflushed_bytes() > 0 {
                 // Writes should be rejected on the basis of measured pages, not of an estimate.
-                core.control.force();
+                core.request_flush();
             }
             let is_counting = budget::is_near(space.stored_bytes, limit) && count_step(&core)?;
             measure(&core).map(|()| is_counting)
@@ -227,7 +223,7 @@ impl StateStore {
         let Space { stored_bytes, history_bytes, budget, .. } = self.space(0);
         let kept =
             budget::history_to_keep(stored_bytes, history_bytes, history_limit, budget.capacity)?;
-        let revision = self.core.measured.history.try_lock()?.revision_keeping(kept)?;
+        let revision = self.core.revision_keeping(kept)?;
         let position = &self.core.head().position;
         Some(removable_revision(revision.min(position.revision), &position.deletes))
     }
@@ -267,29 +263,27 @@ impl StateStore {
     /// # Errors
     /// They do not fit.
     pub fn check_space(&self, bytes: u64) -> Result<(), StorageError> {
-        check_fits(self.core.directory.path(), bytes, u64::MAX)
+        check_fits(self.core.directory().path(), bytes, u64::MAX)
     }
 
     /// How long the last step of a staged delete took to be applied.
     pub fn last_delete_step(&self) -> Duration {
-        let micros = self.core.delete_step_us.load(Relaxed);
-        Duration::from_micros(micros)
+        self.core.last_delete_step()
     }
 
     /// Notes that a follower has no space for a snapshot.
     pub fn note_snapshot_refused(&self) {
-        *self.core.snapshot_refused.lock() = Some(crate::clock::monotonic());
+        self.core.note_snapshot_refused();
     }
 
     /// Returns whether a follower has recently rejected a snapshot for lack of space.
     pub fn was_snapshot_refused(&self) -> bool {
-        self.core.snapshot_refused.lock().is_some_and(|at| at.elapsed() < SNAPSHOT_REFUSED_FOR)
+        self.core.was_snapshot_refused()
     }
 
     /// Whether compacted history is still being removed from the disk.
     pub fn is_compacting(&self) -> bool {
-        let compacted = self.core.head().position.removable_revision();
-        self.core.control.is_compacting() || self.core.removed_revision.load(Relaxed) < compacted
+        self.core.is_compacting()
     }
 
     /// Returns the last compacted revision.
@@ -299,26 +293,23 @@ impl StateStore {
 
     /// Returns the pins that delay the removal of compacted history.
     pub fn pins(&self) -> &HistoryPins {
-        &self.core.pins
+        self.core.pins()
     }
 
     /// Removes compacted history that is no longer pinned.
     pub fn remove_unpinned(&self) {
-        let removable = self.core.pins.limit(self.core.head().position.removable_revision());
-        if Some(self.core.removed_revision.load(Relaxed)) < removable {
-            self.core.control.set_compacting(true);
-        }
+        self.core.remove_unpinned();
     }
 
     /// Returns whether the unflushed changes have reached the size that triggers a flush.
     pub fn is_flusher_behind(&self) -> bool {
         let unflushed = self.core.unflushed_bytes();
-        unflushed >= self.core.options.flush_bytes
+        unflushed >= self.core.options().flush_bytes
     }
 
     /// Makes the scrub verify the log too.
     pub fn scrub_log_too(&self, log: LogReader) {
-        self.core.scrub.set_log(Some(log));
+        self.core.set_scrubbed_log(log);
     }
 
     /// Returns statistics. May block on the disk.
@@ -335,7 +326,7 @@ impl StateStore {
         &self,
         good_enough: impl Fn(&SnapshotFile) -> bool,
     ) -> Result<SnapshotFile, StorageError> {
-        let mut last = self.core.last_export.lock().await;
+        let mut last = self.core.lock_export().await;
         let applied = self.core.head().position.applied;
         if let Some(file) = last.upgrade()
             && (good_enough(&file) || file.header().last_log_id >= applied)
@@ -365,7 +356,7 @@ impl StateStore {
             return true;
         };
         tracing::error!(%error, "a snapshot is damaged; writing another");
-        self.core.hooks.snapshot_damaged(&error);
+        self.core.hooks().snapshot_damaged(&error);
         false
     }
 
@@ -388,12 +379,7 @@ impl StateStore {
     /// # Errors
     /// The store failed or was shut down.
     pub async fn flush(&self) -> Result<(), StorageError> {
-        let applied = self.core.head().position.applied;
-        let is_durable = || *self.core.durable().borrow() >= applied;
-        if !is_durable() {
-            self.core.control.force();
-        }
-        self.core.wait_for_flush(is_durable).await
+        self.core.flush_applied().await
     }
 
     /// Flushes the remaining changes and stops the threads. Blocks. Afterwards reads still work,
@@ -405,13 +391,13 @@ impl StateStore {
 
 impl BackgroundThreads {
     fn shutdown(&self) {
-        self.core.scrub.stop();
+        self.core.stop_scrub();
         let scrub = self.scrub.lock().take();
         if let Some(scrub) = scrub {
             // The scrub changes nothing, so its panic can be ignored.
             let _ended = scrub.join();
         }
-        self.core.control.stop();
+        self.core.stop_flusher();
         let thread = self.thread.lock().take();
         if let Some(thread) = thread {
             // The thread reports its own panic before it exits.

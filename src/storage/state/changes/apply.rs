@@ -13,7 +13,6 @@
 //!
 //! A read transaction stays open while entries are ready, and is closed before waiting for more.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -46,35 +45,25 @@ const ANNOUNCED_COMMANDS: usize = 64;
 /// A batch that takes longer than this and has major page faults is considered to block other
 /// tasks.
 const SLOW_BATCH: Duration = Duration::from_millis(2);
-/// The number of batches after a slow one that are applied off the runtime's workers.
-const OFFLOADED_BATCHES: u32 = 256;
 
 /// Applies every entry of a stream.
 pub(crate) async fn apply_stream<S>(core: &StateCore, mut entries: S) -> Result<(), ApplyError>
 where
     S: Stream<Item = Result<EntryResponder<TypeConfig>, std::io::Error>> + Unpin,
 {
-    let mut recent_keys = core.applying.lock().await;
+    let mut recent_keys = core.lock_apply().await;
     crash_point("state.apply");
     while let Some(first) = entries.next().await {
         let first = first.map_err(ApplyError::Read)?;
         core.check()?;
-        if core.is_full() {
-            core.control.force();
-            core.wait_for_flush(|| !core.is_full()).await?;
-        }
-        let slow = core.slow_batches.load(Ordering::Relaxed);
+        core.wait_for_memory().await?;
         let timed = || {
             let stopwatch = Stopwatch::start();
             apply_ready(core, &mut recent_keys, first, &mut entries)
                 .map(|()| stopwatch.waited_for_disk())
         };
-        let waited = match slow {
-            0 => timed()?,
-            _ => in_place(timed)?,
-        };
-        let slow = if waited { OFFLOADED_BATCHES } else { slow.saturating_sub(1) };
-        core.slow_batches.store(slow, Ordering::Relaxed);
+        let was_slow = if core.offloads_next_batch() { in_place(timed)? } else { timed()? };
+        core.record_batch(was_slow);
     }
     Ok(())
 }
@@ -87,10 +76,7 @@ pub(crate) async fn apply_changes(
     membership: Option<RaftStoredMembership>,
 ) -> Result<(), StorageError> {
     core.check()?;
-    if core.is_full() {
-        core.control.force();
-        core.wait_for_flush(|| !core.is_full()).await?;
-    }
+    core.wait_for_memory().await?;
     let mut applier = Applier::new(core, RecentKeys::default())?;
     applier.publish(log_id, Effect { changes, membership, ..Effect::default() }, true)?;
     applier.announce();
@@ -234,7 +220,7 @@ impl<'a> Applier<'a> {
         let core = self.core;
         let count = commands_of(commands).count();
         // A single command is published atomically anyway.
-        let in_progress = (count > 1).then(|| core.entry_barrier.begin());
+        let in_progress = (count > 1).then(|| core.begin_entry());
         let mut responses = Vec::with_capacity(count);
         for command in commands_of(commands) {
             let command = command.and_then(LogCommand::decode);
@@ -247,7 +233,7 @@ impl<'a> Applier<'a> {
             self.publish(log_id, effect, responses.len() == count)?;
         }
         if let Some(in_progress) = in_progress {
-            in_progress.complete(|| core.freeze());
+            core.end_entry(in_progress);
         }
         Ok(ApplyResponse(responses))
     }
@@ -267,7 +253,7 @@ impl<'a> Applier<'a> {
 
     fn check_order(&self, log_id: LogId) -> Result<(), StorageError> {
         let expected = self.applied.map_or(0, |applied| applied.index + 1);
-        let follows = if self.core.options.consecutive_entries {
+        let follows = if self.core.options().consecutive_entries {
             log_id.index == expected
         } else {
             log_id.index >= expected
@@ -297,7 +283,7 @@ impl<'a> Applier<'a> {
         format: u8,
         command: &LogCommand,
     ) -> Result<(StoredResponse, Effect), StorageError> {
-        let limits = &self.core.options.apply_limits;
+        let limits = &self.core.options().apply_limits;
         let apply = || machine::apply_logged(format, &self.view, command, limits);
         let is_step = matches!(command.operation.base(), Some(Operation::ContinueDelete { .. }));
         let started = is_step.then(monotonic);
@@ -306,8 +292,7 @@ impl<'a> Applier<'a> {
             false => apply()?,
         };
         if let Some(started) = started {
-            let micros = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
-            self.core.delete_step_us.store(micros, Ordering::Relaxed);
+            self.core.record_delete_step(started.elapsed());
         }
         let mut changes = applied.changes;
         for change in &mut changes {
@@ -352,7 +337,7 @@ impl<'a> Applier<'a> {
         if let Some(membership) = effect.membership {
             position.membership = membership;
         }
-        let is_full = exceeds(head.active_bytes, self.core.options.flush_bytes, || {
+        let is_full = exceeds(head.active_bytes, self.core.options().flush_bytes, || {
             head.access.is_importing()
         });
         let (revision, compact_revision) = (head.position.revision, head.position.compact_revision);
@@ -370,10 +355,7 @@ impl<'a> Applier<'a> {
         self.core.add_unflushed(bytes);
         drop(head);
 
-        if compact_revision > self.view.compact_revision {
-            self.core.control.expedite();
-        }
-        self.core.control.changed(is_full);
+        self.core.schedule_flush(is_full, compact_revision > self.view.compact_revision);
         if sources_changed {
             let recent_keys = std::mem::take(&mut self.view.recent_keys);
             (self.view, self.sources_version) = self.core.view()?;

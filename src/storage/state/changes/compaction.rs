@@ -31,7 +31,6 @@ use crate::storage::layout::version::{REVISION_BYTES, decode_revision, encode_re
 
 use crate::storage::state::records::tables::Tables;
 use crate::storage::state::records::write::TableWriter;
-use crate::storage::state::shared::history_count::HistoryCount;
 use crate::storage::state::shared::state_core::StateCore;
 use crate::types::Revision;
 
@@ -121,7 +120,7 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
     let (tables, txn) = (reader.tables(), reader.txn());
     let meta = tables.meta(txn)?;
 
-    let mut count: HistoryCount = core.measured.history.lock().clone();
+    let mut count = core.history_count();
     count.skip_to(meta.compaction);
     let last = removable_revision(meta.revision, &meta.deletes);
     let seen = scan_history(tables, txn, count.next, last, COUNT_STEP)?;
@@ -129,7 +128,7 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
     let keys = tables.table(Table::Keys).stat(txn)?;
     let pages = keys.branch_pages + keys.leaf_pages + keys.overflow_pages;
     let average_bytes = (pages * keys.page_size as usize / keys.entries.max(1)) as u64;
-    let resolution_bytes = core.measured.space(0).stored_bytes / COUNT_RESOLUTION_PARTS;
+    let resolution_bytes = core.measured_space().stored_bytes / COUNT_RESOLUTION_PARTS;
     for version in &seen {
         let key = version.previous.map(encode_revision);
         let replaced = key.map(|key| tables.table(Table::History).peek(txn, &key)).transpose()?;
@@ -145,7 +144,7 @@ pub(crate) fn count_step(core: &StateCore) -> Result<bool, StorageError> {
         count.add(version.revision, (replaced, tombstone), resolution_bytes);
         count.next = Revision::new(version.revision.main, version.revision.sub.saturating_add(1));
     }
-    *core.measured.history.lock() = count;
+    core.set_history_count(count);
     Ok(seen.len() == COUNT_STEP)
 }
 

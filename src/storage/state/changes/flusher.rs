@@ -31,7 +31,7 @@ const NAME: &str = "state-flusher";
 
 /// Starts the thread.
 pub(crate) fn spawn(core: Arc<StateCore>) -> Result<JoinHandle<()>, StorageError> {
-    core.fatal.clone().run_thread(NAME, move || run(&core))
+    core.spawn(NAME, run)
 }
 
 fn run(core: &StateCore) {
@@ -45,7 +45,7 @@ fn run(core: &StateCore) {
 fn work(core: &StateCore) -> Result<(), StorageError> {
     loop {
         panic_point();
-        match core.control.wait(core.options.flush_interval) {
+        match core.wait_for_work() {
             Work::Flush => flush(core)?,
 
             Work::Compact => compact_while_idle(core)?,
@@ -57,11 +57,10 @@ fn work(core: &StateCore) -> Result<(), StorageError> {
 /// Writes the accumulated changes, if there are any.
 fn flush(core: &StateCore) -> Result<(), StorageError> {
     let mut flushing = core.flushing();
-    let frozen = core.entry_barrier.between(|| core.freeze());
     // Nothing is written after a partly applied entry. The next start applies it again.
-    let Some(frozen) = frozen.flatten() else { return Ok(()) };
+    let Some(frozen) = core.freeze_between_entries() else { return Ok(()) };
     let started = clock::monotonic();
-    let removable = core.pins.limit(frozen.position.removable_revision());
+    let removable = core.pins().limit(frozen.position.removable_revision());
     let (compaction, overflowed) = write(core, &frozen, &flushing, removable)?;
     flushing.compaction = compaction;
 
@@ -73,7 +72,7 @@ fn flush(core: &StateCore) -> Result<(), StorageError> {
     measure(core)?;
     core.release(&frozen, &overflowed);
     let changes = frozen.generation.read().changes();
-    core.hooks.state_committed(changes, started.elapsed().as_secs_f64());
+    core.hooks().state_committed(changes, started.elapsed().as_secs_f64());
     core.note_compaction(compaction, frozen.position.removable_revision());
     Ok(())
 }
@@ -90,7 +89,7 @@ fn write(
     let overflowed = writer.write_generation(&generation)?;
     let compaction = match removable.and_then(|it| before.compaction.pending(it)) {
         Some(pending) => {
-            let growable = core.measured.space(0).budget.growable;
+            let growable = core.measured_space().budget.growable;
             compact_step(&mut writer, pending, flush_step_versions(generation.changes(), growable))?
         }
         None => before.compaction,
@@ -113,7 +112,7 @@ fn compact_while_idle(core: &StateCore) -> Result<(), StorageError> {
     let Some(pending) = removable.and_then(|it| flushing.compaction.pending(it)) else {
         return Ok(());
     };
-    let versions = idle_step_versions(core.measured.space(0).budget.growable);
+    let versions = idle_step_versions(core.measured_space().budget.growable);
     meta.compaction = compact_step(&mut writer, pending, versions)?;
     writer.write_meta(&meta)?;
     crash_point("state.before_compaction_commit");

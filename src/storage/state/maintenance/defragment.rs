@@ -69,7 +69,7 @@ pub enum DefragmentError {
 pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentError> {
     // Do not queue: each waiter would hold a thread, and then copy everything again.
     let _building = core.try_building().ok_or(DefragmentError::Busy)?;
-    let epoch = EpochDirectory::after_all(&core.directory.state_path())?;
+    let epoch = EpochDirectory::after_all(&core.directory().state_path())?;
     // Verify the original first. LMDB's copy trusts every page, and a corrupt copy would not show
     // which of the two is at fault.
     let current = Arc::clone(&core.head().tables);
@@ -106,9 +106,9 @@ pub(crate) fn defragment(core: &StateCore) -> Result<Defragmented, DefragmentErr
 /// Starts retaining flushed changes, and returns the tables and the epoch to copy.
 fn begin(core: &StateCore) -> Result<(Arc<Tables>, EpochDirectory), DefragmentError> {
     core.check()?;
-    let needed_bytes = core.measured.space(0).stored_bytes;
-    if check_fits(core.directory.path(), needed_bytes, needed_bytes).is_err() {
-        let free_bytes = disk_room(core.directory.path())?.free_bytes;
+    let needed_bytes = core.measured_space().stored_bytes;
+    if check_fits(core.directory().path(), needed_bytes, needed_bytes).is_err() {
+        let free_bytes = disk_room(core.directory().path())?.free_bytes;
         return Err(DefragmentError::NoSpace { needed_bytes, free_bytes });
     }
     let mut flushing = core.flushing();
@@ -126,7 +126,7 @@ fn build(
     old.environment().copy_without_free_pages(&epoch.path())?;
     crash_point("defragment.copied");
     verify(&epoch.path())?;
-    let tables = Tables::open(&epoch.path(), core.options.map_bytes, Durability::EveryCommit)?;
+    let tables = Tables::open(&epoch.path(), core.options().map_bytes, Durability::EveryCommit)?;
     let tables = Arc::new(tables);
     let compaction = tables.meta(tables.read()?.txn())?.compaction;
     Ok(CompactedCopy { tables, compaction })
@@ -154,7 +154,7 @@ impl CompactedCopy {
         }
         // The other meta page of a fresh copy describes an empty database.
         TableWriter::repeat_commit(&self.tables)?;
-        self.tables.damage().register(Arc::clone(&core.hooks));
+        core.watch_for_damage(&self.tables);
         crash_point("defragment.before_switch");
         // After a failure it is unknown which epoch is current.
         epoch.make_current().map_err(|error| core.fail(error))?;
@@ -185,7 +185,7 @@ impl CompactedCopy {
             }
             // This is no more than one flush writes, so holding the lock delays the next flush no
             // more than usual.
-            if missed.bytes <= core.options.flush_bytes || round == ROUNDS_MAX {
+            if missed.bytes <= core.options().flush_bytes || round == ROUNDS_MAX {
                 self.write(&missed)?;
                 return Ok(flushing);
             }

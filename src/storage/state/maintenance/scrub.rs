@@ -37,16 +37,16 @@ const SLICE_BYTES: usize = 256 << 10;
 
 /// Starts the thread, or returns `None` if the scrub is disabled.
 pub(crate) fn spawn(core: Arc<StateCore>) -> Result<Option<JoinHandle<()>>, StorageError> {
-    if core.options.scrub_bytes_per_second == 0 {
+    if core.options().scrub_bytes_per_second == 0 {
         return Ok(None);
     }
-    core.fatal.clone().run_thread(NAME, move || run(&core)).map(Some)
+    core.spawn(NAME, run).map(Some)
 }
 
 fn run(core: &StateCore) {
     // The initial check skips the records, because every read verifies them and a starting node is
     // busy.
-    if !core.scrub.sleep(INITIAL_DELAY.min(core.options.scrub_rest)) {
+    if !core.pause_scrub(INITIAL_DELAY.min(core.options().scrub_rest)) {
         return;
     }
     panic_point();
@@ -57,10 +57,10 @@ fn run(core: &StateCore) {
             tracing::error!(%error, "the initial scrub was interrupted")
         }
     }
-    while core.scrub.sleep(core.options.scrub_rest) {
+    while core.pause_scrub(core.options().scrub_rest) {
         let started = clock::monotonic();
         match pass(core) {
-            Ok(Pass::Complete) => core.hooks.scrub_completed(started.elapsed().as_secs_f64()),
+            Ok(Pass::Complete) => core.hooks().scrub_completed(started.elapsed().as_secs_f64()),
             Ok(Pass::Stopped) => return,
             Err(error) => tracing::error!(%error, "a scrub of the state was interrupted"),
         }
@@ -141,7 +141,7 @@ fn records(tables: &Arc<Tables>, cursor: &mut RecordCursor) -> Result<Option<usi
 }
 
 fn log(core: &StateCore) -> Result<Pass, StorageError> {
-    let Some(log) = core.scrub.log() else { return Ok(Pass::Complete) };
+    let Some(log) = core.scrubbed_log() else { return Ok(Pass::Complete) };
     match log.read_through(&|bytes| throttle(core, bytes)) {
         Ok(true) => Ok(Pass::Complete),
         Ok(false) => Ok(Pass::Stopped),
@@ -153,7 +153,7 @@ fn log(core: &StateCore) -> Result<Pass, StorageError> {
 /// Reports the bytes read, and sleeps to keep to the rate limit. Returns false if the scrub must
 /// stop.
 fn throttle(core: &StateCore, bytes: usize) -> bool {
-    core.hooks.scrubbed(bytes as u64);
-    let rate = core.options.scrub_bytes_per_second as f64;
-    core.scrub.sleep(Duration::from_secs_f64(bytes as f64 / rate))
+    core.hooks().scrubbed(bytes as u64);
+    let rate = core.options().scrub_bytes_per_second as f64;
+    core.pause_scrub(Duration::from_secs_f64(bytes as f64 / rate))
 }

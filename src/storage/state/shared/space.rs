@@ -25,9 +25,9 @@ use crate::storage::names::{
 /// The last measurement.
 #[derive(Debug, Default)]
 pub(crate) struct Measured {
-    pub(crate) last: Mutex<Space>,
+    pub(super) last: Mutex<Space>,
     /// Locked for a whole measurement, so that an older one never replaces a newer one.
-    pub(crate) history: Mutex<HistoryCount>,
+    pub(super) history: Mutex<HistoryCount>,
 }
 
 /// How much space a state uses and may use, in bytes.
@@ -60,8 +60,11 @@ impl Measured {
 
 /// Measures the used space, and recomputes the budget.
 pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
-    let (directory, options) = (core.directory.path(), &core.options);
-    let mut history = core.measured.history.lock();
+    core.update_space(|history| current_space(core, history))
+}
+
+fn current_space(core: &StateCore, history: &mut HistoryCount) -> Result<Space, StorageError> {
+    let (directory, options) = (core.directory().path(), core.options());
     let (stats, disk) = (stats(core)?, disk_room(directory)?);
     let reader = core.head().tables.read()?;
 
@@ -97,13 +100,12 @@ pub(crate) fn measure(core: &StateCore) -> Result<(), StorageError> {
     };
     history.limit_tombstones(progress, usage.state_used);
     let (history_bytes, tombstone_bytes) = history.stored(progress);
-    *core.measured.last.lock() = Space {
+    Ok(Space {
         budget: budget::divide(&usage),
         stored_bytes: usage.state_used,
         history_bytes,
         used_bytes: usage.state_used.saturating_sub(tombstone_bytes),
-    };
-    Ok(())
+    })
 }
 
 /// Returns the blocks of a file or a directory tree in bytes, without the files that were `seen`.

@@ -6,22 +6,23 @@
 //!
 //! `head` is held only for microseconds, to publish the changes of one command or to create a view.
 
+mod background;
+mod measurements;
 mod publish;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
-use super::entry_barrier::EntryBarrier;
+use super::entry_barrier::{EntryBarrier, EntryGuard};
 use super::flush_control::FlushControl;
 use super::head::{Applied, Frozen, Head, PeerAddrs, Position};
 use super::pins::HistoryPins;
 use super::scrub_control::ScrubControl;
-use super::space::{Measured, Space};
+use super::space::Measured;
 use crate::budget::Budget;
-use crate::storage::budget::NEGLIGIBLE_PARTS;
 use crate::storage::layout::meta::CompactionProgress;
 use crate::storage::snapshot::WeakSnapshotFile;
 use crate::storage::state::memory::deletes::StagedDeletes;
@@ -31,7 +32,7 @@ use crate::storage::state::memory::sessions::{SessionTable, SharedSessions};
 use crate::storage::state::options::StateOptions;
 use crate::storage::state::read::view::View;
 use crate::storage::state::records::epoch::EpochDirectory;
-
+use crate::storage::state::records::tables::Tables;
 use crate::storage::{DataDir, FatalSink, StorageError, StorageHooks};
 use crate::types::{AccessTables, LogId, StoreRegistry};
 
@@ -46,9 +47,9 @@ pub(crate) fn exceeds(bytes: usize, limit: usize, is_importing: impl FnOnce() ->
 
 /// The shared part of one state store.
 pub(crate) struct StateCore {
-    pub(crate) directory: DataDir,
-    pub(crate) options: StateOptions,
-    pub(crate) hooks: Arc<dyn StorageHooks>,
+    directory: DataDir,
+    options: StateOptions,
+    hooks: Arc<dyn StorageHooks>,
     sessions: Arc<SharedSessions>,
     applied: watch::Sender<Applied>,
     /// Users, roles and access keys. Sent under the lock of `head`.
@@ -60,33 +61,33 @@ pub(crate) struct StateCore {
     /// Sent under the lock of `head`.
     deletes: watch::Sender<StagedDeletes>,
     failed: watch::Sender<Option<Arc<StorageError>>>,
-    pub(crate) fatal: FatalSink,
-    pub(crate) control: FlushControl,
+    fatal: FatalSink,
+    control: FlushControl,
     /// The memory that unflushed changes take, in bytes.
     unflushed_bytes: Budget,
-    pub(crate) measured: Measured,
+    measured: Measured,
     /// Batches that are still to be applied off the runtime's workers.
-    pub(crate) slow_batches: AtomicU32,
+    slow_batches: AtomicU32,
     /// How long the last step of a staged delete took to be applied, in microseconds.
-    pub(crate) delete_step_us: AtomicU64,
+    delete_step_us: AtomicU64,
     /// The compact revision that the flusher has last seen.
-    pub(crate) removed_revision: AtomicU64,
-    pub(crate) pins: HistoryPins,
+    removed_revision: AtomicU64,
+    pins: HistoryPins,
     /// When a follower last refused a snapshot for lack of space.
-    pub(crate) snapshot_refused: Mutex<Option<std::time::Instant>>,
-    pub(crate) open_views: Budget,
+    snapshot_refused: Mutex<Option<std::time::Instant>>,
+    open_views: Budget,
     /// The number of keys put since startup.
-    pub(crate) keys_put: AtomicU64,
+    keys_put: AtomicU64,
     /// The number of keys deleted since startup.
-    pub(crate) keys_deleted: AtomicU64,
-    pub(crate) scrub: ScrubControl,
+    keys_deleted: AtomicU64,
+    scrub: ScrubControl,
     /// The last snapshot file. Locked while the next is written.
-    pub(crate) last_export: tokio::sync::Mutex<WeakSnapshotFile>,
+    last_export: tokio::sync::Mutex<WeakSnapshotFile>,
 
-    pub(crate) applying: tokio::sync::Mutex<RecentKeys>,
+    applying: tokio::sync::Mutex<RecentKeys>,
     /// Lets the flusher freeze the changes between two entries. The value is `None` if there are no
     /// changes.
-    pub(crate) entry_barrier: EntryBarrier<Option<Frozen>>,
+    entry_barrier: EntryBarrier<Option<Frozen>>,
     building: Mutex<()>,
     flushing: Mutex<FlushState>,
     head: RwLock<Head>,
@@ -155,6 +156,22 @@ impl StateCore {
         }
     }
 
+    pub(crate) fn directory(&self) -> &DataDir {
+        &self.directory
+    }
+
+    pub(crate) fn options(&self) -> &StateOptions {
+        &self.options
+    }
+
+    pub(crate) fn hooks(&self) -> &dyn StorageHooks {
+        &*self.hooks
+    }
+
+    pub(crate) fn pins(&self) -> &HistoryPins {
+        &self.pins
+    }
+
     pub(crate) fn applied(&self) -> watch::Receiver<Applied> {
         self.applied.subscribe()
     }
@@ -199,6 +216,16 @@ impl StateCore {
         self.head.write()
     }
 
+    /// Takes the apply lock, which also guards apply's cache of recent keys.
+    pub(crate) async fn lock_apply(&self) -> tokio::sync::MutexGuard<'_, RecentKeys> {
+        self.applying.lock().await
+    }
+
+    /// Takes the lock for writing a snapshot file, which guards the handle of the last one.
+    pub(crate) async fn lock_export(&self) -> tokio::sync::MutexGuard<'_, WeakSnapshotFile> {
+        self.last_export.lock().await
+    }
+
     pub(crate) fn flushing(&self) -> MutexGuard<'_, FlushState> {
         let _turn = self.control.turn();
         self.flushing.lock()
@@ -236,18 +263,9 @@ impl StateCore {
         Ok((view, head.sources_version))
     }
 
-    /// Returns the current space usage, including `coming_bytes` of writes in flight. Cheap.
-    ///
-    /// Unflushed changes may take several times their estimate on disk, so near the limit this
-    /// triggers an early flush.
-    pub(crate) fn space(&self, coming_bytes: u64) -> Space {
-        let unflushed_bytes = self.unflushed_bytes() as u64;
-        let space = self.measured.space(unflushed_bytes + coming_bytes);
-        let left_bytes = space.budget.limit.saturating_sub(space.used_bytes);
-        if unflushed_bytes > (left_bytes / 4).max(space.used_bytes / NEGLIGIBLE_PARTS) {
-            self.control.force();
-        }
-        space
+    /// Reports all corruption that is found in `tables` to the hooks from now on.
+    pub(crate) fn watch_for_damage(&self, tables: &Tables) {
+        tables.damage().register(Arc::clone(&self.hooks));
     }
 
     /// Reports the error to the hooks if it shows that the state is corrupt.
@@ -257,9 +275,24 @@ impl StateCore {
         }
     }
 
-    /// Freezes the changes since the last flush, or returns `None` if there are none. Call this
-    /// only between two entries.
-    pub(crate) fn freeze(&self) -> Option<Frozen> {
+    /// Begins an entry whose commands are published one by one. Nothing is frozen until
+    /// [`end_entry`](Self::end_entry).
+    pub(crate) fn begin_entry(&self) -> EntryGuard<'_, Option<Frozen>> {
+        self.entry_barrier.begin()
+    }
+
+    /// Ends the entry, and freezes the changes if the flusher is waiting for them.
+    pub(crate) fn end_entry(&self, entry: EntryGuard<'_, Option<Frozen>>) {
+        entry.complete(|| self.freeze());
+    }
+
+    /// Freezes the changes since the last flush at the next entry boundary. Returns `None` if there
+    /// are none, or if an entry was interrupted.
+    pub(crate) fn freeze_between_entries(&self) -> Option<Frozen> {
+        self.entry_barrier.between(|| self.freeze()).flatten()
+    }
+
+    fn freeze(&self) -> Option<Frozen> {
         let mut head = self.head_mut();
         (head.position.applied != *self.durable.borrow()).then(|| head.freeze())
     }
@@ -292,51 +325,6 @@ impl StateCore {
     pub(crate) fn is_full(&self) -> bool {
         let bytes = self.unflushed_bytes();
         exceeds(bytes, self.options.unflushed_bytes_max, || self.access.borrow().is_importing())
-    }
-
-    /// Makes the flusher resume any unfinished compaction.
-    pub(crate) fn resume(&self) {
-        let flushing = self.flushing();
-        let compacted = self.head().position.removable_revision();
-        self.note_compaction(flushing.compaction, compacted);
-    }
-
-    /// Publishes whether history up to `compacted` is still to be removed, as far as the pins allow.
-    /// Returns their limit.
-    pub(crate) fn note_compaction(
-        &self,
-        progress: CompactionProgress,
-        compacted: u64,
-    ) -> Option<u64> {
-        loop {
-            let removable = self.pins.limit(compacted);
-            self.control.set_compacting(removable.and_then(|it| progress.pending(it)).is_some());
-            let removed = if progress.complete { progress.target } else { 0 };
-            self.removed_revision.store(removable.unwrap_or(removed), Ordering::Relaxed);
-            // If a pin was released meanwhile, this may have overwritten its request to resume.
-            if self.pins.limit(compacted) == removable {
-                return removable;
-            }
-        }
-    }
-
-    /// Waits until `done` returns true, checking it after every flush. Fails like
-    /// [`check`](Self::check) if the store stops first.
-    pub(crate) async fn wait_for_flush(&self, done: impl Fn() -> bool) -> Result<(), StorageError> {
-        let (mut durable, mut failed) = (self.durable.subscribe(), self.failed.subscribe());
-        loop {
-            durable.mark_unchanged();
-            failed.mark_unchanged();
-            if done() {
-                return Ok(());
-            }
-            self.check()?;
-            // The senders live in `self`, so neither channel is closed.
-            tokio::select! {
-                _ = durable.changed() => {}
-                _ = failed.changed() => {}
-            }
-        }
     }
 }
 

@@ -1,7 +1,5 @@
 //! Statistics of the state, for metrics and `status`.
 
-use std::sync::atomic::Ordering;
-
 use super::state_core::StateCore;
 use crate::storage::StorageError;
 use crate::storage::layout::Table;
@@ -64,9 +62,9 @@ pub(crate) fn stats(core: &StateCore) -> Result<StateStats, StorageError> {
         session_response_bytes,
         signatures,
         unflushed_bytes: core.unflushed_bytes(),
-        open_views: core.open_views.used(),
-        keys_put: core.keys_put.load(Ordering::Relaxed),
-        keys_deleted: core.keys_deleted.load(Ordering::Relaxed),
+        open_views: core.open_views(),
+        keys_put: core.keys_put(),
+        keys_deleted: core.keys_deleted(),
     })
 }
 

@@ -112,7 +112,7 @@ impl Part {
 impl Export {
     /// Opens the state that is on the disk. Blocks.
     pub(crate) fn open(core: &StateCore, isolation: Isolation) -> Result<Self, StorageError> {
-        let pause = core.pins.pause();
+        let pause = core.pins().pause();
         // Waits for a step of compaction that began before the pause.
         drop(core.flushing());
         let tables = Arc::clone(&core.head().tables);
@@ -125,7 +125,7 @@ impl Export {
             parts.push(Part::open(&reader, table, first)?);
         }
         let header = SnapshotHeader {
-            cluster_id: core.directory.identity().cluster_id,
+            cluster_id: core.directory().identity().cluster_id,
             last_log_id: meta.applied,
             membership_log_id: meta.membership_log_id,
             membership: meta.membership.clone(),

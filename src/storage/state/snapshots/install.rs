@@ -18,10 +18,10 @@ use crate::storage::state::shared::state_core::StateCore;
 pub(crate) fn install(core: &StateCore, prepared: Prepared) -> Result<(), StorageError> {
     let _building = core.building();
     let (started, epoch) = (prepared.started(), prepared.into_epoch()?);
-    let tables = Tables::open(&epoch.path(), core.options.map_bytes, Durability::EveryCommit)?;
+    let tables = Tables::open(&epoch.path(), core.options().map_bytes, Durability::EveryCommit)?;
     let bytes = tables.environment().file_bytes()?;
     let loaded = load(Arc::new(tables), epoch)?;
-    loaded.head.tables.damage().register(Arc::clone(&core.hooks));
+    core.watch_for_damage(&loaded.head.tables);
     crash_point("install.loaded");
     let old_epoch = core.switch(loaded)?;
     if let Err(error) = old_epoch.remove() {
@@ -30,6 +30,6 @@ pub(crate) fn install(core: &StateCore, prepared: Prepared) -> Result<(), Storag
     core.resume();
     let elapsed = started.elapsed();
     tracing::info!(bytes, ?elapsed, "installed a snapshot");
-    core.hooks.snapshot_installed(bytes, elapsed.as_secs_f64());
+    core.hooks().snapshot_installed(bytes, elapsed.as_secs_f64());
     Ok(())
 }

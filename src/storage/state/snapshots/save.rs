@@ -44,7 +44,7 @@ fn save_export(core: &StateCore, isolation: Isolation) -> Result<SnapshotFile, S
     let (started, export) = (clock::monotonic(), Export::open(core, isolation)?);
     // Every release removes files with this suffix when it starts.
     let name = format!("{:016x}{UNFINISHED_SUFFIX}", entropy::draw::<u64>());
-    let path = core.directory.snapshots_path().join(name);
+    let path = core.directory().snapshots_path().join(name);
     let file = write(export, &path).and_then(|()| SnapshotFile::open(&path));
     let file = file.inspect_err(|_| drop(fs::remove_file(&path)))?;
     file.set_temporary();
@@ -52,7 +52,7 @@ fn save_export(core: &StateCore, isolation: Isolation) -> Result<SnapshotFile, S
     crash_point("snapshot.written");
     let (size_bytes, elapsed) = (file.size_bytes(), started.elapsed());
     tracing::info!(bytes = size_bytes, ?elapsed, "wrote a snapshot");
-    core.hooks.snapshot_built(size_bytes, elapsed.as_secs_f64());
+    core.hooks().snapshot_built(size_bytes, elapsed.as_secs_f64());
     Ok(file)
 }
 

@@ -1,0 +1,112 @@
+//! Records and reports the state's space usage, timings and counters.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use super::StateCore;
+use crate::clock::monotonic;
+use crate::storage::StorageError;
+use crate::storage::budget::NEGLIGIBLE_PARTS;
+use crate::storage::state::shared::history_count::HistoryCount;
+use crate::storage::state::shared::space::Space;
+
+/// The number of batches after a slow one that are applied off the runtime's workers.
+const OFFLOADED_BATCHES: u32 = 256;
+
+/// How long after its last rejection a follower counts as lacking the space for a snapshot.
+const SNAPSHOT_REFUSED_FOR: Duration = Duration::from_secs(5);
+
+impl StateCore {
+    /// Returns the current space usage, including `coming_bytes` of writes in flight. Cheap.
+    ///
+    /// Unflushed changes may take several times their estimate on disk, so near the limit this
+    /// triggers an early flush.
+    pub(crate) fn space(&self, coming_bytes: u64) -> Space {
+        let unflushed_bytes = self.unflushed_bytes() as u64;
+        let space = self.measured.space(unflushed_bytes + coming_bytes);
+        let left_bytes = space.budget.limit.saturating_sub(space.used_bytes);
+        if unflushed_bytes > (left_bytes / 4).max(space.used_bytes / NEGLIGIBLE_PARTS) {
+            self.request_flush();
+        }
+        space
+    }
+
+    /// Returns the last measurement, which does not include unflushed changes.
+    pub(crate) fn measured_space(&self) -> Space {
+        self.measured.space(0)
+    }
+
+    /// Stores the result of `measure`. Measurements run one at a time, so an older one never
+    /// replaces a newer one.
+    pub(crate) fn update_space(
+        &self,
+        measure: impl FnOnce(&mut HistoryCount) -> Result<Space, StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut history = self.measured.history.lock();
+        let space = measure(&mut history)?;
+        *self.measured.last.lock() = space;
+        Ok(())
+    }
+
+    /// Returns a copy of the history count, so that it can be advanced without a lock.
+    pub(crate) fn history_count(&self) -> HistoryCount {
+        self.measured.history.lock().clone()
+    }
+
+    /// Replaces the history count with an advanced copy.
+    pub(crate) fn set_history_count(&self, count: HistoryCount) {
+        *self.measured.history.lock() = count;
+    }
+
+    /// Returns the first revision at which a compaction leaves at most `kept_bytes` of history.
+    /// Returns `None` if none is known, or instead of waiting for a measurement in progress.
+    pub(crate) fn revision_keeping(&self, kept_bytes: u64) -> Option<u64> {
+        self.measured.history.try_lock()?.revision_keeping(kept_bytes)
+    }
+
+    /// Returns whether the next batch is to be applied off the runtime's workers.
+    pub(crate) fn offloads_next_batch(&self) -> bool {
+        self.slow_batches.load(Relaxed) > 0
+    }
+
+    /// Records whether a batch waited for the disk. The caller must hold the apply lock.
+    pub(crate) fn record_batch(&self, was_slow: bool) {
+        let left = self.slow_batches.load(Relaxed).saturating_sub(1);
+        self.slow_batches.store(if was_slow { OFFLOADED_BATCHES } else { left }, Relaxed);
+    }
+
+    /// Records how long a step of a staged delete took to apply.
+    pub(crate) fn record_delete_step(&self, took: Duration) {
+        self.delete_step_us.store(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Relaxed);
+    }
+
+    /// Returns how long the last step of a staged delete took to apply.
+    pub(crate) fn last_delete_step(&self) -> Duration {
+        Duration::from_micros(self.delete_step_us.load(Relaxed))
+    }
+
+    /// Records that a follower has no space for a snapshot.
+    pub(crate) fn note_snapshot_refused(&self) {
+        *self.snapshot_refused.lock() = Some(monotonic());
+    }
+
+    /// Returns whether a follower has recently rejected a snapshot for lack of space.
+    pub(crate) fn was_snapshot_refused(&self) -> bool {
+        self.snapshot_refused.lock().is_some_and(|at| at.elapsed() < SNAPSHOT_REFUSED_FOR)
+    }
+
+    /// Returns the number of open views.
+    pub(crate) fn open_views(&self) -> usize {
+        self.open_views.used()
+    }
+
+    /// Returns the number of keys put since startup.
+    pub(crate) fn keys_put(&self) -> u64 {
+        self.keys_put.load(Relaxed)
+    }
+
+    /// Returns the number of keys deleted since startup.
+    pub(crate) fn keys_deleted(&self) -> u64 {
+        self.keys_deleted.load(Relaxed)
+    }
+}
