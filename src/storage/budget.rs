@@ -110,9 +110,9 @@ pub(crate) struct Peer {
     pub(crate) space: SpaceUse,
 }
 
-/// Returns the peer with the lowest limit that binds the cluster. That is the limit of a member at its
-/// capacity, or of a voter that the leader needs for a majority of `voters`. A minority whose disks
-/// are filled by other files falls behind instead.
+/// Returns the peer with the lowest limit that binds the cluster. That is the limit of a member at
+/// its capacity, or of a voter that the leader needs for a majority of `voters`. A minority whose
+/// disks are filled by other files falls behind instead.
 pub(crate) fn strictest(peers: &[Peer], voters: usize) -> Option<Peer> {
     let mut voting: Vec<_> = peers.iter().filter(|peer| peer.is_voter).collect();
     voting.sort_by_key(|peer| std::cmp::Reverse(peer.space.limit_bytes));

@@ -31,9 +31,9 @@ use crate::types::{ClusterId, NodeId};
 /// The node ID of a detached directory. It is never assigned to a member.
 pub const NO_NODE: NodeId = 0;
 
-/// Creates a data directory from a snapshot file. With `new_cluster` it bootstraps a new cluster, and
-/// without it the directory is detached. It becomes a valid data directory only if this succeeds.
-/// `listed` is the ID of the initial cluster that its node may be started with. Blocks.
+/// Creates a data directory from a snapshot file. With `new_cluster` it bootstraps a new cluster,
+/// and without it the directory is detached. It becomes a valid data directory only if this
+/// succeeds. `listed` is the ID of the initial cluster that its node may be started with. Blocks.
 ///
 /// # Errors
 /// `path` exists and is not empty, the file is corrupt, or the disk is full.
@@ -58,8 +58,8 @@ pub fn restore_snapshot(
     })
 }
 
-/// Creates the data directory of a member that has fenced etcd's files. The source takes its converted
-/// state; any other member starts empty, and receives a snapshot. Blocks.
+/// Creates the data directory of a member that has fenced etcd's files. The source takes its
+/// converted state; any other member starts empty, and receives a snapshot. Blocks.
 pub fn finish_takeover(
     takeover: &Takeover,
     identity: &Identity,

@@ -313,8 +313,8 @@ impl Environment {
     }
 }
 
-/// Limits a map to its share of the address space (`ulimit -v`): the log and two epochs of the state
-/// are mapped at once, and the heap needs the rest.
+/// Limits a map to its share of the address space (`ulimit -v`): the log and two epochs of the
+/// state are mapped at once, and the heap needs the rest.
 fn mappable(map_bytes: u64) -> u64 {
     let limit = rustix::process::getrlimit(rustix::process::Resource::As).current;
     limit.map_or(map_bytes, |limit| map_bytes.min(limit / 5))

@@ -1,7 +1,7 @@
 //! `--force-new-cluster`: makes a stopped node the only member of its cluster.
 //!
-//! A membership entry is appended in a new term, and the whole log is applied. The former members then
-//! count as removed, so their calls are refused from the first moment.
+//! A membership entry is appended in a new term, and the whole log is applied. The former members
+//! then count as removed, so their calls are refused from the first moment.
 
 use std::io;
 

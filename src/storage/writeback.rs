@@ -1,7 +1,7 @@
 //! Incremental writeback of a large file while it is being written.
 //!
-//! Left alone, the kernel keeps gigabytes of a new file in memory. Its final sync then takes seconds,
-//! and so does every sync of the log on the same disk.
+//! Left alone, the kernel keeps gigabytes of a new file in memory. Its final sync then takes
+//! seconds, and so does every sync of the log on the same disk.
 
 #![cfg_attr(target_os = "linux", expect(unsafe_code, reason = "sync_file_range"))]
 
@@ -10,8 +10,8 @@ use std::fs::File;
 /// The number of bytes whose writeback is started at a time.
 const WINDOW_BYTES: u64 = 8 << 20;
 
-/// Starts writing each window of `file` that an append of `bytes` at `offset` has completed. Does not
-/// wait, and makes nothing durable.
+/// Starts writing each window of `file` that an append of `bytes` at `offset` has completed. Does
+/// not wait, and makes nothing durable.
 pub(crate) fn after_append(file: &File, offset: u64, bytes: usize) {
     let [from, to] = [offset, offset + bytes as u64].map(|at| at - at % WINDOW_BYTES);
     if from < to {

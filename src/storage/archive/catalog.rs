@@ -70,7 +70,8 @@ impl Catalog {
         chains
     }
 
-    /// Returns the snapshot that a restore to `time_ms` starts from, if there is anything before it.
+    /// Returns the snapshot that a restore to `time_ms` starts from, if there is anything before
+    /// it.
     pub fn oldest_needed(&self, time_ms: u64) -> Option<Point> {
         self.snapshots
             .iter()
@@ -80,8 +81,8 @@ impl Catalog {
             .filter(|base| self.before(*base).iter().any(|it| !it.is_empty()))
     }
 
-    /// Returns what is not needed from `base` on. The snapshots come first, so that an interrupted
-    /// deletion leaves none that looks complete.
+    /// Returns the objects that are not needed from `base` on. The snapshots come first, so that an
+    /// interrupted deletion leaves none that looks complete.
     pub fn before(&self, base: Point) -> [Vec<Name>; 2] {
         let snapshots =
             self.snapshots.iter().filter(|it| **it < base).map(|it| Name::Snapshot(*it));

@@ -1,5 +1,5 @@
-//! HTTP for `object_store`, on this crate's sockets and TLS. A request drives its own connection, so
-//! no task is started. It fails when it makes no progress, however large it is.
+//! HTTP for `object_store`, on this crate's sockets and TLS. A request drives its own connection,
+//! so no task is started. It fails when it makes no progress, however large it is.
 
 use std::error::Error;
 use std::fmt;

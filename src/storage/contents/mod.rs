@@ -1,8 +1,8 @@
 //! Reads the users, leases and current key-value pairs of a snapshot file, without building a
 //! state.
 //!
-//! Memory is bounded by a few chunks and one run of `revisions`, whatever the size of the file. Each
-//! chunk is checked and the records are counted, but the file's digest is left to the caller.
+//! Memory is bounded by a few chunks and one run of `revisions`, whatever the size of the file.
+//! Each chunk is checked and the records are counted, but the file's digest is left to the caller.
 
 mod pairs;
 mod registry;

@@ -76,7 +76,8 @@ impl CurrentPairs {
         self.keys
     }
 
-    /// Returns whether every delete of the last revision is visited. Those of a staged delete are not.
+    /// Returns whether every delete of the last revision is visited. Those of a staged delete are
+    /// not.
     pub fn has_last_deletes(&self) -> bool {
         self.has_last_deletes
     }

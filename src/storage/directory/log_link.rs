@@ -1,12 +1,12 @@
 //! `--wal-dir`: `log` is a symbolic link to `WAL_DIR/log-INCARNATION`.
 //!
-//! The name ties a log to its data directory, so a node never reads or removes another's. Every tool
-//! finds the log through the link. A linked log is never moved or deleted, because a copy of the data
-//! directory has the same link.
+//! The name ties a log to its data directory, so a node never reads or removes another's. Every
+//! tool finds the log through the link. A linked log is never moved or deleted, because a copy of
+//! the data directory has the same link.
 //!
 //! # On failure
-//! The old log stays in use until the copy is synced, and is deleted only after the link is. The next
-//! start with the flag completes an interrupted move.
+//! The old log stays in use until the copy is synced, and is deleted only after the link is. The
+//! next start with the flag completes an interrupted move.
 
 use std::fs::{self, File};
 use std::io;

@@ -1,6 +1,6 @@
 //! `RESTORED`: the initial cluster that a data directory was restored with.
 //!
-//! A restored cluster has an ID of its own, so its ID does not tell which list of members it began
+//! A restored cluster has an ID of its own, so its ID does not show which list of members it began
 //! with. The file holds the ID that this list would have bootstrapped.
 
 use std::path::Path;

@@ -111,7 +111,8 @@ impl Takeover {
         Ok(())
     }
 
-    /// Fences etcd's files, and creates the data directory. `fill` gets it with empty subdirectories.
+    /// Fences etcd's files, and creates the data directory. `fill` gets it with empty
+    /// subdirectories.
     pub(in crate::storage) fn finish(
         &self,
         identity: &Identity,

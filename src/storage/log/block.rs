@@ -5,8 +5,8 @@
 //! [number: u64][ordinal: u32][bytes: u32][last term: u64][last index + 1: u64][body, zeros]
 //! ```
 //!
-//! Integers are little-endian. `number` is the record's number, `ordinal` is the block's index in the
-//! record, and `bytes` is the length of the record's whole body. `last` is the log's last entry
+//! Integers are little-endian. `number` is the record's number, `ordinal` is the block's index in
+//! the record, and `bytes` is the length of the record's whole body. `last` is the log's last entry
 //! after the record, or 0 if the log is empty. A block with number 0 belongs to no record. It is a
 //! filler in a new segment, or the header of a segment in log format 2.
 //!

@@ -76,8 +76,8 @@ pub(super) use vote::FILES as VOTE_FILES;
 
 use super::StorageError;
 
-/// Returns the most space that the log in `directory` needs beside its entries: the journal of format 2,
-/// or the segments that are partly used or created in advance.
+/// Returns the most space that the log in `directory` needs in addition to its entries: the journal
+/// of format 2, or the segments that are partly used or created in advance.
 pub(super) fn overhead_bytes(directory: &Path, disk_bytes: u64) -> u64 {
     let LogOptions { segment_bytes, journal_segment_bytes, .. } = LogOptions::default();
     if directory.join(super::names::DATABASE).exists() {

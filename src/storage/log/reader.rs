@@ -7,8 +7,8 @@
 //! A read that fails because an entry is corrupt or missing is as fatal as a failed write, because
 //! other members may rely on that entry.
 //!
-//! Segments are read on a thread for blocking tasks. The database of format 2 is mapped, and is read
-//! in place.
+//! Segments are read on a thread for blocking tasks. The database of format 2 is mapped, and is
+//! read in place.
 
 use std::fmt::Debug;
 use std::io;

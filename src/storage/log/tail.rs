@@ -1,4 +1,5 @@
-//! The end of the log, in memory: every entry that cannot be read from the disk yet, and recent ones.
+//! The end of the log, in memory: every entry that cannot be read from the disk yet, and recent
+//! ones.
 //!
 //! Entries are kept in openraft's form, so that passing them on costs a reference count and no
 //! decoding. They are consecutive and end at the log's last entry.

@@ -1,8 +1,8 @@
 //! The thread that makes writes durable: one batch, one record, one sync.
 //!
-//! While it waits for the disk the queue fills, and the next batch takes everything in it. This is the
-//! group commit: the slower the disk, the more entries share a sync. A vote is written before the rest
-//! of its batch, so the vote on disk is never older than the log.
+//! While it waits for the disk the queue fills, and the next batch takes everything in it. This is
+//! the group commit: the slower the disk, the more entries share a sync. A vote is written before
+//! the rest of its batch, so the vote on disk is never older than the log.
 //!
 //! After a failure or a panic, the batch and everything queued fail with the error, the node's
 //! [`FatalSink`](crate::storage::FatalSink) receives it, and the thread exits.

@@ -1,8 +1,8 @@
 //! Completes a snapshot install of release 0.2 or 0.3.
 //!
 //! Those releases left most of the history in `backlog.snap` and moved it into `history` in the
-//! background. Versions written meanwhile went to the table `recent`. Every commit here leaves a state
-//! that they can open too.
+//! background. Versions written meanwhile went to the table `recent`. Every commit here leaves a
+//! state that they can open too.
 
 use std::sync::Arc;
 

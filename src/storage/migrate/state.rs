@@ -129,7 +129,8 @@ fn read_converted(
             value.map_or(Ok(()), |value| visit(key, &value))
         });
     };
-    // Nothing was compacted while there was a backlog: the file has every version up to its revision.
+    // Nothing was compacted while there was a backlog: the file has every version up to its
+    // revision.
     let file = SnapshotFile::open(&old.backfill_path())?;
     let mut reader = file.reader()?.expecting(mark.digest);
     while let Some(mut chunk) = reader.next_chunk().map_err(|source| file.error(source))? {

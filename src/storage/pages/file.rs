@@ -62,8 +62,9 @@ impl PageFile {
         (HEADER_BYTES + length).div_ceil(self.meta.page_bytes) as u64
     }
 
-    /// Checks the header of overflow data on page `number`, and returns how many pages it has. That can
-    /// be more than it needs: LMDB keeps the pages of a record that shrinks within one transaction.
+    /// Checks the header of overflow data on page `number`, and returns how many pages it has. That
+    /// can be more than it needs: LMDB keeps the pages of a record that shrinks within one
+    /// transaction.
     pub(super) fn overflow_pages(&self, number: u64, length: usize) -> Result<u64, PageError> {
         let corrupt = |reason| PageError::Page { page: number, reason };
         let last_of = |pages: u64| {

@@ -28,7 +28,7 @@
 //! - Each page holds its own number and is reachable only once.
 //! - A page's nodes fill it from `upper` to its end without a gap, so no node is hidden.
 //! - Keys ascend, and stay within the bounds that the parent branch sets.
-//! - A tree has as many pages and records as its header records, and none of its pages is free.
+//! - A tree has as many pages and records as its header counts, and none of its pages is free.
 
 mod check;
 mod file;

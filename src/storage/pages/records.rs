@@ -1,4 +1,5 @@
-//! Reading the records of a closed database without LMDB, which writes to a directory that it opens.
+//! Reading the records of a closed database without LMDB, which writes to a directory that it
+//! opens.
 
 use std::path::Path;
 
@@ -23,7 +24,8 @@ pub(crate) fn read_table(
     if walk(&path, table, visit)? { Ok(()) } else { Err(missing().of(&path)) }
 }
 
-/// The value of `key` in a small table; none if the key, the table or the database is absent.
+/// Returns the value of `key` in a small table, or `None` if the key, the table or the database is
+/// absent.
 pub(crate) fn read_record(
     directory: &Path,
     table: &str,

@@ -78,8 +78,8 @@ pub async fn discard_if_unused(
     Ok(is_unused)
 }
 
-/// Removes the states that an interrupted repair left beside the current one. One of them may be the
-/// only copy until a peer has offered a healthy snapshot. Blocks.
+/// Removes the states that an interrupted repair left beside the current one. One of them may be
+/// the only copy until a peer has offered a healthy snapshot. Blocks.
 ///
 /// # Errors
 /// An I/O operation fails.

@@ -56,7 +56,8 @@ struct OpenFile {
     digest: [u8; DIGEST_BYTES],
     /// Dropped after `source` is closed.
     removal: OnceLock<Removal>,
-    /// Whether this process has computed the digest. Later reads rely on the checksums of the chunks.
+    /// Whether this process has computed the digest. Later reads rely on the checksums of the
+    /// chunks.
     is_hashed: AtomicBool,
     /// Receives a message if the verification on another thread succeeds.
     verification: Mutex<Option<Receiver<()>>>,
@@ -182,8 +183,8 @@ impl SnapshotFile {
         verified.map(|_sent| loaded)
     }
 
-    /// Calls `read` until it returns false, which it must do after the last chunk. Succeeds only if the
-    /// digest matches: it is computed meanwhile, or awaited from another thread.
+    /// Calls `read` until it returns false, which it must do after the last chunk. Succeeds only if
+    /// the digest matches: it is computed meanwhile, or awaited from another thread.
     pub(crate) fn read_verified(
         &self,
         mut read: impl FnMut(&mut dyn Chunks) -> Result<bool, StorageError>,
@@ -195,7 +196,8 @@ impl SnapshotFile {
         verified.map_err(|_| self.error(SnapshotError::DigestMismatch))
     }
 
-    /// Like [`verify`](Self::verify) for a file whose digest this process computed while writing it.
+    /// Like [`verify`](Self::verify) for a file whose digest this process computed while writing
+    /// it.
     pub(crate) fn verify_written(&self, digest: [u8; DIGEST_BYTES]) -> Result<(), StorageError> {
         self.set_hashed();
         let mut reader = self.reader()?.expecting(digest);

@@ -28,7 +28,8 @@ pub struct SnapshotHeader {
     pub revision: u64,
     /// The oldest readable main revision, or 0 if the store was never compacted.
     pub compact_revision: u64,
-    /// The data format that a reader must know, which follows from the command format of its cluster.
+    /// The data format that a reader must know, which follows from the command format of its
+    /// cluster.
     pub layout_version: u8,
     /// The number of records in each table, in the order of the file.
     pub(crate) records: RecordCounts,
@@ -37,8 +38,9 @@ pub struct SnapshotHeader {
     pub hash: StateHash,
 }
 
-/// Returns the data format of a state whose cluster writes `command_format`. What a format adds, be it
-/// a table, a key in `meta` or a field, stays out of snapshots until the upgrade to it is finished.
+/// Returns the data format of a state whose cluster writes `command_format`. What a format adds, be
+/// it a table, a key in `meta` or a field, stays out of snapshots until the upgrade to it is
+/// finished.
 pub(crate) const fn data_format(command_format: u8) -> u8 {
     if command_format < COMMAND_FORMAT_4 { command_format + 1 } else { command_format }
 }
@@ -91,8 +93,8 @@ pub(crate) fn decode_header(bytes: &[u8]) -> Result<SnapshotHeader, EnvelopeErro
     }
 }
 
-/// Refuses the header of a newer data format. Only the fields up to the format are decoded, because the
-/// rest may have changed. Corruption is left for [`decode_header`] to report.
+/// Refuses the header of a newer data format. Only the fields up to the format are decoded, because
+/// the rest may have changed. Corruption is left for [`decode_header`] to report.
 pub(super) fn check_data_format(bytes: &[u8]) -> Result<(), SnapshotError> {
     type Start = (ClusterId, Option<LogId>, Option<LogId>, MembershipConfig, u64, u64, u8);
     let newest = data_format(COMMAND_FORMAT_VERSION);

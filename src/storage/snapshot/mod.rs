@@ -10,10 +10,10 @@
 //! [`trailer`, only in a file saved by etcdctl]
 //! ```
 //!
-//! Integers are big-endian. A chunk's checksum covers its header and its stored bytes, which are
-//! an LZ4 block of about `CHUNK_BYTES` of records, each
-//! `[key length: u16][value length: u32][key][value]`. The tables and their records are those of
-//! `layout`, so that an install appends them as they are.
+//! Integers are big-endian. A chunk's checksum covers its header and its stored bytes, which are an
+//! LZ4 block of about `CHUNK_BYTES` of records, each `[key length: u16][value length:
+//! u32][key][value]`. The tables and their records are those of `layout`, so that an install
+//! appends them as they are.
 //!
 //! Each kind of corruption is detected and named. A chunk's checksum detects a flipped bit, and
 //! identifies the chunk. A missing end marker shows truncation. The header's counts, the table

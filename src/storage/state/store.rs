@@ -194,8 +194,9 @@ impl StateStore {
         self.core.space(coming_bytes)
     }
 
-    /// Measures the space again, because other programs use the disk too. Near this member's limit or
-    /// `history_limit`, it also counts some of the history, and returns whether more is left to count.
+    /// Measures the space again, because other programs use the disk too. Near this member's limit
+    /// or `history_limit`, it also counts some of the history, and returns whether more is left to
+    /// count.
     ///
     /// # Errors
     /// The disk or the state could not be read.
@@ -317,8 +318,8 @@ impl StateStore {
         stats(&self.core)
     }
 
-    /// Returns a temporary snapshot file. The last one is shared if it is still in use, is intact, and
-    /// either is `good_enough` or has everything that is applied.
+    /// Returns a temporary snapshot file. The last one is shared if it is still in use, is intact,
+    /// and either is `good_enough` or has everything that is applied.
     ///
     /// # Errors
     /// The file could not be written. It is then removed, and nothing else has changed.

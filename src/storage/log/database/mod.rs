@@ -1,7 +1,8 @@
 //! Log format 2, which releases 0.2 and 0.3 use: an LMDB database behind a journal of two segments.
 //!
 //! A node writes it for as long as it may be rolled back to those releases, and then converts it
-//! (`convert`). A log has this format if its database file exists, or if it has no file of format 3.
+//! (`convert`). A log has this format if its database file exists, or if it has no file of format
+//! 3.
 
 mod builder;
 mod checkpointer;

@@ -1,7 +1,7 @@
 //! Segment files, and reading and writing blocks by position.
 //!
-//! I/O is direct where the file system allows it: recent entries are cached in the log's tail, and the
-//! scrub should read the disk.
+//! I/O is direct where the file system allows it: recent entries are cached in the log's tail, and
+//! the scrub should read the disk.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -144,7 +144,7 @@ impl Segments {
         Self { layout, first_segment, series, control: Mutex::new(control) }
     }
 
-    /// Returns what is durable.
+    /// Returns the bounds and the metadata of the durable log.
     pub(in crate::storage::log) fn recovered(&self) -> Recovered {
         self.series.lock().index.recovered()
     }

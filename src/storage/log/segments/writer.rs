@@ -1,7 +1,7 @@
 //! Appends records to the segments.
 //!
-//! A second thread recycles and creates segments in advance. Its failures are only logged: the writer
-//! does the same work itself when it needs a segment, and a failure there is fatal.
+//! A second thread recycles and creates segments in advance. Its failures are only logged: the
+//! writer does the same work itself when it needs a segment, and a failure there is fatal.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, SyncSender};

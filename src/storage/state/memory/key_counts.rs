@@ -96,8 +96,8 @@ impl KeyCounts {
         }
     }
 
-    /// Returns how many keys the known blocks within `range` have at main revision `at`, and the rest
-    /// of the range, ascending. The range is not empty.
+    /// Returns how many keys the known blocks within `range` have at main revision `at`, and the
+    /// rest of the range, ascending. The range is not empty.
     pub(crate) fn count(&self, range: &KeyRange, at: u64) -> (i64, Vec<Block>) {
         let (start, end) = ends_of(range);
         let gap = |start: &Bytes, end: &Bytes| {

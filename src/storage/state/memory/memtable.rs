@@ -1,9 +1,8 @@
 //! The memtable: changes that are applied but not yet flushed.
 //!
 //! Changes accumulate in the *active* [`Generation`]. The flusher freezes it (a new one becomes
-//! active),
-//! writes it to LMDB in one transaction, and releases it after the commit. All readers share a
-//! generation, so a view that began before the flush keeps the changes that its older LMDB
+//! active), writes it to LMDB in one transaction, and releases it after the commit. All readers
+//! share a generation, so a view that began before the flush keeps the changes that its older LMDB
 //! transaction lacks.
 //!
 //! Invariants:
@@ -13,7 +12,7 @@
 //! - A frozen generation never changes.
 //! - A reader at main revision R ignores every record above R, so it does not see changes that are
 //!   added while it reads. A tombstone of a staged delete that is added meanwhile changes nothing
-//!    for the reader, which already treats its key as deleted.
+//!   for the reader, which already treats its key as deleted.
 //!
 //! This module does no I/O, and nothing in it fails.
 
@@ -250,8 +249,8 @@ impl Contents {
         &self.records
     }
 
-    /// Returns every changed key in ascending order, with the ascending positions of its versions in
-    /// [`records`](Self::records).
+    /// Returns every changed key in ascending order, with the ascending positions of its versions
+    /// in [`records`](Self::records).
     pub(crate) fn positions(&self) -> impl Iterator<Item = (&[u8], impl Iterator<Item = usize>)> {
         self.keys.iter().map(|(key, slot)| {
             let positions =

@@ -40,8 +40,8 @@ pub(crate) struct ScanRevision {
     pub(crate) is_current: bool,
 }
 
-/// Visits the keys of `range` that exist at `read_at` in ascending order, and reports every key that
-/// it passes to `visits`. `generations` must be ordered newest first.
+/// Visits the keys of `range` that exist at `read_at` in ascending order, and reports every key
+/// that it passes to `visits`. `generations` must be ordered newest first.
 pub(crate) fn scan(
     generations: &[Option<Arc<Generation>>],
     reader: &TableReader,

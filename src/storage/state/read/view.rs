@@ -61,7 +61,8 @@ pub struct View {
 }
 
 impl View {
-    /// Makes compacted revisions readable again, back to `revision`, as far as they are still stored.
+    /// Makes compacted revisions readable again, back to `revision`, as far as they are still
+    /// stored.
     pub fn reach_back(&mut self, revision: u64) -> Result<(), StorageError> {
         if revision < self.compact_revision {
             let removed = self.reader.tables().meta(self.reader.txn())?.compaction.target;
@@ -186,7 +187,8 @@ impl StateView for View {
     }
 
     fn count(&self, range: &KeyRange, at: u64, visits: &Visits<'_>) -> Result<u64, StorageError> {
-        // Every member must charge a command the same visits, and an import changes a revision in parts.
+        // Every member must charge a command the same visits, and an import changes a revision in
+        // parts.
         if visits.is_limited() || range.is_single() || self.access.is_importing() {
             return count_by_scan(self, range, at, visits);
         }

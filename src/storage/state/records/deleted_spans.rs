@@ -1,12 +1,12 @@
 //! Key ranges that are known to hold only deleted keys, so that a scan can skip them.
 //!
-//! A deleted key keeps its record until compaction. Locks and queues leave thousands of them under one
-//! prefix, and every use scans that prefix. A scan notes long runs of them here.
+//! A deleted key keeps its record until compaction. Locks and queues leave thousands of them under
+//! one prefix, and every use scans that prefix. A scan notes long runs of them here.
 //!
 //! # Invariants
-//! - No key exists in a span at any revision from the span's `since` on. A put splits its span before
-//!   its revision becomes visible. A scan ends a span at a key with a later version, and adds none if
-//!   a put came after the revision it read, which its view may lack.
+//! - No key exists in a span at any revision from the span's `since` on. A put splits its span
+//!   before its revision becomes visible. A scan ends a span at a key with a later version, and
+//!   adds none if a put came after the revision it read, which its view may lack.
 //! - This is a cache. No result depends on what it holds.
 
 use std::collections::BTreeMap;

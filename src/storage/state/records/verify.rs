@@ -1,8 +1,7 @@
 //! Verifying a whole environment without LMDB, before it is used.
 //!
 //! In addition to the structure of the file ([`pages`](crate::storage::pages)), this checks the
-//! checksum of
-//! every record, the links between keys, and the number of records in each table.
+//! checksum of every record, the links between keys, and the number of records in each table.
 
 use std::path::Path;
 

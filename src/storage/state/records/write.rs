@@ -180,8 +180,8 @@ impl<'a> TableWriter<'a> {
         self.tables.table(table).delete(&mut self.txn, key, &mut self.buffers)
     }
 
-    /// Writes the changes of keys: each key once, in the order of the keys, and then their versions in
-    /// the order of the history.
+    /// Writes the changes of keys: each key once, in the order of the keys, and then their versions
+    /// in the order of the history.
     fn write_versions(&mut self, contents: &Contents) -> Result<(), StorageError> {
         let records = contents.records();
         // The chain link of each version, by its position in `records`.

@@ -1,4 +1,5 @@
-//! How many bytes a compaction would free, by revision. Pure; `changes::compaction` does the counting.
+//! How many bytes a compaction would free, by revision. Pure; `changes::compaction` does the
+//! counting.
 //!
 //! A compaction at a revision frees the versions that were replaced up to it, and the tombstones
 //! before it. The tombstones at the revision itself stay until a later revision is compacted.
@@ -26,8 +27,8 @@ struct Mark {
 }
 
 impl HistoryCount {
-    /// Forgets the revisions that compaction has passed. One that it is halfway through is counted from
-    /// its start, because its tombstones stay if it is the target.
+    /// Drops the revisions that compaction has passed. One that it is halfway through is counted
+    /// from its start, because its tombstones stay if it is the target.
     pub(crate) fn skip_to(&mut self, progress: CompactionProgress) {
         let start = Revision::new(position(progress).main, 0);
         if self.next < start {

@@ -120,8 +120,9 @@ fn bytes_on_disk(path: &Path, seen: &mut HashSet<u64>) -> u64 {
     }
 }
 
-/// Fails with [`StorageError::DiskFull`] unless `bytes` more of a copy of `copy_bytes` fit on the disk
-/// of `path`. A copy must fail before the disk is full, because a flush that fails stops the node.
+/// Fails with [`StorageError::DiskFull`] unless `bytes` more of a copy of `copy_bytes` fit on the
+/// disk of `path`. A copy must fail before the disk is full, because a flush that fails stops the
+/// node.
 pub(crate) fn check_fits(path: &Path, bytes: u64, copy_bytes: u64) -> Result<(), StorageError> {
     let disk = disk_room(path)?;
     if budget::fits(bytes, copy_bytes, disk.free_bytes, disk.total_bytes) {

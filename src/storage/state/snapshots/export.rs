@@ -1,7 +1,7 @@
 //! Reads the state at one log entry, piece by piece, while writes continue.
 //!
-//! No transaction stays open between two pieces, so a slow receiver does not make the database grow.
-//! Instead the removal of compacted history is paused:
+//! No transaction stays open between two pieces, so a slow receiver does not make the database
+//! grow. Instead the removal of compacted history is paused:
 //! - `history` and `tombstones` then only gain records, and the new ones are skipped;
 //! - the earlier record of a key that has changed is rebuilt from its chain of versions;
 //! - the other tables, whose contents the node keeps in memory anyway, are copied at the start.

@@ -20,8 +20,8 @@ use crate::storage::state::shared::space::check_fits;
 const TRANSACTION_BYTES: usize = 8 << 20;
 const THREAD_NAME: &str = "state-fill-sync";
 
-/// Appends the records of `file` for which `includes` returns true, and verifies the file. A second thread
-/// syncs each commit while the next is made; the caller syncs at the end. Blocks.
+/// Appends the records of `file` for which `includes` returns true, and verifies the file. A second
+/// thread syncs each commit while the next is made; the caller syncs at the end. Blocks.
 pub(crate) fn fill(
     tables: &Arc<Tables>,
     file: &SnapshotFile,

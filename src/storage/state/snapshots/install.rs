@@ -1,8 +1,8 @@
 //! Replaces the state by one that was loaded from a snapshot.
 //!
-//! The staging directory is renamed to a new epoch, and `CURRENT` is pointed at it. A crash before that
-//! leaves the old state, and a crash after it the new one. The old epoch is removed last; its views
-//! stay readable.
+//! The staging directory is renamed to a new epoch, and `CURRENT` is pointed at it. A crash before
+//! that leaves the old state, and a crash after it the new one. The old epoch is removed last; its
+//! views stay readable.
 
 use std::sync::Arc;
 

@@ -3,8 +3,8 @@
 //! # Invariants
 //! - One load uses the directory at a time, from its start until it is installed or dropped.
 //! - A commit of a stream is synced while the next is made. A power cut can therefore tear the last
-//!   two, so the directory is verified before a stream resumes. It only ever held records of the export
-//!   that `EXPORT` names, and a directory that passes holds a prefix of that export.
+//!   two, so the directory is verified before a stream resumes. It only ever held records of the
+//!   export that `EXPORT` names, and a directory that passes holds a prefix of that export.
 //! - A [`Prepared`] state is complete, synced, and the one that its header describes.
 //!
 //! # On failure
@@ -178,7 +178,7 @@ impl StreamLoad {
         self.cursor.records >= self.staged.header.record_count()
     }
 
-    /// The size of what is committed.
+    /// The size of the data committed so far.
     pub fn loaded_bytes(&self) -> u64 {
         self.staged.tables.environment().file_bytes().unwrap_or(0)
     }

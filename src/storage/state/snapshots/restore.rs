@@ -29,8 +29,8 @@ pub struct Founding {
 
 /// Fills `state` from `file`, which is verified meanwhile. Returns the last applied entry. Blocks.
 ///
-/// With `new_cluster` it becomes the state of a new cluster, and the old cluster's member records are
-/// omitted. Users, access keys and the responses that are retained for retries are kept.
+/// With `new_cluster` it becomes the state of a new cluster, and the old cluster's member records
+/// are omitted. Users, access keys and the responses that are retained for retries are kept.
 pub(crate) fn restore(
     state: &Path,
     map_bytes: u64,

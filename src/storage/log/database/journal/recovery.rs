@@ -206,8 +206,8 @@ impl<'bytes> Segments<'bytes> {
         (position.block as usize) < self.blocks
     }
 
-    /// Reads record `number`. It is at `position`, or at the start of the other segment if it did not
-    /// fit there.
+    /// Reads record `number`. It is at `position`, or at the start of the other segment if it did
+    /// not fit there.
     fn next(&self, position: JournalPosition, number: u64) -> Next {
         let here =
             if self.has(position) { self.candidate_at(position, number) } else { Candidate::Stale };
