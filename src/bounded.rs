@@ -1,7 +1,7 @@
 //! A limit on how much of a file, pipe or decompressor is read into memory.
 //!
-//! Whoever reads a line or a whole input wraps the source in [`Bounded`]. Unlike
-//! [`Read::take`], it fails when there is more, so nothing is truncated unnoticed.
+//! Code that reads a line or a whole input wraps the source in [`Bounded`]. Unlike [`Read::take`],
+//! it fails if the input is longer than the limit, so nothing is silently truncated.
 
 use std::io::{self, BufRead, Read};
 

@@ -1,4 +1,4 @@
-//! Counts and limits what is in use: requests, messages or bytes. It never waits; a semaphore does.
+//! Counts and limits the requests, messages or bytes in use. Unlike a semaphore, it never waits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -38,7 +38,7 @@ impl Budget {
         self.max.saturating_sub(self.used())
     }
 
-    /// Returns none if `amount` would exceed the limit.
+    /// Returns `None` if `amount` would exceed the limit.
     pub fn try_reserve(&self, amount: usize) -> Option<Reservation> {
         self.try_take(amount).then(|| self.adopt(amount))
     }
@@ -72,7 +72,7 @@ impl Budget {
 
     pub fn give_back(&self, amount: usize) {
         let before = self.used.fetch_sub(amount, Ordering::AcqRel);
-        debug_assert!(before >= amount, "what is given back was taken");
+        debug_assert!(before >= amount, "only a reserved amount is returned");
     }
 }
 
@@ -107,16 +107,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bodies_are_refused_beyond_the_limit_and_answers_are_counted_until_they_are_gone() {
+    fn bodies_are_refused_beyond_the_limit_and_responses_count_until_they_are_dropped() {
         let memory = Budget::new(10);
-        let body = memory.try_reserve(6).expect("room");
+        let body = memory.try_reserve(6).expect("within the limit");
         assert!(memory.try_reserve(5).is_none());
         drop(body);
         let response = memory.hold(Bytes::from_static(b"twelve bytes"));
         let (copy, part) = (response.clone(), response.slice(0..3));
         assert!(memory.try_reserve(1).is_none(), "beyond the limit");
         drop((response, copy));
-        assert!(memory.try_reserve(1).is_none(), "a part holds the whole");
+        assert!(memory.try_reserve(1).is_none(), "a slice keeps the whole reservation");
         drop(part);
         assert!(memory.try_reserve(10).is_some());
     }

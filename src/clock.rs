@@ -1,25 +1,26 @@
-//! The only door to the machine's clocks.
+//! All access to the system clocks.
 //!
-//! Nothing that decides what is in the store reads a clock: leases and sessions run on the
-//! leader's replicated time, which is carried in log entries. What is left is deadlines, timings
-//! for metrics, and dates for people.
+//! The contents of the store never depend on a local clock. Leases and sessions use the replicated
+//! time, which the leader writes into log entries. These clocks serve deadlines, metrics and
+//! displayed dates.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// The monotonic clock: for deadlines and durations.
-#[expect(clippy::disallowed_methods, reason = "this is the door")]
+/// Reads the monotonic clock, for deadlines and durations.
+#[expect(clippy::disallowed_methods, reason = "all other code reads the clock through this")]
 pub fn monotonic() -> Instant {
     Instant::now()
 }
 
-/// Time since 1970 by the wall clock: for log lines and file names, never for a decision.
-#[expect(clippy::disallowed_methods, reason = "this is the door")]
+/// Returns the wall-clock time since the Unix epoch. The state machine must never depend on it.
+#[expect(clippy::disallowed_methods, reason = "all other code reads the clock through this")]
 pub fn wall() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Time since the machine booted, to 10 ms (`CLOCK_BOOTTIME`). Unlike [`monotonic`] it counts a
-/// suspend. None on other systems than Linux, and without `/proc`.
+/// Returns the time since boot (`CLOCK_BOOTTIME`), with a resolution of 10 ms. Unlike
+/// [`monotonic`], it includes the time spent in suspend. Returns `None` except on Linux with
+/// `/proc` mounted.
 pub(crate) fn since_boot() -> Option<Duration> {
     #[cfg(all(target_os = "linux", not(simulation)))]
     {
@@ -27,7 +28,7 @@ pub(crate) fn since_boot() -> Option<Duration> {
         use std::os::unix::fs::FileExt as _;
         use std::sync::OnceLock;
 
-        // The system call would cost a client three more crates, or `unsafe`.
+        // The system call would require `unsafe`, or three more dependencies for clients.
         static UPTIME: OnceLock<Option<File>> = OnceLock::new();
         let uptime = UPTIME.get_or_init(|| File::open("/proc/uptime").ok()).as_ref()?;
         let mut text = [0; 64];

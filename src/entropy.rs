@@ -1,14 +1,14 @@
-//! The only door to randomness.
+//! All access to randomness.
 //!
-//! Nothing that decides what is in the store draws anything: what is random is drawn before, and stands
-//! in the command. What is left is keys, nonces, names and pauses. All of it comes from one generator,
-//! which the operating system seeds and which is fit for keys.
+//! The state machine uses no randomness: a random value is generated beforehand and stored in the
+//! command. This module serves keys, nonces, IDs and jitter. They all come from one
+//! cryptographically secure generator, which the operating system seeds.
 
 use rand::CryptoRng;
 use rand::distr::{Distribution, StandardUniform};
 
-/// Draws a value, each with the same chance; of a floating-point number from 0 to below 1.
-#[expect(clippy::disallowed_methods, reason = "this is the door")]
+/// Returns a uniformly distributed value. A floating-point value is in `[0, 1)`.
+#[expect(clippy::disallowed_methods, reason = "all other code gets randomness through this")]
 pub fn draw<T>() -> T
 where
     StandardUniform: Distribution<T>,
@@ -16,8 +16,8 @@ where
     rand::random()
 }
 
-/// The generator itself, for who draws keys.
-#[expect(clippy::disallowed_methods, reason = "this is the door")]
+/// Returns the generator itself, for key generation.
+#[expect(clippy::disallowed_methods, reason = "all other code gets randomness through this")]
 pub fn source() -> impl CryptoRng {
     rand::rng()
 }

@@ -1,7 +1,8 @@
-//! The only door to SHA-256, except for the HMACs of [`auth`](crate::auth), which wipe their keys.
+//! All uses of SHA-256, except for the HMACs of [`auth`](crate::auth), which zeroize their keys.
 //!
-//! Frames, snapshots and the audit log are hashed by the library that TLS brings: on a processor without
-//! instructions for SHA-256 it takes half as long as `sha2`. A client without TLS has `sha2` alone.
+//! Frames, snapshots and the audit log are hashed with the cryptography library that TLS uses. On a
+//! processor without SHA-256 instructions, it is twice as fast as `sha2`. A client built without
+//! TLS uses `sha2`.
 
 use std::io::{self, Write};
 
@@ -10,7 +11,7 @@ use ring::digest::{Context, SHA256};
 #[cfg(not(feature = "tls"))]
 use sha2::Digest as _;
 
-/// A hash of bytes that come one after the other.
+/// An incremental SHA-256 hasher.
 #[derive(Clone)]
 pub struct Sha256 {
     #[cfg(feature = "tls")]
@@ -20,7 +21,7 @@ pub struct Sha256 {
 }
 
 impl Sha256 {
-    /// Of nothing yet.
+    /// Creates a hasher with no input.
     #[allow(clippy::new_without_default, reason = "a hash of nothing is no useful default")]
     pub fn new() -> Self {
         #[cfg(feature = "tls")]
@@ -35,7 +36,7 @@ impl Sha256 {
         self.context.update(bytes.as_ref());
     }
 
-    /// The hash of all that was added.
+    /// Returns the hash of all the bytes added.
     pub fn finish(self) -> [u8; 32] {
         #[cfg(feature = "tls")]
         let hash = self.context.finish().as_ref().try_into().expect("SHA-256 has 32 bytes");
@@ -45,11 +46,11 @@ impl Sha256 {
     }
 }
 
-/// A writer that hashes what passes through it.
+/// A writer that hashes the bytes written to it.
 pub struct Hashed<W> {
-    /// Where the bytes go.
+    /// The underlying writer.
     pub output: W,
-    /// The hash of what `output` has accepted.
+    /// The hash of the bytes that `output` has accepted.
     pub hash: Sha256,
 }
 
@@ -63,7 +64,7 @@ impl<W: Write> Write for Hashed<W> {
     }
 }
 
-/// The hash of some bytes.
+/// Returns the SHA-256 hash of `bytes`.
 pub fn sha256(bytes: &[u8]) -> [u8; 32] {
     let mut hash = Sha256::new();
     hash.update(bytes);
@@ -77,8 +78,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_is_that_of_sha2_however_the_bytes_come() {
-        let bytes: Vec<u8> = (0..1_000_u32).map(|place| (place * 7) as u8).collect();
+    fn the_hash_matches_sha2_however_the_input_is_split() {
+        let bytes: Vec<u8> = (0..1_000_u32).map(|index| (index * 7) as u8).collect();
         for length in [0, 1, 55, 56, 63, 64, 65, 127, 1_000] {
             let expected: [u8; 32] = sha2::Sha256::digest(&bytes[..length]).into();
             assert_eq!(sha256(&bytes[..length]), expected, "{length}");

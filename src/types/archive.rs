@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// At `time_ms` since 1970, the store had applied the entry `index` and was at `revision`.
+/// A point in the history: at Unix time `time_ms`, the store had applied the entry `index` and was
+/// at `revision`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Point {
     pub index: u64,
@@ -10,7 +11,7 @@ pub struct Point {
     pub time_ms: u64,
 }
 
-/// Every point from one to the other can be restored.
+/// An interval of the history in which every point can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restorable {
     pub from: Point,
@@ -21,9 +22,9 @@ pub struct Restorable {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ArchiveStatus {
-    /// With the store's ID, once that is known.
+    /// The URL of the archive. It includes the store ID once that is known.
     pub url: String,
-    /// The newest ranges, in order. Between two of them is a gap.
+    /// The newest restorable intervals, in order. There is a gap between any two of them.
     pub ranges: Vec<Restorable>,
     /// The age of the oldest change of keys that cannot be restored; 0 if there is none.
     pub lag_seconds: u64,

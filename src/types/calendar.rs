@@ -1,4 +1,4 @@
-//! Dates of the calendar, in UTC.
+//! Calendar dates in UTC.
 
 /// Returns the year, month and day of the date `days` after 1970-01-01. The algorithm is
 /// `civil_from_days` of Hinnant, "chrono-compatible low-level date algorithms". Its years begin in

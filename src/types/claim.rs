@@ -3,9 +3,11 @@
 //! A data directory can be copied, or restored from an older copy, and its incarnation is copied
 //! with it. Therefore each start of a node claims the node's identity through the log. The claim
 //! carries a new random nonce and lists the earlier claims that it may continue. The cluster
-//! accepts a claim only when it continues the last accepted one. When two copies of a directory
-//! continue the same claim, only the first is accepted and the other is told so. A directory
-//! restored from an older copy continues a claim that is no longer the last, so it is refused.
+//! accepts a claim only if it continues the last accepted one.
+//!
+//! If two copies of a directory continue the same claim, the first is accepted and the second is
+//! rejected. A directory restored from an older copy continues a claim that is no longer the last,
+//! so it is rejected too.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +20,7 @@ pub const CLAIMS_CONTINUED_MAX: usize = 8;
 pub struct Claim {
     /// How many claims of the node were accepted, this one included.
     pub counter: u64,
-    /// The random number drawn for the start; never 0.
+    /// The random number generated for this start; never 0.
     pub nonce: u64,
 }
 
@@ -27,10 +29,10 @@ pub struct Claim {
 pub struct StartClaim {
     /// The counter of the last claim known to be accepted, plus one.
     pub counter: u64,
-    /// The random number drawn for the start. 0 means that nothing is claimed: the node is no
-    /// member yet.
+    /// The random number generated for this start. It is 0 if the node is not a member yet, and so
+    /// claims nothing.
     pub nonce: u64,
-    /// The nonces of the claims that this one may continue; 0 = none.
+    /// The nonces of the claims that this one may continue. Unused slots are 0.
     pub continues: [u64; CLAIMS_CONTINUED_MAX],
 }
 
@@ -78,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_continues_the_last_claim_is_not_stale() {
+    fn a_claim_is_stale_unless_it_continues_or_is_ahead_of_the_last() {
         let last = Claim { counter: 5, nonce: 50 };
         for (claim, order) in [
             (start(5, 50, &[40]), ClaimOrder::Same),

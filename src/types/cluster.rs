@@ -1,4 +1,4 @@
-//! Nodes, members and what they say of themselves.
+//! The IDs, roles and status of nodes and members.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ pub type NodeId = u64;
 pub struct ClusterId(pub u128);
 
 impl ClusterId {
-    /// The id that is made of a SHA-256: its first 16 bytes.
+    /// Derives an ID from the first 16 bytes of a SHA-256 hash.
     #[cfg(feature = "server")]
     pub(crate) fn from_hash(hash: &[u8; 32]) -> Self {
         let (head, _) = hash.split_first_chunk().expect("SHA-256 has 32 bytes");
@@ -37,7 +37,7 @@ impl fmt::Debug for ClusterId {
 /// A member as `member list` shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// The node.
+    /// The node ID.
     pub id: NodeId,
     /// Its name.
     pub name: String,
@@ -81,14 +81,14 @@ pub enum NodeRole {
     Follower,
     /// Follows a leader, but does not vote.
     Learner,
-    /// Asks the others for votes.
+    /// Is campaigning to become the leader.
     Candidate,
 }
 
 /// The status of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// The node.
+    /// The node ID.
     pub node_id: NodeId,
     /// Its name.
     pub name: String,

@@ -13,8 +13,8 @@ use super::command_format::{
 // Public because release 8844516 has them at this path.
 pub use super::{Principal, command_format::COMMAND_FORMAT_VERSION};
 
-/// Identifies a client, so that its retries are applied once: 128 random bits that the client
-/// library draws when it starts, and again when its session has expired.
+/// Identifies a client, so that its retries are deduplicated. The client library generates these
+/// 128 random bits when it starts, and again when its session has expired.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClientId(pub u128);
 
@@ -24,39 +24,39 @@ impl fmt::Debug for ClientId {
     }
 }
 
-/// Names one write of one client, so that sending it again does not apply it again.
+/// Identifies one write of one client, so that a retry does not apply it twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RequestId {
     /// The client that sent it.
     pub client: ClientId,
-    /// The number of this write among the client's writes, from 1.
+    /// The sequence number of this write among the client's writes, starting at 1.
     pub sequence: u64,
-    /// The lowest sequence whose response the client does not have yet (this write included). The
-    /// state forgets the responses below it.
+    /// The lowest sequence number for which the client has no response yet, including this write.
+    /// The state machine discards the cached responses below it.
     pub lowest_unanswered: u64,
-    /// When the client began: a replicated time, in milliseconds, that a node had applied before
-    /// the client sent its first write. It is the same in every request of the client. A state that
-    /// has forgotten no session that was in use at that time or later cannot have forgotten this
-    /// one.
+    /// The start of the client's session: a replicated time, in milliseconds, that a node had
+    /// applied before the client sent its first write. It is the same in every request of the
+    /// session. If the state machine has evicted no session that was in use at or after that time,
+    /// it cannot have evicted this one.
     pub begun_ms: u64,
-    /// For how long after the first attempt the client may send this write again, in milliseconds.
+    /// How long after the first attempt the client may retry this write, in milliseconds.
     pub window_ms: u64,
 }
 
-/// Identifies a request by its signature: whoever sends the same bytes again sends the same
-/// request.
+/// Identifies a request by its signature. Sending the same bytes again counts as a retry of the
+/// same request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SignedRequest {
     /// The signature. It covers the date and everything that determines what is written.
     pub signature: [u8; 32],
     /// The signed date, in seconds since 1970.
     pub dated_seconds: u64,
-    /// For how long the node that verified the request would have accepted it again, in
+    /// How long the node that verified the request would still have accepted a replay of it, in
     /// milliseconds.
     pub window_ms: u64,
 }
 
-/// The key under which a signed request is remembered. Keys sort by date.
+/// The key under which a signed request is stored for deduplication. Keys sort by date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SignatureKey {
     /// The signed date, in seconds since 1970.
@@ -66,14 +66,14 @@ pub struct SignatureKey {
 }
 
 impl SignedRequest {
-    /// Returns the key under which the request is remembered.
+    /// Returns the key under which the request is stored for deduplication.
     pub fn key(&self) -> SignatureKey {
         let Self { signature, dated_seconds, .. } = *self;
         SignatureKey { dated_seconds, signature }
     }
 }
 
-/// What identifies a write when it is sent again. Append only.
+/// The identity by which retries of a write are deduplicated. Append only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RequestName {
     /// A write of a client's session.
@@ -82,14 +82,14 @@ pub enum RequestName {
     Signature(SignedRequest),
 }
 
-/// As logs have it: the client's id and the number of the write.
+/// Formats it for logs, as the client ID and the sequence number.
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}/{}", self.client.0, self.sequence)
     }
 }
 
-/// As logs have it: the id, or the first half of the signature.
+/// Formats it for logs, as the request ID or the first half of the signature.
 impl fmt::Display for RequestName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -117,17 +117,17 @@ impl From<SignedRequest> for RequestName {
 /// [`LogCommand`](super::LogCommand), which nodes use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
-    /// Identifies the write. None for commands that the cluster proposes itself, which must be
-    /// idempotent.
+    /// Identifies the write. It is `None` for commands that the cluster proposes itself, which must
+    /// be idempotent.
     pub request_id: Option<RequestName>,
     /// On whose behalf the command is proposed.
     pub principal: Principal,
-    /// The revision of users and roles with which the request was authorised when it arrived.
+    /// The auth revision at which the request was authorized when it arrived.
     pub auth_revision: u64,
     /// The leader's replicated clock, in milliseconds since the cluster began. It never decreases
     /// from one command to the next.
     pub leader_time_ms: u64,
-    /// What to do.
+    /// The operation to apply.
     pub operation: Operation,
 }
 
@@ -146,12 +146,13 @@ pub enum CommandDecodeError {
         /// The version found.
         found: u8,
     },
-    /// The bytes are no command.
+    /// The bytes are not a valid command.
     #[error("the command is malformed")]
     Malformed,
 }
 
-/// What a put takes beside its key and value, about: it is encoded without its buffer growing.
+/// The approximate encoded size of a put without its key and value. Reserving it avoids a
+/// reallocation.
 const ENCODED_BYTES: usize = 96;
 
 impl Command {
@@ -171,7 +172,7 @@ impl Command {
     }
 }
 
-/// Encodes a command behind its format. `operation` sizes the buffer.
+/// Encodes the format byte and then the command. `operation` is only used to size the buffer.
 pub(super) fn encode_versioned(
     format: u8,
     command: &impl Serialize,
@@ -185,7 +186,7 @@ pub(super) fn encode_versioned(
     let mut buffer = Vec::with_capacity(ENCODED_BYTES + written);
     buffer.push(format);
     let bytes = postcard::to_io(command, buffer)
-        .expect("a vector takes every byte and no field refuses to be serialised");
+        .expect("writing to a vector cannot fail, and every field is serializable");
     bytes.into()
 }
 

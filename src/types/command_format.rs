@@ -1,11 +1,12 @@
 //! The versions of the encoding of commands.
 //!
-//! A member stops for good at a command that it cannot read, because it must not guess what the others do
-//! with it. So a cluster writes only formats that every member reads, and a new one only after an
-//! administrator has finished the upgrade: until then each member may go back to the release before.
+//! A member stops permanently at a command that it cannot read, because it must not guess how the
+//! others apply it. A cluster therefore writes only formats that every member reads. It uses a new
+//! format only after an administrator has finished the upgrade. Until then, each member can be
+//! downgraded to the previous release.
 //!
-//! The format of a command also selects the rules by which it is applied and hashed. So every release
-//! that can read a command gets the same result from it, whenever it applies it.
+//! The format of a command also selects the rules by which it is applied and hashed. Every release
+//! that can read a command therefore gets the same result, whenever it applies it.
 //!
 //! | format | rules |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Conditions of the store that an operator should know.
+//! Conditions of the store that are reported to operators.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,8 +13,8 @@ pub const READ_ONLY: &str =
 #[non_exhaustive]
 pub struct Conditions {
     pub is_read_only: bool,
-    /// Members of the etcd cluster that was taken over which have not run Chainfire yet.
+    /// After a takeover, the members of the etcd cluster that have not run Chainfire yet.
     pub awaited: Vec<NodeId>,
-    /// None if this member has no archive setting.
+    /// `None` if this member has no archive configured.
     pub archive: Option<ArchiveStatus>,
 }

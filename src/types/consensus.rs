@@ -1,4 +1,4 @@
-//! The types of consensus in *our own* form, independent of any library, for disks and wires.
+//! Consensus types for storage and the wire. They are independent of the Raft library.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +10,9 @@ use super::NodeId;
 /// Identifies a log entry: the term of the leader that wrote it, and its index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LogId {
-    /// The leader's term (at most one leader a term).
+    /// The leader's term. There is at most one leader per term.
     pub term: u64,
-    /// The position, from 0.
+    /// The position in the log, starting at 0.
     pub index: u64,
 }
 
@@ -64,10 +64,10 @@ pub struct LogEntry {
 /// The content of an entry. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LogEntryPayload {
-    /// Nothing: the first entry of a new leader.
+    /// The empty entry with which a new leader begins its term.
     Blank,
-    /// One encoded [`Command`](super::Command) or several, as [`entry_commands`](super::entry_commands)
-    /// puts them together.
+    /// One or more encoded [`Command`](super::Command)s, in the layout of
+    /// [`entry_commands`](super::entry_commands).
     Commands(Bytes),
     /// A change of the membership.
     Membership(MembershipConfig),

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// Why a node does not trust its own data. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Distrust {
-    /// A record of the state failed its check, or is in the wrong place.
+    /// A record of the state failed its integrity check, or is in the wrong place.
     #[error("its state is damaged: {detail}")]
     StateDamaged {
         /// Which record, and what is wrong with it.

@@ -1,4 +1,4 @@
-//! The bytes of a log entry that holds commands: one, or several that came together.
+//! The encoding of a log entry that contains one command or a batch of commands.
 //!
 //! ```text
 //! one       the command, whose first byte is its format: 1 or above
@@ -9,22 +9,22 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 
 use super::command::CommandDecodeError;
 
-/// Where a single command has its format.
-const SEVERAL: u8 = 0;
-/// What a command costs beside its own bytes where there are several.
+/// The first byte of a batch. A single command has its format here, which is never 0.
+const BATCH: u8 = 0;
+/// The size of the length prefix of each command in a batch.
 pub const LENGTH_BYTES: usize = size_of::<u32>();
 
-/// Puts commands into one entry, in their order. There is at least one. A single one is not copied.
+/// Encodes one or more commands as one entry, in order. A single command is not copied.
 ///
 /// # Panics
-/// A command has more than 4 GiB.
+/// Panics if a command exceeds 4 GiB.
 pub fn join_commands(commands: &[Bytes]) -> Bytes {
     if let [command] = commands {
         return command.clone();
     }
     let bytes = commands.iter().map(|command| LENGTH_BYTES + command.len()).sum::<usize>();
     let mut entry = BytesMut::with_capacity(1 + bytes);
-    entry.put_u8(SEVERAL);
+    entry.put_u8(BATCH);
     for command in commands {
         entry.put_u32_le(u32::try_from(command.len()).expect("a request is far smaller"));
         entry.put_slice(command);
@@ -32,10 +32,10 @@ pub fn join_commands(commands: &[Bytes]) -> Bytes {
     entry.freeze()
 }
 
-/// The commands of an entry, in their order: at least one, or an error.
+/// Iterates over the commands of an entry, in order. Yields at least one command or an error.
 pub fn commands_of(entry: &[u8]) -> impl Iterator<Item = Result<&[u8], CommandDecodeError>> {
     let (mut only, mut rest) = match entry.split_first() {
-        Some((&SEVERAL, commands)) if !commands.is_empty() => (None, commands),
+        Some((&BATCH, commands)) if !commands.is_empty() => (None, commands),
         _ => (Some(entry), &[][..]),
     };
     std::iter::from_fn(move || {
@@ -51,7 +51,7 @@ pub fn commands_of(entry: &[u8]) -> impl Iterator<Item = Result<&[u8], CommandDe
     })
 }
 
-/// The first command, and those after it.
+/// Splits a batch into its first command and the rest.
 fn split_first(commands: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = commands.split_first_chunk::<LENGTH_BYTES>()?;
     rest.split_at_checked(usize::try_from(u32::from_le_bytes(*length)).ok()?)
@@ -82,15 +82,15 @@ mod tests {
         for end in (2..both.len()).filter(|end| *end != 7) {
             assert_eq!(read(&both[..end]), Err(CommandDecodeError::Malformed), "{end}");
         }
-        // Whoever decodes these commands refuses them.
-        for entry in [&[][..], &[SEVERAL]] {
+        // These are passed through, and fail when they are decoded as commands.
+        for entry in [&[][..], &[BATCH]] {
             assert_eq!(read(entry), Ok(vec![entry]));
         }
     }
 
     proptest! {
         #[test]
-        fn commands_survive_the_way_into_an_entry_and_back(
+        fn commands_round_trip_through_an_entry(
             commands in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..40), 2..9),
         ) {
             let commands: Vec<Bytes> = commands.into_iter().map(Bytes::from).collect();
@@ -100,7 +100,7 @@ mod tests {
         }
 
         #[test]
-        fn whatever_bytes_come_reading_them_ends(entry in prop::collection::vec(any::<u8>(), 0..80)) {
+        fn reading_arbitrary_bytes_terminates(entry in prop::collection::vec(any::<u8>(), 0..80)) {
             prop_assert!(commands_of(&entry).count() <= entry.len().max(1));
         }
     }

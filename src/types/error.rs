@@ -1,4 +1,4 @@
-//! Why a request was not done.
+//! The errors of requests.
 //!
 //! [`OperationError`] comes from the state machine and is the same on every member. The request was
 //! not applied, and would be refused again. [`RequestError`] is what a client gets from one node.
@@ -245,7 +245,7 @@ pub enum OperationError {
     },
 }
 
-/// Tells an operator that the data directory is not the latest one of its node.
+/// Returns the message for a data directory that is not the latest one of its node.
 pub(crate) fn stale_start(node_id: u64, counter: u64) -> String {
     format!(
         "this data directory of node {node_id} is a copy, or was put back older: the cluster knows \
@@ -261,7 +261,7 @@ impl From<AccessError> for OperationError {
     }
 }
 
-/// Why a node did not do a request as asked. Variants are only ever appended.
+/// Why a request failed on a node. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RequestError {
     /// The state machine refused the operation; it was not applied.
@@ -271,20 +271,20 @@ pub enum RequestError {
     /// safe.
     #[error("outcome unknown: {reason}")]
     OutcomeUnknown {
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// Not applied: there is no leader, or the node is stopping. Try again, here or at another
     /// node.
     #[error("unavailable: {reason}")]
     Unavailable {
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// Not applied: the node has as much work as it accepts.
+    /// Not applied: the node has reached a load limit.
     #[error("overloaded; retry after {retry_after_ms} ms")]
     Overloaded {
-        /// When to come back.
+        /// How long to wait before retrying, in milliseconds.
         retry_after_ms: u64,
     },
     /// Not applied: the deadline passed before the work began.
@@ -293,24 +293,24 @@ pub enum RequestError {
     /// Not applied: the request is invalid.
     #[error("invalid request: {reason}")]
     Invalid {
-        /// What to change.
+        /// What is wrong with the request.
         reason: String,
     },
     /// Not applied: the principal may not do this.
     #[error("permission denied: {reason}")]
     PermissionDenied {
-        /// What is missing.
+        /// The missing permission.
         reason: String,
     },
-    /// Not done: the state of the cluster does not allow it. Retrying does not help until that
+    /// Not applied: the state of the cluster does not allow it. Retrying does not help until that
     /// changes.
     #[error("refused: {reason}")]
     Refused {
-        /// Why, and what to do.
+        /// The cause and the remedy.
         reason: String,
     },
-    /// A delete of many keys is applied and visible to everybody, but is still being written out. A
-    /// retry under the same request ID gets the delete's own response once that is finished.
+    /// A staged delete is applied and visible to all readers, but is still being written to disk.
+    /// Once it has finished, a retry with the same request ID gets the delete's own response.
     #[error(
         "the delete at revision {revision} is applied and still being written to disk ({deleted} \
          keys so far)"
@@ -318,7 +318,7 @@ pub enum RequestError {
     DeleteUnderWay {
         /// Its revision.
         revision: u64,
-        /// Keys written out so far.
+        /// The number of keys processed so far.
         deleted: u64,
     },
     /// Not applied: a member has no space left. Deletes, compaction and reads still work.
@@ -329,9 +329,9 @@ pub enum RequestError {
     NoSpace {
         /// The fullest member that the leader knows of.
         node_id: u64,
-        /// How much its state uses.
+        /// The size of its state, in bytes.
         used_bytes: u64,
-        /// How much its state may use.
+        /// The limit on the size of its state, in bytes.
         limit_bytes: u64,
     },
 }
@@ -353,14 +353,14 @@ impl RequestError {
         }
     }
 
-    /// Returns whether the request may have been applied, or has been in part, so that what later attempts
-    /// end in does not say what became of it.
+    /// Returns whether the request may have been applied, fully or in part. If so, the failure of a
+    /// later attempt does not prove that it was not applied.
     pub fn leaves_doubt(&self) -> bool {
         matches!(self, Self::OutcomeUnknown { .. } | Self::DeleteUnderWay { .. })
     }
 
-    /// Returns whether the same request may be sent again under the same request id: either it was
-    /// not applied, or its ID prevents a second application.
+    /// Returns whether the request may be retried with the same request ID. Either it was not
+    /// applied, or its ID prevents it from being applied twice.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::OutcomeUnknown { .. }

@@ -1,4 +1,5 @@
-//! What only etcd's API shows: members' URLs and IDs, alarms raised by request, and the role `root`.
+//! Records that only the etcd API exposes: member URLs and IDs, alarms raised by request, and the
+//! role `root`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,20 +7,21 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterId, NodeId};
 
-/// The most bytes in one list of URLs.
+/// Maximum size of one list of URLs, in bytes.
 pub const URLS_BYTES_MAX: usize = 8_192;
-/// The most alarms at one time.
+/// Maximum number of active alarms.
 pub const ALARMS_MAX: usize = 256;
 
 /// A part of the node registry, from command format 4 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EtcdRecords {
-    /// By member.
+    /// The URLs of each member.
     pub urls: BTreeMap<NodeId, MemberUrls>,
-    /// Each with the member ID in its request, which need not exist.
+    /// The active alarms, each with the member ID from its request. That member need not exist.
     pub alarms: BTreeSet<(Alarm, u64)>,
-    /// Whether the role `root` counts as added; none = it does while authentication is enabled, because
-    /// `etcdctl auth enable` adds it. The role is built in, so this decides no permission.
+    /// Whether the role `root` is reported as existing. With `None`, it is while authentication is
+    /// enabled, because `etcdctl auth enable` adds it. The role is built in, so this does not
+    /// affect permissions.
     pub has_root_role: Option<bool>,
     /// The IDs that members had in the etcd cluster that was taken over.
     pub member_ids: BTreeMap<NodeId, u64>,
@@ -30,9 +32,9 @@ pub struct EtcdRecords {
 /// The URLs of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberUrls {
-    /// From `member add`, `member update` or its first start.
+    /// The peer URLs from `member add`, `member update` or its first start.
     pub peers: Vec<String>,
-    /// What it advertised at its last start.
+    /// The client URLs that it advertised at its last start.
     pub clients: Vec<String>,
     /// Whether it accepted peers without TLS at its last start.
     pub is_plain: bool,
@@ -50,7 +52,7 @@ pub enum Alarm {
 /// A change of the records. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EtcdChange {
-    /// Sets a member's peer URLs. One that has not started is then expected at the first.
+    /// Sets a member's peer URLs. A member that has not started yet is expected at the first URL.
     SetPeerUrls(NodeId, Vec<String>),
     /// Records a member's start. Its peer URLs count only if there are none yet.
     Advertise(NodeId, MemberUrls),

@@ -1,4 +1,4 @@
-//! Events of keys. They are derived from the changes of a command and never created by hand.
+//! Key events. They are always derived from the changes that a command makes.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! What a node reports of its actors.
+//! The health report of a node's actors.
 
 use serde::{Deserialize, Serialize};
 

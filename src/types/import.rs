@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 pub use super::import_mark::{CLOSED, Mark};
 use super::{LeaseId, Operation, Revision};
 
-/// The version of a step that travels in [pieces](ImportRequest::Piece).
+/// The encoding version of a step that is sent in [pieces](ImportRequest::Piece).
 const STEP_VERSION: u8 = 1;
 
-/// Most changes or leases in one step. *Replicated.*
+/// Maximum number of changes or leases in one step. *Replicated.*
 pub const STEP_ITEMS_MAX: usize = 8_192;
-/// Most member IDs in a mark. *Replicated.*
+/// Maximum number of member IDs in a mark. *Replicated.*
 pub const SOURCE_MEMBERS_MAX: usize = 32;
 
 /// Why other requests are refused during an import.
@@ -49,7 +49,7 @@ pub enum Step {
     Finish {
         /// The [`Mark::next`] that the store must have.
         next: Revision,
-        /// The leases whose TTL begins anew.
+        /// The leases whose TTL restarts.
         leases: Vec<LeaseId>,
     },
     /// Move the store to a later revision without a change. The history before it is compacted.
@@ -63,7 +63,7 @@ pub enum Step {
     Abandon,
 }
 
-/// What an importer asks of a node. Append only.
+/// A request from an importer to a node. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ImportRequest {
     /// Apply a step.
@@ -74,15 +74,15 @@ pub enum ImportRequest {
     Password {
         /// An existing user.
         user: String,
-        /// The hash as etcd stores it; none = the user has no password.
+        /// The hash as etcd stores it, or `None` if the user has no password.
         hash: Option<String>,
     },
     /// A piece of an [encoded](Step::encode) step that is too long for one request. The connection
     /// collects the pieces.
     Piece {
-        /// Where it belongs.
+        /// The offset of the piece in the encoded step.
         offset: usize,
-        /// Whether the step is complete with it.
+        /// Whether this is the last piece of the step.
         is_last: bool,
         /// The bytes.
         bytes: Bytes,
@@ -111,9 +111,9 @@ pub struct KeyChange {
     pub mod_revision: u64,
     /// 0 in a delete.
     pub create_revision: u64,
-    /// 0 = the key is deleted.
+    /// The version, or 0 in a delete.
     pub version: u64,
-    /// 0 = none.
+    /// The attached lease; 0 means none.
     pub lease: LeaseId,
 }
 
@@ -129,7 +129,7 @@ impl Step {
         1 + postcard::serialize_with_flavor(self, size).expect("a step is plain data")
     }
 
-    /// Reads what [`encode`](Self::encode) wrote.
+    /// Decodes the result of [`encode`](Self::encode).
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (step, rest) = postcard::take_from_bytes(bytes.strip_prefix(&[STEP_VERSION])?).ok()?;
         rest.is_empty().then_some(step)

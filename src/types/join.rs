@@ -1,4 +1,4 @@
-//! Joins, and everything else that the replicated state remembers about the cluster's nodes.
+//! Joins, and the other replicated records about the cluster's nodes.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use super::{Claim, LogId, NodeId, StartClaim};
 #[allow(deprecated)]
 pub use super::deprecated::{ClusterAnswer, Roster};
 
-/// The id of a join, counted from 1 and never reused.
+/// The ID of a join. IDs start at 1 and are never reused.
 pub type JoinId = u64;
 
-/// The request of a node that wants to join.
+/// A node's request to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// 128 random bits that the node stores on its disk before it first asks. A request with the
+    /// 128 random bits that the node stores on disk before its first request. A request with the
     /// same nonce continues the same join. The nonce becomes the incarnation of the node's data
     /// directory.
     pub nonce: u128,
@@ -27,7 +27,7 @@ pub struct JoinRequest {
     pub peer_addr: String,
     /// Where clients reach it, `HOST:PORT`.
     pub client_addr: String,
-    /// The role that it asks for.
+    /// The requested role.
     pub target: JoinTarget,
     /// Whether it only receives a snapshot and then waits for `member add`.
     pub waits: bool,
@@ -47,9 +47,9 @@ pub enum JoinTarget {
 /// The phases of a join. Append only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinPhase {
-    /// The node receives a snapshot, and every member keeps its log from there on.
+    /// The node is receiving a snapshot, and every member retains its log from that snapshot on.
     Seeding,
-    /// The node has a snapshot and waits for `member add`. The members do not keep their logs for
+    /// The node has a snapshot and waits for `member add`. The members do not retain their logs for
     /// it.
     Waiting,
     /// The node has a snapshot that the log continues, and is being added as a learner.
@@ -58,15 +58,16 @@ pub enum JoinPhase {
     CatchingUp,
     /// The node has caught up and is becoming a voter.
     Promoting,
-    /// What the join did is being undone. Afterwards it is failed or cancelled.
+    /// The join is being rolled back. It then becomes `Failed` or `Cancelled`.
     Undoing,
     /// The join succeeded: the node is a member.
     Joined,
-    /// The join failed, and everything it did was undone.
+    /// The join failed, and was rolled back.
     Failed,
-    /// Somebody cancelled the join, and everything it did was undone.
+    /// The join was cancelled, and was rolled back.
     Cancelled,
-    /// An administrator announced a node at this address, and it has not asked yet.
+    /// An administrator has announced a node at this address, and the node has not asked to join
+    /// yet.
     Expected,
 }
 
@@ -90,7 +91,7 @@ impl JoinPhase {
         matches!(self, Self::Joined | Self::Failed | Self::Cancelled)
     }
 
-    /// Returns the phase's name, for people and metrics.
+    /// Returns the name of the phase, as output and metrics show it.
     pub fn name(self) -> &'static str {
         match self {
             Self::Seeding => "seeding",
@@ -107,51 +108,51 @@ impl JoinPhase {
     }
 }
 
-/// One join, as the cluster remembers it. Fields are only ever appended.
+/// The replicated record of a join. Fields are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRecord {
-    /// The join.
+    /// The join ID.
     pub join_id: JoinId,
-    /// The id the node was given.
+    /// The ID assigned to the node.
     pub node_id: NodeId,
-    /// What was asked for.
+    /// The node's request.
     pub request: JoinRequest,
     /// When it began, on the replicated clock, in milliseconds.
     pub started_ms: u64,
-    /// How far it is.
+    /// Its progress.
     pub progress: JoinProgress,
     /// When it ended, on the replicated clock, in milliseconds.
     pub ended_ms: Option<u64>,
 }
 
 impl JoinRecord {
-    /// Returns whether the join still has work to do or waits for something.
+    /// Returns whether the join has not reached a final phase.
     pub fn is_open(&self) -> bool {
         !self.progress.phase.is_over()
     }
 }
 
-/// How far one join is.
+/// The progress of a join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinProgress {
     /// The phase.
     pub phase: JoinPhase,
-    /// How many snapshots were begun for it.
+    /// The number of snapshot transfers started for it.
     pub seeds: u32,
-    /// No member removes log entries above this index while it is set.
+    /// While this is set, no member purges log entries above this index.
     pub held_index: Option<u64>,
     /// The last log entry that the node's snapshot contains.
     pub snapshot: Option<LogId>,
-    /// Who gave it that snapshot.
+    /// The member that sent the snapshot.
     pub source: Option<NodeId>,
-    /// The size of that snapshot's file.
+    /// The size of the snapshot, in bytes.
     pub bytes: u64,
-    /// Why it is being undone, or failed.
+    /// Why the join is being rolled back, or has failed.
     pub failure: Option<String>,
 }
 
 impl JoinProgress {
-    /// Nothing was done yet.
+    /// The progress of a new join.
     pub const BEGUN: Self = Self {
         phase: JoinPhase::Seeding,
         seeds: 0,
@@ -163,28 +164,28 @@ impl JoinProgress {
     };
 }
 
-/// What the cluster gives to a node that asked to join.
+/// The IDs that the cluster assigns to a joining node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinTicket {
-    /// The join.
+    /// The join ID.
     pub join_id: JoinId,
-    /// The id that the node keeps from now on.
+    /// The node's permanent ID.
     pub node_id: NodeId,
 }
 
-/// What the cluster remembers about its nodes besides the membership.
+/// The replicated records about the cluster's nodes, other than the membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRegistry {
-    /// The highest node id that was ever assigned.
+    /// The highest node ID ever assigned.
     pub last_node_id: NodeId,
-    /// The highest join id that was ever assigned.
+    /// The highest join ID ever assigned.
     pub last_join_id: JoinId,
     /// The incarnation of the data directory of each member and each joining node.
     pub incarnations: BTreeMap<NodeId, u128>,
     /// Members that are being removed. True means that the removal was forced: it ignores whether
     /// the others are alive.
     pub leaving: BTreeMap<NodeId, bool>,
-    /// The joins that are under way, and the last ones that ended.
+    /// The joins in progress, and the most recently finished ones.
     pub joins: BTreeMap<JoinId, JoinRecord>,
     /// The newest command format that each member and each joining node reads.
     pub formats: BTreeMap<NodeId, u8>,
@@ -197,7 +198,7 @@ pub struct NodeRegistry {
 }
 
 impl NodeRegistry {
-    /// The joins that are still under way.
+    /// Returns the joins in progress.
     pub fn open_joins(&self) -> impl Iterator<Item = &JoinRecord> {
         self.joins.values().filter(|join| join.is_open())
     }
@@ -217,7 +218,7 @@ impl NodeRegistry {
         self.format_in_use.max(COMMAND_FORMAT_FIRST)
     }
 
-    /// Returns the lowest index from which a join needs the log to be kept.
+    /// Returns the lowest index from which a join needs the log to be retained.
     pub fn held_index(&self) -> Option<u64> {
         self.open_joins().filter_map(|join| join.progress.held_index).min()
     }
@@ -230,7 +231,7 @@ pub enum ClusterOperation {
     StartJoin {
         /// The node's request.
         request: JoinRequest,
-        /// The highest node id in the leader's membership.
+        /// The highest node ID in the leader's membership.
         member_id_max: NodeId,
     },
     /// Move a join to its next phase. Refused when the join is no longer in the phase `from`.
@@ -263,13 +264,13 @@ pub enum ClusterOperation {
         /// The claim of this start.
         claim: StartClaim,
     },
-    /// Mark a member as leaving, or take the mark back.
+    /// Mark a member as leaving, or clear the mark.
     SetLeaving {
         /// The member.
         node_id: NodeId,
         /// Whether it is leaving.
         leaving: bool,
-        /// Whether to go on when no majority of the remaining members is alive.
+        /// Whether to proceed even if the remaining members would have no live quorum.
         force: bool,
     },
     /// Record which command formats a member reads.
@@ -283,17 +284,17 @@ pub enum ClusterOperation {
     SetEtcdUrl {
         /// The member.
         node_id: NodeId,
-        /// The URL; empty = nowhere.
+        /// The URL. It is empty if the member does not serve the etcd API.
         url: String,
     },
-    /// Announce a node that is going to join from an address. The first that asks from there gets
-    /// the id that is assigned now.
+    /// Announce a node that is going to join from an address. The first node to join from that
+    /// address gets the ID that is assigned now.
     ExpectJoin {
         /// Where peers are going to reach it, `HOST:PORT`.
         peer_addr: String,
         /// The highest role that it gets.
         target: JoinTarget,
-        /// The highest node id in the leader's membership.
+        /// The highest node ID in the leader's membership.
         member_id_max: NodeId,
     },
     /// Finish an upgrade: a newer command format may be written from now on, if every node reads it.
@@ -306,8 +307,8 @@ pub enum ClusterOperation {
 /// The response to a [`ClusterOperation`]. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterOperationResponse {
-    /// To `StartJoin` and `ExpectJoin`.
+    /// The response to `StartJoin` and `ExpectJoin`.
     Ticket(JoinTicket),
-    /// To every other operation.
+    /// The response to every other operation.
     Done,
 }

@@ -22,22 +22,22 @@ pub struct KeyRange {
 const TO_THE_END: &[u8] = &[0];
 
 impl KeyRange {
-    /// One key.
+    /// Returns the range that contains only `key`.
     pub fn single(key: impl Into<Bytes>) -> Self {
         Self { key: key.into(), range_end: Bytes::new() }
     }
 
-    /// `[key, end)`.
+    /// Returns the half-open range `[key, end)`.
     pub fn between(key: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
         Self { key: key.into(), range_end: end.into() }
     }
 
-    /// Every key >= `key`.
+    /// Returns the range of all keys greater than or equal to `key`.
     pub fn from(key: impl Into<Bytes>) -> Self {
         Self { key: key.into(), range_end: Bytes::from_static(TO_THE_END) }
     }
 
-    /// Every key.
+    /// Returns the range of all keys.
     pub fn all() -> Self {
         Self::from(Bytes::from_static(TO_THE_END))
     }
@@ -76,7 +76,7 @@ impl KeyRange {
         !self.is_single() && self.range_end != TO_THE_END && self.range_end <= self.key
     }
 
-    /// The range as bounds over byte strings.
+    /// Returns the range as bounds over byte strings.
     pub fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         let start = Bound::Included(&self.key[..]);
         if self.is_single() {

@@ -1,4 +1,4 @@
-//! Leases: keys that live only as long as somebody says that they should.
+//! Leases, whose attached keys are deleted unless a client keeps renewing them.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,40 +7,40 @@ use super::Principal;
 /// A lease ID, chosen by the client or the cluster. Generated IDs are positive; 0 means no lease.
 pub type LeaseId = i64;
 
-/// Names a lease for which nobody chose a name. `random`: a random number. There are 2^63 names, so
-/// two leases never get the same one.
+/// Derives a lease ID from a random number, for a grant that specifies none. There are 2^63 IDs, so
+/// collisions are negligible.
 pub fn drawn_lease_id(random: u64) -> LeaseId {
     (random >> 1).max(1).cast_signed()
 }
 
-/// What the cluster knows of a lease. Fields are only ever appended.
+/// The replicated record of a lease. Fields are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// Who asked for it.
+    /// The principal that requested it.
     pub owner: Principal,
-    /// For how long it lives after each renewal, in replicated milliseconds.
+    /// Its TTL, in milliseconds of replicated time.
     pub ttl_ms: u64,
-    /// The replicated time from which on it may be expired, in milliseconds.
+    /// The replicated time at which it may expire, in milliseconds.
     pub deadline_ms: u64,
 }
 
 impl Lease {
-    /// Returns until when the lease lives after a renewal at `now_ms`: never shorter than before.
+    /// Returns the deadline after a renewal at `now_ms`. A renewal never moves the deadline back.
     pub fn renewed_until(&self, now_ms: u64) -> u64 {
         now_ms.saturating_add(self.ttl_ms).max(self.deadline_ms)
     }
 }
 
-/// Ask for a lease.
+/// A request to grant a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantLeaseRequest {
-    /// Its name, drawn by the node that took the request when the caller left it open.
+    /// The lease ID. If the caller specified none, the node that received the request generates it.
     pub id: LeaseId,
-    /// For how long it is to live after each renewal, at least, in seconds.
+    /// The minimum TTL, in seconds.
     pub ttl_seconds: i64,
 }
 
-/// The response to a [`GrantLeaseRequest`].
+/// The response to a lease grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GrantLeaseResponse {
     /// The store's revision.
@@ -51,13 +51,13 @@ pub struct GrantLeaseResponse {
     pub ttl_seconds: u64,
 }
 
-/// The answer to a renewal.
+/// The response to a renewal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewLeasesResponse {
     /// The store's revision.
     pub revision: u64,
-    /// For how long each lives from now on, in seconds, in the order asked for; 0 means there is
-    /// none.
+    /// The new TTL of each lease in seconds, in the order of the request. It is 0 if the lease does
+    /// not exist.
     pub ttl_seconds: Vec<u64>,
 }
 

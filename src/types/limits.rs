@@ -8,7 +8,8 @@
 /// *Replicated*; 1,024 in command format 1.
 pub const KEY_BYTES_MAX: usize = 1_974;
 
-/// Largest request (all keys, values and compares of one command), in bytes: etcd's 1.5 MiB.
+/// Maximum request size in bytes, over all keys, values and compares of one command. It is 1.5 MiB,
+/// as in etcd.
 pub const REQUEST_BYTES_MAX: usize = 1_536 * 1_024;
 
 /// The highest value to which a node can raise [`REQUEST_BYTES_MAX`] for etcd's clients.
@@ -46,7 +47,7 @@ pub const TXN_OPERATIONS_MAX: usize = 128;
 #[doc(hidden)]
 pub const TXN_OPERATIONS_CEILING: usize = 16_384;
 
-/// Deepest nesting of transactions; the outermost is depth 1.
+/// Maximum nesting depth of transactions. The outermost has depth 1.
 pub const TXN_DEPTH_MAX: usize = 8;
 
 /// Maximum number of compares and operations of one transaction, including everything nested in it.
@@ -118,10 +119,10 @@ pub const SESSION_RETRY_AFTER_MS: u64 = 1_000;
 /// *Replicated.*
 pub const SESSIONS_EXPIRED_PER_COMMAND_MAX: usize = 64;
 
-/// Longest node name, in bytes.
+/// Maximum length of a node name, in bytes.
 pub const NODE_NAME_BYTES_MAX: usize = 128;
 
-/// Longest `HOST:PORT`, in bytes: a DNS name of 253 and a port.
+/// Maximum length of `HOST:PORT`, in bytes: a DNS name of 253 bytes and a port.
 pub const ADDRESS_BYTES_MAX: usize = 260;
 
 /// Maximum number of concurrent joins. *Replicated.*
@@ -173,33 +174,33 @@ pub const LEASES_PER_USER_MAX: usize = 524_288;
 pub const LEASES_RENEWED_AT_ONCE_MAX: usize = 16_384;
 
 const _: () = {
-    assert!(LEASES_PER_USER_MAX < LEASES_MAX, "no one user fills the table");
+    assert!(LEASES_PER_USER_MAX < LEASES_MAX, "a single user must not fill the table");
     assert!(DELETE_KEYS_AT_ONCE_MAX * (1 + VISITS_PER_DELETED_KEY) <= KEYS_VISITED_MAX);
     assert!(
         REQUEST_BYTES_MAX.div_ceil(VALUE_BYTES_PER_VISIT) < KEYS_VISITED_MAX as usize,
-        "what was put can be compared"
+        "any stored value can be compared"
     );
     assert!(RETRY_WINDOW_MS * 2 < SESSION_TTL_MS);
-    assert!(SESSIONS_PER_USER_MAX < SESSIONS_MAX, "no one user fills the table");
-    assert!(SIGNATURES_PER_USER_MAX < SIGNATURES_MAX, "no one user fills the table");
+    assert!(SESSIONS_PER_USER_MAX < SESSIONS_MAX, "a single user must not fill the table");
+    assert!(SIGNATURES_PER_USER_MAX < SIGNATURES_MAX, "a single user must not fill the table");
     assert!(SIGNATURES_KEPT_FREELY < SIGNATURES_PER_USER_MAX);
     assert!(USER_ANSWER_BYTES_MAX < STORE_ANSWER_BYTES_MAX);
     assert!(
         SESSION_ANSWERS_MAX as u64 * KEPT_ANSWER_OVERHEAD_BYTES * 2 <= SESSION_ANSWER_BYTES_MAX,
-        "every write that a client may have in flight has room for a small answer"
+        "every write that a client may have in flight can cache a small response"
     );
     assert!(
         SESSIONS_PER_USER_MAX as u64 * KEPT_ANSWER_OVERHEAD_BYTES * 2 <= USER_ANSWER_BYTES_MAX,
-        "every session of a user has room for a small answer"
+        "every session of a user can cache a small response"
     );
     assert!(SESSIONS_MAX as u64 * KEPT_ANSWER_OVERHEAD_BYTES * 2 <= STORE_ANSWER_BYTES_MAX);
     assert!(KEY_BYTES_MAX < REQUEST_BYTES_MAX);
     assert!(
         REQUEST_BYTES_MAX + PAIR_OVERHEAD_BYTES <= ANSWER_BYTES_MAX,
-        "what was put can be read back"
+        "any stored value can be read back"
     );
     assert!(
         REQUEST_BYTES_MAX + PAIR_OVERHEAD_BYTES <= TXN_ANSWER_BYTES_MAX,
-        "the previous pair of a put can always be answered"
+        "the previous pair of a put always fits in the response"
     );
 };

@@ -27,7 +27,7 @@ const SCANNED_TXN: u32 = 15;
 const ETCD: u32 = 16;
 const REPLACE_STORE_ID: u32 = 17;
 
-/// What a command does.
+/// The operation of a command in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogOperation {
     /// An operation that every release knows.
@@ -36,10 +36,11 @@ pub enum LogOperation {
     Import(Step),
     /// `etcdctl auth enable` or `disable`.
     SetAuthEnabled(bool),
-    /// Give the store its ID unless it has one, and move what older formats kept in
+    /// Assign the store ID unless there is one, and migrate the data that older formats kept in
     /// [reserved roles](super::legacy::roles) to its own records.
     InitializeStore(StoreId),
-    /// A long transaction, with what the leader found in its ranges. Only the leader makes one.
+    /// A long transaction, with the results of the leader's scan of its ranges. Only the leader
+    /// creates one.
     ScannedTxn(Box<(TxnRequest, Scanned)>),
     /// Change a member's URLs, or an alarm.
     Etcd(EtcdChange),
@@ -55,11 +56,11 @@ pub struct LogCommand {
     pub request_id: Option<RequestName>,
     /// On whose behalf the command is proposed.
     pub principal: Principal,
-    /// The revision of users and roles with which the request was authorised.
+    /// The auth revision at which the request was authorized.
     pub auth_revision: u64,
     /// The leader's replicated clock, in milliseconds.
     pub leader_time_ms: u64,
-    /// What to do.
+    /// The operation to apply.
     pub operation: LogOperation,
 }
 

@@ -1,4 +1,4 @@
-//! What members report of their backups, certificates and cluster keys.
+//! Members' reports on their backups, certificates and cluster keys.
 
 use std::fmt;
 use std::path::Path;
@@ -12,29 +12,29 @@ use super::{ClusterId, Member};
 pub struct MemberHealth {
     /// The member.
     pub member: Member,
-    /// Whether it answers its peers.
+    /// Whether it responds to its peers.
     pub is_reachable: bool,
-    /// None when it is unreachable, or runs release 9167f3d.
+    /// `None` if it is unreachable, or runs release 9167f3d.
     pub health: Option<NodeHealth>,
 }
 
 /// One node's report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeHealth {
-    /// None when it takes no scheduled backups.
+    /// `None` if it takes no scheduled backups.
     pub backup: Option<BackupHealth>,
-    /// Of each listener with TLS.
+    /// The certificate of each TLS listener.
     pub certificates: Vec<CertificateHealth>,
-    /// None without authentication.
+    /// `None` if authentication is disabled.
     pub cluster_key: Option<KeyIds>,
 }
 
-/// How a node's scheduled backups are going.
+/// The status of a node's scheduled backups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupHealth {
-    /// The interval.
+    /// The backup interval.
     pub every_seconds: u64,
-    /// How long ago the newest backup was begun; none when there is none.
+    /// The time since the newest backup started, or `None` if there is no backup.
     pub age_seconds: Option<u64>,
     /// Whether two intervals have passed without a backup.
     pub is_overdue: bool,
@@ -48,20 +48,20 @@ pub struct BackupHealth {
 pub struct ForeignBackups {
     /// The backup directory.
     pub directory: String,
-    /// How many there are.
+    /// The number of files.
     pub count: u64,
     /// The names of the last few.
     pub names: Vec<String>,
 }
 
 impl ForeignBackups {
-    /// What to do about them.
+    /// The advice that is shown to the operator.
     pub const ADVICE: &str = "they are never deleted and do not count as backups. If this store \
         has lost data, restore the last of them; otherwise archive them in another directory. See \
         docs/operations/backup.md";
     const NAMES_MAX: usize = 24;
 
-    /// Takes the names in ascending order. Returns none if there are none.
+    /// Takes the names in ascending order. Returns `None` if there are none.
     pub fn new(directory: &Path, names: impl Iterator<Item = String>) -> Option<Self> {
         let mut names: Vec<_> = names.collect();
         let (directory, count) = (directory.display().to_string(), names.len() as u64);

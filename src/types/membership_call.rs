@@ -1,4 +1,4 @@
-//! What clients and nodes may ask about the membership, and the responses.
+//! Requests and responses for the cluster's membership.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,15 +7,15 @@ use super::{ClusterId, JoinRecord, JoinRequest, JoinTarget, JoinTicket, LogId, N
 #[doc(hidden)]
 pub use super::deprecated::{ClusterReply, Standing};
 
-/// A question about members, or a change of them. Nodes are named by id or by name. Append only.
+/// A request that reads or changes the membership. Nodes are specified by ID or by name. Append
+/// only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterRequest {
-    /// Ask for a place in the cluster.
+    /// Join the cluster.
     Join {
         /// The node's request.
         request: JoinRequest,
-        /// The last log entry in the state that the node's directory already holds; none when it
-        /// holds no state.
+        /// The last log entry in the state that the node already has, or `None` if it has no state.
         held: Option<LogId>,
     },
     /// Add a node that has a snapshot and waits.
@@ -39,14 +39,14 @@ pub enum ClusterRequest {
         /// The node.
         node: String,
     },
-    /// Make a learner a voter.
+    /// Promote a learner to a voter.
     Promote {
         /// The learner.
         node: String,
-        /// Whether to go on when the change would leave no live quorum of voters.
+        /// Whether to proceed even if the cluster would lose quorum.
         force: bool,
     },
-    /// Make a voter a learner.
+    /// Demote a voter to a learner.
     Demote {
         /// The voter.
         node: String,
@@ -69,7 +69,7 @@ pub enum ClusterRequest {
         /// As for `Promote`.
         force: bool,
     },
-    /// Change the addresses of a member. None leaves an address as it is.
+    /// Change the addresses of a member. `None` leaves an address unchanged.
     Update {
         /// The member.
         node: String,
@@ -78,7 +78,7 @@ pub enum ClusterRequest {
         /// Where clients reach it, `HOST:PORT`.
         client_addr: Option<String>,
     },
-    /// Transfer leadership to another voter. None means the one with the longest log.
+    /// Transfer leadership to another voter. `None` selects the voter with the longest log.
     MoveLeader {
         /// The voter.
         to: Option<String>,
@@ -88,30 +88,30 @@ pub enum ClusterRequest {
         /// The node.
         node_id: NodeId,
     },
-    /// Finish an upgrade: have the cluster write what the leader's release brings.
+    /// Finish an upgrade: switch the cluster to the command format of the leader's release.
     FinishUpgrade,
 }
 
 /// The response to a [`ClusterRequest`]. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterResponse {
-    /// To `Join`.
+    /// The response to `Join`.
     Ticket {
         /// The cluster.
         cluster_id: ClusterId,
-        /// The ids of the join and of the node.
+        /// The IDs of the join and of the node.
         ticket: JoinTicket,
-        /// Why the state that the node holds cannot be used: the log does not continue it. None
-        /// when it can be used, and when the node holds no state.
+        /// Why the node's existing state cannot be used: the log does not continue it. It is `None`
+        /// if the state is usable, or the node has none.
         unusable: Option<String>,
     },
-    /// To `Joins`, the oldest first.
+    /// The response to `Joins`, oldest first.
     Joins(Vec<JoinStatus>),
-    /// The change was made, for this node.
+    /// The response to `MembershipStatus`.
     MembershipStatus(MembershipStatus),
-    /// It was done, to this node.
+    /// The change succeeded.
     Done {
-        /// The node.
+        /// The node that it affected.
         node_id: NodeId,
     },
 }
@@ -125,7 +125,7 @@ pub enum MembershipStatus {
     Joining,
     /// Its join failed.
     JoinFailed {
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// It is not a member.
@@ -147,7 +147,7 @@ pub struct JoinStatus {
     pub total_bytes: u64,
     /// How fast the snapshot was sent over the last few seconds.
     pub bytes_per_second: u64,
-    /// How many log entries the node still lacks; none when that is unknown.
+    /// The number of log entries that the node still lacks, or `None` if that is unknown.
     pub lag_entries: Option<u64>,
     /// How long the join has taken so far, on the replicated clock.
     pub elapsed_ms: u64,

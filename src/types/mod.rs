@@ -52,7 +52,7 @@ pub mod limits;
 mod log_operation;
 #[doc(hidden)]
 pub mod member_health;
-mod member_word;
+mod member_reference;
 #[doc(hidden)]
 pub mod membership_call;
 mod nesting;
@@ -86,7 +86,7 @@ pub mod tls_policy;
 #[doc(hidden)]
 pub mod watch;
 
-// What clients see.
+// Types that clients use.
 pub use access::{
     AccessError, AccessOperationResponse, CreatedKey, KeyRecord, Permission, PermissionKind, Role,
     User, WhoAmI,
@@ -112,7 +112,7 @@ pub use response::{
 pub use space::{DeleteProgress, SpaceUse};
 pub use watch::{WatchEnd, WatchEvent};
 
-// What only nodes and the wire see.
+// Types that only nodes and the wire protocol use.
 #[doc(hidden)]
 pub use access::{
     AccessEdit, AccessKey, AccessOperation, AccessRequest, AccessResponse, AccessTables,

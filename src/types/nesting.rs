@@ -86,11 +86,11 @@ mod tests {
         for depth in [DECODE_DEPTH_MAX + 1, 1_000, 400_000] {
             assert!(decode(&nested(depth)).is_err(), "{depth}");
         }
-        assert!(decode(&nested(1)).is_ok(), "a refusal leaves the count where it was");
+        assert!(decode(&nested(1)).is_ok(), "an error restores the depth counter");
     }
 
     #[test]
-    fn an_answer_nested_too_deeply_is_malformed() {
+    fn a_response_nested_too_deeply_is_malformed() {
         // Revision 0, succeeded, one response: that of a nested transaction.
         for depth in [DECODE_DEPTH_MAX + 1, 400_000] {
             let mut bytes = [0, 1, 1, 3].repeat(depth);

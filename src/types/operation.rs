@@ -42,22 +42,22 @@ pub enum Operation {
     },
     /// Grant a lease.
     GrantLease(GrantLeaseRequest),
-    /// End a lease, and delete its keys. As in etcd, this takes the right to write all of them, and
-    /// any user may end a lease that has none.
+    /// Revoke a lease and delete its keys. As in etcd, this requires write permission on all of
+    /// them, and any user may revoke a lease that has no keys.
     RevokeLease {
         /// The lease.
         id: LeaseId,
     },
-    /// Have these leases live on. Proposed by the cluster, for all clients that wait.
+    /// Renew leases. The cluster proposes it for a batch of waiting clients.
     RenewLeases {
         /// The leases.
         ids: Vec<LeaseId>,
     },
-    /// End a lease whose time is up. Proposed by the cluster.
+    /// Expire a lease whose deadline has passed. The cluster proposes it.
     ExpireLease {
         /// The lease.
         id: LeaseId,
-        /// The deadline that it was decided by, in replicated milliseconds.
+        /// The deadline on which the decision was based, in replicated milliseconds.
         deadline_ms: u64,
     },
 }
@@ -83,8 +83,8 @@ impl Operation {
         }
     }
 
-    /// Whether it ends soon and with a small response, so that others may wait for it: a put or a delete
-    /// of one key, without what was there before.
+    /// Returns whether it is fast and has a small response, so that other requests can be batched
+    /// with it. That is a put or a single-key delete without `prev_kv`.
     pub fn is_brief(&self) -> bool {
         match self {
             Self::Put(put) => !put.prev_kv,
@@ -93,7 +93,7 @@ impl Operation {
         }
     }
 
-    /// Whether applying it may visit many keys, and so take long.
+    /// Returns whether applying it may visit many keys, and so take long.
     pub fn may_take_long(&self) -> bool {
         match self {
             Self::Txn(request) => request.may_take_long(),
@@ -175,7 +175,7 @@ pub struct RangeRequest {
 }
 
 impl RangeRequest {
-    /// A linearizable read of the whole of `range`, with default options.
+    /// Creates a linearizable read of `range`, with default options.
     pub fn new(range: KeyRange) -> Self {
         Self {
             range,

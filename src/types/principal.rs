@@ -1,4 +1,4 @@
-//! Who a request is made for.
+//! The identity behind a request.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,11 +1,11 @@
-//! What a node did, in steps of half a minute.
+//! A node's request rates and latencies, sampled every 30 seconds.
 
 use serde::{Deserialize, Serialize};
 
-/// How long one step is, about, in seconds.
+/// The approximate sampling interval, in seconds.
 pub const RATE_STEP_SECONDS: u64 = 30;
 
-/// How many steps a node remembers: those of an hour.
+/// The number of samples that a node retains, which cover one hour.
 pub const RATE_STEPS_MAX: usize = 120;
 
 /// A node's client request counts and latencies in one sampling interval. Latencies are in

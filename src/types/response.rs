@@ -29,7 +29,7 @@ impl KeyValue {
     /// Returns the key as text. See [`Client::put_ref`](crate::client::Client::put_ref).
     ///
     /// # Errors
-    /// It is not UTF-8.
+    /// Fails if the key is not valid UTF-8.
     pub fn key_str(&self) -> Result<&str, std::str::Utf8Error> {
         str::from_utf8(&self.key)
     }
@@ -37,7 +37,7 @@ impl KeyValue {
     /// Returns the value as text.
     ///
     /// # Errors
-    /// It is not UTF-8.
+    /// Fails if the value is not valid UTF-8.
     pub fn value_str(&self) -> Result<&str, std::str::Utf8Error> {
         str::from_utf8(&self.value)
     }
@@ -46,7 +46,7 @@ impl KeyValue {
     /// [`Client::put_json`](crate::client::Client::put_json).
     ///
     /// # Errors
-    /// The value is not valid JSON for `T`.
+    /// Fails if the value is not valid JSON for `T`.
     #[cfg(feature = "json")]
     pub fn value_json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, serde_json::Error> {
         serde_json::from_slice(&self.value)
@@ -71,8 +71,8 @@ pub enum OperationResponse {
     Access(AccessOperationResponse),
     /// The response to a change of the registry of nodes.
     Cluster(ClusterOperationResponse),
-    /// The response to a delete of many keys that is visible to everybody and still being written
-    /// out. The delete's own response replaces this one when that is finished. Clients never
+    /// The response to a staged delete, which is visible to all readers but still being written to
+    /// disk. The delete's own response replaces it when the delete has finished. Clients never
     /// receive this variant.
     DeleteStaged {
         /// The delete's revision.
@@ -86,9 +86,9 @@ pub enum OperationResponse {
     /// The response to a signed request that was applied before: its first response or refusal.
     /// This variant is neither stored nor sent to clients.
     Again(Box<Result<OperationResponse, super::OperationError>>),
-    /// The response to a lease that was asked for.
+    /// The response to a lease grant.
     GrantLease(GrantLeaseResponse),
-    /// To the end of a lease, asked for or come by itself.
+    /// The response to the revocation or expiry of a lease.
     RevokeLease {
         /// The store's revision.
         revision: u64,
@@ -98,7 +98,7 @@ pub enum OperationResponse {
 }
 
 impl OperationResponse {
-    /// The revision that it tells, of the store or of users, roles and keys; 0 when it tells none.
+    /// Returns the store revision or auth revision in the response, or 0 if it has none.
     pub fn revision(&self) -> u64 {
         match self {
             Self::Put(response) => response.revision,
@@ -114,7 +114,7 @@ impl OperationResponse {
         }
     }
 
-    /// The revision that the write made, of the store or of users, roles and keys; 0 when it made none.
+    /// Returns the store revision or auth revision that the write created, or 0 if it created none.
     pub fn made_revision(&self) -> u64 {
         let changes = match self {
             Self::Put(_)

@@ -27,7 +27,7 @@ impl Revision {
     }
 }
 
-/// What the store keeps about one version of a key besides the value.
+/// The metadata of one version of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionMeta {
     /// Main revision of the put that created the key. A deleted key is created again by its next
@@ -37,6 +37,6 @@ pub struct VersionMeta {
     pub mod_revision: Revision,
     /// Number of puts since the key was created, from 1.
     pub version: u64,
-    /// The lease to which the key is attached; 0 = none.
+    /// The lease to which the key is attached; 0 means none.
     pub lease: i64,
 }

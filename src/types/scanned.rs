@@ -1,4 +1,5 @@
-//! What the leader found when it evaluated a transaction before proposing it. Part of command format 4.
+//! The results of the leader's evaluation of a transaction before it proposes it. They are part of
+//! command format 4.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ pub enum ScanResult {
     Compare {
         /// Whether it held.
         held: bool,
-        /// The first key of its range that did not satisfy it. None for a single key.
+        /// The first key of its range that did not satisfy it. `None` for a single key.
         failed_at: Option<Bytes>,
     },
     /// How many keys a range had, without the transaction's own writes.

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 /// Describes an export.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamHead {
-    /// Random. A transfer resumes only with the same export.
+    /// A random ID. A transfer can only resume with the same export.
     pub id: [u8; 32],
-    /// What a snapshot file has before its first chunk.
+    /// The header, as it precedes the first chunk in a snapshot file.
     pub header: Bytes,
     /// The size of the pages that the source's database uses.
     pub size_bytes: u64,
@@ -36,7 +36,7 @@ pub struct StreamPiece {
     pub chunks: Bytes,
 }
 
-/// Asks for a piece of an export.
+/// A request for a piece of an export.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamRead {
     /// The ID of the export.

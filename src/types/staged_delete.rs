@@ -1,9 +1,9 @@
 //! A delete of many keys that is written out in steps.
 //!
 //! As soon as the delete is applied, every read at or above its revision treats the keys of its
-//! range as deleted when their visible version is older. Steps then write the tombstones, key by
-//! key, all at the delete's revision, and the last step removes the record of the delete. No reader
-//! can tell how far the steps are.
+//! range as deleted if their visible version is older. Steps then write the tombstones, key by key,
+//! all at the delete's revision. The last step removes the record of the delete. Readers cannot
+//! observe the progress of the steps.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ pub struct StagedDelete {
     pub revision: u64,
     /// The range of deleted keys.
     pub range: KeyRange,
-    /// Only the keys attached to this lease; 0 = all.
+    /// Only keys attached to this lease are deleted; 0 means all keys.
     pub lease: LeaseId,
     /// The first key that no step has visited. The keys below it are written out.
     pub cursor: Bytes,
@@ -25,8 +25,8 @@ pub struct StagedDelete {
     pub deleted: u64,
     /// The sub-revision of the next tombstone.
     pub next_sub: u32,
-    /// The client request that waits for the delete to finish; none for deletes that the cluster
-    /// proposed.
+    /// The client request that waits for the delete to finish. It is `None` for a delete that the
+    /// cluster proposed.
     pub request_id: Option<RequestName>,
 }
 
@@ -82,14 +82,14 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_lease_takes_only_its_keys() {
+    fn revoking_a_lease_deletes_only_its_keys() {
         let deletes = [StagedDelete { lease: 3, ..delete(5, "") }];
         let is_gone = |lease| covering(&deletes, b"a", &version(4, lease), 9).is_some();
         assert_eq!([0, 3, 4].map(is_gone), [false, true, false]);
     }
 
     #[test]
-    fn the_first_delete_after_a_version_is_the_one_that_took_it() {
+    fn a_version_is_covered_by_the_first_delete_after_it() {
         let deletes = [delete(5, "a"), delete(7, "ab")];
         let found = |key: &str, main, at| {
             covering(&deletes, key.as_bytes(), &version(main, 0), at).map(|delete| delete.revision)

@@ -14,8 +14,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StateHash(pub [u8; 16]);
 
-/// The hash of a state that was migrated from a release without hashes. Members migrate at different
-/// entries, so it stays until the first command of format 2, from which all of them hash alike.
+/// The hash of a state that was migrated from a release without hashes. Members migrate at
+/// different entries, so this value remains until the first command of format 2. From there on, all
+/// members compute the same hash.
 pub const UNHASHED: StateHash = StateHash([0xff; 16]);
 
 impl StateHash {

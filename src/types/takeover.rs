@@ -1,4 +1,4 @@
-//! What the members tell each other while they take over an etcd cluster. Append only.
+//! The messages that members exchange while they take over an etcd cluster. Append only.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ pub enum Report {
     Converting,
     /// It takes part in the election of the source, in the etcd cluster with this ID.
     Electing(u64, Elector),
-    /// The cluster has changed over.
+    /// The changeover is complete.
     Serving(Invitation),
 }
 
@@ -33,7 +33,7 @@ pub struct Rank {
     pub member: u64,
 }
 
-/// How far a member is. It is on the disk before anybody learns of it.
+/// A member's progress in the election. It is persisted before it is reported to another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Step {
     Waiting,

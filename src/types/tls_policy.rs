@@ -5,7 +5,7 @@ use std::path::PathBuf;
 /// The rules for clients, or those for peers. An empty list allows every name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsPolicy {
-    /// The allowed TLS 1.2 cipher suites, by IANA name; none = all that are supported.
+    /// The allowed TLS 1.2 cipher suites, by IANA name. `None` allows all supported suites.
     pub tls12_suites: Option<Vec<String>>,
     /// Whether HTTP and gRPC are limited to TLS 1.2.
     pub refuses_tls13: bool,

@@ -1,32 +1,31 @@
-//! Watches: being told of every change of some keys, in order.
+//! Watches, which deliver every change to a key range in order.
 
 use serde::{Deserialize, Serialize};
 
 use super::{KeyRange, KeyValue};
 
-/// Names a watch among those of one caller.
+/// Identifies a watch among those of one caller.
 pub type WatchId = u64;
 
-/// Ask to be told of changes.
+/// A request to create a watch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateWatch {
-    /// The watch's name; the caller's own choice.
+    /// The watch ID, which the caller chooses.
     pub id: WatchId,
     /// The keys watched.
     pub range: KeyRange,
-    /// The first revision to tell of; 0 means whatever comes after now. One that is not reached yet
-    /// is waited for.
+    /// The first revision to deliver; 0 means the next one. The watch waits for a future revision.
     pub start_revision: u64,
-    /// Tell with each change what was there before.
+    /// Whether each event includes the previous key-value pair.
     pub prev_kv: bool,
-    /// Leave out puts.
+    /// Whether to omit puts.
     pub skip_puts: bool,
-    /// Leave out deletes.
+    /// Whether to omit deletes.
     pub skip_deletes: bool,
 }
 
 impl CreateWatch {
-    /// Every change of `range` from now on.
+    /// Creates a request for all future changes to `range`.
     pub fn new(id: WatchId, range: KeyRange) -> Self {
         let (start_revision, prev_kv) = (0, false);
         Self { id, range, start_revision, prev_kv, skip_puts: false, skip_deletes: false }
@@ -44,10 +43,11 @@ pub struct WatchEvent {
     pub prev_kv: Option<KeyValue>,
 }
 
-/// What a watch is told. Variants are only ever appended.
+/// A message to the client of a watch. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WatchUpdate {
-    /// The watch stands. It is told of every change after this revision, or from its start on.
+    /// The watch was created. It delivers every change after `revision`, or from its start revision
+    /// if it has one.
     Created {
         /// The watch.
         id: WatchId,
@@ -60,14 +60,14 @@ pub enum WatchUpdate {
         id: WatchId,
         /// The changes.
         events: Vec<WatchEvent>,
-        /// Whether the last revision goes on in the next update of the watch.
+        /// Whether the last revision continues in the watch's next update.
         is_part: bool,
     },
-    /// The watch has ended.
+    /// The watch was cancelled.
     Ended {
         /// The watch.
         id: WatchId,
-        /// Why.
+        /// The cause.
         reason: WatchEnd,
     },
 }

@@ -1,4 +1,4 @@
-//! What clients may ask about users, roles and keys, and the responses.
+//! Requests and responses for users, roles and access keys.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,14 +8,13 @@ use serde::{Deserialize, Serialize};
 use super::{AccessKey, AccessOperation, AccessOperationResponse, KeyLimits, Role, User};
 use crate::types::{KeyRange, RequestId};
 
-/// A question about users, roles or access keys, or a change of them. Variants are only ever
-/// appended.
+/// A request that reads or changes users, roles or access keys. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessRequest {
     /// Change users, roles or access keys. `Bootstrap` and `CreateKey` are not allowed here,
-    /// because a node must draw and seal the secrets.
+    /// because a node must generate and seal the secrets.
     Change {
-        /// Identifies the change, so that sending it again does not apply it again.
+        /// Identifies the change, so that a retry does not apply it twice.
         request_id: RequestId,
         /// What to change.
         operation: AccessOperation,
@@ -26,7 +25,7 @@ pub enum AccessRequest {
         request_id: RequestId,
         /// The owner of the new key.
         user: String,
-        /// Until when and from where it is accepted.
+        /// The restrictions on the new key.
         limits: KeyLimits,
     },
     /// List the users, or the one named.
@@ -41,19 +40,19 @@ pub enum AccessRequest {
     SetPassword {
         /// As for `Change`.
         request_id: RequestId,
-        /// Whose, and which.
+        /// The user and the new password.
         password: NewPassword,
     },
 }
 
-/// A password that a user gets. `Debug` does not print it.
+/// A new password for a user. `Debug` omits the password.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewPassword {
     /// The user.
     pub user: String,
-    /// The password; none = the user has none any more.
+    /// The password, or `None` to remove the user's password.
     pub password: Option<String>,
-    /// Whether the user is new as well. Then there may be none of this name.
+    /// Whether to create the user as well. If so, the user must not exist yet.
     pub adds_user: bool,
 }
 
@@ -80,24 +79,24 @@ pub struct Listing {
 /// The response to an [`AccessRequest`]. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessResponse {
-    /// To `Change`.
+    /// The response to `Change`.
     Changed(AccessOperationResponse),
-    /// To `CreateKey`.
+    /// The response to `CreateKey`.
     KeyCreated(CreatedKey),
-    /// To `Users`, by name.
+    /// The response to `Users`, sorted by name.
     Users(AccessPage<User>),
-    /// To `Roles`, by name.
+    /// The response to `Roles`, sorted by name.
     Roles(AccessPage<Role>),
-    /// To `Keys`, by ID.
+    /// The response to `Keys`, sorted by ID.
     Keys(AccessPage<KeyRecord>),
-    /// To `WhoAmI`.
+    /// The response to `WhoAmI`.
     WhoAmI(WhoAmI),
 }
 
 /// One page of a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessPage<T> {
-    /// The revision of users, roles and keys at which the page was read.
+    /// The auth revision at which the page was read.
     pub auth_revision: u64,
     /// The records.
     pub records: Vec<T>,

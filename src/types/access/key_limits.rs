@@ -1,4 +1,4 @@
-//! Until when and from where an access key is accepted, and what for.
+//! Restrictions on an access key: expiry time, source networks and scope.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -43,8 +43,8 @@ impl KeyLimits {
         self.ends_seconds != 0 && self.ends_seconds <= now_seconds
     }
 
-    /// Returns whether the key is accepted from an address. A key with networks is not accepted from
-    /// an unknown one.
+    /// Returns whether the key is accepted from `address`. A key that is restricted to networks is
+    /// rejected if the address is unknown.
     pub fn is_from(&self, address: Option<IpAddr>) -> bool {
         let within = |address| self.networks.iter().any(|network| network.contains(address));
         self.networks.is_empty() || address.is_some_and(within)
@@ -82,7 +82,7 @@ impl Network {
     }
 }
 
-/// An address as a number, and its width in bits.
+/// Returns an address as a number, and its width in bits.
 fn bits(address: IpAddr) -> (u128, u8) {
     match address {
         IpAddr::V4(address) => (u128::from(address.to_bits()), 32),
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_contains_what_begins_like_it() {
+    fn a_network_contains_the_addresses_with_its_prefix() {
         for (network, address, contained) in [
             ("10.1.0.0/16", "10.1.255.9", true),
             ("10.1.0.0/16", "10.2.0.0", false),
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_ends_at_its_second_and_needs_a_known_address_for_its_networks() {
+    fn a_key_expires_on_time_and_needs_a_known_address_if_it_has_networks() {
         let networks = vec!["10.0.0.0/8".parse().unwrap()];
         let limits = KeyLimits { ends_seconds: 100, networks, ..KeyLimits::default() };
         assert!(!limits.is_over(99) && limits.is_over(100));

@@ -29,29 +29,29 @@ use super::{KeyRange, Principal};
 #[allow(deprecated)]
 pub use super::deprecated::{AccessAnswer, AccessReply, Asked, Grants, KeySpan, Need, visit_needs};
 
-/// The first user of a cluster, and the role that grants everything.
+/// The name of a cluster's first user, and of the role that grants all permissions.
 pub const ROOT: &str = "root";
 
-/// Longest name of a user or role, in bytes.
+/// Maximum length of a user or role name, in bytes.
 pub const NAME_BYTES_MAX: usize = 256;
-/// Longest id of an access key, in bytes.
+/// Maximum length of an access key ID, in bytes.
 pub const KEY_ID_BYTES_MAX: usize = 64;
-/// Longest sealed secret, in bytes.
+/// Maximum length of a sealed secret, in bytes.
 pub const SEALED_SECRET_BYTES_MAX: usize = 256;
-/// Most access keys of one user, active or not, without the temporary ones. *Replicated.*
+/// Maximum number of access keys per user, active or not, excluding temporary keys. *Replicated.*
 pub const KEYS_PER_USER_MAX: usize = 2;
-/// Most temporary access keys of one user. *Replicated.*
+/// Maximum number of temporary access keys per user. *Replicated.*
 pub const TEMPORARY_KEYS_PER_USER_MAX: usize = 32;
-/// Most users. *Replicated.*
+/// Maximum number of users. *Replicated.*
 pub const USERS_MAX: usize = 10_000;
-/// Most roles. *Replicated.*
+/// Maximum number of roles. *Replicated.*
 pub const ROLES_MAX: usize = 1_000;
-/// Most roles of one user. *Replicated.*
+/// Maximum number of roles per user. *Replicated.*
 pub const ROLES_PER_USER_MAX: usize = 64;
-/// Most permissions of one role. *Replicated.*
+/// Maximum number of permissions per role. *Replicated.*
 pub const PERMISSIONS_PER_ROLE_MAX: usize = 256;
 
-/// A user: someone who may sign requests.
+/// A user, who signs requests with access keys and gets permissions from roles.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
     /// The name. Commands carry it as their principal.
@@ -115,28 +115,28 @@ impl PermissionKind {
 /// A key with which a user signs requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessKey {
-    /// The public id.
+    /// The public access key ID.
     pub id: String,
     /// The owner.
     pub user: String,
-    /// Counts the secrets that this id has had, from 1. The sealing covers it.
+    /// The number of secrets that this ID has had, starting at 1. The seal authenticates it.
     pub version: u64,
     /// Whether requests signed with it are accepted.
     pub active: bool,
     /// The secret, sealed under the cluster's master key. Opaque to this module.
     pub sealed_secret: Bytes,
-    /// Until when and from where it is accepted.
+    /// Its restrictions, such as expiry time and source networks.
     pub limits: KeyLimits,
-    /// The last day on which it was used, counted from 1970-01-01; 0 = never.
+    /// The day of its last use, in days since 1970-01-01, or 0 if it was never used.
     pub used_day: u32,
 }
 
-/// A password with which a user obtains tokens. It signs nothing.
+/// A password with which a user obtains tokens. It cannot sign requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Password {
-    /// Whose it is.
+    /// The owner.
     pub user: String,
-    /// Distinguishes it from every other password: random. The sealing covers it.
+    /// A random number that distinguishes it from every other password. The seal authenticates it.
     pub version: u64,
     /// The slow hash of the password, sealed under the cluster's master key. Opaque to this module.
     pub sealed_hash: Bytes,
@@ -146,7 +146,7 @@ pub struct Password {
 const CLUSTER: &str = "@cluster";
 /// The principal of every caller of a node without authentication. No user can have this name.
 const ANYONE: &str = "@anyone";
-/// The principal of a machine that holds the key file but is no member yet. No user can have this
+/// The principal of a node that has the cluster key but is not a member yet. No user can have this
 /// name.
 const JOINING_NODE: &str = "@node";
 
@@ -161,18 +161,18 @@ impl Principal {
         Self(ANYONE.to_owned())
     }
 
-    /// The principal of a machine that holds the cluster's key file and is no member yet. It may
-    /// join, read the status and the members, remove a member without force, and recover root's access.
+    /// The principal of a node that has the cluster key but is not a member yet. It may join, read
+    /// the status and the members, remove a member without force, and recover root's access.
     pub fn joining_node() -> Self {
         Self(JOINING_NODE.to_owned())
     }
 
-    /// Returns whether this is a machine that wants to join.
+    /// Returns whether this is the principal of a joining node.
     pub fn is_joining_node(&self) -> bool {
         self.0 == JOINING_NODE
     }
 
-    /// Returns whether this is the cluster or an unauthenticated caller, which may do everything.
+    /// Returns whether this is the cluster or an unauthenticated caller. Both have all permissions.
     pub fn is_builtin(&self) -> bool {
         self.0 == CLUSTER || self.0 == ANYONE
     }
@@ -187,7 +187,7 @@ pub fn is_name(name: &str) -> bool {
         && !name.chars().any(char::is_control)
 }
 
-/// Returns whether `id` is a valid id of an access key: letters and digits.
+/// Returns whether `id` is a valid access key ID, which consists of letters and digits.
 pub fn is_key_id(id: &str) -> bool {
     !id.is_empty()
         && id.len() <= KEY_ID_BYTES_MAX
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_user_can_be_called_like_a_principal_that_may_do_everything() {
+    fn no_user_can_have_the_name_of_a_builtin_principal() {
         for principal in [Principal::cluster(), Principal::anyone()] {
             assert!(principal.is_builtin() && !is_name(&principal.0));
         }

@@ -1,4 +1,4 @@
-//! Changes of users, roles and keys, and the reasons for which they are refused.
+//! Changes to users, roles and access keys, and their errors.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use crate::types::KeyRange;
 /// A change of users, roles or access keys, in the log. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessOperation {
-    /// Create the user root with this key. Does nothing when there is any user already.
+    /// Create the user root with this key. Does nothing if any user exists.
     Bootstrap(Box<AccessKey>),
     /// Add a user without roles and keys.
     AddUser {
@@ -28,14 +28,14 @@ pub enum AccessOperation {
         /// Whether they are accepted.
         active: bool,
     },
-    /// Give a user a role.
+    /// Grant a role to a user.
     GrantRole {
         /// The user.
         user: String,
         /// The role, which must exist.
         role: String,
     },
-    /// Take a role from a user.
+    /// Revoke a role from a user.
     RevokeRole {
         /// The user.
         user: String,
@@ -52,26 +52,26 @@ pub enum AccessOperation {
         /// Its name.
         name: String,
     },
-    /// Give a role a permission. It replaces the one that the role had for the same range.
+    /// Grant a permission to a role. It replaces the role's permission for the same range.
     GrantPermission {
         /// The role.
         role: String,
-        /// What it grants.
+        /// The permission.
         permission: Permission,
     },
-    /// Take from a role the permission for exactly this range.
+    /// Revoke a role's permission for exactly this range.
     RevokePermission {
         /// The role.
         role: String,
         /// The range.
         range: KeyRange,
     },
-    /// Create an access key, whose ID must be new. Temporary keys of its user that have ended make
-    /// room.
+    /// Create an access key, whose ID must be new. The user's expired temporary keys are removed,
+    /// so they do not count towards the limit.
     CreateKey {
-        /// Boxed, as in `Bootstrap`: it is rare, and every operation would carry room for it.
+        /// Boxed, as in `Bootstrap`, so that this rare variant does not enlarge every operation.
         key: Box<AccessKey>,
-        /// The time by the clock of the node that proposes it, in seconds since 1970.
+        /// The proposing node's wall-clock time, in Unix seconds.
         now_seconds: u64,
     },
     /// Activate or deactivate an access key.
@@ -90,20 +90,20 @@ pub enum AccessOperation {
     SetPassword {
         /// The user.
         user: String,
-        /// Its password; none = it has none any more.
+        /// The password, or `None` to remove it.
         password: Option<Password>,
-        /// Whether to add the user as well, whose name must be new.
+        /// Whether to create the user as well. If so, the user must not exist yet.
         adds_user: bool,
     },
-    /// Replace secrets by themselves, sealed under another master key. What was changed meanwhile
-    /// stays as it is.
+    /// Replace secrets with the same secrets sealed under another master key. A secret that has
+    /// changed in the meantime is skipped.
     Reseal {
-        /// Of access keys, by their IDs.
+        /// The secrets of access keys, identified by key ID.
         keys: Vec<Resealed>,
-        /// Passwords, by their users.
+        /// The password hashes, identified by user.
         passwords: Vec<Resealed>,
     },
-    /// Write down that access keys were used on a day. Keys that are gone are left out.
+    /// Record that access keys were used on a day. Keys that no longer exist are skipped.
     NoteUse {
         /// The day, counted from 1970-01-01.
         day: u32,
@@ -112,12 +112,12 @@ pub enum AccessOperation {
     },
 }
 
-/// A secret sealed anew.
+/// A secret that was sealed again under another master key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resealed {
     /// The access key or user that it belongs to.
     pub of: String,
-    /// Its version, which is still the same.
+    /// The version of the secret, which resealing does not change.
     pub version: u64,
     /// The sealed secret.
     pub sealed: Bytes,
@@ -214,7 +214,7 @@ pub enum AccessError {
     /// A malformed name, ID, range or secret.
     #[error("invalid {what}")]
     Invalid {
-        /// What is malformed, and how it should be.
+        /// The malformed item and its expected form.
         what: String,
     },
 }

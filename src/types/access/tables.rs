@@ -1,7 +1,7 @@
-//! Everything the state knows about users, roles and keys, in memory.
+//! The in-memory tables of users, roles and access keys.
 //!
-//! A shared value of this type never changes. A change creates the next value, which shares the
-//! records that stayed the same.
+//! A shared value of this type is immutable. A change creates a new value, which shares the
+//! unchanged records with the old one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use crate::types::import_mark::Mark;
 /// Users, roles and keys at one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessTables {
-    /// Counts the changes; 0 before the first.
+    /// The auth revision: the number of changes so far.
     pub revision: u64,
     /// The users by name.
     pub users: BTreeMap<String, Arc<User>>,
     /// The roles by name. The role [`ROOT`] is not among them: it grants everything.
     pub roles: BTreeMap<String, Arc<Role>>,
-    /// The keys by id.
+    /// The access keys by ID.
     pub keys: BTreeMap<String, Arc<AccessKey>>,
     /// The passwords by user.
     pub passwords: BTreeMap<String, Arc<Password>>,
@@ -30,28 +30,28 @@ pub struct AccessTables {
     pub auth_enabled: Option<bool>,
 }
 
-/// One record that changes.
+/// A change to one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AccessEdit {
-    /// A user is set.
+    /// Adds or replaces a user.
     SetUser(User),
-    /// A user is gone.
+    /// Removes a user.
     RemoveUser(String),
-    /// A role is set.
+    /// Adds or replaces a role.
     SetRole(Role),
-    /// A role is gone.
+    /// Removes a role.
     RemoveRole(String),
-    /// A key is set.
+    /// Adds or replaces an access key.
     SetKey(AccessKey),
-    /// A key is gone.
+    /// Removes an access key.
     RemoveKey(String),
-    /// A user's password is set.
+    /// Sets a user's password.
     SetPassword(Password),
-    /// A user's password is gone.
+    /// Removes a user's password.
     RemovePassword(String),
-    /// The progress of an import is set.
+    /// Records the progress of an import.
     SetImport(Mark),
-    /// `etcdctl auth enable` or `disable` takes effect.
+    /// Records `etcdctl auth enable` or `disable`.
     SetAuthEnabled(bool),
 }
 
@@ -85,13 +85,13 @@ impl AccessTables {
         next
     }
 
-    /// A user's keys.
+    /// Returns a user's access keys.
     pub fn keys_of<'a>(&'a self, user: &'a str) -> impl Iterator<Item = &'a Arc<AccessKey>> {
         self.keys.values().filter(move |key| key.user == user)
     }
 
-    /// Returns whether somebody can manage users: an active user with the role root and an active
-    /// key that is good for it.
+    /// Returns whether there is an administrator: an active user with the role root and an active
+    /// access key that is neither temporary nor read-only.
     pub fn has_administrator(&self) -> bool {
         let administers = |key: &&Arc<AccessKey>| key.active && key.limits.is_for_administrators();
         self.keys.values().filter(administers).any(|key| {

@@ -24,7 +24,7 @@ const PASSWORD: u8 = 7;
 const PIECE: u8 = 8;
 
 impl LogOperation {
-    /// Returns it as a command of `format` encodes it.
+    /// Converts the operation to its representation in command format `format`.
     pub fn into_format(self, format: u8) -> Self {
         let converted = match &self {
             Self::Base(operation) if format >= COMMAND_FORMAT_4 => Self::from_format_2(operation),
@@ -34,7 +34,7 @@ impl LogOperation {
         converted.unwrap_or(self)
     }
 
-    /// Returns the operation that `operation` stands for in format 2, if it stands for another.
+    /// Returns the operation that `operation` represents in format 2, if it is such a placeholder.
     pub fn from_format_2(operation: &Operation) -> Option<Self> {
         match operation {
             Operation::Put(put) if is_envelope(put) => Step::decode(&put.value).map(Self::Import),
@@ -48,7 +48,7 @@ impl LogOperation {
         }
     }
 
-    /// Returns the operation that stands for this one in format 2, if another does.
+    /// Returns the placeholder that represents this operation in format 2, if there is one.
     pub fn to_format_2(&self) -> Option<Operation> {
         match self {
             Self::Import(step) => Some(Operation::Put(step.to_put())),
@@ -62,7 +62,7 @@ impl LogOperation {
     }
 }
 
-/// Returns the change of roles that stands for `auth enable` or `auth disable`.
+/// Returns the role change that represents `auth enable` or `auth disable`.
 pub fn set_auth(is_enabled: bool) -> AccessOperation {
     let name = AUTH_ENABLED.to_owned();
     if is_enabled {
@@ -138,7 +138,7 @@ impl ImportResponse {
         PutResponse { revision: self.revision, prev_kv }
     }
 
-    /// Reads what [`into_put_response`](Self::into_put_response) returned.
+    /// Decodes the result of [`into_put_response`](Self::into_put_response).
     pub fn from_put_response(response: &PutResponse) -> Self {
         let mark = response.prev_kv.as_ref().and_then(|it| postcard::from_bytes(&it.value).ok());
         Self { revision: response.revision, mark }

@@ -1,9 +1,11 @@
-//! What released nodes send only as text. No other code may decide on the text of a node's reply.
+//! Information that released nodes send only as text. No other code may depend on the text of a
+//! node's reply.
 
 use crate::types::NodeStatus;
 
-/// `RequestError::Unavailable` has nothing but its reason, and every release words a missing leader or
-/// quorum with one of these. Released command lines look for them too, so they are part of the protocol.
+/// `RequestError::Unavailable` carries only a reason, and every release reports a missing leader or
+/// quorum with one of these phrases. Released command-line tools match on them too, so they are
+/// part of the protocol.
 const NO_QUORUM_PHRASES: [&str; 2] = ["no leader", "no quorum"];
 
 /// Returns whether a node that gave this reason is running, but reaches no leader or quorum.
@@ -19,8 +21,8 @@ pub fn with_release_number(status: NodeStatus) -> NodeStatus {
     }
 }
 
-/// The first three releases all report 0.1.0. The command format that a node reads tells 0.2 from 0.3,
-/// and 0.1 speaks no protocol of this release.
+/// The first three releases all report 0.1.0. The command format distinguishes 0.2 from 0.3, and
+/// 0.1 has no protocol in common with this release.
 fn release_number(reported: &str, reads_format: u8) -> &str {
     match (reported, reads_format) {
         ("0.1.0", 1) => "0.2.0",

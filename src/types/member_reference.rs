@@ -1,7 +1,7 @@
-//! Which member a word means: `2`, `b`, `id:2` or `name:2`.
+//! Resolves a reference to a member: `2`, `b`, `id:2` or `name:2`.
 //!
-//! A leader takes a number for an ID first and for a name second, in every release, and etcd's API
-//! relies on that. So a word that a person wrote is resolved before it is sent.
+//! In every release, the leader interprets a number first as an ID and then as a name, and the etcd
+//! API relies on that. A reference that a user typed is therefore resolved before it is sent.
 
 use super::{ClusterRequest, Member, NodeId};
 
@@ -11,19 +11,19 @@ const NAME: &str = "name:";
 impl ClusterRequest {
     /// Returns whether the request has to be [resolved](Self::resolve).
     pub(crate) fn may_be_ambiguous(&mut self) -> bool {
-        self.words().iter().any(|word| !is_plain_name(word))
+        self.references().iter().any(|reference| !is_plain_name(reference))
     }
 
-    /// Rewrites the words that name members, so that every leader understands them as they are meant.
-    /// Returns the reason when a word could mean two members.
+    /// Rewrites the member references so that every leader interprets them as intended. Returns an
+    /// error message if a reference is ambiguous.
     pub(crate) fn resolve(&mut self, members: &[Member]) -> Result<(), String> {
-        for word in self.words().into_iter().filter(|word| !is_plain_name(word)) {
-            *word = resolve(word, members)?;
+        for reference in self.references().into_iter().filter(|reference| !is_plain_name(reference)) {
+            *reference = resolve(reference, members)?;
         }
         Ok(())
     }
 
-    fn words(&mut self) -> Vec<&mut String> {
+    fn references(&mut self) -> Vec<&mut String> {
         match self {
             Self::AddWaiting { node, .. }
             | Self::CancelJoin { node }
@@ -42,31 +42,31 @@ impl ClusterRequest {
     }
 }
 
-fn is_plain_name(word: &str) -> bool {
-    word.parse::<NodeId>().is_err() && !word.starts_with(ID) && !word.starts_with(NAME)
+fn is_plain_name(reference: &str) -> bool {
+    reference.parse::<NodeId>().is_err() && !reference.starts_with(ID) && !reference.starts_with(NAME)
 }
 
-fn resolve(word: &str, members: &[Member]) -> Result<String, String> {
+fn resolve(reference: &str, members: &[Member]) -> Result<String, String> {
     let named = |name: &str| members.iter().find(|member| member.name == name).map(|it| it.id);
-    // An ID below the highest one may be that of a member that has left: a removal may be repeated.
-    let was_given = |id: &NodeId| *id > 0 && members.iter().any(|member| member.id >= *id);
-    let explicit_id = word.strip_prefix(ID).and_then(|id| id.parse().ok());
-    let by_id = explicit_id.or(word.parse().ok().filter(was_given));
-    let explicit_name = word.strip_prefix(NAME).and_then(named);
-    match (by_id.or(explicit_name), named(word)) {
+    // An ID below the highest may belong to a removed member, because a removal may be retried.
+    let was_assigned = |id: &NodeId| *id > 0 && members.iter().any(|member| member.id >= *id);
+    let explicit_id = reference.strip_prefix(ID).and_then(|id| id.parse().ok());
+    let by_id = explicit_id.or(reference.parse().ok().filter(was_assigned));
+    let explicit_name = reference.strip_prefix(NAME).and_then(named);
+    match (by_id.or(explicit_name), named(reference)) {
         (Some(id), Some(other)) if id != other => Err(format!(
-            "{word} is ambiguous: it means node {id}, and is the name of node {other}; write \
-             {ID}{id} or {NAME}{word}"
+            "{reference} is ambiguous: it means node {id}, and is the name of node {other}; write \
+             {ID}{id} or {NAME}{reference}"
         )),
         (Some(id), _) => {
-            // Leading zeros keep the ID from being taken for a name, should its node have left.
+            // Leading zeros prevent the ID from matching a name if its node has been removed.
             let mut text = id.to_string();
             while named(&text).is_some_and(|other| other != id) {
                 text.insert(0, '0');
             }
             Ok(text)
         }
-        (None, _) => Ok(word.to_owned()),
+        (None, _) => Ok(reference.to_owned()),
     }
 }
 
@@ -76,7 +76,7 @@ mod tests {
     use crate::types::MemberRole;
 
     #[test]
-    fn a_word_that_could_mean_two_nodes_is_refused() {
+    fn an_ambiguous_member_reference_is_rejected() {
         let members = [(1, "0"), (2, "1"), (4, "3"), (5, "5"), (6, "id:2"), (7, "9")];
         let members = members.map(|(id, name)| Member {
             id,
@@ -86,7 +86,7 @@ mod tests {
             role: MemberRole::Voter,
             etcd_url: String::new(),
         });
-        for (word, sent) in [
+        for (reference, sent) in [
             ("1", None),
             ("3", None),
             ("id:2", None),
@@ -102,7 +102,7 @@ mod tests {
             ("name:x", Some("name:x")),
             ("id:x", Some("id:x")),
         ] {
-            assert_eq!(resolve(word, &members).ok().as_deref(), sent, "{word}");
+            assert_eq!(resolve(reference, &members).ok().as_deref(), sent, "{reference}");
         }
     }
 }
