@@ -1,13 +1,13 @@
-//! Service discovery: services say where they are, and everybody knows who is there.
+//! Service discovery: services register their addresses, and clients see which are alive.
 //!
 //! ```text
 //! chainfire serve &
 //! cargo run --example discovery --no-default-features
 //! ```
 //!
-//! A service registers under a lease that is kept alive in the background. When its process dies, the
-//! lease ends, and the key with it. Whoever looks for services has a *mirror*: a copy of the keys in
-//! its own memory, which follows every change.
+//! A service registers under a lease that is kept alive in the background. If its process dies, the
+//! lease expires and the key is deleted. A client that looks up services uses a *mirror*: an
+//! in-memory copy of the keys, which a watch keeps current.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use chainfire::client::{Client, DEFAULT_ENDPOINT, Error, HeldLease, Mirrored};
 
 const SERVICES: &str = "discovery/web/";
 
-/// How long a service that dies is still believed to be there.
+/// How long a service stays registered after its process dies.
 const TTL: Duration = Duration::from_secs(5);
 
 #[tokio::main(flavor = "current_thread")]
@@ -32,7 +32,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let (first, _) = register(&client, "a", "10.0.0.1:80").await?;
     let (second, revision) = register(&client, "b", "10.0.0.2:80").await?;
-    // A mirror may lie behind. What this program wrote it can wait for.
+    // A mirror may lag behind the store, so wait until it includes this program's writes.
     let present = services.reach(revision).await?;
     print(&present);
 
@@ -49,7 +49,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Says where a service is, for as long as the lease is held. Returns the revision that says so.
+/// Registers a service for as long as the lease is held. Returns the lease and the revision of the
+/// registration.
 async fn register(
     client: &Client,
     name: &str,

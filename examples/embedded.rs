@@ -1,5 +1,5 @@
-//! A program with a node inside: it counts its own runs in the directory given as its argument,
-//! or in a temporary one.
+//! A program with an embedded node. It counts its own runs in the data directory given as its
+//! argument, or in a temporary directory.
 //!
 //! ```sh
 //! cargo run --example embedded -- ./embedded-data

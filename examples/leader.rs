@@ -1,12 +1,13 @@
-//! Workers of which one works at any time: the others stand by, and go on where it stopped.
+//! Leader election: one worker is active, and a standby continues where it stopped.
 //!
 //! ```text
 //! chainfire serve &
 //! cargo run --example leader --no-default-features
 //! ```
 //!
-//! The leader counts its jobs under the election's *guard*, a condition that fails in the store once
-//! somebody else may lead. So a leader that was frozen, or cut off, changes nothing when it wakes up.
+//! The leader records its jobs under the election's *guard*, a transaction condition that fails
+//! once another worker may be the leader. A leader that was paused or partitioned therefore cannot
+//! write when it resumes.
 
 use std::time::Duration;
 
@@ -16,11 +17,11 @@ use tokio::time::{sleep, timeout};
 
 const ELECTION: &str = "leader/election";
 
-/// Each job that is done is one more version of this key.
+/// The version of this key counts the completed jobs.
 const DONE: &str = "leader/done";
 const JOBS: u64 = 6;
 
-/// How long a leader whose process dies keeps the others waiting.
+/// How long the standby waits after the leader's process dies.
 const TTL: Duration = Duration::from_secs(5);
 
 #[tokio::main(flavor = "current_thread")]
@@ -34,7 +35,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .await?;
 
     let first = async {
-        // Dropped in the middle of a job, without a word to the others.
+        // The first worker is cancelled in the middle of a job.
         let ended = timeout(Duration::from_millis(350), work(&client, "worker 1")).await;
         println!("worker 1 is {}", if ended.is_ok() { "done" } else { "gone" });
         ended.unwrap_or(Ok(()))
@@ -49,7 +50,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Waits to lead, and then does the jobs that are left.
+/// Waits to be elected, and then runs the remaining jobs.
 async fn work(client: &Client, name: &'static str) -> Result<(), Error> {
     let leadership = client.election(ELECTION).campaign(name).ttl(TTL).await?;
     println!("{name} leads, with token {}", leadership.token());

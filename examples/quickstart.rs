@@ -5,7 +5,7 @@
 //! cargo run --example quickstart --no-default-features
 //! ```
 //!
-//! Another cluster: `CHAINFIRE_ENDPOINTS=host1:4601,host2:4601`.
+//! To use another cluster, set `CHAINFIRE_ENDPOINTS=host1:4601,host2:4601`.
 
 use chainfire::auth::Credentials;
 use chainfire::client::{Client, Condition, DEFAULT_ENDPOINT, Step, Txn};
@@ -26,13 +26,13 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let pair = client.get("quickstart/color").await?.expect("it was just stored");
     println!("{} = {}", text(&pair.key), text(&pair.value));
 
-    // Change it only if nobody else did meanwhile.
+    // Compare and swap: change the key only if it was not modified since it was read.
     let txn = Txn::new()
         .when([Condition::mod_revision("quickstart/color").equals(pair.mod_revision)])
         .then([Step::put("quickstart/color", "green"), Step::put("quickstart/changed", "once")]);
     println!("changed: {}", client.txn(txn).await?.succeeded);
 
-    // History: the old value is still there.
+    // The old value is still readable at its revision.
     let old = client.get("quickstart/color").revision(put.revision).await?;
     println!("at revision {}: {:?}", put.revision, old.map(|pair| text(&pair.value)));
 

@@ -1,12 +1,12 @@
-//! A configuration file that is written anew whenever a setting changes.
+//! A configuration file that is rendered again whenever a setting changes.
 //!
 //! ```text
 //! chainfire serve &
 //! cargo run --example rendered_config --no-default-features
 //! ```
 //!
-//! Several settings that change in one transaction are never seen half changed: a mirror moves on by
-//! whole revisions.
+//! A mirror advances by whole revisions, so settings that change in one transaction always appear
+//! together.
 
 use std::path::Path;
 use std::time::Duration;
@@ -43,7 +43,7 @@ async fn follow(mut settings: Mirror, file: &Path) -> Outcome {
     let mut present = settings.get()?;
     while !present.pairs.is_empty() {
         let text = render(&present);
-        // Whoever reads the file sees the old one or the new one, and never a part.
+        // The rename is atomic, so a reader of the file sees either the old or the new contents.
         let unfinished = file.with_extension("new");
         std::fs::write(&unfinished, &text)?;
         std::fs::rename(&unfinished, file)?;
@@ -61,7 +61,7 @@ fn render(settings: &Mirrored) -> String {
     settings.pairs.iter().map(line).collect()
 }
 
-/// What an operator does meanwhile.
+/// Simulates an operator who changes the settings.
 async fn change(client: &Client) -> Outcome {
     let pause = Duration::from_millis(200);
     sleep(pause).await;

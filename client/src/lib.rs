@@ -1,5 +1,6 @@
-//! The client of [chainfire](https://docs.rs/chainfire), without its server and its command line.
+//! The client library of [chainfire](https://docs.rs/chainfire), without the server and the command
+//! line.
 //!
-//! It is the crate `chainfire` with its default features off, under a name that says so.
+//! It re-exports the crate `chainfire` with its default features disabled.
 
 pub use chainfire::{Client, auth, client, types};

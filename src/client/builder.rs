@@ -1,4 +1,4 @@
-//! How a client is set up.
+//! Client configuration.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use super::error::{Error, Failure};
 use super::handle::{Client, Inner};
 use super::pool::Pool;
 use super::session::Sessions;
-use super::watch::shared::Watches;
+use super::watch::handle::Watches;
 use crate::auth::{CLIENT_SERVICE, Credentials, Signer};
 use crate::net::TlsClient;
 use crate::rpc::transport::ConnectOptions;
@@ -18,16 +18,16 @@ use crate::types::limits::ADDRESS_BYTES_MAX;
 /// The default endpoint.
 pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:4601";
 
-/// How long a request may take in all, unless told.
+/// The default timeout of a request, including retries.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long one attempt may take before the next endpoint is tried, unless told.
+/// The default timeout of one attempt, after which the next endpoint is tried.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long opening a connection may take, unless told.
+/// The default timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Most connections to one endpoint. More would slow both sides down.
+/// Maximum number of connections per endpoint. More would slow down both sides.
 const CONNECTIONS_MAX: usize = 1_024;
 
 /// A builder for a [`Client`]. Returned by [`Client::builder`].
@@ -141,7 +141,7 @@ impl ClientBuilder {
     /// Builds a client that connects lazily, on its first request.
     ///
     /// # Panics
-    /// If called outside a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     pub fn build(self) -> Result<Client, Error> {
         let client = self.connect_lazy()?;
         client.follow();
@@ -191,7 +191,7 @@ impl Client {
     }
 }
 
-/// Whether `text` is `HOST:PORT`, `[IPV6]:PORT` included. The host is not resolved.
+/// Returns whether `text` is `HOST:PORT` or `[IPV6]:PORT`. The host is not resolved.
 fn is_endpoint(text: &str) -> bool {
     let Some((host, port)) = socket_file(text).unwrap_or(text).rsplit_once(':') else {
         return false;
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn no_request_retries_longer_than_its_retries_are_recognised() {
+    fn a_timeout_is_capped_at_the_deduplication_window() {
         let window = Duration::from_millis(RETRY_WINDOW_MS);
         assert_eq!(request_timeout(TIMEOUT, None), TIMEOUT);
         assert_eq!(request_timeout(TIMEOUT, Some(Duration::MAX)), window);

@@ -1,16 +1,15 @@
-//! A call: one request of the client, its options, and the way to send it.
+//! A call: one client request with its options.
 //!
-//! Every verb of the client returns a [`Call`]. What differs between them is the [`Request`]
-//! inside: it says what is sent and what comes back. To add a group of verbs:
+//! Every operation of the client returns a [`Call`]. The [`Request`] inside it defines what is sent
+//! and what is returned. To add a group of operations:
 //!
-//! 1. In a file of its own, write the group: a struct that holds a [`Client`], and a method for
-//!    each verb that returns `Call::new(&self.client, request)`.
-//! 2. Implement [`Request`] for each request, by one of the three ways to send: `Inner::read` for
-//!    what may be asked again, `Inner::apply_once` for a write that must be applied once, and
-//!    `Inner::change` for a change that does no harm when it is done twice.
-//! 3. Options of one verb are methods in an `impl Call<TheRequest>`.
-//! 4. Add the module and its exports to `mod.rs`, and the method of [`Client`] that returns the group
-//!    to `verbs.rs`.
+//! 1. In a new file, write a struct that holds a [`Client`]. Give it a method for each operation
+//!    that returns `Call::new(&self.client, request)`.
+//! 2. Implement [`Request`] for each request. Use `Inner::read` for a read, `Inner::apply_once` for
+//!    a write that must be deduplicated, and `Inner::change` for an idempotent change.
+//! 3. Add the options of an operation as methods in `impl Call<TheRequest>`.
+//! 4. Add the module and its exports to `mod.rs`. Add the method of [`Client`] that returns the
+//!    group to `operations.rs`.
 
 use std::fmt::Debug;
 use std::future::{Future, IntoFuture};
@@ -71,7 +70,7 @@ impl<R: Request> IntoFuture for Call<R> {
     }
 }
 
-/// The error of a response that belongs to another request.
+/// Returns the error for a response whose type does not match the request.
 pub(super) fn unexpected(response: &impl Debug) -> Error {
     let reason = format!("the node answered {response:?}, which is not what was asked");
     Error::Unknown { reason }

@@ -1,9 +1,9 @@
-//! One connection to one node, shared by every task that talks to it.
+//! A connection to one node, shared by all tasks of a client.
 //!
-//! tarpc matches answers to calls; what is added here is knowing when a connection is of no use:
-//! when it was cut, and also when it stays open and silent (a stopped process, a network that
-//! swallows packets). A call that ran into its timeout while nothing at all was heard on the
-//! connection retires it, and the next call opens a new one.
+//! tarpc matches responses to calls. This module adds the detection of dead connections: those that
+//! were closed, and those that stay open but silent, as with a stopped process or a network that
+//! drops packets. If a call times out and no response at all has arrived since it was sent, the
+//! connection is retired. The next call opens a new one.
 
 use std::io;
 use std::ops::Deref;
@@ -15,95 +15,96 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use super::gathering::Gatherings;
+use super::batcher::Batchers;
 use super::retry::AttemptError;
 use crate::rpc::api::StoreClient;
 use crate::rpc::transport::{ConnectError, ConnectOptions, StoreConnection, connect_store};
 use crate::types::{ClusterId, NodeId, RequestError};
 
-/// Most calls in flight on one connection; more wait here, where it is certain that they were
-/// not sent. Below the number of calls a node admits on one connection.
+/// Maximum number of calls in flight on one connection. Further calls wait in the client, where
+/// they are known not to have been sent. The limit is below the node's limit per connection.
 pub(super) const CONNECTION_CALLS_MAX: usize = 1_000;
 
-/// When to come back after a node that takes no more calls on a connection.
+/// The retry delay after a node has throttled a call on this connection.
 const THROTTLED_RETRY_MS: u64 = 20;
 
 /// An open connection.
 #[derive(Debug)]
 pub(super) struct Connection {
     inner: StoreConnection,
-    gatherings: Gatherings,
-    /// The runtime that it was made on, and ends with.
+    batchers: Batchers,
+    /// The runtime on which the connection was opened. The connection closes when it shuts down.
     runtime: Handle,
-    room: Semaphore,
-    /// The requests under way on all connections of the client.
-    under_way: Arc<AtomicUsize>,
+    permits: Semaphore,
+    /// The number of requests in flight on all connections of the client.
+    in_flight: Arc<AtomicUsize>,
     retired: AtomicBool,
     opened: Instant,
-    /// When something was last heard, in microseconds after `opened`.
-    last_heard_us: AtomicU64,
+    /// When the last response arrived, in microseconds after `opened`.
+    last_response_us: AtomicU64,
 }
 
 impl Connection {
-    /// Connects to `HOST:PORT`, to whichever cluster is there unless one is named.
+    /// Connects to `HOST:PORT`. Any cluster is accepted unless `options` specifies a cluster ID.
     pub(super) async fn open(
         address: &str,
         options: &ConnectOptions,
-        under_way: Arc<AtomicUsize>,
+        in_flight: Arc<AtomicUsize>,
     ) -> Result<Self, ConnectError> {
         let inner = connect_store(address, options).await?;
         Ok(Self {
             inner,
-            gatherings: Gatherings::default(),
+            batchers: Batchers::default(),
             runtime: Handle::current(),
-            room: Semaphore::new(CONNECTION_CALLS_MAX),
-            under_way,
+            permits: Semaphore::new(CONNECTION_CALLS_MAX),
+            in_flight,
             retired: AtomicBool::new(false),
             opened: Instant::now(),
-            last_heard_us: AtomicU64::new(0),
+            last_response_us: AtomicU64::new(0),
         })
     }
 
-    /// Whether a call can be sent over it, as far as is known.
+    /// Returns whether the connection is usable, as far as is known.
     pub(super) fn is_open(&self) -> bool {
         !self.retired.load(Ordering::Relaxed) && !self.inner.is_closed()
     }
 
-    /// The node at the other end.
+    /// Returns the ID of the connected node.
     pub(super) fn node_id(&self) -> NodeId {
         self.inner.identity.node_id
     }
 
-    /// The replicated time at the other end when the connection was made, in milliseconds.
+    /// Returns the node's replicated time at the handshake, in milliseconds.
     pub(super) fn time_ms(&self) -> u64 {
         self.inner.time_ms
     }
 
-    /// The cluster at the other end.
+    /// Returns the ID of the connected node's cluster.
     pub(super) fn cluster_id(&self) -> ClusterId {
         self.inner.identity.cluster_id
     }
 
-    /// Makes calls.
+    /// Returns the RPC client.
     pub(super) fn calls(&self) -> &StoreClient {
         &self.inner.client
     }
 
-    /// Waits for room for one more request; hold the answer as long as the request lasts.
-    pub(super) async fn room(&self) -> Room<'_> {
-        let permit = self.room.acquire().await.expect("this semaphore is never closed");
-        self.under_way.fetch_add(1, Ordering::Relaxed);
-        Room { _permit: permit, under_way: &self.under_way }
+    /// Waits for a permit for one more request. The caller holds it until the request completes.
+    pub(super) async fn acquire_permit(&self) -> RequestPermit<'_> {
+        let permit = self.permits.acquire().await.expect("this semaphore is never closed");
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+        RequestPermit { _permit: permit, in_flight: &self.in_flight }
     }
 
-    /// Something came back.
-    pub(super) fn heard(&self) {
-        self.last_heard_us.store(self.age_us(Instant::now()), Ordering::Relaxed);
+    /// Records that a response has arrived.
+    pub(super) fn note_response(&self) {
+        self.last_response_us.store(self.age_us(Instant::now()), Ordering::Relaxed);
     }
 
-    /// A call sent at `since` ran into its timeout.
-    pub(super) fn kept_silent_since(&self, since: Instant) {
-        if self.last_heard_us.load(Ordering::Relaxed) <= self.age_us(since) {
+    /// Handles the timeout of a call sent at `since`: retires the connection unless a response has
+    /// arrived since then.
+    pub(super) fn retire_if_silent_since(&self, since: Instant) {
+        if self.last_response_us.load(Ordering::Relaxed) <= self.age_us(since) {
             self.retired.store(true, Ordering::Relaxed);
         }
     }
@@ -113,20 +114,20 @@ impl Connection {
     }
 }
 
-/// The room of one request.
+/// The permit of one request in flight.
 #[derive(Debug)]
-pub(super) struct Room<'a> {
+pub(super) struct RequestPermit<'a> {
     _permit: SemaphorePermit<'a>,
-    under_way: &'a AtomicUsize,
+    in_flight: &'a AtomicUsize,
 }
 
-impl Drop for Room<'_> {
+impl Drop for RequestPermit<'_> {
     fn drop(&mut self) {
-        self.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// A connection, as one request uses it.
+/// A request's handle to a connection.
 #[derive(Clone, Debug)]
 pub(super) struct Store(Arc<Connection>);
 
@@ -135,20 +136,21 @@ impl Store {
         Self(Arc::clone(connection))
     }
 
-    /// What gathers on the connection.
-    pub(super) fn gatherings(&self) -> &Gatherings {
-        &self.0.gatherings
+    /// Returns the connection's batchers.
+    pub(super) fn batchers(&self) -> &Batchers {
+        &self.0.batchers
     }
 
-    /// Runs a task for as long as the connection can live, whoever needs it first.
+    /// Spawns a task on the connection's runtime, so that it does not depend on the caller's
+    /// runtime.
     #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         drop(self.0.runtime.spawn(task));
     }
 
-    /// Whether the client has no other request under way.
-    pub(super) fn is_lone(&self) -> bool {
-        self.0.under_way.load(Ordering::Relaxed) <= 1
+    /// Returns whether the client has no other request in flight.
+    pub(super) fn is_only_request(&self) -> bool {
+        self.0.in_flight.load(Ordering::Relaxed) <= 1
     }
 }
 
@@ -160,10 +162,10 @@ impl Deref for Store {
     }
 }
 
-/// What a call that tarpc could not answer means.
+/// Classifies a tarpc error.
 pub(super) fn attempt_error(address: &str, error: &RpcError) -> AttemptError {
     match error {
-        // The transport refuses only what does not fit a frame; nothing of it was sent.
+        // The transport only rejects a message that does not fit in a frame, and sends none of it.
         RpcError::Send(source) => AttemptError::Unsendable { reason: source.to_string() },
         RpcError::Server(error) => match error.kind {
             io::ErrorKind::WouldBlock => AttemptError::Refused(RequestError::Overloaded {
@@ -183,7 +185,7 @@ pub(super) fn attempt_error(address: &str, error: &RpcError) -> AttemptError {
         RpcError::DeadlineExceeded => {
             AttemptError::Lost { reason: format!("{address}: no answer in time") }
         }
-        // Whether the call was sent before the connection ended is not known.
+        // It is unknown whether the call was sent before the connection closed.
         RpcError::Shutdown | RpcError::Channel(_) => {
             AttemptError::Lost { reason: format!("{address}: the connection was cut") }
         }

@@ -61,7 +61,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The value cannot be represented in JSON.
+    /// Fails if the value cannot be serialized as JSON.
     #[cfg(feature = "json")]
     pub fn put_json<T: serde::Serialize + ?Sized>(
         &self,

@@ -1,4 +1,4 @@
-//! Which endpoint a client talks to, and the connections to it.
+//! The client's current endpoint, and the connections to it.
 
 use tokio::time::{Instant, timeout_at};
 

@@ -1,8 +1,12 @@
-//! What a call of the client can end in, apart from its answer.
+//! The errors of client requests.
 //!
-//! The one distinction everything rests on: [`Error::Failed`] means that the request was **not**
-//! applied and that nothing still on its way can apply it; [`Error::Applied`] that it was, once, and
-//! only the answer is lost; [`Error::Unknown`] that nobody knows. Whatever is ambiguous is `Unknown`, also when success or failure is far more likely.
+//! The variants of [`Error`] differ in what they say about the outcome:
+//!
+//! - [`Error::Failed`]: the request was **not** applied, and no attempt still in flight can apply
+//!   it.
+//! - [`Error::Applied`]: it was applied exactly once, and only the response is lost.
+//! - [`Error::Unknown`]: it may or may not be applied. Every ambiguous case is `Unknown`, even if
+//!   success or failure is far more likely.
 
 use crate::types::{OperationError, WatchEnd};
 
@@ -48,7 +52,7 @@ pub enum Failure {
     /// The request is invalid.
     #[error("invalid request: {reason}")]
     Invalid {
-        /// What to change.
+        /// What is wrong with the request.
         reason: String,
     },
     /// The user lacks a required permission.
@@ -101,7 +105,7 @@ impl Error {
 impl From<OperationError> for Error {
     fn from(error: OperationError) -> Self {
         Self::Failed(match error {
-            // Whether the node or the state machine said it makes no difference to the caller.
+            // The caller need not know whether the node or the state machine denied the request.
             OperationError::PermissionDenied { reason } => Failure::PermissionDenied { reason },
             OperationError::ResponseNotKept { revision } => return Self::Applied { revision },
             error => Failure::Operation(error),

@@ -1,10 +1,9 @@
-//! Following the leader.
+//! Tracks the leader.
 //!
-//! Any node takes any request; what needs the leader travels on from there. Going to the leader
-//! at once saves that way. A client with several endpoints therefore asks now and then who leads,
-//! and prefers the leader's endpoint when it is among its own. This is an optimisation only:
-//! nothing depends on the answer being right, and a client never talks to an address it was not
-//! given.
+//! Every node accepts every request, and forwards it to the leader if necessary. Sending it to the
+//! leader directly saves that hop. A client with several endpoints therefore polls for the leader,
+//! and prefers it if it is one of those endpoints. This is only an optimization: correctness does
+//! not depend on it, and a client never connects to an address that it was not given.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,23 +16,24 @@ use super::handle::{Client, Inner};
 use crate::entropy;
 use crate::types::NodeId;
 
-/// How often to look when nothing happens. Jitter takes up to half.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// The normal polling interval. Jitter shortens it by up to half.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How soon to look again after an endpoint failed, and while no leader is found.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// The polling interval after an endpoint has failed, and while no leader is found.
+const POLL_RETRY: Duration = Duration::from_millis(200);
 
-/// How long one node may take to say who leads.
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for querying one node for the leader.
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Starts following in the background, until the last clone of the client is dropped.
+    /// Starts tracking the leader in the background, until the last clone of the client is dropped.
     #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     pub(super) fn follow(&self) {
         if self.inner.follow_leader && self.inner.pool.len() > 1 {
-            let task = tokio::spawn(follow(Arc::downgrade(&self.inner), self.inner.pool.left()));
+            let task =
+                tokio::spawn(follow(Arc::downgrade(&self.inner), self.inner.pool.failovers()));
             let started = self.inner.follower.set(task.abort_handle());
-            debug_assert!(started.is_ok(), "a client starts following once, when it is made");
+            debug_assert!(started.is_ok(), "a client starts following once, when it is built");
         }
     }
 
@@ -44,18 +44,18 @@ impl Client {
     }
 }
 
-/// Holds the client only while it asks, so that dropping the client ends this.
-async fn follow(client: Weak<Inner>, left: Arc<Notify>) {
+/// Holds a strong reference only during a poll, so that dropping the client stops this task.
+async fn follow(client: Weak<Inner>, failovers: Arc<Notify>) {
     loop {
         let Some(inner) = client.upgrade() else { return };
         let found = inner.find_leader().await;
         drop(inner);
         let jitter = 1.0 - entropy::draw::<f64>() / 2.0;
         if !found {
-            sleep(LOOK_AGAIN.mul_f64(jitter)).await;
-        } else if timeout(LOOK_EVERY.mul_f64(jitter), left.notified()).await.is_ok() {
-            // Let those who found the endpoint failing go on elsewhere first.
-            sleep(LOOK_AGAIN.mul_f64(1.0 - jitter)).await;
+            sleep(POLL_RETRY.mul_f64(jitter)).await;
+        } else if timeout(POLL_INTERVAL.mul_f64(jitter), failovers.notified()).await.is_ok() {
+            // Let the requests that saw the failure fail over first.
+            sleep(POLL_RETRY.mul_f64(1.0 - jitter)).await;
         }
     }
 }
@@ -73,18 +73,19 @@ impl Inner {
     }
 
     async fn leader_as_seen_by(&self, endpoint: usize) -> Option<NodeId> {
-        let ask = |store: Store, context| async move { store.status(context).await };
-        self.ask(endpoint, ASK_TIMEOUT, ask).await.ok()?.leader_id
+        let send = |store: Store, context| async move { store.status(context).await };
+        self.send_to(endpoint, POLL_TIMEOUT, send).await.ok()?.leader_id
     }
 
-    /// Prefers the endpoint of `leader`; connects to one endpoint after the other until it is
-    /// found. It must confirm that it leads: a leader without a quorum keeps its minority's trust.
+    /// Connects to each endpoint in turn until it finds `leader`, and prefers that endpoint. The
+    /// node must confirm that it is the leader, because a minority may still report a leader that
+    /// has lost its quorum.
     async fn move_to(&self, leader: NodeId) -> bool {
-        // Where it was last seen comes first, then all the others.
+        // Try the leader's last known endpoint first.
         let seen = self.pool.endpoint_of(leader);
         for endpoint in seen.into_iter().chain(0..self.pool.len()) {
-            // An endpoint that cannot be reached is not where requests should go now.
-            let connected = timeout(ASK_TIMEOUT, self.pool.connection(endpoint)).await;
+            // An unreachable endpoint must not become the preferred one.
+            let connected = timeout(POLL_TIMEOUT, self.pool.connection(endpoint)).await;
             if matches!(&connected, Ok(Ok(connection)) if connection.node_id() == leader) {
                 let leads = self.leader_as_seen_by(endpoint).await == Some(leader);
                 if leads {

@@ -1,4 +1,4 @@
-//! The client's handle, and what its clones share.
+//! The client handle, and the state that its clones share.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use tokio::task::AbortHandle;
 use super::pool::Pool;
 use super::scope::Scope;
 use super::session::Sessions;
-use super::watch::shared::Watches;
+use super::watch::handle::Watches;
 use crate::types::limits::RETRY_WINDOW_MS;
 
 /// A client of a cluster. Cheap to clone; the connections close when the last clone is dropped.
@@ -18,15 +18,16 @@ pub struct Client {
     pub(super) scope: Scope,
 }
 
-/// What the clones of a client share.
+/// The state that the clones of a client share.
 #[derive(Debug)]
 pub(super) struct Inner {
     pub(super) pool: Arc<Pool>,
     pub(super) sessions: Sessions,
-    /// For writes that may take long: the others would wait until the oldest of them has ended.
+    /// Separate sessions for slow writes. In the same session, a slow write would hold back the
+    /// window of the others.
     pub(super) long_sessions: Sessions,
     pub(super) watches: Watches,
-    /// How long a request may take that does not say it itself.
+    /// The default request timeout.
     pub(super) timeout: Duration,
     pub(super) attempt_timeout: Duration,
     pub(super) follow_leader: bool,
@@ -42,7 +43,8 @@ impl Drop for Inner {
     }
 }
 
-/// The timeout of a request that asked for `own`. Beyond the window, retries are not recognised.
+/// Returns a request's effective timeout. It is capped at the retry window, beyond which retries
+/// are not deduplicated.
 pub(super) fn request_timeout(default: Duration, own: Option<Duration>) -> Duration {
     own.unwrap_or(default).min(Duration::from_millis(RETRY_WINDOW_MS))
 }

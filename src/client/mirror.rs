@@ -1,4 +1,4 @@
-//! A copy of some keys that follows the store, for whoever reads them all the time.
+//! A client-side copy of a key range that a watch keeps current, for keys that are read often.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use super::handle::{Client, request_timeout};
 use super::watch::{Changes, Listed, Watch, WatchKeys};
 use crate::types::{KeyRange, KeyValue, WatchEnd, WatchEvent};
 
-/// The first wait for a node that has not come as far as was asked for; doubles up to
-/// [`ASK_AGAIN_MAX`].
-const ASK_AGAIN_MIN: Duration = Duration::from_millis(1);
+/// The initial delay between progress requests while the mirror is behind the requested revision.
+/// It doubles up to [`PROGRESS_RETRY_MAX`].
+const PROGRESS_RETRY_MIN: Duration = Duration::from_millis(1);
 
-/// The longest such wait.
-const ASK_AGAIN_MAX: Duration = Duration::from_millis(100);
+/// The maximum delay between progress requests.
+const PROGRESS_RETRY_MAX: Duration = Duration::from_millis(100);
 
 /// The request type of [`Client::mirror`].
 #[derive(Clone, Debug)]
@@ -43,24 +43,24 @@ pub struct Mirrored {
     pub pairs: BTreeMap<Bytes, KeyValue>,
     /// The revision up to which all changes are included.
     pub revision: u64,
-    /// The main revision at which the pairs last changed, as far as the mirror knows: that of the
-    /// list when they have not changed since.
+    /// The main revision of the last known change to the pairs, or that of the listing if they have
+    /// not changed since.
     changed_revision: u64,
 }
 
-/// What a mirror holds at present, or why it ended.
-type Present = Result<Arc<Mirrored>, Error>;
+/// The current contents of a mirror, or the error that stopped it.
+type Current = Result<Arc<Mirrored>, Error>;
 
 /// An in-process cache of a set of keys. It is updated by whole revisions and may lag behind the
 /// store; [`reach`](Self::reach) waits for a revision. All keys and values are held in memory.
 #[derive(Debug)]
 pub struct Mirror {
-    present: watch::Receiver<Present>,
-    /// The revision of the last change that [`changed`](Self::changed) has returned; at first, of
-    /// the list.
+    current: watch::Receiver<Current>,
+    /// The revision of the last change that [`changed`](Self::changed) has returned. Initially it
+    /// is that of the listing.
     returned_revision: u64,
-    /// Asks the task for progress.
-    ask: watch::Sender<()>,
+    /// Makes the task request a progress notification.
+    request_progress: watch::Sender<()>,
     task: AbortHandle,
     timeout: Duration,
 }
@@ -69,9 +69,9 @@ impl Mirror {
     /// Returns the current contents of the mirror.
     ///
     /// # Errors
-    /// The mirror has stopped because the user lacks read permission.
+    /// Fails if the mirror has stopped, for example because the user lacks read permission.
     pub fn get(&self) -> Result<Arc<Mirrored>, Error> {
-        self.present.borrow().clone()
+        self.current.borrow().clone()
     }
 
     /// Waits until the keys have changed since this method last returned, and returns them. Changes
@@ -81,9 +81,9 @@ impl Mirror {
     /// As for [`get`](Self::get).
     pub async fn changed(&mut self) -> Result<Arc<Mirrored>, Error> {
         loop {
-            // An error means that the task has ended; what it left says why.
-            let has_ended = self.present.changed().await.is_err();
-            let known = self.present.borrow_and_update().clone()?;
+            // An error means that the task has stopped. Its last value holds the cause.
+            let has_ended = self.current.changed().await.is_err();
+            let known = self.current.borrow_and_update().clone()?;
             if has_ended || known.changed_revision > self.returned_revision {
                 self.returned_revision = known.changed_revision;
                 return Ok(known);
@@ -121,10 +121,10 @@ impl Mirror {
     /// As for [`get`](Self::get), or the client's timeout has passed.
     pub async fn reach(&self, revision: u64) -> Result<Arc<Mirrored>, Error> {
         let deadline = Instant::now() + self.timeout;
-        let mut present = self.present.clone();
-        let mut wait = ASK_AGAIN_MIN;
+        let mut current = self.current.clone();
+        let mut wait = PROGRESS_RETRY_MIN;
         loop {
-            let known = present.borrow_and_update().clone()?;
+            let known = current.borrow_and_update().clone()?;
             if known.revision >= revision {
                 return Ok(known);
             }
@@ -133,10 +133,10 @@ impl Mirror {
                     format!("the mirror is at revision {}, not at {revision}", known.revision);
                 return Err(Failure::Unavailable { reason }.into());
             }
-            self.ask.send_replace(());
-            // An error means that the task has ended; what it left says why.
-            let _ = timeout_at(deadline.min(Instant::now() + wait), present.changed()).await;
-            wait = (wait * 2).min(ASK_AGAIN_MAX);
+            self.request_progress.send_replace(());
+            // An error means that the task has stopped. Its last value holds the cause.
+            let _ = timeout_at(deadline.min(Instant::now() + wait), current.changed()).await;
+            wait = (wait * 2).min(PROGRESS_RETRY_MAX);
         }
     }
 }
@@ -154,13 +154,13 @@ impl Request for ReadMirror {
     async fn send(self, client: &Client, timeout: Duration) -> Result<Mirror, Error> {
         let listed = list(client, &self.range, timeout).await?;
         let returned_revision = listed.revision;
-        let (present, seen) = watch::channel(Ok(Arc::new(mirrored(&listed))));
-        let (ask, asked) = watch::channel(());
+        let (current, seen) = watch::channel(Ok(Arc::new(mirrored(&listed))));
+        let (request_progress, progress_requests) = watch::channel(());
         let range = self.range;
-        let task = Follower { client: client.clone(), range, timeout, present, asked };
+        let task = Updater { client: client.clone(), range, timeout, current, progress_requests };
         let task = tokio::spawn(task.follow(listed.watch)).abort_handle();
         let timeout = request_timeout(client.inner.timeout, Some(timeout));
-        Ok(Mirror { present: seen, returned_revision, ask, task, timeout })
+        Ok(Mirror { current: seen, returned_revision, request_progress, task, timeout })
     }
 }
 
@@ -173,76 +173,76 @@ fn mirrored(listed: &Listed) -> Mirrored {
     Mirrored { pairs, revision: listed.revision, changed_revision: listed.revision }
 }
 
-/// The task that follows the store.
-struct Follower {
+/// The task that applies watch events to the mirror.
+struct Updater {
     client: Client,
     range: KeyRange,
     timeout: Duration,
-    present: watch::Sender<Present>,
-    asked: watch::Receiver<()>,
+    current: watch::Sender<Current>,
+    progress_requests: watch::Receiver<()>,
 }
 
-impl Follower {
+impl Updater {
     async fn follow(mut self, mut watch: Watch) {
-        let mut part = Vec::new();
+        let mut incomplete = Vec::new();
         loop {
             let next = tokio::select! {
                 next = watch.next() => next,
-                Ok(()) = self.asked.changed() => {
+                Ok(()) = self.progress_requests.changed() => {
                     watch.ask_progress();
                     continue;
                 }
             };
             match next {
                 Ok(mut changes) => {
-                    part.append(&mut changes.events);
-                    changes.events = std::mem::take(&mut part);
-                    part = self.take(changes);
+                    incomplete.append(&mut changes.events);
+                    changes.events = std::mem::take(&mut incomplete);
+                    incomplete = self.apply(changes);
                 }
                 Err(Error::Failed(Failure::WatchEnded(WatchEnd::Compacted { .. }))) => {
-                    part.clear();
-                    watch = match self.list_anew().await {
+                    incomplete.clear();
+                    watch = match self.relist().await {
                         Ok(watch) => watch,
-                        Err(error) => return drop(self.present.send_replace(Err(error))),
+                        Err(error) => return drop(self.current.send_replace(Err(error))),
                     };
                 }
-                Err(error) => return drop(self.present.send_replace(Err(error))),
+                Err(error) => return drop(self.current.send_replace(Err(error))),
             }
         }
     }
 
-    /// Takes whole revisions over. Returns the events of one that goes on.
-    fn take(&self, changes: Changes) -> Vec<WatchEvent> {
+    /// Applies the complete revisions. Returns the events of a trailing incomplete revision.
+    fn apply(&self, changes: Changes) -> Vec<WatchEvent> {
         let Changes { events, revision } = changes;
-        let is_whole = |event: &WatchEvent| event.kv.mod_revision <= revision;
-        let (whole, part): (Vec<_>, Vec<_>) = events.into_iter().partition(is_whole);
-        self.present.send_if_modified(|present| {
-            let Ok(mirrored) = present else { return false };
+        let is_complete = |event: &WatchEvent| event.kv.mod_revision <= revision;
+        let (complete, incomplete): (Vec<_>, Vec<_>) = events.into_iter().partition(is_complete);
+        self.current.send_if_modified(|current| {
+            let Ok(mirrored) = current else { return false };
             let mirrored = Arc::make_mut(mirrored);
-            let is_news = !whole.is_empty() || mirrored.revision < revision;
+            let has_changed = !complete.is_empty() || mirrored.revision < revision;
             mirrored.revision = mirrored.revision.max(revision);
-            for event in whole {
+            for event in complete {
                 mirrored.changed_revision = mirrored.changed_revision.max(event.kv.mod_revision);
                 match event.is_delete {
                     true => drop(mirrored.pairs.remove(&event.kv.key)),
                     false => drop(mirrored.pairs.insert(event.kv.key.clone(), event.kv)),
                 }
             }
-            is_news
+            has_changed
         });
-        part
+        incomplete
     }
 
-    /// The history that the mirror lacks is gone: it begins again with all keys.
-    async fn list_anew(&self) -> Result<Watch, Error> {
+    /// Lists all keys again, because the revisions that the mirror needs were compacted.
+    async fn relist(&self) -> Result<Watch, Error> {
         loop {
             match list(&self.client, &self.range, self.timeout).await {
                 Ok(listed) => {
-                    drop(self.present.send_replace(Ok(Arc::new(mirrored(&listed)))));
+                    drop(self.current.send_replace(Ok(Arc::new(mirrored(&listed)))));
                     return Ok(listed.watch);
                 }
                 Err(Error::Failed(Failure::Unavailable { .. } | Failure::Overloaded)) => {
-                    sleep(ASK_AGAIN_MAX).await;
+                    sleep(PROGRESS_RETRY_MAX).await;
                 }
                 Err(error) => return Err(error),
             }

@@ -17,15 +17,15 @@
 //! let pair = client.get("config/color").await?.expect("it was just put");
 //! assert_eq!(pair.value, "blue");
 //!
-//! // Change it only if nobody else did since.
+//! // Compare and swap: change the key only if it was not modified since it was read.
 //! let txn = Txn::new()
 //!     .when([Condition::mod_revision("config/color").equals(pair.mod_revision)])
 //!     .then([Step::put("config/color", "green")])
 //!     .or_else([Step::get("config/color")]);
-//! let answer = client.txn(txn).await?;
-//! println!("changed: {}", answer.succeeded);
+//! let response = client.txn(txn).await?;
+//! println!("changed: {}", response.succeeded);
 //!
-//! // A long range, page by page, at one moment of the store.
+//! // Read a large range in pages, all at one revision.
 //! let mut pages = client.prefix("config/").pages();
 //! while let Some(page) = pages.next().await? {
 //!     for pair in page.kvs {
@@ -46,6 +46,8 @@
 //! - Dropping a request in flight leaves its outcome unknown, as with [`Error::Unknown`].
 
 mod access;
+mod batch;
+mod batcher;
 mod builder;
 mod call;
 mod cluster;
@@ -55,7 +57,6 @@ mod deprecated;
 mod endpoints;
 mod error;
 mod follow;
-mod gathering;
 mod handle;
 mod hedge;
 #[cfg(feature = "cli")]
@@ -63,16 +64,15 @@ mod import;
 mod lease;
 mod lock;
 mod mirror;
+mod operations;
 mod pool;
 mod read;
 mod retry;
 mod scope;
 mod send;
 mod session;
-mod sharing;
 mod snapshot;
 mod txn;
-mod verbs;
 mod watch;
 mod write;
 

@@ -1,16 +1,16 @@
 //! The endpoints and the connections to them.
 //!
-//! All requests go to one endpoint, the *preferred* one, over a fixed small number of
-//! connections: with many requests in flight on few connections, frames are gathered into few
-//! writes. When the preferred endpoint fails, the first request to notice moves the preference on
-//! for everybody.
+//! All requests go to one endpoint, the *preferred* one, over a small fixed number of connections.
+//! With many requests in flight on few connections, frames are coalesced into few writes. When the
+//! preferred endpoint fails, the first request to notice fails over for the whole client.
 //!
 //! Invariants:
-//! - One connection is opened at a time for each place, by a task of its own, whoever waits for it: a
-//!   caller that stops waiting stops nobody else. A failed endpoint is not tried again until its backoff
-//!   passed; whoever asks meanwhile gets the last error.
-//! - A connection that is known to be cut is never handed out.
-//! - Every connection is to the cluster of the first one. A write that was sent to one cluster
+//! - Each slot opens one connection at a time, in a separate task, so a caller that stops waiting
+//!   does not block the others.
+//! - A failed endpoint is not tried again until its backoff has elapsed. Until then, callers get
+//!   the last error.
+//! - A connection that is known to be closed is never returned.
+//! - All connections go to the same cluster as the first one. A write that was sent to one cluster
 //!   and retried at another would be applied by both.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -28,11 +28,10 @@ use crate::rpc::transport::{ConnectError, ConnectOptions, HandshakeError, Refusa
 use crate::types::limits::SHARING_MAX;
 use crate::types::{ClusterId, NodeId};
 
-/// The wait before an endpoint that could not be reached is tried again; doubles up to
-/// [`RECONNECT_MAX`].
+/// The initial backoff for an unreachable endpoint. It doubles up to [`RECONNECT_MAX`].
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 
-/// The longest such wait.
+/// The maximum backoff.
 const RECONNECT_MAX: Duration = Duration::from_secs(1);
 
 /// Every endpoint of a client.
@@ -40,15 +39,15 @@ const RECONNECT_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Pool {
     endpoints: Vec<Endpoint>,
     preferred: AtomicUsize,
-    /// Told when the preferred endpoint was given up.
-    left: Arc<Notify>,
+    /// Notified when a request fails over from an endpoint.
+    failovers: Arc<Notify>,
     /// The cluster of the first connection.
     cluster_id: OnceLock<ClusterId>,
-    /// The latest replicated time that a connection began with, in milliseconds.
+    /// The latest replicated time that a node has reported, in milliseconds.
     time_ms: AtomicU64,
-    /// The requests under way on all connections.
-    under_way: Arc<AtomicUsize>,
-    /// How to connect; the cluster is not known yet.
+    /// The number of requests in flight on all connections.
+    in_flight: Arc<AtomicUsize>,
+    /// The connection options, without the cluster ID, which is learned later.
     options: ConnectOptions,
     rejections: Rejections,
 }
@@ -57,23 +56,23 @@ pub(super) struct Pool {
 #[derive(Debug)]
 struct Endpoint {
     address: String,
-    places: Vec<Place>,
-    next_place: AtomicUsize,
-    /// The node behind it; 0 = not known.
+    slots: Vec<Slot>,
+    next_slot: AtomicUsize,
+    /// The ID of the node at this endpoint, or 0 if it is unknown.
     node_id: AtomicU64,
 }
 
-/// Room for one connection.
+/// A slot for one connection.
 #[derive(Debug, Default)]
-struct Place {
+struct Slot {
     connection: RwLock<Option<Arc<Connection>>>,
     opening: Mutex<Opening>,
 }
 
-/// How opening a connection went so far.
+/// The state of the attempts to open a slot's connection.
 #[derive(Debug, Default)]
 struct Opening {
-    /// Closed when the task that opens the connection has ended.
+    /// Closed when the task that opens the connection has finished.
     ended: Option<watch::Receiver<()>>,
     failures: u32,
     not_before: Option<Instant>,
@@ -84,7 +83,7 @@ struct Opening {
 #[derive(Debug)]
 pub(super) struct NotOpened {
     pub(super) reason: String,
-    /// What the node said, if one answered.
+    /// The node's reason, if it refused the handshake.
     pub(super) refusal: Option<Refusal>,
 }
 
@@ -100,21 +99,21 @@ impl From<ConnectError> for NotOpened {
 }
 
 impl Pool {
-    /// No connection yet. `addresses` is not empty.
+    /// Creates a pool without connections. `addresses` must not be empty.
     pub(super) fn new(addresses: Vec<String>, connections: usize, options: ConnectOptions) -> Self {
         let endpoint = |address| Endpoint {
             address,
-            places: (0..connections).map(|_| Place::default()).collect(),
-            next_place: AtomicUsize::new(0),
+            slots: (0..connections).map(|_| Slot::default()).collect(),
+            next_slot: AtomicUsize::new(0),
             node_id: AtomicU64::new(0),
         };
         Self {
             endpoints: addresses.into_iter().map(endpoint).collect(),
             preferred: AtomicUsize::new(0),
-            left: Arc::new(Notify::new()),
+            failovers: Arc::new(Notify::new()),
             cluster_id: OnceLock::new(),
             time_ms: AtomicU64::new(0),
-            under_way: Arc::new(AtomicUsize::new(0)),
+            in_flight: Arc::new(AtomicUsize::new(0)),
             options,
             rejections: Rejections::default(),
         }
@@ -130,97 +129,98 @@ impl Pool {
         self.rejections.accepted(self.address(endpoint));
     }
 
-    /// The latest replicated time that a connection began with, in milliseconds.
+    /// Returns the latest replicated time that a node has reported, in milliseconds.
     pub(super) fn time_ms(&self) -> u64 {
         self.time_ms.load(Ordering::Relaxed)
     }
 
-    /// A node told its replicated time.
+    /// Records a replicated time that a node has reported.
     pub(super) fn note_time(&self, time_ms: u64) {
         self.time_ms.fetch_max(time_ms, Ordering::Relaxed);
     }
 
-    /// How many endpoints there are.
+    /// Returns the number of endpoints.
     pub(super) fn len(&self) -> usize {
         self.endpoints.len()
     }
 
-    /// The endpoint's `HOST:PORT`.
+    /// Returns the endpoint's `HOST:PORT`.
     pub(super) fn address(&self, endpoint: usize) -> &str {
         &self.endpoints[endpoint].address
     }
 
-    /// Where requests go.
+    /// Returns the endpoint to which requests are sent.
     pub(super) fn preferred(&self) -> usize {
         self.preferred.load(Ordering::Relaxed)
     }
 
-    /// Requests go there from now on.
+    /// Sends future requests to `endpoint`.
     pub(super) fn prefer(&self, endpoint: usize) {
         self.preferred.store(endpoint, Ordering::Relaxed);
     }
 
-    /// The endpoint failed: where to go instead. The preference moves only if it is still there.
-    pub(super) fn leave(&self, endpoint: usize) -> usize {
+    /// Reports that `endpoint` has failed, and returns the endpoint to use instead. The preference
+    /// changes only if `endpoint` is still the preferred one.
+    pub(super) fn fail_over(&self, endpoint: usize) -> usize {
         let next = (endpoint + 1) % self.endpoints.len();
         let moved =
             self.preferred.compare_exchange(endpoint, next, Ordering::Relaxed, Ordering::Relaxed);
-        for place in &self.endpoints[endpoint].places {
-            place.drop_what_is_of_no_use();
+        for slot in &self.endpoints[endpoint].slots {
+            slot.remove_if_closed();
         }
-        self.left.notify_one();
+        self.failovers.notify_one();
         moved.map_or_else(|preferred| preferred, |_| next)
     }
 
-    /// Told when an endpoint was left.
-    pub(super) fn left(&self) -> Arc<Notify> {
-        Arc::clone(&self.left)
+    /// Returns the signal that is notified on each failover.
+    pub(super) fn failovers(&self) -> Arc<Notify> {
+        Arc::clone(&self.failovers)
     }
 
-    /// The endpoint behind which `node` was last seen.
+    /// Returns the endpoint at which `node` was last seen.
     pub(super) fn endpoint_of(&self, node: NodeId) -> Option<usize> {
         self.endpoints.iter().position(|endpoint| endpoint.node_id.load(Ordering::Relaxed) == node)
     }
 
-    /// A connection to the endpoint: an open one, or a new one. The error says why there is none.
+    /// Returns an open connection to the endpoint, and connects if necessary.
     pub(super) async fn connection(
         self: &Arc<Self>,
         endpoint: usize,
     ) -> Result<Arc<Connection>, String> {
-        let Endpoint { places, next_place, .. } = &self.endpoints[endpoint];
-        let place = match places.len() {
+        let Endpoint { slots, next_slot, .. } = &self.endpoints[endpoint];
+        let slot = match slots.len() {
             1 => 0,
-            // What follows each other shares a connection, so that it can share a call.
-            places => next_place.fetch_add(1, Ordering::Relaxed) / SHARING_MAX % places,
+            // Consecutive requests use the same connection, so that they can be batched.
+            slots => next_slot.fetch_add(1, Ordering::Relaxed) / SHARING_MAX % slots,
         };
-        match places[place].open_connection() {
+        match slots[slot].open_connection() {
             Some(connection) => Ok(connection),
-            // Boxed: opening one is rare, and every request would carry room for it.
-            None => Box::pin(self.connection_in(endpoint, place)).await,
+            // Boxed, because this future is rarely needed and would enlarge that of every request.
+            None => Box::pin(self.connection_in(endpoint, slot)).await,
         }
     }
 
-    /// A connection to the endpoint that nobody else uses.
-    pub(super) async fn connect_apart(&self, endpoint: usize) -> Result<Connection, NotOpened> {
+    /// Opens a dedicated connection to the endpoint, outside the pool.
+    pub(super) async fn connect_dedicated(&self, endpoint: usize) -> Result<Connection, NotOpened> {
         self.open(&self.endpoints[endpoint]).await
     }
 
     /// Opens every connection to the endpoint.
     pub(super) async fn connect_all(self: &Arc<Self>, endpoint: usize) -> Result<(), String> {
-        for place in 0..self.endpoints[endpoint].places.len() {
-            self.connection_in(endpoint, place).await?;
+        for slot in 0..self.endpoints[endpoint].slots.len() {
+            self.connection_in(endpoint, slot).await?;
         }
         Ok(())
     }
 
-    /// The connection in one place, once it is open.
+    /// Returns the connection of one slot, and waits for it to open if necessary.
     #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     async fn connection_in(
         self: &Arc<Self>,
         endpoint: usize,
-        place: usize,
+        slot: usize,
     ) -> Result<Arc<Connection>, String> {
-        let waited_for = &self.endpoints[endpoint].places[place];
+        let waited_for = &self.endpoints[endpoint].slots[slot];
         let mut ended = {
             let mut opening = waited_for.opening();
             if let Some(connection) = waited_for.open_connection() {
@@ -239,43 +239,43 @@ impl Pool {
                     opening.ended = Some(ended.clone());
                     let pool = Arc::clone(self);
                     tokio::spawn(async move {
-                        pool.open_in(endpoint, place).await;
+                        pool.open_in(endpoint, slot).await;
                         drop(ends);
                     });
                     ended
                 }
             }
         };
-        // It only closes.
+        // The channel carries no values. It closes when the task has finished.
         let _ = ended.changed().await;
         waited_for.open_connection().ok_or_else(|| waited_for.opening().last_error.clone())
     }
 
-    /// Opens the connection in one place, and notes how that went.
-    async fn open_in(&self, endpoint: usize, place: usize) {
+    /// Opens the connection of one slot, and records the outcome.
+    async fn open_in(&self, endpoint: usize, slot: usize) {
         let endpoint = &self.endpoints[endpoint];
-        let place = &endpoint.places[place];
+        let slot = &endpoint.slots[slot];
         match self.open(endpoint).await {
             Ok(connection) => {
                 endpoint.node_id.store(connection.node_id(), Ordering::Relaxed);
-                let mut current = place.connection.write().unwrap_or_else(PoisonError::into_inner);
+                let mut current = slot.connection.write().unwrap_or_else(PoisonError::into_inner);
                 *current = Some(Arc::new(connection));
                 drop(current);
-                place.opening().succeeded(&endpoint.address);
+                slot.opening().succeeded(&endpoint.address);
             }
-            Err(error) => place.opening().failed(error.reason),
+            Err(error) => slot.opening().failed(error.reason),
         }
     }
 
     async fn open(&self, endpoint: &Endpoint) -> Result<Connection, NotOpened> {
         let cluster_id = self.cluster_id.get().copied();
         let options = ConnectOptions { cluster_id, ..self.options.clone() };
-        let under_way = Arc::clone(&self.under_way);
-        let connection = Connection::open(&endpoint.address, &options, under_way)
+        let in_flight = Arc::clone(&self.in_flight);
+        let connection = Connection::open(&endpoint.address, &options, in_flight)
             .await
             .inspect_err(|error| self.rejections.failed(&endpoint.address, Rejection::of(error)))?;
         self.rejections.accepted(&endpoint.address);
-        // Two first connections at once may have been to two clusters.
+        // Two concurrent first connections may have reached different clusters.
         let found = connection.cluster_id();
         let expected = *self.cluster_id.get_or_init(|| found);
         if found != expected {
@@ -290,8 +290,8 @@ impl Pool {
     }
 }
 
-impl Place {
-    /// Held for moments only.
+impl Slot {
+    /// This lock is only held briefly.
     fn opening(&self) -> MutexGuard<'_, Opening> {
         self.opening.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -301,8 +301,8 @@ impl Place {
         current.as_ref().filter(|connection| connection.is_open()).cloned()
     }
 
-    /// Gives a silent connection back once the last call on it has ended.
-    fn drop_what_is_of_no_use(&self) {
+    /// Removes a dead connection. It is freed when its last call has finished.
+    fn remove_if_closed(&self) {
         let mut current = self.connection.write().unwrap_or_else(PoisonError::into_inner);
         current.take_if(|connection| !connection.is_open());
     }
@@ -312,7 +312,7 @@ impl Opening {
     fn succeeded(&mut self, address: &str) {
         self.failures = 0;
         self.not_before = None;
-        // Read by whoever waited, and comes when the connection is gone again.
+        // A waiter reads this if the connection closes again before the waiter gets it.
         self.last_error = format!("{address}: the connection was cut");
     }
 
@@ -336,26 +336,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_caller_that_stops_waiting_stops_nobody_else() {
+    async fn a_stalled_caller_does_not_block_others_from_connecting() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound").to_string();
         let pool = Arc::new(Pool::new(vec![address], 1, ConnectOptions::default()));
-        // It begins to connect, and is neither polled again nor dropped.
+        // This caller starts to connect, and is then neither polled nor dropped.
         let mut frozen = Box::pin(pool.connection(0));
         assert!(frozen.as_mut().now_or_never().is_none());
-        let refuse = async { drop(listener.accept().await.expect("somebody connects")) };
+        let refuse = async { drop(listener.accept().await.expect("a connection")) };
         let (refused, ()) = tokio::join!(pool.connection(0), refuse);
         refused.expect_err("the other side hung up");
     }
 
     #[test]
-    fn only_the_first_to_leave_moves_the_preference() {
+    fn only_the_first_failover_changes_the_preferred_endpoint() {
         let pool = pool(3);
-        assert_eq!(pool.leave(0), 1);
-        assert_eq!(pool.leave(0), 1, "a second report about the same endpoint");
+        assert_eq!(pool.fail_over(0), 1);
+        assert_eq!(pool.fail_over(0), 1, "a second report about the same endpoint");
         assert_eq!(pool.preferred(), 1);
-        assert_eq!(pool.leave(1), 2);
-        assert_eq!(pool.leave(2), 0);
+        assert_eq!(pool.fail_over(1), 2);
+        assert_eq!(pool.fail_over(2), 0);
     }
 
     #[tokio::test]
@@ -365,9 +365,9 @@ mod tests {
         drop(listener);
         let pool = Arc::new(Pool::new(vec![address], 1, ConnectOptions::default()));
         let first = pool.connection(0).await.expect_err("nobody listens");
-        let failures = pool.endpoints[0].places[0].opening().failures;
+        let failures = pool.endpoints[0].slots[0].opening().failures;
         let second = pool.connection(0).await.expect_err("still nobody");
         assert_eq!((first, failures), (second, 1));
-        assert_eq!(pool.endpoints[0].places[0].opening().failures, 1);
+        assert_eq!(pool.endpoints[0].slots[0].opening().failures, 1);
     }
 }

@@ -1,4 +1,4 @@
-//! Reads: one key, a range, a long range in pages.
+//! Reads of a key, of a range, and of a range in pages.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::types::{
     KeyRange, KeyValue, OperationError, RangeRequest, RangeResponse, Sort, SortOrder, SortTarget,
 };
 
-/// Most pairs in one page, unless told. The size of one answer limits pages as well.
+/// The default page size, in key-value pairs. The maximum response size also limits a page.
 const PAGE_PAIRS: u64 = 1_000;
 
 /// Reads one key. Returned by [`Client::get`].
@@ -174,7 +174,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<RangeResponse, Error> {
         self.scope.enter_range(&mut request.range);
-        let send = |store: Store, context| store.share(context, request.clone());
+        let send = |store: Store, context| store.send_batched(context, request.clone());
         let mut response: RangeResponse = self.inner.read(timeout, send).await?;
         self.scope.leave(&mut response.kvs);
         Ok(response)
@@ -188,7 +188,7 @@ impl Client {
 #[derive(Debug)]
 pub struct Pages {
     range: Range,
-    /// Pairs still wanted; none = all.
+    /// The number of pairs left until the limit, or `None` without a limit.
     left: Option<u64>,
     next: Position,
 }
@@ -224,7 +224,7 @@ impl Pages {
         Ok(Some(page))
     }
 
-    /// The pages as a stream, which ends after an error.
+    /// Returns the pages as a stream, which ends after an error.
     pub fn into_stream(self) -> impl Stream<Item = Result<RangeResponse, Error>> + Send {
         try_unfold(
             self,
@@ -241,8 +241,8 @@ impl Pages {
             Some(OperationError::FutureRevision { .. })
         );
         if behind && request.serializable && matches!(self.next, Position::After { .. }) {
-            // Another node than the one of the first page, and it has not come that far yet. A
-            // linearizable read waits until it has.
+            // This node is not the one that served the first page, and has not reached its revision
+            // yet. A linearizable read waits until it has.
             let request = RangeRequest { serializable: false, ..request.clone() };
             return client.read_range(request, timeout).await;
         }
@@ -270,7 +270,7 @@ impl Pages {
     }
 }
 
-/// Only a range in key order can be read on from its last key.
+/// Checks the sort order. Only a range in key order can be continued from its last key.
 fn in_key_order(request: &RangeRequest) -> Result<(), Error> {
     match request.sort {
         None | Some(Sort { target: SortTarget::Key, order: SortOrder::Ascending }) => Ok(()),

@@ -1,62 +1,64 @@
-//! What to do after an attempt that brought no answer: a pure decision.
+//! The retry policy: a pure decision about what to do after a failed attempt.
 //!
-//! `(what came of the attempt, time left, jitter) -> retry, renew the session, or give up`. The
-//! state between attempts is small: how often, and whether some attempt may have been applied
-//! (the *doubt*). Rules:
+//! `(error of the attempt, time left, jitter) -> retry, renew the session, or give up`. The state
+//! between attempts consists of some counters, and of whether an attempt may have been applied. If
+//! one may, the write is *in doubt*. The rules are:
 //!
-//! - A write is retried under the same request id, so retrying never applies it twice.
-//! - Once there is doubt it stays: whatever refuses a later attempt says nothing about the
-//!   earlier one, unless the state machine itself decides under the same request id.
-//! - Doubt at the end of the time means [`Error::Unknown`]; no doubt means [`Error::Failed`].
-//! - Reads have no doubt: what was not answered can be asked again.
+//! - A write is retried with the same request ID, so it is never applied twice.
+//! - A write stays in doubt. The rejection of a later attempt says nothing about an earlier one,
+//!   unless the state machine itself has decided on that request ID.
+//! - At the deadline, a write in doubt returns [`Error::Unknown`], and any other request returns
+//!   [`Error::Failed`].
+//! - Reads are never in doubt, because they have no effect.
 
 use std::time::Duration;
 
 use super::error::{Error, Failure};
 use crate::types::{OperationError, RequestError};
 
-/// The first wait between two attempts; doubles up to [`BACKOFF_MAX`].
+/// The initial backoff between attempts. It doubles up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 
-/// The longest wait: short, because elections take about a second.
+/// The maximum backoff. It is short, because an election takes about a second.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
-/// No attempt is begun with less time than this: it would end by saying that it had none, in the place of
-/// what was wrong before.
+/// No attempt is started with less time than this. It would only time out, and that error would
+/// hide the previous, more useful one.
 const ATTEMPT_MIN: Duration = Duration::from_millis(20);
 
-/// How often one write may start over in a new session. A second time is already strange.
+/// How often one write may restart in a new session. More than once is already unusual.
 const RENEWALS_MAX: u32 = 3;
 
-/// What came of an attempt without an answer.
+/// Why an attempt failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum AttemptError {
-    /// Surely never sent: there was no connection.
+    /// The request was certainly not sent, because there was no connection.
     NotSent {
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// Sent, perhaps, and not answered: the connection was cut, or time ran out.
+    /// The request may have been sent, but the connection closed or the attempt timed out.
     Lost {
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// Cannot be put on the wire.
+    /// The request cannot be encoded as a frame.
     Unsendable {
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// Executed, and the answer cannot be brought back; nor could another one.
+    /// The request was executed, but its response cannot be delivered. A retry would fail the same
+    /// way.
     Unanswerable {
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// A node answered with an error.
+    /// A node responded with an error.
     Refused(RequestError),
 }
 
 impl AttemptError {
-    /// That the cluster forgot the session, and the replicated time at which it said so.
+    /// If the error says that the session has expired, returns the replicated time in it.
     pub(super) fn session_expired_at(&self) -> Option<u64> {
         match self {
             Self::Refused(RequestError::Operation(OperationError::SessionExpired { now_ms })) => {
@@ -70,16 +72,16 @@ impl AttemptError {
 /// What to do next.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Next {
-    /// Send it again, under the same request id.
+    /// Retry with the same request ID.
     Retry {
-        /// Wait this long first.
+        /// The delay before the retry.
         delay: Duration,
-        /// Prefer another endpoint.
-        elsewhere: bool,
+        /// Whether to fail over to another endpoint.
+        fail_over: bool,
     },
-    /// Send it again under a request id of a new session: nothing was applied so far.
+    /// Retry with a request ID from a new session. No attempt has been applied so far.
     Renew,
-    /// Tell the caller.
+    /// Return this error to the caller.
     GiveUp(Error),
 }
 
@@ -87,8 +89,8 @@ pub(super) enum Next {
 #[derive(Clone, Debug)]
 pub(super) struct Attempts {
     is_write: bool,
-    /// Attempts at other endpoints that need no wait before them.
-    moves_without_wait: usize,
+    /// The number of failovers that may still be made without a backoff.
+    immediate_failovers: usize,
     endpoints: usize,
     waits: u32,
     renewals: u32,
@@ -97,13 +99,14 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    /// No attempt yet, with this many endpoints to try.
+    /// Creates the state for a request that can use this many endpoints.
     pub(super) fn new(is_write: bool, endpoints: usize) -> Self {
-        let moves_without_wait = endpoints.saturating_sub(1).max(1);
-        Self { is_write, moves_without_wait, endpoints, waits: 0, renewals: 0, doubt: None }
+        let immediate_failovers = endpoints.saturating_sub(1).max(1);
+        Self { is_write, immediate_failovers, endpoints, waits: 0, renewals: 0, doubt: None }
     }
 
-    /// Decides. `remaining` until the caller's deadline, `jitter` drawn from `[0, 1)`.
+    /// Decides the next action. `remaining` is the time until the caller's deadline, and `jitter`
+    /// is a random number in `[0, 1)`.
     pub(super) fn next(&mut self, error: AttemptError, remaining: Duration, jitter: f64) -> Next {
         use RequestError as Refusal;
         match &error {
@@ -117,28 +120,31 @@ impl Attempts {
             | AttemptError::NotSent { .. }
             | AttemptError::Unsendable { .. } => {}
         }
-        let (delay, elsewhere) = match &error {
+        let (delay, fail_over) = match &error {
             AttemptError::NotSent { .. } | AttemptError::Lost { .. } => {
-                (self.move_on(jitter), true)
+                (self.failover_delay(jitter), true)
             }
             AttemptError::Refused(Refusal::OutcomeUnknown { .. } | Refusal::Unavailable { .. }) => {
-                // The only endpoint will hardly say something else at once.
-                let delay =
-                    if self.endpoints > 1 { self.move_on(jitter) } else { self.wait(jitter) };
+                // With a single endpoint, an immediate retry would most likely get the same error.
+                let delay = if self.endpoints > 1 {
+                    self.failover_delay(jitter)
+                } else {
+                    self.wait(jitter)
+                };
                 (delay, true)
             }
             AttemptError::Refused(Refusal::Overloaded { retry_after_ms }) => {
-                let asked = Duration::from_millis(*retry_after_ms).mul_f64(1.0 + jitter / 2.0);
-                (asked.max(self.wait(jitter)), false)
+                let requested = Duration::from_millis(*retry_after_ms).mul_f64(1.0 + jitter / 2.0);
+                (requested.max(self.wait(jitter)), false)
             }
-            // The node has waited for the end as long as it could.
+            // The node has already waited for the delete as long as it could.
             AttemptError::Refused(Refusal::DeleteUnderWay { .. }) => (BACKOFF_MIN, false),
             AttemptError::Refused(Refusal::Operation(OperationError::TooManySessions {
                 retry_after_ms,
                 ..
             })) => {
-                let asked = Duration::from_millis(*retry_after_ms).mul_f64(1.0 + jitter / 2.0);
-                (asked, false)
+                let requested = Duration::from_millis(*retry_after_ms).mul_f64(1.0 + jitter / 2.0);
+                (requested, false)
             }
             AttemptError::Refused(
                 Refusal::DeadlinePassed
@@ -156,19 +162,19 @@ impl Attempts {
             AttemptError::Unsendable { .. }
             | AttemptError::Unanswerable { .. }
             | AttemptError::Refused(_) => {
-                return Next::GiveUp(self.verdict(error));
+                return Next::GiveUp(self.final_error(error));
             }
         };
         if delay + ATTEMPT_MIN > remaining {
-            return Next::GiveUp(self.verdict(error));
+            return Next::GiveUp(self.final_error(error));
         }
-        Next::Retry { delay, elsewhere }
+        Next::Retry { delay, fail_over }
     }
 
-    /// The end, when time ran out before an attempt could be made.
+    /// Returns the error for a deadline that passed before an attempt could be made.
     pub(super) fn out_of_time(&self, waiting_for: &str) -> Error {
         let reason = format!("no time left while waiting for {waiting_for}");
-        self.verdict(AttemptError::NotSent { reason })
+        self.final_error(AttemptError::NotSent { reason })
     }
 
     fn note_doubt(&mut self, reason: &str) {
@@ -177,11 +183,11 @@ impl Attempts {
         }
     }
 
-    /// The wait before trying elsewhere: none until every endpoint was tried.
-    fn move_on(&mut self, jitter: f64) -> Duration {
-        match self.moves_without_wait.checked_sub(1) {
+    /// Returns the delay before a failover. It is zero until every endpoint has been tried.
+    fn failover_delay(&mut self, jitter: f64) -> Duration {
+        match self.immediate_failovers.checked_sub(1) {
             Some(left) => {
-                self.moves_without_wait = left;
+                self.immediate_failovers = left;
                 Duration::ZERO
             }
             None => self.wait(jitter),
@@ -194,9 +200,9 @@ impl Attempts {
         delay
     }
 
-    /// What the caller is told when there will be no further attempt.
-    fn verdict(&self, last: AttemptError) -> Error {
-        // The state machine decides under the request id: its word covers every attempt.
+    /// Returns the error for the caller when no further attempt will be made.
+    fn final_error(&self, last: AttemptError) -> Error {
+        // The state machine deduplicates by request ID, so its result covers every attempt.
         if let AttemptError::Refused(RequestError::Operation(error)) = &last
             && !matches!(
                 error,
@@ -250,7 +256,8 @@ fn failure(last: AttemptError) -> Failure {
             Failure::Invalid { reason }
         }
         AttemptError::Refused(refusal) => match refusal {
-            // Not applied, and only for want of patience: the texts of these two say otherwise.
+            // The write was not applied, and a later retry could succeed. The messages of these two
+            // errors would suggest otherwise.
             RequestError::Operation(OperationError::SessionExpired { .. }) => {
                 Failure::Unavailable {
                     reason: "the cluster forgot this client's session several times".into(),
@@ -262,7 +269,7 @@ fn failure(last: AttemptError) -> Failure {
                 Failure::Unavailable { reason }
             }
             RequestError::DeleteUnderWay { .. } => {
-                unreachable!("the verdict on it is that the outcome is unknown")
+                unreachable!("`final_error` reports it as an unknown outcome")
             }
             RequestError::Overloaded { .. } => Failure::Overloaded,
             RequestError::DeadlinePassed => {
@@ -306,7 +313,7 @@ mod tests {
     fn expired() -> AttemptError {
         refused(OperationError::SessionExpired { now_ms: 7 })
     }
-    fn crowded() -> AttemptError {
+    fn session_limit() -> AttemptError {
         refused(OperationError::TooManySessions { max: 1, retry_after_ms: 1_000 })
     }
     fn denied() -> AttemptError {
@@ -317,12 +324,12 @@ mod tests {
     }
 
     fn unanswerable() -> AttemptError {
-        AttemptError::Unanswerable { reason: "answer too long".into() }
+        AttemptError::Unanswerable { reason: "response too long".into() }
     }
 
-    /// The end of a story: what the last decision was.
+    /// The last decision in a sequence of attempts.
     #[derive(Debug, PartialEq)]
-    enum End {
+    enum Decision {
         Retry(u64, bool),
         Renew,
         Failed,
@@ -330,40 +337,48 @@ mod tests {
         Unknown,
     }
 
-    fn tell(is_write: bool, endpoints: usize, remaining: Duration, story: &[AttemptError]) -> End {
+    fn decide(
+        is_write: bool,
+        endpoints: usize,
+        remaining: Duration,
+        errors: &[AttemptError],
+    ) -> Decision {
         let mut attempts = Attempts::new(is_write, endpoints);
-        let (last, before) = story.split_last().expect("a story has an end");
+        let (last, before) = errors.split_last().expect("at least one error");
         for error in before {
             let next = attempts.next(error.clone(), LONG, 0.0);
             assert!(!matches!(next, Next::GiveUp(_)), "gave up early at {error:?}");
         }
         match attempts.next(last.clone(), remaining, 0.0) {
-            Next::Retry { delay, elsewhere } => End::Retry(delay.as_millis() as u64, elsewhere),
-            Next::Renew => End::Renew,
-            Next::GiveUp(Error::Failed(_)) => End::Failed,
-            Next::GiveUp(Error::Unknown { .. }) => End::Unknown,
-            Next::GiveUp(Error::Applied { .. }) => End::Applied,
+            Next::Retry { delay, fail_over } => {
+                Decision::Retry(delay.as_millis() as u64, fail_over)
+            }
+            Next::Renew => Decision::Renew,
+            Next::GiveUp(Error::Failed(_)) => Decision::Failed,
+            Next::GiveUp(Error::Unknown { .. }) => Decision::Unknown,
+            Next::GiveUp(Error::Applied { .. }) => Decision::Applied,
         }
     }
 
     #[test]
-    fn what_follows_an_attempt_by_table() {
-        use End::{Applied, Failed, Renew, Retry, Unknown};
+    fn retry_decisions_match_the_table() {
+        use Decision::{Applied, Failed, Renew, Retry, Unknown};
         use OperationError::{KeyNotFound, RequestIdReused, ResponseNotKept};
         let over = Duration::ZERO;
-        let table: Vec<(bool, usize, Duration, Vec<AttemptError>, End)> = vec![
-            // Connections: the next endpoint at once, then a wait.
+        let table: Vec<(bool, usize, Duration, Vec<AttemptError>, Decision)> = vec![
+            // Connection errors: fail over immediately, and back off once all endpoints were tried.
             (true, 3, LONG, vec![not_sent()], Retry(0, true)),
             (true, 3, LONG, vec![not_sent(), lost()], Retry(0, true)),
             (true, 3, LONG, vec![not_sent(), lost(), not_sent()], Retry(5, true)),
             (true, 1, LONG, vec![lost()], Retry(0, true)),
             (true, 1, LONG, vec![lost(), lost()], Retry(5, true)),
-            // A node without a leader: elsewhere at once, or a wait for the only one.
+            // A node without a leader: fail over immediately, or back off if it is the only
+            // endpoint.
             (true, 3, LONG, vec![unavailable()], Retry(0, true)),
             (true, 1, LONG, vec![unavailable()], Retry(5, true)),
             (true, 1, LONG, vec![unavailable(), unavailable()], Retry(10, true)),
             (true, 1, LONG, vec![unknown()], Retry(5, true)),
-            // Overload: as long as asked, at the same place.
+            // Overload: wait for the requested time, and retry at the same endpoint.
             (true, 3, LONG, vec![overloaded(70)], Retry(70, false)),
             (true, 3, LONG, vec![overloaded(0)], Retry(5, false)),
             (
@@ -373,12 +388,12 @@ mod tests {
                 vec![refused(OperationError::TooManyInFlight { max: 1 })],
                 Retry(5, false),
             ),
-            // A delete that goes on: asked again, and known to be applied.
+            // A delete in progress is retried, and never reported as failed.
             (true, 3, LONG, vec![under_way()], Retry(10, false)),
             (true, 3, LONG, vec![under_way(), unavailable()], Retry(0, true)),
             (true, 3, over, vec![under_way()], Unknown),
             (true, 3, over, vec![under_way(), unavailable()], Unknown),
-            // The end of time: doubt decides.
+            // At the deadline, the result depends on whether the write is in doubt.
             (true, 3, over, vec![not_sent()], Failed),
             (true, 3, over, vec![unavailable()], Failed),
             (true, 3, over, vec![overloaded(1)], Failed),
@@ -387,14 +402,14 @@ mod tests {
             (true, 3, over, vec![lost(), not_sent()], Unknown),
             (true, 3, over, vec![unknown(), overloaded(1)], Unknown),
             (true, 3, over, vec![lost(), unavailable()], Unknown),
-            // What is left is too little for an attempt.
+            // Too little time remains for an attempt.
             (false, 3, ATTEMPT_MIN, vec![unavailable()], Retry(0, true)),
             (false, 3, ATTEMPT_MIN - Duration::from_millis(1), vec![unavailable()], Failed),
-            // Reads have no doubt.
+            // Reads are never in doubt.
             (false, 3, over, vec![lost()], Failed),
             (false, 3, over, vec![lost(), unknown()], Failed),
             (false, 3, LONG, vec![unknown()], Retry(0, true)),
-            // Refusals: final, unless they cannot speak for an earlier attempt.
+            // Rejections are final, but only the state machine's cover an earlier attempt.
             (true, 3, LONG, vec![refused(KeyNotFound)], Failed),
             (true, 3, LONG, vec![lost(), refused(KeyNotFound)], Failed),
             (true, 3, LONG, vec![denied()], Failed),
@@ -403,23 +418,24 @@ mod tests {
             (false, 3, LONG, vec![lost(), denied()], Failed),
             (false, 3, LONG, vec![unanswerable()], Failed),
             (true, 3, LONG, vec![unanswerable()], Unknown),
-            // An expired session: start over only when nothing can have been applied.
+            // An expired session is renewed only if no attempt can have been applied.
             (true, 3, LONG, vec![expired()], Renew),
             (true, 3, LONG, vec![unavailable(), expired()], Renew),
             (true, 3, LONG, vec![lost(), expired()], Unknown),
-            // No room for a session: as long as asked, and no word about an earlier attempt.
-            (true, 3, LONG, vec![crowded()], Retry(1_000, false)),
-            (true, 3, over, vec![crowded()], Failed),
-            (true, 3, over, vec![lost(), crowded()], Unknown),
-            // What the state machine says of the request id is the end of every doubt.
+            // The session limit: wait for the requested time. It says nothing about an earlier
+            // attempt.
+            (true, 3, LONG, vec![session_limit()], Retry(1_000, false)),
+            (true, 3, over, vec![session_limit()], Failed),
+            (true, 3, over, vec![lost(), session_limit()], Unknown),
+            // The state machine's result for the request ID resolves any doubt.
             (true, 3, LONG, vec![lost(), refused(RequestIdReused)], Failed),
             (true, 3, LONG, vec![lost(), refused(ResponseNotKept { revision: 7 })], Applied),
         ];
-        for (is_write, endpoints, remaining, story, end) in table {
+        for (is_write, endpoints, remaining, errors, expected) in table {
             assert_eq!(
-                tell(is_write, endpoints, remaining, &story),
-                end,
-                "write {is_write}, {endpoints} endpoints, {remaining:?} left: {story:?}"
+                decide(is_write, endpoints, remaining, &errors),
+                expected,
+                "write {is_write}, {endpoints} endpoints, {remaining:?} left: {errors:?}"
             );
         }
     }
@@ -442,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_outcome_tells_what_caused_the_doubt() {
+    fn an_unknown_outcome_reports_the_attempt_that_caused_it() {
         let mut attempts = Attempts::new(true, 3);
         attempts.next(lost(), LONG, 0.0);
         let Next::GiveUp(Error::Unknown { reason }) =

@@ -15,7 +15,7 @@ impl Scope {
         Self([&self.0, prefix].concat().into())
     }
 
-    /// An empty key stays empty, and is refused as without a scope.
+    /// Adds the prefix. An empty key stays empty, so that it is rejected as it is without a scope.
     pub(super) fn enter_key(&self, key: &mut Bytes) {
         if !self.0.is_empty() && !key.is_empty() {
             *key = [&self.0[..], key].concat().into();

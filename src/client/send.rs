@@ -1,8 +1,10 @@
-//! One request from the caller to its end: attempts, retries, failover.
+//! The life of a request: attempts, retries and failover.
 //!
-//! What must stay true: a write keeps its request id over every attempt, unless the state machine
-//! said that its session is gone and no attempt can have been applied; every wait here ends at
-//! the caller's deadline; the ticket is returned only when the caller is about to be told.
+//! Invariants:
+//! - A write keeps its request ID across attempts, unless the state machine has reported its
+//!   session as expired and no attempt can have been applied.
+//! - Every wait ends at the caller's deadline.
+//! - The ticket is released only when the result is returned to the caller.
 
 use std::future::Future;
 use std::pin::pin;
@@ -23,28 +25,28 @@ use crate::rpc::api::WriteRequest;
 use crate::rpc::transport::call_context;
 use crate::types::{Operation, OperationResponse, RequestError, RequestId};
 
-/// Told how many keys a delete has written out so far.
+/// A callback that receives the number of keys that a delete has processed so far.
 pub(super) type Progress = dyn Fn(u64) + Send + Sync;
 
-/// A request under way.
-struct UnderWay {
+/// The state of a request across its attempts.
+struct RequestState {
     attempts: Attempts,
     deadline: Instant,
     /// The endpoint of the next attempt.
     endpoint: usize,
-    /// How long the next attempt may go unanswered.
-    patience: Duration,
+    /// The timeout of the next attempt.
+    attempt_timeout: Duration,
 }
 
-/// How to go on after a failed attempt.
-enum GoOn {
+/// How to retry after a failed attempt.
+enum RetryWith {
     SameId,
     NewSession,
 }
 
 impl Inner {
-    /// Applies an operation once. While it is a delete that is being written out, `progress` is
-    /// told of it, and the timeout begins anew.
+    /// Applies an operation exactly once. While a staged delete is in progress, this calls
+    /// `progress` and restarts the timeout.
     pub(super) async fn write(
         &self,
         operation: Operation,
@@ -53,13 +55,13 @@ impl Inner {
     ) -> Result<OperationResponse, Error> {
         let send = |store: Store, context, request_id| {
             let request = WriteRequest { request_id, operation: operation.clone() };
-            store.share(context, request)
+            store.send_batched(context, request)
         };
         let sessions = if operation.may_take_long() { &self.long_sessions } else { &self.sessions };
         self.apply_once(sessions, timeout, progress, send).await
     }
 
-    /// Sends a write under one request id of `sessions` until it is answered.
+    /// Sends a write with one request ID from `sessions`, and retries until it gets a response.
     pub(super) async fn apply_once<T, F, S>(
         &self,
         sessions: &Sessions,
@@ -77,7 +79,8 @@ impl Inner {
                 .await
                 .map_err(|_| call.attempts.out_of_time("earlier writes of this client"))?;
             loop {
-                // Made when there is a connection: then its node has told the time.
+                // The ID is built after connecting, because the handshake provides the replicated
+                // time.
                 let attempt = |store, context| {
                     send(store, context, ticket.request_id(self.pool.time_ms(), timeout))
                 };
@@ -97,15 +100,15 @@ impl Inner {
                     self.pool.note_time(now_ms);
                     sessions.replace(&ticket);
                 }
-                match self.after(&mut call, error).await? {
-                    GoOn::SameId => {}
-                    GoOn::NewSession => break,
+                match self.prepare_retry(&mut call, error).await? {
+                    RetryWith::SameId => {}
+                    RetryWith::NewSession => break,
                 }
             }
         }
     }
 
-    /// Asks something that may be asked again.
+    /// Sends a read, with retries.
     pub(super) async fn read<T, F, S>(&self, timeout: Duration, send: F) -> Result<T, Error>
     where
         F: Fn(Store, Context) -> S,
@@ -115,12 +118,12 @@ impl Inner {
         loop {
             match self.attempt(&mut call, &send).await {
                 Ok(response) => return Ok(response),
-                Err(error) => self.after(&mut call, error).await?,
+                Err(error) => self.prepare_retry(&mut call, error).await?,
             };
         }
     }
 
-    /// Asks for a change that may be asked for again, and whose outcome may remain unknown.
+    /// Sends an idempotent change, with retries. Its outcome may remain unknown.
     pub(super) async fn change<T, F, S>(&self, timeout: Duration, send: F) -> Result<T, Error>
     where
         F: Fn(Store, Context) -> S,
@@ -130,13 +133,13 @@ impl Inner {
         loop {
             match self.attempt(&mut call, &send).await {
                 Ok(response) => return Ok(response),
-                Err(error) => self.after(&mut call, error).await?,
+                Err(error) => self.prepare_retry(&mut call, error).await?,
             };
         }
     }
 
-    /// Asks one endpoint once.
-    pub(super) async fn ask<T, S>(
+    /// Sends a request to one endpoint, without retries.
+    pub(super) async fn send_to<T, S>(
         &self,
         endpoint: usize,
         timeout: Duration,
@@ -158,18 +161,18 @@ impl Inner {
         }
     }
 
-    fn call(&self, is_write: bool, timeout: Duration) -> UnderWay {
-        UnderWay {
+    fn call(&self, is_write: bool, timeout: Duration) -> RequestState {
+        RequestState {
             attempts: Attempts::new(is_write, self.pool.len()),
             deadline: Instant::now() + timeout,
             endpoint: self.pool.preferred(),
-            patience: self.attempt_timeout,
+            attempt_timeout: self.attempt_timeout,
         }
     }
 
     async fn attempt<T, S>(
         &self,
-        call: &mut UnderWay,
+        call: &mut RequestState,
         send: impl FnOnce(Store, Context) -> S,
     ) -> Result<T, AttemptError>
     where
@@ -177,24 +180,25 @@ impl Inner {
     {
         let now = Instant::now();
         let remaining = call.deadline.saturating_duration_since(now);
-        // With other endpoints to go to, no attempt takes all the time there is.
+        // If there are other endpoints, leave time to fail over to them.
         let share = if self.pool.len() > 1 { remaining / 2 } else { remaining };
-        let patience = call.patience.min(share);
-        let result = self.attempt_at(call.endpoint, now, patience, call.deadline, send).await;
-        if result.is_err() && Instant::now() >= now + call.patience {
-            call.patience = call.patience.saturating_mul(2);
+        let attempt_timeout = call.attempt_timeout.min(share);
+        let result =
+            self.attempt_at(call.endpoint, now, attempt_timeout, call.deadline, send).await;
+        if result.is_err() && Instant::now() >= now + call.attempt_timeout {
+            call.attempt_timeout = call.attempt_timeout.saturating_mul(2);
         }
         result
     }
 
-    /// One attempt at one endpoint, begun at `now`, which must be answered within `patience`.
-    /// Waiting for room on the connection may last to `deadline`: nothing was sent yet, and other
-    /// endpoints have no more room.
+    /// Makes one attempt at one endpoint. It starts at `now`, and times out after
+    /// `attempt_timeout`. The wait for a permit may last until `deadline`, because nothing has been
+    /// sent yet and other endpoints would be just as busy.
     async fn attempt_at<T, S>(
         &self,
         endpoint: usize,
         now: Instant,
-        patience: Duration,
+        attempt_timeout: Duration,
         deadline: Instant,
         send: impl FnOnce(Store, Context) -> S,
     ) -> Result<T, AttemptError>
@@ -203,78 +207,83 @@ impl Inner {
     {
         let address = self.pool.address(endpoint);
         let connection: Arc<Connection> =
-            match timeout_at(now + patience, self.pool.connection(endpoint)).await {
+            match timeout_at(now + attempt_timeout, self.pool.connection(endpoint)).await {
                 Ok(Ok(connection)) => connection,
                 Ok(Err(reason)) => return Err(AttemptError::NotSent { reason }),
                 Err(_) => {
-                    let reason = format!("{address}: no connection within {patience:?}");
+                    let reason = format!("{address}: no connection within {attempt_timeout:?}");
                     return Err(AttemptError::NotSent { reason });
                 }
             };
-        let _room = timeout_at(deadline, connection.room()).await.map_err(|_| {
+        let _permit = timeout_at(deadline, connection.acquire_permit()).await.map_err(|_| {
             let reason = format!("{address}: too many requests in flight on this connection");
             AttemptError::NotSent { reason }
         })?;
         if !connection.is_open() {
-            // It went while this request waited for room.
+            // The connection closed while this request waited for a permit.
             let reason = format!("{address}: the connection was cut");
             return Err(AttemptError::NotSent { reason });
         }
         let sent_at = Instant::now();
-        let left = deadline.saturating_duration_since(sent_at).min(patience);
+        let left = deadline.saturating_duration_since(sent_at).min(attempt_timeout);
         if left.is_zero() {
-            // Nothing is sent that nobody would wait for: the outcome stays certain.
+            // Do not send a request with no time left. That keeps its outcome certain.
             let reason = format!("{address}: the time was up before it could be asked");
             return Err(AttemptError::NotSent { reason });
         }
-        // Pinned, because the future is large: it would be copied into each future around it.
+        // Pinned, because the future is large and would be copied into each enclosing future.
         let sent = pin!(send(Store::of(&connection), call_context(left)));
         match timeout_at(sent_at + left, sent).await {
             Ok(Ok(Ok(response))) => {
-                connection.heard();
+                connection.note_response();
                 Ok(response)
             }
             Ok(Ok(Err(refusal))) => {
-                connection.heard();
+                connection.note_response();
                 self.pool.note_refusal(endpoint);
                 Err(AttemptError::Refused(refusal))
             }
             Ok(Err(error)) => Err(attempt_error(address, &error)),
             Err(_) => {
-                connection.kept_silent_since(sent_at);
+                connection.retire_if_silent_since(sent_at);
                 Err(AttemptError::Lost {
-                    reason: format!("{address}: no answer within {patience:?}"),
+                    reason: format!("{address}: no answer within {attempt_timeout:?}"),
                 })
             }
         }
     }
 
-    /// Decides what follows a failed attempt, and waits as long as that takes.
-    async fn after(&self, call: &mut UnderWay, error: AttemptError) -> Result<GoOn, Error> {
+    /// Decides how to continue after a failed attempt, and waits for the backoff.
+    async fn prepare_retry(
+        &self,
+        call: &mut RequestState,
+        error: AttemptError,
+    ) -> Result<RetryWith, Error> {
         let remaining = call.deadline.saturating_duration_since(Instant::now());
-        let left = match &error {
+        let is_unreachable = match &error {
             AttemptError::NotSent { .. } | AttemptError::Lost { .. } => true,
             AttemptError::Unsendable { .. }
             | AttemptError::Unanswerable { .. }
             | AttemptError::Refused(_) => false,
         };
         let next = call.attempts.next(error, remaining, entropy::draw());
-        let elsewhere = left || matches!(next, Next::Retry { elsewhere: true, .. });
-        if elsewhere {
-            // Also when this request gives up: the next one shall not run into the same wall.
-            call.endpoint = self.pool.leave(call.endpoint);
+        let fail_over = is_unreachable || matches!(next, Next::Retry { fail_over: true, .. });
+        if fail_over {
+            // Fail over even if this request gives up, so that the next one avoids the failed
+            // endpoint.
+            call.endpoint = self.pool.fail_over(call.endpoint);
         }
         match next {
             Next::Retry { delay, .. } => {
                 if !delay.is_zero() {
                     sleep(delay).await;
                 }
-                if !elsewhere {
+                if !fail_over {
                     call.endpoint = self.pool.preferred();
                 }
-                Ok(GoOn::SameId)
+                Ok(RetryWith::SameId)
             }
-            Next::Renew => Ok(GoOn::NewSession),
+            Next::Renew => Ok(RetryWith::NewSession),
             Next::GiveUp(error) => Err(error),
         }
     }

@@ -1,21 +1,20 @@
-//! The names of this client's writes.
+//! Assigns the request IDs of this client's writes.
 //!
-//! The state machine keeps the answers of each client, so that a write sent twice is applied
-//! once. For that each write carries `(client id, sequence, lowest sequence still unanswered)`;
-//! what lies below the lowest is forgotten by the cluster. Rules kept here:
+//! The state machine caches each client's responses, so that a retried write is applied once. Each
+//! write carries `(client ID, sequence, lowest unanswered sequence)`, and the cluster discards the
+//! responses below the lowest. This module maintains these rules:
 //!
-//! - A sequence counts as answered when its caller has the definitive answer, or when it was
-//!   given up. A given-up sequence is never sent again; should a late copy of it still reach the
-//!   log, it is applied at most once, or refused because it lies below the lowest. Either way its
-//!   caller was told that the outcome is unknown.
-//! - A session begins with the replicated time that a node told before the session's first write
-//!   was sent, and keeps it. By it the state machine knows whether it can have forgotten the
-//!   session; so the first write need not be told apart from a retry.
-//! - From the lowest unanswered to the newest sequence there are never more than
-//!   [`WINDOW`] sequences: the cluster keeps that many answers with room to spare. More writes
-//!   wait here, in order.
-//! - A session that the cluster has forgotten is replaced by a new one with a new client id.
-//!   Writes that hold a sequence of the old one keep it.
+//! - A sequence counts as answered when its caller has the final response or has given up. An
+//!   abandoned sequence is never sent again. If a delayed copy still reaches the log, it is applied
+//!   at most once, or rejected because it is below the lowest. In both cases its caller has
+//!   received an unknown outcome.
+//! - A session's start time is a replicated time that a node reported before the session's first
+//!   write was sent. It never changes. From it, the state machine knows whether it may have evicted
+//!   the session, so it need not distinguish a first write from a retry.
+//! - At most [`WINDOW`] sequences lie between the lowest unanswered and the newest, which is well
+//!   below the number of responses that the cluster caches. Further writes wait here, in order.
+//! - An expired session is replaced by one with a new client ID. Writes that hold a sequence of the
+//!   old session keep it.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -27,28 +26,28 @@ use crate::entropy;
 use crate::types::limits::SESSION_ANSWERS_MAX;
 use crate::types::{ClientId, RequestId};
 
-/// Most sequences from the lowest unanswered one on.
+/// Maximum number of sequences from the lowest unanswered one to the newest.
 pub(super) const WINDOW: usize = SESSION_ANSWERS_MAX / 2;
 
-/// The session writes are named in now.
+/// Holds the current session, from which new writes get their request IDs.
 #[derive(Debug)]
 pub(super) struct Sessions {
     current: Mutex<Arc<Session>>,
 }
 
-/// One client id and its sequences.
+/// One client ID and its sequences.
 #[derive(Debug)]
 struct Session {
     client: ClientId,
     /// When it began, in replicated milliseconds; set when the first write is sent.
     begun_ms: OnceLock<u64>,
     window: Mutex<Window>,
-    /// One permit for each sequence that may still be handed out. Closed when the session is
-    /// replaced, which sends those who wait on to the next one.
-    room: Semaphore,
+    /// One permit for each sequence that may still be assigned. It is closed when the session is
+    /// replaced, which moves the waiting writes to the new session.
+    permits: Semaphore,
 }
 
-/// A sequence in use. Dropping it gives the sequence up.
+/// The reservation of a sequence. Dropping it marks the sequence as answered.
 #[derive(Debug)]
 pub(super) struct Ticket {
     session: Arc<Session>,
@@ -57,17 +56,17 @@ pub(super) struct Ticket {
 }
 
 impl Sessions {
-    /// Starts with a session of a new client id.
+    /// Starts a session with a new client ID.
     pub(super) fn new() -> Self {
         Self { current: Mutex::new(Session::start()) }
     }
 
-    /// Names a new write; waits while the window is full.
+    /// Reserves a sequence for a new write. Waits while the window is full.
     pub(super) async fn begin(&self) -> Ticket {
         loop {
             let session = Arc::clone(&lock(&self.current));
             // An error means that the session was replaced meanwhile.
-            if let Ok(permit) = session.room.acquire().await {
+            if let Ok(permit) = session.permits.acquire().await {
                 permit.forget();
                 let (sequence, lowest_unanswered) = lock(&session.window).begin();
                 return Ticket { session: Arc::clone(&session), sequence, lowest_unanswered };
@@ -75,11 +74,11 @@ impl Sessions {
         }
     }
 
-    /// The session of `ticket` is forgotten by the cluster: later writes use a new one.
+    /// Replaces the expired session of `ticket`, so that later writes use a new one.
     pub(super) fn replace(&self, ticket: &Ticket) {
         let mut current = lock(&self.current);
         if current.client == ticket.session.client {
-            current.room.close();
+            current.permits.close();
             *current = Session::start();
         }
     }
@@ -91,14 +90,14 @@ impl Session {
             client: ClientId(entropy::draw()),
             begun_ms: OnceLock::new(),
             window: Mutex::new(Window::default()),
-            room: Semaphore::new(WINDOW),
+            permits: Semaphore::new(WINDOW),
         })
     }
 }
 
 impl Ticket {
-    /// The name to send; the same for every attempt. `time_ms` is a replicated time that a node
-    /// told before this attempt; `window` the longest that attempts may go on.
+    /// Returns the request ID, which is the same for every attempt. `time_ms` is a replicated time
+    /// that a node reported before this attempt. `window` is the maximum time for retries.
     pub(super) fn request_id(&self, time_ms: u64, window: Duration) -> RequestId {
         RequestId {
             client: self.session.client,
@@ -113,7 +112,7 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         let freed = lock(&self.session.window).end(self.sequence);
-        self.session.room.add_permits(freed);
+        self.session.permits.add_permits(freed);
     }
 }
 
@@ -133,17 +132,17 @@ impl Default for Window {
 }
 
 impl Window {
-    /// The next sequence, and the lowest unanswered to send with it.
+    /// Returns the next sequence, and the lowest unanswered one to send with it.
     fn begin(&mut self) -> (u64, u64) {
         let sequence = self.lowest + self.done.len() as u64;
         self.done.push_back(false);
         (sequence, self.lowest)
     }
 
-    /// The sequence is done; answers how far the lowest moved.
+    /// Marks a sequence as done, and returns how far the lowest has advanced.
     fn end(&mut self, sequence: u64) -> usize {
-        let place = usize::try_from(sequence - self.lowest).expect("the window is small");
-        self.done[place] = true;
+        let index = usize::try_from(sequence - self.lowest).expect("the window is small");
+        self.done[index] = true;
         let moved = self.done.iter().take_while(|done| **done).count();
         self.done.drain(..moved);
         self.lowest += moved as u64;
@@ -151,7 +150,7 @@ impl Window {
     }
 }
 
-/// Nothing panics while one of these locks is held, so poison carries no message.
+/// Ignores poisoning, because nothing panics while these locks are held.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -166,10 +165,10 @@ mod tests {
     use super::*;
 
     fn begin(sessions: &Sessions) -> Ticket {
-        sessions.begin().now_or_never().expect("the window has room")
+        sessions.begin().now_or_never().expect("the window is not full")
     }
 
-    fn name(ticket: &Ticket) -> (u64, u64) {
+    fn sequences(ticket: &Ticket) -> (u64, u64) {
         (ticket.sequence, ticket.lowest_unanswered)
     }
 
@@ -179,11 +178,11 @@ mod tests {
         drop(begin(&sessions));
         let second = begin(&sessions);
         let third = begin(&sessions);
-        assert_eq!((name(&second), name(&third)), ((2, 2), (3, 2)));
+        assert_eq!((sequences(&second), sequences(&third)), ((2, 2), (3, 2)));
         drop(third);
-        assert_eq!(name(&begin(&sessions)), (4, 2));
+        assert_eq!(sequences(&begin(&sessions)), (4, 2));
         drop(second);
-        assert_eq!(name(&begin(&sessions)), (5, 5));
+        assert_eq!(sequences(&begin(&sessions)), (5, 5));
     }
 
     #[test]
@@ -207,19 +206,19 @@ mod tests {
         drop(tickets.pop_back());
         assert!(sessions.begin().now_or_never().is_none(), "the oldest still holds the window");
         drop(tickets.pop_front());
-        assert_eq!(name(&begin(&sessions)).0, WINDOW as u64 + 1);
+        assert_eq!(sequences(&begin(&sessions)).0, WINDOW as u64 + 1);
     }
 
     #[test]
-    fn a_replaced_session_starts_over_and_sends_the_waiting_on() {
+    fn waiting_writes_move_to_the_session_that_replaces_theirs() {
         let sessions = Sessions::new();
         let tickets: Vec<_> = (0..WINDOW).map(|_| begin(&sessions)).collect();
         let waiting = sessions.begin();
         tokio::pin!(waiting);
         assert!(waiting.as_mut().now_or_never().is_none());
         sessions.replace(&tickets[0]);
-        let first = waiting.now_or_never().expect("the new session has room");
-        assert_eq!(name(&first), (1, 1));
+        let first = waiting.now_or_never().expect("the new session's window is empty");
+        assert_eq!(sequences(&first), (1, 1));
         assert_ne!(first.session.client, tickets[0].session.client);
         // A second report about the old session changes nothing.
         sessions.replace(&tickets[1]);

@@ -39,8 +39,8 @@ impl Snapshot {
         Call::new(&self.client, SnapshotReadRequest { digest, offset_bytes })
     }
 
-    /// Like [`open`](Self::open), without a file on the node. Returns none if a file is needed.
-    /// Requires command format 4.
+    /// Like [`open`](Self::open), but without a file on the node. Returns `None` if a file is
+    /// needed. Requires command format 4.
     #[doc(hidden)]
     pub async fn open_stream(&self) -> Result<Option<StreamHead>, Error> {
         let open = |store: Store, context| async move { store.stream_open(context).await };
@@ -61,8 +61,8 @@ impl Snapshot {
     #[doc(hidden)]
     pub async fn foreign_backups(&self) -> Result<Option<ForeignBackups>, Error> {
         let inner = &self.client.inner;
-        let ask = |store: Store, context| async move { store.foreign_backups(context).await };
-        inner.ask(0, inner.timeout, ask).await
+        let send = |store: Store, context| async move { store.foreign_backups(context).await };
+        inner.send_to(0, inner.timeout, send).await
     }
 }
 

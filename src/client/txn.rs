@@ -228,7 +228,7 @@ impl Transaction {
     async fn send_scoped(self, client: &Client, timeout: Duration) -> Result<TxnResponse, Error> {
         let Self { mut request, serializable } = self;
         if request.depth() > TXN_DEPTH_MAX {
-            // A node would take such a frame for an attack and hang up.
+            // A node would treat such a frame as malformed and close the connection.
             let error = OperationError::NestedTooDeep { max: TXN_DEPTH_MAX as u64 };
             return Err(Failure::from(error).into());
         }

@@ -1,4 +1,4 @@
-//! Writes that are no transactions.
+//! Puts, deletes and compaction.
 
 use std::fmt;
 use std::sync::Arc;
@@ -122,7 +122,7 @@ impl Request for CompactRequest {
     }
 }
 
-/// Something was applied under this request id; it was not what was sent.
+/// Returns the error for a write whose request ID got the response of a different operation.
 pub(super) fn unexpected_write(response: &OperationResponse) -> Error {
     let kind = match response {
         OperationResponse::Put(_) => "a put",

@@ -1,4 +1,4 @@
-//! Changes of users, roles and keys. Each is applied once.
+//! Changes to users, roles and access keys. Each is applied once per request ID.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Questions about users, roles and keys.
+//! Requests that read users, roles and access keys.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use crate::types::{AccessRequest, AccessResponse, KeyRecord, Role, User, WhoAmI}
 /// Lists records of one kind, page by page.
 #[derive(Clone, Debug)]
 pub struct List<T> {
-    /// Only what belongs to this name; none = everything.
+    /// Restricts the listing to this name. `None` lists all records.
     of: Option<String>,
     request: fn(Listing) -> AccessRequest,
     page: fn(AccessResponse) -> Result<AccessPage<T>, Error>,
-    /// What the next page comes after.
+    /// Returns a record's sort key, which is the cursor for the next page.
     name: fn(&T) -> String,
 }
 
@@ -58,7 +58,7 @@ impl<T: Send + 'static> Request for List<T> {
         let mut listing = Listing { of, after: String::new() };
         let mut all = Vec::new();
         loop {
-            let response = client.inner.ask_access(timeout, request(listing.clone())).await?;
+            let response = client.inner.read_access(timeout, request(listing.clone())).await?;
             let AccessPage { records, more, .. } = page(response)?;
             let last = records.last().map(name);
             all.extend(records);
@@ -80,9 +80,9 @@ impl<T: Send + 'static> Request for One<T> {
     async fn send(self, client: &Client, timeout: Duration) -> Result<T, Error> {
         let name = self.0.of.clone().unwrap_or_default();
         let mut records = self.0.send(client, timeout).await?.into_iter();
-        let nothing =
+        let missing =
             || Error::Unknown { reason: format!("the node answered nothing about {name}") };
-        records.next().ok_or_else(nothing)
+        records.next().ok_or_else(missing)
     }
 }
 
@@ -94,7 +94,7 @@ impl Request for AskWhoAmI {
     type Response = WhoAmI;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<WhoAmI, Error> {
-        match client.inner.ask_access(timeout, AccessRequest::WhoAmI).await? {
+        match client.inner.read_access(timeout, AccessRequest::WhoAmI).await? {
             AccessResponse::WhoAmI(who) => Ok(who),
             other => Err(unexpected(&other)),
         }
@@ -102,15 +102,15 @@ impl Request for AskWhoAmI {
 }
 
 impl Inner {
-    async fn ask_access(
+    async fn read_access(
         &self,
         timeout: Duration,
         request: AccessRequest,
     ) -> Result<AccessResponse, Error> {
-        let ask = |store: Store, context| {
+        let send = |store: Store, context| {
             let request = request.clone();
             async move { store.access(context, request).await }
         };
-        self.read(timeout, ask).await
+        self.read(timeout, send).await
     }
 }

@@ -1,4 +1,4 @@
-//! Users, roles and keys.
+//! The API for users, roles and access keys.
 
 mod change;
 mod list;
@@ -135,7 +135,7 @@ impl Access {
         self.change(AccessOperation::RemoveKey { id: id.into() })
     }
 
-    /// Makes the change that a wire message describes; callers use the methods above.
+    /// Sends a change given as a wire message. Applications use the methods above.
     #[doc(hidden)]
     pub fn change(&self, operation: AccessOperation) -> ChangeAccess {
         Call::new(&self.client, AccessChange { operation })

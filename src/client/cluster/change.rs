@@ -1,4 +1,4 @@
-//! Changes of who is a member, what it is, and where it is reached.
+//! Changes to the membership, and to members' roles and addresses.
 
 use std::time::Duration;
 
@@ -44,19 +44,19 @@ impl Request for MemberChange {
             request.resolve(&members).map_err(|reason| Failure::Refused { reason })?;
         }
         let request = by_id(client, request).await;
-        let ask = |store: Store, context| {
+        let send = |store: Store, context| {
             let request = request.clone();
             async move { store.cluster(context, request).await }
         };
-        match client.inner.change(timeout, ask).await? {
+        match client.inner.change(timeout, send).await? {
             ClusterResponse::Done { node_id } => Ok(node_id),
             other => Err(unexpected(&other)),
         }
     }
 }
 
-/// Names a member that is to leave by its id: the cluster forgets the name when it has left, and
-/// the request may have to be sent again.
+/// Replaces the name of a member that is being removed with its ID. The cluster forgets the name on
+/// removal, so a retry by name would fail.
 async fn by_id(client: &Client, mut request: ClusterRequest) -> ClusterRequest {
     if let ClusterRequest::Remove { node, .. } | ClusterRequest::Replace { old: node, .. } =
         &mut request

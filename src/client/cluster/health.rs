@@ -1,4 +1,4 @@
-//! Collects what the members report of their backups, certificates and cluster keys.
+//! Collects the members' reports on their backups, certificates and cluster keys.
 
 use futures_util::future::join_all;
 
@@ -16,31 +16,32 @@ impl Cluster {
     #[doc(hidden)]
     pub async fn trusts_network(&self) -> Result<bool, Error> {
         let inner = &self.client.inner;
-        let ask = |store: Store, context| async move { store.trusts_network(context).await };
-        inner.ask(0, inner.timeout, ask).await
+        let send = |store: Store, context| async move { store.trusts_network(context).await };
+        inner.send_to(0, inner.timeout, send).await
     }
 
     /// Returns the conditions of the store. The first endpoint must read command format 4.
     #[doc(hidden)]
     pub async fn conditions(&self) -> Result<Conditions, Error> {
         let inner = &self.client.inner;
-        let ask = |store: Store, context| async move { store.conditions(context).await };
-        inner.ask(0, inner.timeout, ask).await
+        let send = |store: Store, context| async move { store.conditions(context).await };
+        inner.send_to(0, inner.timeout, send).await
     }
 
-    /// Returns where the store was at a time, if the first endpoint remembers it.
+    /// Returns the store's point in history at a given time, if the first endpoint still has a
+    /// record of it.
     #[doc(hidden)]
     pub async fn point_at(&self, time_ms: u64) -> Result<Option<Point>, Error> {
         let inner = &self.client.inner;
-        let ask = |store: Store, context| async move { store.point_at(context, time_ms).await };
-        inner.ask(0, inner.timeout, ask).await
+        let send = |store: Store, context| async move { store.point_at(context, time_ms).await };
+        inner.send_to(0, inner.timeout, send).await
     }
 
     /// Makes the cluster refuse or accept changes of keys, leases, users and roles. While it is
     /// read-only, no lease expires. The cluster must have finished its upgrade to release 0.4.
     ///
     /// # Errors
-    /// The user does not have the role root, or the cluster is unavailable.
+    /// Fails if the user does not have the role root, or the cluster is unavailable.
     pub async fn set_read_only(&self, is_read_only: bool) -> Result<(), Error> {
         let inner = &self.client.inner;
         let send = |store: Store, context, id| async move {
@@ -49,32 +50,32 @@ impl Cluster {
         inner.apply_once(&inner.sessions, inner.timeout, None, send).await
     }
 
-    /// Returns the members that the first endpoint does not find at their updated peer addresses. It
+    /// Returns the members that the first endpoint cannot reach at their updated peer addresses. It
     /// must read command format 4.
     #[doc(hidden)]
     pub async fn pending_moves(&self) -> Result<Vec<NodeId>, Error> {
         let inner = &self.client.inner;
-        let ask = |store: Store, context| async move { store.pending_moves(context).await };
-        inner.ask(0, inner.timeout, ask).await
+        let send = |store: Store, context| async move { store.pending_moves(context).await };
+        inner.send_to(0, inner.timeout, send).await
     }
 
-    /// Asks each endpoint once, and returns the answer in which most members report. It is empty when
-    /// the endpoints that answer run release 0.2.
+    /// Queries each endpoint once, and returns the response with the most member reports. The
+    /// result is empty if all responding endpoints run release 0.2.
     #[doc(hidden)]
     pub async fn member_health(&self) -> Result<Vec<MemberHealth>, Error> {
         let inner = &self.client.inner;
-        let asked = (0..inner.pool.len()).map(|endpoint| async move {
-            // Older releases close the connection at a call that they do not know.
+        let queries = (0..inner.pool.len()).map(|endpoint| async move {
+            // Older releases close the connection when they receive an unknown call.
             if inner.status_of(endpoint).await?.reads_format == COMMAND_FORMAT_FIRST {
                 return Ok(Vec::new());
             }
-            let ask = |store: Store, context| async move { store.health(context).await };
-            inner.ask(endpoint, inner.timeout, ask).await
+            let send = |store: Store, context| async move { store.health(context).await };
+            inner.send_to(endpoint, inner.timeout, send).await
         });
         let reporting =
             |all: &Vec<MemberHealth>| all.iter().filter(|it| it.health.is_some()).count();
-        let answers = join_all(asked).await.into_iter();
-        let best = answers.max_by_key(|answer| answer.as_ref().ok().map(reporting));
+        let responses = join_all(queries).await.into_iter();
+        let best = responses.max_by_key(|response| response.as_ref().ok().map(reporting));
         best.unwrap_or(Err(Failure::NoEndpoint.into()))
     }
 }

@@ -1,4 +1,4 @@
-//! The cluster itself: its nodes, its members, and who joins and leaves.
+//! The API for node status and cluster membership.
 
 mod change;
 mod health;
@@ -50,45 +50,49 @@ impl Cluster {
     /// queried concurrently, without retries, within the client's timeout.
     pub async fn status_of_each(&self) -> Vec<(String, Result<NodeStatus, Error>)> {
         let inner = &self.client.inner;
-        let asked = (0..inner.pool.len()).map(|endpoint| async move {
+        let queries = (0..inner.pool.len()).map(|endpoint| async move {
             (inner.pool.address(endpoint).to_owned(), inner.status_of(endpoint).await)
         });
-        join_all(asked).await
+        join_all(queries).await
     }
 
     /// Returns each endpoint's request counts and latencies for the last hour. The endpoints are
     /// queried as in [`status_of_each`](Self::status_of_each).
     pub async fn rates_of_each(&self) -> Vec<(String, Result<Vec<RateSample>, Error>)> {
         let inner = &self.client.inner;
-        let asked = (0..inner.pool.len()).map(|endpoint| async move {
-            let ask = |store: Store, context| async move { store.rates(context).await };
-            let rates = inner.ask(endpoint, inner.timeout, ask).await;
+        let queries = (0..inner.pool.len()).map(|endpoint| async move {
+            let send = |store: Store, context| async move { store.rates(context).await };
+            let rates = inner.send_to(endpoint, inner.timeout, send).await;
             (inner.pool.address(endpoint).to_owned(), rates)
         });
-        join_all(asked).await
+        join_all(queries).await
     }
 
     /// Returns the health of each endpoint's actors and background tasks. The endpoints are queried
     /// as in [`status_of_each`](Self::status_of_each). Release 0.2 does not support this request.
     pub async fn actors_of_each(&self) -> Vec<(String, Result<Vec<ActorHealth>, Error>)> {
         let inner = &self.client.inner;
-        let asked = (0..inner.pool.len()).map(|endpoint| async move {
-            let ask = |store: Store, context| async move { store.actors(context).await };
-            (inner.pool.address(endpoint).to_owned(), inner.ask(endpoint, inner.timeout, ask).await)
+        let queries = (0..inner.pool.len()).map(|endpoint| async move {
+            let send = |store: Store, context| async move { store.actors(context).await };
+            (
+                inner.pool.address(endpoint).to_owned(),
+                inner.send_to(endpoint, inner.timeout, send).await,
+            )
         });
-        join_all(asked).await
+        join_all(queries).await
     }
 
-    /// Returns an endpoint that serves the console, and where: `SCHEME://HOST:PORT`. The current
-    /// endpoint is asked first. Nodes of release 0.2 do not report it.
+    /// Returns an endpoint that serves the console, and the console's origin as
+    /// `SCHEME://HOST:PORT`. The current endpoint is queried first. Nodes of release 0.2 do not
+    /// report it.
     #[doc(hidden)]
     pub async fn console(&self) -> Result<Option<(String, String)>, Error> {
         let inner = &self.client.inner;
         let (first, count) = (inner.pool.preferred(), inner.pool.len());
         let mut outcome = None;
         for endpoint in (0..count).map(|step| (first + step) % count) {
-            let ask = |store: Store, context| async move { store.console(context).await };
-            match inner.ask(endpoint, inner.timeout, ask).await {
+            let send = |store: Store, context| async move { store.console(context).await };
+            match inner.send_to(endpoint, inner.timeout, send).await {
                 Ok(Some(origin)) => {
                     return Ok(Some((inner.pool.address(endpoint).to_owned(), origin)));
                 }
@@ -173,14 +177,14 @@ impl Cluster {
         self.change(ClusterRequest::FinishUpgrade)
     }
 
-    /// Makes the change that a wire message describes; callers use the methods above.
+    /// Sends a change given as a wire message. Applications use the methods above.
     #[doc(hidden)]
     pub fn change(&self, request: ClusterRequest) -> ChangeMember {
         Call::new(&self.client, MemberChange { request })
     }
 }
 
-/// Asks one node for its status.
+/// A request for one node's status.
 #[derive(Clone, Copy, Debug)]
 pub struct Status;
 
@@ -188,8 +192,8 @@ impl Request for Status {
     type Response = NodeStatus;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<NodeStatus, Error> {
-        let ask = |store: Store, context| async move { store.status(context).await };
-        client.inner.read(timeout, ask).await.map(with_release_number)
+        let send = |store: Store, context| async move { store.status(context).await };
+        client.inner.read(timeout, send).await.map(with_release_number)
     }
 }
 
@@ -201,14 +205,14 @@ impl Request for Defragment {
     type Response = Defragmented;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<Defragmented, Error> {
-        // Once: asked again, the next node would do it as well.
+        // No retries: after a failover, the next node would be defragmented as well.
         let (inner, endpoint) = (&client.inner, client.inner.pool.preferred());
-        let ask = |store: Store, context| async move { store.defragment(context).await };
-        inner.ask(endpoint, timeout, ask).await
+        let send = |store: Store, context| async move { store.defragment(context).await };
+        inner.send_to(endpoint, timeout, send).await
     }
 }
 
-/// Asks one node for the members.
+/// A request for the member list, as one node sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Members;
 
@@ -216,12 +220,12 @@ impl Request for Members {
     type Response = Vec<Member>;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<Vec<Member>, Error> {
-        let ask = |store: Store, context| async move { store.members(context).await };
-        client.inner.read(timeout, ask).await
+        let send = |store: Store, context| async move { store.members(context).await };
+        client.inner.read(timeout, send).await
     }
 }
 
-/// Asks the leader for the joins.
+/// A request for the leader's list of joins.
 #[derive(Clone, Copy, Debug)]
 pub struct Joins;
 
@@ -229,10 +233,10 @@ impl Request for Joins {
     type Response = Vec<JoinStatus>;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<Vec<JoinStatus>, Error> {
-        let ask = |store: Store, context| async move {
+        let send = |store: Store, context| async move {
             store.cluster(context, ClusterRequest::Joins).await
         };
-        match client.inner.read(timeout, ask).await? {
+        match client.inner.read(timeout, send).await? {
             ClusterResponse::Joins(joins) => Ok(joins),
             other => Err(unexpected(&other)),
         }
@@ -240,9 +244,9 @@ impl Request for Joins {
 }
 
 impl Inner {
-    /// Asks the node behind one endpoint for its status, once.
+    /// Queries the status of one endpoint, without retries.
     pub(super) async fn status_of(&self, endpoint: usize) -> Result<NodeStatus, Error> {
-        let ask = |store: Store, context| async move { store.status(context).await };
-        self.ask(endpoint, self.timeout, ask).await.map(with_release_number)
+        let send = |store: Store, context| async move { store.status(context).await };
+        self.send_to(endpoint, self.timeout, send).await.map(with_release_number)
     }
 }

@@ -1,4 +1,4 @@
-//! A lease that is kept alive in the background, and says when it is lost.
+//! A lease that is kept alive in the background, and reports its loss.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use crate::client::error::{Error, Failure};
 use crate::client::handle::Client;
 use crate::types::{LeaseId, OperationError};
 
-/// How often a lease is renewed in its time to live.
+/// The number of renewals per TTL.
 const RENEWALS: u32 = 3;
 
-/// The wait after a renewal that failed.
-const TRY_AGAIN: Duration = Duration::from_millis(100);
+/// The retry delay after a failed renewal.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The request type of [`Leases::hold`](super::Leases::hold).
 #[derive(Clone, Copy, Debug)]
@@ -33,11 +33,12 @@ pub struct HoldFor {
 pub struct HeldLease {
     id: LeaseId,
     ttl: Duration,
-    /// When the last renewal that succeeded was sent.
+    /// When the last successful renewal was sent.
     renewed: watch::Receiver<Moment>,
-    /// Cancelled when nobody keeps it alive any more.
+    /// Cancelled when the lease is no longer kept alive.
     lost: CancellationToken,
-    /// Told that the lease is revoked already; dropped = revoke it.
+    /// A message means that the lease is already revoked. Dropping the sender makes the task revoke
+    /// it.
     release: Option<oneshot::Sender<()>>,
     client: Client,
 }
@@ -53,12 +54,12 @@ impl HeldLease {
         !self.time_left().is_zero()
     }
 
-    /// For how long it is held without another renewal.
+    /// Returns how long the lease remains held without another renewal.
     pub(crate) fn time_left(&self) -> Duration {
         if self.lost.is_cancelled() {
             return Duration::ZERO;
         }
-        // The clock is asked, because a process that was frozen may look before its tasks run again.
+        // Check the clock, because after a pause this may run before the renewal task does.
         self.renewed.borrow().left_of(self.ttl)
     }
 
@@ -67,7 +68,7 @@ impl HeldLease {
         self.lost.clone().cancelled_owned()
     }
 
-    /// Counts the lease as lost, and renews it no more, once `loss` ends.
+    /// Marks the lease as lost and stops renewing it when `loss` completes.
     #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     pub(in crate::client) fn lose_with(&self, loss: impl Future<Output = ()> + Send + 'static) {
         let lost = self.lost.clone();
@@ -80,11 +81,11 @@ impl HeldLease {
     /// Revokes the lease. Its keys are deleted in one revision.
     ///
     /// # Errors
-    /// The cluster could not be reached before the timeout. The lease then expires.
+    /// Fails if the cluster is not reached before the timeout. The lease then expires.
     pub async fn release(mut self) -> Result<(), Error> {
         let revoked = self.client.leases().revoke(self.id).await;
         if let Some(release) = self.release.take() {
-            // With the task gone there is nothing to stop.
+            // The send fails if the task has already stopped.
             let _ = release.send(());
         }
         match revoked {
@@ -102,7 +103,7 @@ impl Request for HoldFor {
         let mut sent = Moment::now();
         let granted = client.leases().grant(self.ttl).timeout(timeout).await?;
         let (id, ttl) = (granted.id, Duration::from_secs(granted.ttl_seconds));
-        // After a slow grant little or nothing is left of the time for which the lease is surely held.
+        // After a slow grant, little of the guaranteed time is left, so renew immediately.
         if sent.left_of(ttl) < ttl / 2 {
             let (again, left) = (Moment::now(), sent.left_of(timeout).min(ttl));
             let renewal = client.leases().keep_alive([id]).timeout(left).await;
@@ -129,7 +130,7 @@ struct Keeper {
 }
 
 impl Keeper {
-    /// `held` reports the loss however this task ends, also with its runtime.
+    /// Dropping `held` reports the loss however this task stops, including at runtime shutdown.
     async fn keep(self, held: DropGuard, mut released: oneshot::Receiver<()>) {
         let is_revoked = tokio::select! {
             is_revoked = &mut released => {
@@ -138,7 +139,7 @@ impl Keeper {
             }
             _ = self.lost.run_until_cancelled(self.renew_until_lost()) => {
                 drop(held);
-                // Not revoked yet: the holder may use what time is left to stop its work.
+                // Do not revoke yet: the holder may use the remaining time to stop its work.
                 released.await
             }
         };
@@ -152,7 +153,7 @@ impl Keeper {
         loop {
             let renewed = *self.renews.borrow();
             renewed.wait(self.ttl / RENEWALS).await;
-            // Expiry comes first: a lease that once counted as lost must not be held again.
+            // Check expiry first: a lease that was reported as lost must never be held again.
             let sent = tokio::select! {
                 biased;
                 () = renewed.wait(self.ttl) => None,
@@ -163,7 +164,8 @@ impl Keeper {
         }
     }
 
-    /// Tries until the cluster answers. Returns when that renewal was sent; none = the lease is gone.
+    /// Retries until the cluster responds. Returns when the successful renewal was sent, or `None`
+    /// if the lease no longer exists.
     async fn renew(&self) -> Option<Moment> {
         loop {
             let left = self.renews.borrow().left_of(self.ttl);
@@ -171,7 +173,7 @@ impl Keeper {
             match self.client.leases().keep_alive([self.id]).timeout(left).await.as_deref() {
                 Ok([ttl_seconds]) if *ttl_seconds > 0 => return Some(sent),
                 Ok(_) => return None,
-                Err(_) => sleep(TRY_AGAIN).await,
+                Err(_) => sleep(RETRY_DELAY).await,
             }
         }
     }

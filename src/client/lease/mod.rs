@@ -1,4 +1,4 @@
-//! Leases: granted for a time, kept alive, revoked.
+//! The lease API: grant, keep alive, revoke and query.
 
 mod held;
 mod moment;
@@ -137,7 +137,7 @@ impl Request for RenewLeases {
     type Response = Vec<u64>;
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<Vec<u64>, Error> {
-        match ask(client, timeout, LeaseRequest::KeepAlive { ids: self.ids }).await? {
+        match send_request(client, timeout, LeaseRequest::KeepAlive { ids: self.ids }).await? {
             LeaseResponse::KeptAlive(ttl_seconds) => Ok(ttl_seconds),
             other => Err(unexpected(&other)),
         }
@@ -149,7 +149,7 @@ impl Request for AskLease {
 
     async fn send(self, client: &Client, timeout: Duration) -> Result<Option<LeaseStatus>, Error> {
         let Self { id, keys } = self;
-        match ask(client, timeout, LeaseRequest::TimeToLive { id, keys }).await? {
+        match send_request(client, timeout, LeaseRequest::TimeToLive { id, keys }).await? {
             LeaseResponse::TimeToLive(mut status) => {
                 if let Some(status) = &mut status {
                     status.keys.retain_mut(|key| client.scope.leave_key(key));
@@ -168,7 +168,7 @@ impl Request for AskLeases {
         let mut all = Vec::new();
         loop {
             let after = all.last().copied().unwrap_or(0);
-            match ask(client, timeout, LeaseRequest::List { after }).await? {
+            match send_request(client, timeout, LeaseRequest::List { after }).await? {
                 LeaseResponse::List(ids, more) => {
                     let is_last = !more || ids.is_empty();
                     all.extend(ids);
@@ -182,8 +182,9 @@ impl Request for AskLeases {
     }
 }
 
-/// Renewing a lease twice does no harm, so all of these may be asked again.
-async fn ask(
+/// Sends a lease request. All of them are idempotent, including renewals, so they are retried like
+/// reads.
+async fn send_request(
     client: &Client,
     timeout: Duration,
     request: LeaseRequest,

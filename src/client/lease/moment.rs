@@ -1,4 +1,4 @@
-//! Time that goes on while the machine is suspended, as it does in the cluster.
+//! Elapsed time that includes system suspend, during which leases keep expiring in the cluster.
 
 use std::time::Duration;
 
@@ -6,10 +6,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::clock::since_boot;
 
-/// How long a wait may go on after a suspend that ended it. Timers do not count a suspend.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often a wait checks the clocks. Timers do not count a suspend, so this bounds the delay
+/// after one.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A moment by both clocks. The one that has advanced more is believed.
+/// A reading of the monotonic clock and the boot clock. The one that has advanced more determines
+/// the elapsed time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     monotonic: Instant,
@@ -21,7 +23,7 @@ impl Moment {
         Self { monotonic: Instant::now(), since_boot: since_boot() }
     }
 
-    /// What is left of `time`, counted from this moment.
+    /// Returns how much of `time` remains, counted from this moment.
     pub(super) fn left_of(self, time: Duration) -> Duration {
         let both = since_boot().zip(self.since_boot);
         let with_suspend = both.map(|(now, then)| now.saturating_sub(then)).unwrap_or_default();
@@ -33,7 +35,7 @@ impl Moment {
         loop {
             match self.left_of(time) {
                 Duration::ZERO => return,
-                left => sleep(left.min(LOOK_EVERY)).await,
+                left => sleep(left.min(POLL_INTERVAL)).await,
             }
         }
     }
@@ -43,9 +45,9 @@ impl Moment {
 mod tests {
     use super::*;
 
-    /// Tokio's paused clock stands still, as the monotonic clock does in a suspend.
+    /// Tokio's paused clock simulates the monotonic clock during a suspend.
     #[tokio::test(start_paused = true)]
-    async fn time_passes_while_the_monotonic_clock_stands() {
+    async fn time_passes_while_the_monotonic_clock_is_paused() {
         let (began, really) = (Moment::now(), crate::clock::monotonic());
         while !began.left_of(Duration::from_millis(50)).is_zero() {
             assert!(really.elapsed() < Duration::from_secs(60), "no time is counted");

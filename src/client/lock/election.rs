@@ -1,4 +1,4 @@
-//! Elections: a lock whose holder says something that everybody can read.
+//! Leader elections. An election is a lock whose holder publishes a value.
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -36,25 +36,25 @@ impl Election {
     /// Campaigns for leadership: waits until no earlier candidate remains, then leads for as long
     /// as the [`Lock`] is held. `value` is published as the leader's value.
     pub fn campaign(&self, value: impl Into<Bytes>) -> TakeLock {
-        let turn = TurnAtLock { value: value.into(), ..TurnAtLock::new(self.name.clone()) };
-        Call::new(&self.client, turn)
+        let request = TurnAtLock { value: value.into(), ..TurnAtLock::new(self.name.clone()) };
+        Call::new(&self.client, request)
     }
 
     /// Returns the current leader, if any.
     ///
     /// # Errors
-    /// Any error of a read.
+    /// Fails if the read fails.
     pub async fn leader(&self) -> Result<Option<Leader>, Error> {
-        Ok(self.look().await?.0)
+        Ok(self.read_leader().await?.0)
     }
 
     /// Observes leader changes, starting with the current leader.
     pub fn observe(&self) -> Observer {
-        Observer { election: self.clone(), watch: None, must_look: true, told: None }
+        Observer { election: self.clone(), watch: None, must_read: true, last_returned: None }
     }
 
-    /// The leader, and the revision at which it led.
-    async fn look(&self) -> Result<(Option<Leader>, u64), Error> {
+    /// Reads the leader, and returns it with the revision of the read.
+    async fn read_leader(&self) -> Result<(Option<Leader>, u64), Error> {
         let candidates = self.client.range(self.candidates()).limit(1).skip_count();
         let candidates = candidates.sort(SortTarget::CreateRevision, SortOrder::Ascending);
         let mut response = candidates.await?;
@@ -75,7 +75,7 @@ impl Lock {
     /// Updates the leader's published value.
     ///
     /// # Errors
-    /// The lock was lost, or the write failed.
+    /// Fails if the lock was lost, or the write fails.
     pub async fn proclaim(&self, value: impl Into<Bytes>) -> Result<(), Error> {
         let put = PutRequest {
             key: self.key.clone(),
@@ -95,11 +95,11 @@ impl Lock {
 #[derive(Debug)]
 pub struct Observer {
     election: Election,
-    /// The changes after the last look.
+    /// Watches the changes after the last read.
     watch: Option<Watch>,
-    /// Whether something changed since the last look that succeeded.
-    must_look: bool,
-    told: Option<Leader>,
+    /// Whether the candidates have changed since the last successful read.
+    must_read: bool,
+    last_returned: Option<Leader>,
 }
 
 impl Observer {
@@ -125,10 +125,10 @@ impl Observer {
     /// several leaders in between, only the latest is returned.
     ///
     /// # Errors
-    /// Any error of a read.
+    /// Fails if a read fails.
     pub async fn next(&mut self) -> Result<Leader, Error> {
         loop {
-            if let Some(watch) = self.watch.as_mut().filter(|_| !self.must_look) {
+            if let Some(watch) = self.watch.as_mut().filter(|_| !self.must_read) {
                 match watch.next().await {
                     Ok(_) => {}
                     Err(Error::Failed(Failure::WatchEnded(WatchEnd::Compacted { .. }))) => {
@@ -136,18 +136,18 @@ impl Observer {
                     }
                     Err(error) => return Err(error),
                 }
-                self.must_look = true;
+                self.must_read = true;
             }
-            let (leader, revision) = self.election.look().await?;
+            let (leader, revision) = self.election.read_leader().await?;
             if self.watch.is_none() {
                 let watch = self.election.client.watch(self.election.candidates());
                 self.watch = Some(watch.from_revision(revision + 1).await?);
             }
-            self.must_look = false;
+            self.must_read = false;
             if let Some(leader) = leader
-                && self.told.as_ref() != Some(&leader)
+                && self.last_returned.as_ref() != Some(&leader)
             {
-                self.told = Some(leader.clone());
+                self.last_returned = Some(leader.clone());
                 return Ok(leader);
             }
         }

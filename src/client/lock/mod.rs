@@ -1,14 +1,15 @@
-//! Locks and elections: who was there first has it, and hands it on.
+//! Locks and elections, granted in first-come, first-served order.
 //!
-//! Both are one recipe over keys, which etcd's clients follow too, so that they take turns with ours.
-//! Whoever wants the lock `jobs` creates the key `jobs/` + the name of a lease of its own. The key that
-//! was created first has the lock; everybody else waits for the one key before its own to go. A holder
-//! that dies loses its lease, and with it the key. Holders and waiters watch their own key, so they
-//! learn at once that somebody deleted it or revoked its lease.
+//! Both use the same key protocol as etcd's clients, so those can share a lock with this client. To
+//! acquire the lock `jobs`, a client creates the key `jobs/<lease ID>` under its own lease. The key
+//! with the lowest creation revision holds the lock. Every other client waits for the deletion of
+//! the key just before its own. If a holder dies, its lease expires and its key is deleted. Holders
+//! and waiters watch their own key, so they notice immediately if it is deleted or its lease is
+//! revoked.
 //!
-//! A holder may be frozen, and wake after it lost the lock. What it then writes must not get through:
-//! the *token* grows from holder to holder, for whatever refuses smaller ones, and
-//! [`guard`](Lock::guard) is a condition that fails in the store once the lock is lost.
+//! A holder may be paused, and resume after it has lost the lock. Its writes must then be fenced.
+//! The *fencing token* increases with each holder, so an external system can reject lower ones.
+//! [`guard`](Lock::guard) is a transaction condition that fails once the lock is lost.
 
 mod election;
 
@@ -26,14 +27,15 @@ use super::txn::Condition;
 use crate::types::{Compare, KeyRange, KeyValue, SortOrder, SortTarget, WatchEnd};
 pub use election::{Election, Leader, Observer};
 
-/// For how long a lock outlives a holder that died, unless told.
+/// The default TTL: how long a lock stays held after its holder dies.
 const TTL: Duration = Duration::from_secs(10);
 
-/// How long a waiter that gives up waits for its key to be removed. Removal goes on after that.
+/// How long a waiter that gives up waits for its key to be deleted. After that, the deletion
+/// continues in the background.
 const LEAVE_MAX: Duration = Duration::from_secs(2);
 
-/// The wait after the own key could not be watched or read.
-const WATCH_AGAIN: Duration = Duration::from_millis(250);
+/// The retry delay after a failure to watch or read the client's own key.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Acquires a lock. Returned by [`Client::lock`].
 pub type TakeLock = Call<TurnAtLock>;
@@ -67,9 +69,9 @@ impl TakeLock {
         self
     }
 
-    /// Waits for the lock until `give_up` ends, and then leaves the queue. Dropping the call leaves it
-    /// in the background, which a process that exits does not live to see. `still_held` makes the error
-    /// for the end of [`wait`](Self::wait).
+    /// Waits for the lock until `give_up` completes, and then leaves the queue before it returns.
+    /// Dropping the call would leave the queue in the background, which an exiting process does not
+    /// finish. `still_held` builds the error for when [`wait`](Self::wait) elapses.
     #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "for the command line"))]
     pub(crate) async fn unless<E: From<Error>>(
         self,
@@ -97,7 +99,7 @@ impl Lock {
         &self.key
     }
 
-    /// The fencing token: larger than that of every earlier holder.
+    /// Returns the fencing token, which is larger than that of every earlier holder.
     pub fn token(&self) -> u64 {
         self.token
     }
@@ -159,7 +161,7 @@ impl TurnAtLock {
             error = give_up => Err(error),
         };
         match turn {
-            Ok(Place { client, key, token }) => Ok(Lock { client, key, token, lease }),
+            Ok(QueueEntry { client, key, token }) => Ok(Lock { client, key, token, lease }),
             Err(error) => {
                 // A lease that cannot be revoked expires.
                 let _ = timeout(LEAVE_MAX, lease.release()).await;
@@ -168,51 +170,52 @@ impl TurnAtLock {
         }
     }
 
-    /// Joins the queue, and waits to be its first.
+    /// Joins the queue, and waits to reach its head.
     async fn queue<E: From<Error>>(
         self,
         client: &Client,
         lease: &HeldLease,
         request_timeout: Duration,
         still_held: fn(Duration) -> E,
-    ) -> Result<Place, E> {
+    ) -> Result<QueueEntry, E> {
         let mut key = self.name.to_vec();
         key.push(b'/');
         let prefix = KeyRange::prefix(key.clone());
         key.extend_from_slice(format!("{:x}", lease.id()).as_bytes());
         let key = Bytes::from(key);
         let put = client.put(key.clone(), self.value).lease(lease.id()).timeout(request_timeout);
-        // Nobody else has a lease of this name: this put creates the key.
-        let place = Place { client: client.clone(), key, token: put.await?.revision };
-        lease.lose_with(place.clone().wait_until_lost());
-        let turn = place.wait_for_turn(&prefix);
+        // The lease ID is unique, so this put creates the key.
+        let entry = QueueEntry { client: client.clone(), key, token: put.await?.revision };
+        lease.lose_with(entry.clone().wait_until_lost());
+        let turn = entry.wait_for_turn(&prefix);
         match self.wait {
             None => turn.await?,
             Some(wait) => timeout(wait, turn).await.map_err(|_elapsed| still_held(wait))??,
         }
-        // The answer may have waited through a pause of this process.
-        if lease.is_held() { Ok(place) } else { Err(Error::from(Failure::LeaseLost).into()) }
+        // The process may have been paused since the response was sent, so check the lease.
+        if lease.is_held() { Ok(entry) } else { Err(Error::from(Failure::LeaseLost).into()) }
     }
 }
 
-/// A place in the queue of a lock: a key, and the revision that created it.
+/// An entry in the queue of a lock: a key and its creation revision.
 #[derive(Clone)]
-struct Place {
+struct QueueEntry {
     client: Client,
     key: Bytes,
     token: u64,
 }
 
-impl Place {
-    /// Waits until no key of `prefix` is older than the own one.
+impl QueueEntry {
+    /// Waits until no key in `prefix` is older than this one.
     async fn wait_for_turn(&self, prefix: &KeyRange) -> Result<(), Error> {
-        while let Some((before, revision)) = self.one_before(prefix).await? {
+        while let Some((before, revision)) = self.predecessor(prefix).await? {
             self.watch_for_delete(before.key, revision).await?;
         }
         Ok(())
     }
 
-    /// Waits until the own key is deleted. While the cluster cannot say, the lease's time decides.
+    /// Waits until this key is deleted. While the cluster is unreachable, the lease's TTL
+    /// determines the loss.
     async fn wait_until_lost(self) {
         let mut revision = self.token;
         while !matches!(self.watch_for_delete(self.key.clone(), revision).await, Ok(true)) {
@@ -221,20 +224,20 @@ impl Place {
                 Ok(Some(seen)) => revision = seen,
                 Err(_) => {}
             }
-            sleep(WATCH_AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    /// The current revision, if the own key is still there.
+    /// Returns the current revision if this key still exists.
     async fn exists_at(&self) -> Result<Option<u64>, Error> {
         let response = self.client.range(KeyRange::single(self.key.clone())).keys_only().await?;
         let exists = response.kvs.iter().any(|pair| pair.create_revision == self.token);
         Ok(exists.then_some(response.revision))
     }
 
-    /// The holder's or the waiter's key that was created last before the own one, and the revision
-    /// at which it was there. Fails when the own key is gone.
-    async fn one_before(&self, prefix: &KeyRange) -> Result<Option<(KeyValue, u64)>, Error> {
+    /// Returns the key that was created just before this one, and the revision of the read. Fails
+    /// if this key no longer exists.
+    async fn predecessor(&self, prefix: &KeyRange) -> Result<Option<(KeyValue, u64)>, Error> {
         let earlier = self.client.range(prefix.clone()).max_create_revision(self.token);
         let earlier = earlier.sort(SortTarget::CreateRevision, SortOrder::Descending);
         let response = earlier.limit(2).keys_only().skip_count().await?;
@@ -243,7 +246,8 @@ impl Place {
         Ok(newest_first.next().map(|pair| (pair, response.revision)))
     }
 
-    /// Waits until `key` is deleted after `revision`. False = that history is compacted: read again.
+    /// Waits until `key` is deleted after `revision`. Returns false if that history was compacted,
+    /// in which case the caller must read again.
     async fn watch_for_delete(&self, key: Bytes, revision: u64) -> Result<bool, Error> {
         let watch = self.client.watch(KeyRange::single(key)).skip_puts();
         let gone = async { watch.from_revision(revision + 1).await?.next().await };

@@ -1,4 +1,4 @@
-//! What a watch tells.
+//! The batches of events that a watch delivers.
 
 use crate::types::WatchEvent;
 

@@ -1,4 +1,4 @@
-//! List, then watch: the pairs at one revision, and every change after it.
+//! List and watch: the pairs at one revision, followed by every later change.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ impl Request for ListKeys {
                         kvs.extend(page.kvs);
                     }
                     Ok(None) => break,
-                    Err(error) if is_too_old(&error) => continue 'list,
+                    Err(error) if is_compacted(&error) => continue 'list,
                     Err(error) => return Err(error),
                 }
             }
@@ -54,15 +54,15 @@ impl Request for ListKeys {
             watch.create.start_revision = revision + 1;
             match watch.send(client, timeout).await {
                 Ok(watch) => return Ok(Listed { kvs, revision, watch }),
-                Err(error) if is_too_old(&error) => {}
+                Err(error) if is_compacted(&error) => {}
                 Err(error) => return Err(error),
             }
         }
     }
 }
 
-/// Whether the history went while the pages were read: what they say is too old.
-fn is_too_old(error: &Error) -> bool {
+/// Returns whether the revision of the listing was compacted, so that the listing must restart.
+fn is_compacted(error: &Error) -> bool {
     match error {
         Error::Failed(Failure::WatchEnded(WatchEnd::Compacted { .. })) => true,
         error => matches!(error.operation(), Some(OperationError::Compacted { .. })),

@@ -1,15 +1,17 @@
-//! Watching keys: every change of them, once, in order, from any revision that is not compacted.
+//! Watches: every change to a key range, once and in order, from any revision that is not
+//! compacted.
 //!
-//! A [`Watch`] survives what happens to nodes and connections: it goes on elsewhere from where it was.
-//! All watches of a client share one connection of their own, so thousands of them cost little.
+//! A [`Watch`] survives node and connection failures, by resuming on another node from its last
+//! position. All watches of a client share one dedicated connection, so thousands of them are
+//! cheap.
 
 mod changes;
-mod line;
+pub(super) mod handle;
 mod list;
 mod position;
 mod queue;
 mod search;
-pub(super) mod shared;
+mod stream;
 
 use std::time::Duration;
 
@@ -23,12 +25,12 @@ use super::error::{Error, Failure};
 use super::handle::Client;
 use crate::types::{CreateWatch, KeyRange};
 pub use changes::Changes;
+use handle::{NewWatch, Refusal};
 pub use list::Listed;
 use queue::{Reader, queue};
-use shared::{NewWatch, Refusal};
 
-/// How soon a watch that no node took is offered again.
-const OFFER_AGAIN: Duration = Duration::from_millis(50);
+/// The retry delay for a watch that no node has accepted.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Creates a watch. Returned by [`Client::watch`].
 pub type WatchCall = Call<WatchKeys>;
@@ -99,13 +101,13 @@ impl Watch {
     /// connection failures are not errors: the watch resumes on another node.
     pub async fn next(&mut self) -> Result<Changes, Error> {
         match self.changes.read().await {
-            Some(Ok((mut changes, is_awaited))) => {
+            Some(Ok((mut changes, wake_writer))) => {
                 let events = changes.events.iter_mut();
                 self.client
                     .scope
                     .leave(events.flat_map(|it| it.prev_kv.iter_mut().chain([&mut it.kv])));
-                if is_awaited {
-                    self.client.inner.watches.look();
+                if wake_writer {
+                    self.client.inner.watches.wake();
                 }
                 self.revision = changes.revision;
                 Ok(changes)
@@ -132,10 +134,10 @@ impl Watch {
     /// Requests a progress notification: [`Changes`] with the store's revision. Requires a watch
     /// created with [`progress`](WatchCall::progress).
     pub fn ask_progress(&self) {
-        self.client.inner.watches.ask_report();
+        self.client.inner.watches.request_progress();
     }
 
-    /// The changes as a stream, which ends after an error.
+    /// Returns the changes as a stream, which ends after an error.
     pub fn into_stream(self) -> impl Stream<Item = Result<Changes, Error>> + Send {
         try_unfold(self, |mut watch| async move { Ok(Some((watch.next().await?, watch))) })
     }
@@ -144,7 +146,7 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         self.changes.close();
-        self.client.inner.watches.look();
+        self.client.inner.watches.wake();
     }
 }
 
@@ -154,13 +156,13 @@ impl Request for WatchKeys {
     async fn send(mut self, client: &Client, timeout: Duration) -> Result<Watch, Error> {
         client.scope.enter_range(&mut self.create.range);
         let deadline = Instant::now() + timeout;
-        let mut met = "no node took the watch in time".to_owned();
+        let mut last_error = "no node took the watch in time".to_owned();
         loop {
             let (writer, changes) = queue();
             let mut watch = Watch { client: client.clone(), changes, end: None, revision: 0 };
             let (started, outcome) = oneshot::channel();
             let Self { create, reports } = self.clone();
-            client.hand_to_line(NewWatch { create, reports, writer, started });
+            client.submit_watch(NewWatch { create, reports, writer, started });
             match timeout_at(deadline, outcome).await {
                 Ok(Ok(Ok(revision))) => {
                     watch.revision = match self.create.start_revision {
@@ -170,11 +172,11 @@ impl Request for WatchKeys {
                     return Ok(watch);
                 }
                 Ok(Ok(Err(Refusal::Ended(end)))) => return Err(Failure::WatchEnded(end).into()),
-                Ok(Ok(Err(Refusal::Unavailable(reason)))) => met = reason,
+                Ok(Ok(Err(Refusal::Unavailable(reason)))) => last_error = reason,
                 Ok(Err(_gone)) => {}
-                Err(_elapsed) => return Err(Failure::Unavailable { reason: met }.into()),
+                Err(_elapsed) => return Err(Failure::Unavailable { reason: last_error }.into()),
             }
-            sleep(OFFER_AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }

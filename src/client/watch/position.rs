@@ -1,47 +1,50 @@
-//! How far a watch is: what to ask for after an interruption, and what was told before it.
+//! The position of a watch: where to resume after an interruption, and which events were already
+//! delivered.
 
 use crate::types::WatchEvent;
 
-/// A place between two changes.
+/// A position between two events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
-    /// The first main revision that was not told whole; 0 = not known yet.
+    /// The first main revision that was not delivered completely, or 0 if it is not known yet.
     next: u64,
-    /// How many changes of that revision were told.
-    told: usize,
-    /// How many of those come again, because the watch was made anew at `next`.
+    /// The number of delivered events of that revision.
+    delivered: usize,
+    /// How many of those the node will send again, because the watch was recreated at `next`.
     skip: usize,
 }
 
 impl Position {
-    /// Before the first change of `revision`; 0 = after the revision that the node names.
+    /// Returns the position before the first event of `revision`. With 0, the position is set when
+    /// the node creates the watch.
     pub(super) fn before(revision: u64) -> Self {
-        Self { next: revision, told: 0, skip: 0 }
+        Self { next: revision, delivered: 0, skip: 0 }
     }
 
-    /// The revision to watch from, now that the watch is made at a node that knows nothing of it.
+    /// Returns the start revision for recreating the watch on a node, and prepares to skip the
+    /// duplicates.
     pub(super) fn resume(&mut self) -> u64 {
-        self.skip = self.told;
+        self.skip = self.delivered;
         self.next
     }
 
-    /// The watch stands since `revision`.
+    /// Records that the node created the watch at `revision`.
     pub(super) fn created(&mut self, revision: u64) {
         if self.next == 0 {
             self.next = revision + 1;
         }
     }
 
-    /// There is nothing more to tell up to `revision`.
+    /// Records that all events up to `revision` were delivered.
     pub(super) fn reached(&mut self, revision: u64) {
         if self.next <= revision {
             *self = Self::before(revision + 1);
         }
     }
 
-    /// Takes from `events` those that were told before, and moves behind the others. `is_part`:
-    /// whether the last revision goes on.
-    pub(super) fn take(&mut self, events: &mut Vec<WatchEvent>, is_part: bool) {
+    /// Removes the already delivered events from `events`, and advances past the rest. `is_part`
+    /// says whether the last revision continues in the next update.
+    pub(super) fn advance(&mut self, events: &mut Vec<WatchEvent>, is_part: bool) {
         let Some(last) = events.last().map(|event| event.kv.mod_revision) else { return };
         events.retain(|event| self.is_new(event.kv.mod_revision));
         if !is_part {
@@ -60,12 +63,12 @@ impl Position {
             self.skip -= 1;
             return false;
         }
-        self.told += 1;
+        self.delivered += 1;
         true
     }
 
-    /// The main revision up to which everything was told.
-    pub(super) fn told_through(&self) -> u64 {
+    /// Returns the main revision up to which all events were delivered.
+    pub(super) fn delivered_through(&self) -> u64 {
         self.next.saturating_sub(1)
     }
 }
@@ -96,33 +99,33 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_from_now_on_begins_after_the_revision_that_it_stands_since() {
+    fn a_watch_without_a_start_revision_begins_after_its_creation() {
         let mut position = Position::before(0);
         position.created(7);
-        assert_eq!((position.resume(), position.told_through()), (8, 7));
+        assert_eq!((position.resume(), position.delivered_through()), (8, 7));
     }
 
     #[test]
-    fn an_interruption_within_a_revision_tells_each_change_once() {
+    fn an_interruption_within_a_revision_delivers_each_event_once() {
         let mut position = Position::before(5);
         let mut first = events(&[(5, "a"), (6, "b"), (6, "c")]);
-        position.take(&mut first, true);
-        assert_eq!((first.len(), position.told_through()), (3, 5));
+        position.advance(&mut first, true);
+        assert_eq!((first.len(), position.delivered_through()), (3, 5));
 
         assert_eq!(position.resume(), 6);
         let mut part = events(&[(6, "b")]);
-        position.take(&mut part, true);
+        position.advance(&mut part, true);
         assert!(part.is_empty());
-        // Interrupted again before anything new came.
+        // The watch is interrupted again before a new event arrives.
         assert_eq!(position.resume(), 6);
         let mut rest = events(&[(6, "b"), (6, "c"), (6, "d"), (9, "e")]);
-        position.take(&mut rest, false);
+        position.advance(&mut rest, false);
         assert_eq!(keys(&rest), [b"d", b"e"]);
         assert_eq!(position.resume(), 10);
     }
 
     #[test]
-    fn progress_moves_a_watch_on_and_never_back() {
+    fn progress_never_moves_a_watch_back() {
         let mut position = Position::before(5);
         position.reached(9);
         position.reached(7);

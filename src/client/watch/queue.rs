@@ -1,4 +1,4 @@
-//! What was told to a watch and is not read yet: a bounded number of bytes.
+//! The queue of a watch's unread events, bounded in bytes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -9,92 +9,94 @@ use super::changes::Changes;
 use crate::client::error::Failure;
 use crate::types::WatchEvent;
 
-/// Bytes that may wait for a reader. A watch whose reader is further behind is ended at the node,
-/// and made anew from where it was once half of them are read.
+/// Maximum size of the queue, in bytes. If a reader falls further behind, its watch is cancelled on
+/// the node. It is recreated from its position once half of the queue has been read.
 const BYTES_MAX: usize = 4 << 20;
 
-/// What both ends of a queue see. *Ordering:* the writer says that it stalls, then looks at the bytes;
-/// the reader takes bytes off, then looks whether the writer stalls. One of them sees the other, in the
-/// one order that all such steps have.
+/// The state that both ends of a queue share.
+///
+/// *Ordering:* the writer sets `is_stalled` and then reads `bytes`. The reader subtracts from
+/// `bytes` and then reads `is_stalled`. All of these are sequentially consistent, so at least one
+/// side sees the other's write.
 #[derive(Debug, Default)]
-struct Shared {
+struct Backlog {
     bytes: AtomicUsize,
     is_stalled: AtomicBool,
 }
 
-/// The end that the node's updates go into.
+/// The end that receives the node's updates.
 #[derive(Debug)]
 pub(super) struct Writer {
-    told: mpsc::UnboundedSender<Result<Changes, Failure>>,
-    shared: Arc<Shared>,
+    channel: mpsc::UnboundedSender<Result<Changes, Failure>>,
+    backlog: Arc<Backlog>,
 }
 
 /// The end that the caller reads from.
 #[derive(Debug)]
 pub(super) struct Reader {
-    told: mpsc::UnboundedReceiver<Result<Changes, Failure>>,
-    shared: Arc<Shared>,
+    channel: mpsc::UnboundedReceiver<Result<Changes, Failure>>,
+    backlog: Arc<Backlog>,
 }
 
-/// A queue with nothing in it.
+/// Creates an empty queue.
 pub(super) fn queue() -> (Writer, Reader) {
     let (writer, reader) = mpsc::unbounded_channel();
-    let shared = Arc::<Shared>::default();
-    (Writer { told: writer, shared: Arc::clone(&shared) }, Reader { told: reader, shared })
+    let backlog = Arc::<Backlog>::default();
+    (Writer { channel: writer, backlog: Arc::clone(&backlog) }, Reader { channel: reader, backlog })
 }
 
 impl Writer {
-    /// Adds changes. Returns whether there is room for more.
-    pub(super) fn tell(&self, changes: Changes) -> bool {
+    /// Adds changes. Returns whether the queue is still below its limit.
+    pub(super) fn push(&self, changes: Changes) -> bool {
         let bytes = bytes_of(&changes);
-        let before = self.shared.bytes.fetch_add(bytes, Ordering::SeqCst);
-        // A reader that has gone is noticed by `is_closed`.
-        let _ = self.told.send(Ok(changes));
+        let before = self.backlog.bytes.fetch_add(bytes, Ordering::SeqCst);
+        // `is_closed` detects a reader that is gone.
+        let _ = self.channel.send(Ok(changes));
         before + bytes < BYTES_MAX
     }
 
-    /// Says that the watch has ended.
+    /// Sends the error that terminates the watch.
     pub(super) fn end(self, reason: Failure) {
-        let _ = self.told.send(Err(reason));
+        let _ = self.channel.send(Err(reason));
     }
 
-    /// Whether nobody reads any more.
+    /// Returns whether the reader is gone.
     pub(super) fn is_closed(&self) -> bool {
-        self.told.is_closed()
+        self.channel.is_closed()
     }
 
-    /// Asks the reader to say when there is room again.
+    /// Marks the queue as stalled, so that the reader signals when it has drained enough.
     pub(super) fn stall(&self) {
-        self.shared.is_stalled.store(true, Ordering::SeqCst);
+        self.backlog.is_stalled.store(true, Ordering::SeqCst);
     }
 
-    /// Whether a queue that stalled has room again. It does not stall then.
-    pub(super) fn go_on(&self) -> bool {
-        let has_room = self.shared.bytes.load(Ordering::SeqCst) <= BYTES_MAX / 2;
-        if has_room {
-            self.shared.is_stalled.store(false, Ordering::SeqCst);
+    /// Clears the stall if the queue has drained enough, and returns whether it did.
+    pub(super) fn try_resume(&self) -> bool {
+        let is_drained = self.backlog.bytes.load(Ordering::SeqCst) <= BYTES_MAX / 2;
+        if is_drained {
+            self.backlog.is_stalled.store(false, Ordering::SeqCst);
         }
-        has_room
+        is_drained
     }
 }
 
 impl Reader {
-    /// The next changes, and whether the writer waits for the room that they leave. None after the
-    /// end, or when the writer is gone.
+    /// Returns the next changes, and whether the stalled writer must now be woken. Returns `None`
+    /// after the final error, or if the writer is gone.
     pub(super) async fn read(&mut self) -> Option<Result<(Changes, bool), Failure>> {
-        let changes = match self.told.recv().await? {
+        let changes = match self.channel.recv().await? {
             Ok(changes) => changes,
             Err(reason) => return Some(Err(reason)),
         };
         let bytes = bytes_of(&changes);
-        let left = self.shared.bytes.fetch_sub(bytes, Ordering::SeqCst) - bytes;
-        let is_awaited = left <= BYTES_MAX / 2 && self.shared.is_stalled.load(Ordering::SeqCst);
-        Some(Ok((changes, is_awaited)))
+        let left = self.backlog.bytes.fetch_sub(bytes, Ordering::SeqCst) - bytes;
+        let wake_writer = left <= BYTES_MAX / 2 && self.backlog.is_stalled.load(Ordering::SeqCst);
+        Some(Ok((changes, wake_writer)))
     }
 
-    /// Nothing is wanted any more.
+    /// Closes the queue, which cancels the watch.
     pub(super) fn close(&mut self) {
-        self.told.close();
+        self.channel.close();
     }
 }
 

@@ -1,8 +1,8 @@
-//! When watches stop looking for a node. Pure.
+//! The pure decision of when watches stop reconnecting.
 //!
-//! Nodes that are down come back, so watches wait for them without limit. A cluster that was replaced
-//! does not, and neither does a deleted access key. One endpoint proves neither: it may be a wrong
-//! address, or a member that lags. So nothing is decided before every endpoint has failed.
+//! A node that is down comes back, so watches wait for it indefinitely. A replaced cluster or a
+//! deleted access key does not. One endpoint proves neither, because it may be a wrong address or a
+//! lagging member. So watches fail only after every endpoint has failed.
 
 use std::collections::HashMap;
 
@@ -13,7 +13,7 @@ use crate::types::WatchEnd;
 /// The attempts to connect since the last one that succeeded.
 pub(super) struct Search {
     endpoints: usize,
-    /// What each endpoint said last; none = nothing.
+    /// The last refusal of each endpoint tried, or `None` if it failed without one.
     refusals: HashMap<usize, Option<Refusal>>,
 }
 
@@ -22,12 +22,13 @@ impl Search {
         Self { endpoints, refusals: HashMap::new() }
     }
 
-    /// An endpoint accepted the connection.
+    /// Records that an endpoint accepted the connection.
     pub(super) fn found(&mut self) {
         self.refusals.clear();
     }
 
-    /// An endpoint did not. Returns the error with which the watches end, if they do.
+    /// Records a failed connection attempt. Returns the error with which the watches must fail, if
+    /// they must.
     pub(super) fn failed(&mut self, endpoint: usize, refusal: Option<Refusal>) -> Option<Failure> {
         self.refusals.insert(endpoint, refusal);
         if self.refusals.len() < self.endpoints {
@@ -57,7 +58,7 @@ mod tests {
     const OTHER: Refusal = Refusal::WrongCluster { asked: ClusterId(1), actual: ClusterId(2) };
 
     #[test]
-    fn one_wrong_endpoint_ends_nothing_while_another_serves() {
+    fn one_wrong_endpoint_fails_no_watch_while_another_serves() {
         let mut search = Search::new(2);
         assert_eq!(search.failed(0, Some(OTHER)), None);
         search.found();

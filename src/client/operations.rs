@@ -1,4 +1,4 @@
-//! What a client can be asked: the verbs of keys and values, and the groups of the others.
+//! The client's key-value operations, and the entry points to its other APIs.
 
 use bytes::Bytes;
 
