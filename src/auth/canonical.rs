@@ -4,10 +4,10 @@
 //! METHOD \n path \n query \n (name:value \n)... \n signed;names \n payload hash
 //! ```
 //!
-//! What must stay true: the text depends only on the request's parts, not on their order, and
-//! requests with different meanings have different texts. Therefore each query name and value is
-//! encoded *before* the pairs are sorted, and they are sorted as pairs: `a=2` comes before `a-b=1`,
-//! although the joined texts would sort the other way.
+//! Invariant: the text depends only on the request's parts, not on their order, and requests with
+//! different meanings have different texts. Therefore each query name and value is encoded *before*
+//! the pairs are sorted, and they are sorted as pairs: `a=2` comes before `a-b=1`, although the
+//! joined texts would sort the other way.
 //!
 //! This implementation is general, so that it can be tested against published vectors: it joins
 //! repeated headers and accepts any path. The verifier decides which requests are acceptable.
@@ -89,7 +89,7 @@ fn write_collapsed(out: &mut Vec<u8>, value: &[u8]) {
 /// The path is not normalised, and an encoded `/` stays encoded.
 ///
 /// # Errors
-/// When a percent escape is malformed.
+/// Fails if a percent escape is malformed.
 pub fn canonical_path(sent: &str) -> Result<String, MalformedPercent> {
     let mut out = Vec::with_capacity(sent.len() + 1);
     let mut rest = sent.as_bytes();

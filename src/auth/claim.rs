@@ -10,7 +10,7 @@ use super::signing_key::{ALGORITHM, ScopeParts, Signature, TERMINATOR};
 use super::target::Target;
 use super::{AmzDate, hex};
 
-/// Longest access key id, in bytes.
+/// Maximum length of an access key ID, in bytes.
 const ACCESS_KEY_ID_BYTES_MAX: usize = 128;
 
 /// The longest validity of a presigned URL, in seconds: one week.
@@ -23,13 +23,13 @@ pub(super) enum Mode {
     Header,
     /// The query of a presigned URL.
     Query {
-        /// For how long the URL is valid.
+        /// How long the URL is valid.
         expires_seconds: u64,
     },
 }
 
 impl Mode {
-    /// Reports a malformed claim, with the error that fits the place it came from.
+    /// Returns the error for a malformed claim, which depends on where the claim came from.
     pub(super) fn malformed(self, reason: &'static str) -> AuthError {
         match self {
             Self::Header => header_error(reason),
@@ -38,7 +38,7 @@ impl Mode {
     }
 }
 
-/// A request's claim about its signature; see the head of this module.
+/// A request's unverified claim about its signature; see the module documentation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Claim<'a> {
     pub(super) mode: Mode,
@@ -101,7 +101,7 @@ impl<'a> Claim<'a> {
             let (field, after) = rest.split_once(',').unwrap_or((rest, ""));
             rest = after;
             let field = field.trim_ascii();
-            let (place, value) = if let Some(value) = field.strip_prefix("Credential=") {
+            let (slot, value) = if let Some(value) = field.strip_prefix("Credential=") {
                 (&mut credential, value)
             } else if let Some(value) = field.strip_prefix("SignedHeaders=") {
                 (&mut signed_headers, value)
@@ -112,7 +112,7 @@ impl<'a> Claim<'a> {
             } else {
                 return Err(header_error("it has a field that is not known"));
             };
-            if place.replace(value).is_some() {
+            if slot.replace(value).is_some() {
                 return Err(header_error("it has a field twice"));
             }
         }
@@ -187,8 +187,8 @@ fn is_amz(name: &[u8]) -> bool {
 /// Splits a text at the first `at`, which must be an ASCII byte. The byte comes early, so testing
 /// each byte is faster than preparing a search.
 fn cut(text: &str, at: u8) -> Option<(&str, &str)> {
-    let place = text.bytes().position(|byte| byte == at)?;
-    Some((&text[..place], &text[place + 1..]))
+    let slot = text.bytes().position(|byte| byte == at)?;
+    Some((&text[..slot], &text[slot + 1..]))
 }
 
 fn read_credential(

@@ -1,4 +1,4 @@
-//! The cluster's own keys. Every node has the same file.
+//! The cluster key. Every node has the same file.
 //!
 //! ```toml
 //! # cluster-key.toml, mode 0600
@@ -8,13 +8,15 @@
 //! master_key = "64 hex digits"      # secrets at rest are sealed under it
 //! ```
 //!
-//! While its keys are replaced the file has a second pair of them ([`SecondKeys`]). Afterwards it
-//! keeps the old master key, for decryption only (`retired_keys`).
+//! During a key rotation, the file has a second pair of keys ([`SecondKeys`]). Afterwards it keeps
+//! the old master key, for decryption only (`retired_keys`).
 //!
-//! Two more keys are derived from these, so that a node needs no other file: the first access key
-//! of the user root, which every founding node can store in the state, and the key with which a
-//! machine that has this file asks to join. `cluster_id` identifies the file, and sealed secrets
-//! are bound to it. A cluster restored from a backup has its own identity but uses the same file.
+//! Two more keys are derived from these, so that a node needs no other file. One is the first
+//! access key of the user root, which every initial member can store in the state. The other signs
+//! the requests of a joining node.
+//!
+//! `cluster_id` identifies the file, and sealed secrets are bound to it. A cluster restored from a
+//! backup has its own identity but uses the same file.
 
 use std::path::Path;
 
@@ -32,14 +34,13 @@ use super::{owner, retired_keys};
 use crate::types::ClusterId;
 use crate::types::member_health::KeyIds;
 
-/// The file of the cluster's keys.
+/// The name of the cluster key file.
 pub const CLUSTER_KEY_FILE: &str = "cluster-key.toml";
 
-/// Longest name of a cluster, in bytes.
+/// Maximum length of a cluster name, in bytes.
 pub const CLUSTER_NAME_BYTES_MAX: usize = 64;
 
-/// Labels for deriving the id of root's first key, its secret, the secret of joining machines, and the
-/// key of tokens.
+/// Domain separation labels for the derived keys and IDs.
 const ROOT_ID_LABEL: &[u8] = b"chainfire root key id v1\0";
 const ROOT_SECRET_LABEL: &[u8] = b"chainfire root secret v1\0";
 const NODE_LABEL: &[u8] = b"chainfire joining node v1\0";
@@ -47,11 +48,11 @@ const TOKEN_LABEL: &[u8] = b"chainfire token v1\0";
 const FILE_LABEL: &[u8] = b"chainfire sealed file v1\0";
 const PEER_ID_LABEL: &[u8] = b"chainfire peer key id v1\0";
 
-/// Length of a derived secret in bytes, the same as of a random one.
+/// The length of a derived secret in bytes. It equals that of a random secret.
 const DERIVED_SECRET_BYTES: usize = 30;
-/// Random bytes in a key's id.
+/// The number of random bytes in an access key ID.
 const KEY_ID_BYTES: usize = 9;
-/// Bytes of a digest in the id of a peer secret.
+/// The number of digest bytes in the ID of a peer secret.
 const PEER_ID_BYTES: usize = 4;
 
 /// The cluster key: the secrets shared by all nodes of a cluster. `Debug` omits the secrets.
@@ -71,11 +72,11 @@ pub struct ClusterKey {
 
 /// Keys that are accepted but not used.
 ///
-/// A cluster is never stopped to replace its keys, so its nodes have different files for a while.
-/// Each step is safe beside nodes that have not taken it yet:
+/// Keys are rotated without downtime, so nodes have different files for a while. Each step is
+/// compatible with nodes that are one step behind or ahead:
 ///
 /// ```text
-///   file          used    accepted too    safe beside
+///   file          used    also accepted   compatible with
 ///   before        old     -               1
 ///   1: announced  old     new (next)      before, 2
 ///   2: switched   new     old (previous)  1, 3
@@ -83,18 +84,18 @@ pub struct ClusterKey {
 /// ```
 #[derive(Clone, Debug)]
 pub struct SecondKeys {
-    /// What nodes may sign their frames with.
+    /// A peer secret with which other nodes may sign their frames.
     pub peer_secret: SecretKey,
-    /// What secrets may be sealed under.
+    /// A master key under which secrets may be sealed.
     pub master_key: MasterKey,
-    /// Whether they will be used after the next step. Otherwise they were used before the last one.
+    /// Whether these keys will be used after the next step. Otherwise they are the previous keys.
     pub is_next: bool,
 }
 
-/// What a step of replacing the keys did.
+/// The step of a key rotation that was performed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RotationStep {
-    /// New keys were made. They are accepted, and not used yet.
+    /// New keys were generated. They are accepted, but not used yet.
     Announced,
     /// The new keys are used, and the old ones are still accepted.
     Switched,
@@ -132,7 +133,7 @@ impl ClusterKey {
     pub fn generate(cluster_name: &str, rng: &mut impl CryptoRng) -> Self {
         let mut id = [0; 16];
         rng.fill_bytes(&mut id);
-        let (peer_secret, master_key) = draw_pair(rng);
+        let (peer_secret, master_key) = generate_pair(rng);
         Self {
             cluster_name: cluster_name.to_owned(),
             cluster_id: ClusterId(u128::from_be_bytes(id)),
@@ -146,7 +147,7 @@ impl ClusterKey {
     pub fn rotated(mut self, rng: &mut impl CryptoRng) -> (Self, RotationStep) {
         match self.second {
             None => {
-                let (peer_secret, master_key) = draw_pair(rng);
+                let (peer_secret, master_key) = generate_pair(rng);
                 let next = SecondKeys { peer_secret, master_key, is_next: true };
                 (Self { second: Some(next), ..self }, RotationStep::Announced)
             }
@@ -203,7 +204,7 @@ impl ClusterKey {
         self.accepted_keys().map(key).map(TokenKey::new).collect()
     }
 
-    /// Returns the keys that seal files, the one to seal with first.
+    /// Returns the keys that decrypt sealed files. New files are sealed with the first.
     pub(super) fn file_keys(&self) -> Vec<Zeroizing<[u8; 32]>> {
         self.all_keys().map(|master| derive(master.expose(), FILE_LABEL, self.cluster_id)).collect()
     }
@@ -227,7 +228,7 @@ impl ClusterKey {
     /// Decrypts a secret that was encrypted with a master key of this cluster.
     ///
     /// # Errors
-    /// When the secret was encrypted for a context other than `of`, or with another key.
+    /// Fails if the secret was encrypted for a context other than `of`, or with another key.
     pub fn open(&self, sealed: &[u8], of: &SealedFor<'_>) -> Result<SecretKey, UnsealError> {
         if let Some(hash) = super::shared_key::unsealed_hash(sealed, of) {
             return Ok(hash);
@@ -255,7 +256,7 @@ impl ClusterKey {
         KeyIds { file_id: self.cluster_id, used: self.peer_key_id(&self.peer_secret), accepted }
     }
 
-    /// Returns the id of a peer secret. It tells two of them apart and reveals neither.
+    /// Returns the ID of a peer secret. The ID distinguishes secrets without revealing them.
     fn peer_key_id(&self, secret: &SecretKey) -> String {
         let digest = derive(secret.expose().as_bytes(), PEER_ID_LABEL, self.cluster_id);
         format!("{PEER_KEY_ID}{}", hex::encode(&digest[..PEER_ID_BYTES]))
@@ -264,7 +265,7 @@ impl ClusterKey {
     /// Reads a cluster key file.
     ///
     /// # Errors
-    /// When the file is missing, readable by others, or not a cluster key file.
+    /// Fails if the file is missing, readable by other users, or not a cluster key file.
     pub fn load(path: &Path) -> Result<Self, KeyFileError> {
         Self::load_as(path, IfExposed::Refuse)
     }
@@ -326,7 +327,7 @@ impl ClusterKey {
     /// Writes a cluster key file.
     ///
     /// # Errors
-    /// When the file exists already or cannot be written.
+    /// Fails if the file already exists or cannot be written.
     pub fn create(&self, path: &Path) -> Result<(), KeyFileError> {
         private_file::create(path, &self.text())
     }
@@ -334,7 +335,7 @@ impl ClusterKey {
     /// Replaces an existing cluster key file.
     ///
     /// # Errors
-    /// When the file cannot be written. The existing file is then unchanged.
+    /// Fails if the file cannot be written. The existing file is then unchanged.
     pub fn replace(&self, path: &Path) -> Result<(), KeyFileError> {
         private_file::replace(path, &self.text())
     }
@@ -361,7 +362,7 @@ impl ClusterKey {
     }
 }
 
-fn draw_pair(rng: &mut impl CryptoRng) -> (SecretKey, MasterKey) {
+fn generate_pair(rng: &mut impl CryptoRng) -> (SecretKey, MasterKey) {
     let [mut peer, mut master] = [Zeroizing::new([0; 32]), Zeroizing::new([0; 32])];
     rng.fill_bytes(&mut peer[..]);
     rng.fill_bytes(&mut master[..]);
@@ -417,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn generated_keys_come_back_from_their_file_and_are_never_printed() {
+    fn generated_keys_round_trip_through_their_file_and_are_never_printed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(CLUSTER_KEY_FILE);
         let made = ClusterKey::generate("prod-1", &mut entropy::source());
@@ -460,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_cluster_key_file_is_refused_without_quoting_it() {
+    fn an_invalid_cluster_key_file_is_rejected_without_quoting_it() {
         let directory = tempfile::tempdir().unwrap();
         let good = format!(
             "cluster_name = \"c\"\ncluster_id = \"{}\"\npeer_secret = \"{}\"\nmaster_key = \"{}\"\n",

@@ -1,4 +1,4 @@
-//! A client's access key, and the places where it is looked for.
+//! A client's access key, and the locations that are searched for it.
 //!
 //! ```toml
 //! # root-credentials.toml, mode 0600
@@ -36,7 +36,7 @@ pub const CLUSTER_NAME_VARIABLE: &str = "CHAINFIRE_CLUSTER_NAME";
 /// The data directory of a node started without flags, which contains its root user's key.
 const DATA_DIR: &str = "chainfire-data";
 
-/// Random bytes of a secret.
+/// The number of random bytes in a secret.
 const SECRET_BYTES: usize = 30;
 
 /// An access key, its secret, and the name of its cluster. `Debug` prints no secret.
@@ -62,7 +62,7 @@ pub enum CredentialsError {
     /// Only one of the two variables is set.
     #[error("set both {ACCESS_KEY_ID_VARIABLE} and {SECRET_VARIABLE}, or neither")]
     HalfSet,
-    /// A variable is not valid text.
+    /// A variable is not valid UTF-8.
     #[error("{variable} is not text")]
     NotText {
         /// The name of the variable.
@@ -112,7 +112,7 @@ impl Credentials {
     /// Reads a credentials file.
     ///
     /// # Errors
-    /// When the file is missing, readable by others, or not a credentials file.
+    /// Fails if the file is missing, readable by other users, or not a credentials file.
     pub fn load(path: &Path) -> Result<Self, KeyFileError> {
         let text = private_file::read(path)?;
         // The parser's message would quote the line, and so reveal the secret.
@@ -134,7 +134,7 @@ impl Credentials {
     /// Writes a credentials file.
     ///
     /// # Errors
-    /// When the file exists already or cannot be written.
+    /// Fails if the file already exists or cannot be written.
     pub fn create(&self, path: &Path) -> Result<(), KeyFileError> {
         let text = Zeroizing::new(format!(
             "# A key of the cluster {:?}. Whoever can read this file can use it.\n\
@@ -156,12 +156,12 @@ impl Credentials {
         Self::find(None, |name| std::env::var_os(name))
     }
 
-    /// Finds credentials. It looks in this order: the named file, the environment, the data
-    /// directory below the current directory, the user's configuration directory. When credentials
-    /// are found but cannot be used, that is an error; the later places are not tried.
+    /// Finds credentials. It searches in this order: the file `named`, the environment, the data
+    /// directory under the current directory, and the user's configuration directory. If it finds
+    /// credentials that cannot be used, it fails without searching further.
     ///
     /// # Errors
-    /// [`CredentialsError::NotFound`] when there are none.
+    /// Returns [`CredentialsError::NotFound`] if there are no credentials.
     pub fn find(
         named: Option<&Path>,
         environment: impl Fn(&str) -> Option<OsString>,
@@ -191,12 +191,12 @@ impl Credentials {
         let configuration = variable("XDG_CONFIG_HOME")
             .map(PathBuf::from)
             .or_else(|| variable("HOME").map(|home| PathBuf::from(home).join(".config")));
-        let places = [
+        let locations = [
             Some(Path::new(DATA_DIR).join(ROOT_CREDENTIALS_FILE)),
             configuration.map(|directory| directory.join("chainfire/credentials.toml")),
         ];
-        for place in places.into_iter().flatten() {
-            match Self::load(&place) {
+        for location in locations.into_iter().flatten() {
+            match Self::load(&location) {
                 Err(error) if error.is_missing() => {}
                 outcome => return Ok(outcome?),
             }
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_generated_key_has_thirty_random_bytes_and_comes_back_from_its_file() {
+    fn a_generated_key_has_thirty_random_bytes_and_round_trips_through_its_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("c.toml");
         let (one, other) = (generated("prod \"1\""), generated("prod"));
@@ -252,22 +252,22 @@ mod tests {
     #[test]
     fn credentials_are_looked_for_in_order() {
         let directory = tempfile::tempdir().unwrap();
-        let place = |name: &str| directory.path().join(name);
+        let location = |name: &str| directory.path().join(name);
         let file = |name: &str| {
             let credentials = generated("c");
-            credentials.create(&place(name)).unwrap();
+            credentials.create(&location(name)).unwrap();
             credentials.access_key_id
         };
         let (named, in_variable) = (file("named"), file("variable"));
-        fs::create_dir(place("chainfire")).unwrap();
+        fs::create_dir(location("chainfire")).unwrap();
         let in_configuration = file("chainfire/credentials.toml");
         let mut set: HashMap<&str, OsString> = HashMap::from([
-            (CREDENTIALS_VARIABLE, place("variable").into()),
+            (CREDENTIALS_VARIABLE, location("variable").into()),
             (ACCESS_KEY_ID_VARIABLE, "CFENV".into()),
             (SECRET_VARIABLE, "secret".into()),
             ("XDG_CONFIG_HOME", directory.path().into()),
         ]);
-        let named_file = place("named");
+        let named_file = location("named");
         let find = |path: Option<&Path>, set: &HashMap<&str, OsString>| {
             Credentials::find(path, |name| set.get(name).cloned()).map(|c| c.access_key_id)
         };
@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(find(None, &set).unwrap(), in_configuration);
         set.clear();
         assert!(matches!(find(None, &set), Err(CredentialsError::NotFound)));
-        set.insert(CREDENTIALS_VARIABLE, place("missing").into());
+        set.insert(CREDENTIALS_VARIABLE, location("missing").into());
         assert!(matches!(find(None, &set), Err(CredentialsError::File(_))));
     }
 }

@@ -63,7 +63,7 @@ impl AmzDate {
         let pairs =
             [year / 100, year % 100, month, day, second / 3_600, second / 60 % 60, second % 60];
         let mut text = *b"YYYYMMDDTHHMMSSZ";
-        // The `T` stands after the first four pairs of digits.
+        // The `T` follows the first four pairs of digits.
         let starts = [0, 2, 4, 6, 9, 11, 13];
         for (start, pair) in starts.into_iter().zip(pairs) {
             text[start..start + 2].copy_from_slice(&two_digits(pair));
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn known_dates_are_their_seconds() {
+    fn known_dates_parse_to_their_unix_time() {
         assert_eq!(parse("19700101T000000Z"), Some(0));
         assert_eq!(parse("20150830T123600Z"), Some(1_440_938_160));
         assert_eq!(parse("20000229T235959Z"), Some(951_868_799));
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn every_day_of_five_centuries_comes_back() {
+    fn every_day_of_five_centuries_round_trips() {
         for day in 0..500 * 366 {
             let date = AmzDate::from_unix(Duration::from_secs(day * DAY_SECONDS + 86_399));
             assert_eq!(AmzDate::parse(date.to_string().as_bytes()), Some(date), "{date}");
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_is_a_date() {
+    fn malformed_dates_are_rejected() {
         for text in [
             "",
             "20150830",

@@ -33,7 +33,7 @@ pub fn aws_uri_encode(bytes: &[u8], part: Part) -> String {
 pub(crate) fn encode_into(out: &mut Vec<u8>, bytes: &[u8], part: Part) {
     let mut rest = bytes;
     // Nearly all bytes are not encoded, so they are copied in runs.
-    while let Some(run) = rest.iter().position(|byte| !stays(*byte, part)) {
+    while let Some(run) = rest.iter().position(|byte| !is_unescaped(*byte, part)) {
         out.extend_from_slice(&rest[..run]);
         out.push(b'%');
         out.extend_from_slice(&hex::digits_upper(rest[run]));
@@ -42,16 +42,16 @@ pub(crate) fn encode_into(out: &mut Vec<u8>, bytes: &[u8], part: Part) {
     out.extend_from_slice(rest);
 }
 
-/// Returns whether a byte is not encoded.
-pub(super) fn stays(byte: u8, part: Part) -> bool {
+/// Returns whether a byte is written unescaped.
+pub(super) fn is_unescaped(byte: u8, part: Part) -> bool {
     matches!(byte, b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~')
         || (byte == b'/' && part == Part::Path)
 }
 
-/// Decodes `%XX` escapes. Every other byte stands for itself.
+/// Decodes `%XX` escapes. Every other byte is copied unchanged.
 ///
 /// # Errors
-/// When a `%` is not followed by two hex digits.
+/// Fails if a `%` is not followed by two hex digits.
 pub fn percent_decode(text: &[u8]) -> Result<Vec<u8>, MalformedPercent> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text;
@@ -82,11 +82,11 @@ mod tests {
     #[test]
     fn each_of_the_256_bytes_in_both_modes() {
         for byte in 0..=u8::MAX {
-            let stays = char::from(byte).to_string();
+            let is_unescaped = char::from(byte).to_string();
             let encoded = format!("%{byte:02X}");
             let unreserved = UNRESERVED.contains(&byte);
-            let in_path = if unreserved || byte == b'/' { &stays } else { &encoded };
-            let in_query = if unreserved { &stays } else { &encoded };
+            let in_path = if unreserved || byte == b'/' { &is_unescaped } else { &encoded };
+            let in_query = if unreserved { &is_unescaped } else { &encoded };
             assert_eq!(&aws_uri_encode(&[byte], Part::Path), in_path);
             assert_eq!(&aws_uri_encode(&[byte], Part::Query), in_query);
             assert_eq!(percent_decode(encoded.as_bytes()), Ok(vec![byte]));

@@ -1,8 +1,8 @@
-//! Why a request fails authentication, under the names that AWS clients know.
+//! Authentication errors, with the error codes that AWS clients know.
 
 use super::AmzDate;
 
-/// Why a request was refused. Nothing of it was done.
+/// Why a request was rejected. It had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
     /// The request has no credentials.
@@ -11,7 +11,7 @@ pub enum AuthError {
     /// A part of the credentials is missing.
     #[error("the credentials have no {missing}")]
     IncompleteSignature {
-        /// The part.
+        /// The missing part.
         missing: &'static str,
     },
     /// The `Authorization` header, or a header that it refers to, is malformed.
@@ -71,7 +71,7 @@ pub enum AuthError {
     /// The request is not allowed, whether its signature was verified or not.
     #[error("access denied: {reason}")]
     AccessDenied {
-        /// Why.
+        /// The cause.
         reason: &'static str,
     },
     /// The body exceeds the limit.

@@ -1,8 +1,8 @@
-//! Lower-case hex, as signatures and hashes are written.
+//! Lower-case hex, the encoding of signatures and hashes.
 
 const UPPER: &[u8; 16] = b"0123456789ABCDEF";
 
-/// Lower-case hex.
+/// Encodes bytes as lower-case hex.
 pub fn encode(bytes: &[u8]) -> String {
     let mut out = Vec::with_capacity(bytes.len() * 2);
     encode_into(&mut out, bytes);
@@ -16,7 +16,7 @@ pub(super) fn encode_into(out: &mut Vec<u8>, bytes: &[u8]) {
     write_digits(&mut out[start..], bytes);
 }
 
-/// Lower-case hex of a hash, on the stack.
+/// Encodes a hash as lower-case hex, without allocating.
 #[cfg(feature = "server")]
 pub(super) fn encode_hash(hash: &[u8; 32]) -> [u8; 64] {
     let mut digits = [0; 64];
@@ -36,12 +36,12 @@ fn lower_digit(value: u8) -> u8 {
     value + if value < 10 { b'0' } else { b'a' - 10 }
 }
 
-/// The two upper-case digits of a byte.
+/// Returns the two upper-case digits of a byte.
 pub(super) fn digits_upper(byte: u8) -> [u8; 2] {
     [UPPER[usize::from(byte >> 4)], UPPER[usize::from(byte & 15)]]
 }
 
-/// Decodes exactly `2 * N` lower-case hex digits. Returns none for anything else.
+/// Decodes exactly `2 * N` lower-case hex digits. Returns `None` for anything else.
 pub fn decode<const N: usize>(text: &[u8]) -> Option<[u8; N]> {
     if text.len() != 2 * N {
         return None;
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_byte_comes_back_and_nothing_else_is_read() {
+    fn every_byte_round_trips_and_invalid_digits_are_rejected() {
         for byte in 0..=u8::MAX {
             assert_eq!(encode(&[byte]), format!("{byte:02x}"));
             assert_eq!(decode(encode(&[byte]).as_bytes()), Some([byte]));

@@ -1,12 +1,13 @@
 //! A cache of derived signing keys.
 //!
-//! Deriving a signing key costs five times as much as checking a request, so derived keys are kept
-//! by (key id, secret version, day, region, service). For an unknown key id, a key is derived from
-//! a random secret and cached in the same way, so an unknown id takes as long as a known one.
+//! Deriving a signing key costs five times as much as verifying a request, so derived keys are
+//! cached by (key ID, secret version, day, region, service). For an unknown key ID, a key is
+//! derived from a random secret and cached in the same way, so an unknown ID takes as long as a
+//! known one.
 //!
-//! What must stay true: the cache is bounded. After [`KeyCache::forget`] it holds nothing of a key
-//! that was rotated, deactivated or removed. Even before that, an old secret is never used, because
-//! its version is compared.
+//! Invariants: the cache is bounded. After [`KeyCache::forget`], it holds nothing of a key that was
+//! rotated, deactivated or removed. Even before that, an old secret is never used, because its
+//! version is compared.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -17,25 +18,26 @@ use super::signing_key::{Scope, ScopeParts, SigningKey};
 use super::{SecretKey, hex};
 use crate::types::Principal;
 
-/// Most access keys whose derived keys are cached. Beyond it, keys are derived for every request.
+/// Maximum number of access keys whose derived keys are cached. The cache is cleared when one more
+/// is added.
 pub const CACHED_KEYS_MAX: usize = 4_096;
 
-/// Most derived keys of one access key: one for each day that a presigned URL may be old and for
-/// the two days around midnight, for a few services.
+/// Maximum number of derived keys per access key. It covers each day for which a presigned URL may
+/// be valid and the two days around midnight, for a few services.
 pub const CACHED_SCOPES_MAX: usize = 16;
 
 /// An access key that is active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownKey {
-    /// Whose it is.
+    /// The owner.
     pub principal: Principal,
-    /// Increases with each new secret of the same id.
+    /// Increases with each new secret of the same ID.
     pub secret_version: u64,
 }
 
 /// Access to the active keys, as an immutable snapshot.
 pub trait KeyLookup {
-    /// Returns an active key; none when the key is unknown or inactive.
+    /// Returns an active key, or `None` if the key is unknown or inactive.
     fn find(&self, access_key_id: &str) -> Option<KnownKey>;
 
     /// Returns the secret of an active key. Called only when no derived key is cached.
@@ -54,33 +56,32 @@ impl Derived {
     }
 }
 
-/// See the module.
+/// A cache of derived signing keys; see the module documentation.
 pub struct KeyCache {
     derived: RwLock<HashMap<String, Vec<Derived>>>,
-    /// What unknown keys are verified with.
+    /// The random secret against which unknown keys are verified.
     dummy: SecretKey,
 }
 
-/// The id under which keys derived from the random secret are cached. It is empty, so no access key
+/// The ID under which keys derived from the random secret are cached. It is empty, so no access key
 /// has it.
 const DUMMY: &str = "";
 
 impl KeyCache {
-    /// Creates an empty cache. `dummy` must be random and drawn when the node starts.
+    /// Creates an empty cache. `dummy` must be random, and generated when the node starts.
     pub fn new(dummy: [u8; 32]) -> Self {
         Self { derived: RwLock::default(), dummy: SecretKey::new(hex::encode(&dummy)) }
     }
 
-    /// Creates an empty cache and draws its random secret from `rng`.
+    /// Creates an empty cache, and generates its random secret with `rng`.
     pub fn random(rng: &mut impl CryptoRng) -> Self {
         let mut dummy = [0; 32];
         rng.fill_bytes(&mut dummy);
         Self::new(dummy)
     }
 
-    /// Returns the signing key for a request's claim, and the user that it belongs to. For a key
-    /// that is not active, it returns a key derived from the random secret, which belongs to
-    /// nobody.
+    /// Returns the signing key for a request's claim, and its user. For a key that is not active,
+    /// it returns no user and a key derived from the random secret.
     pub fn signing_key<'a>(
         &self,
         keys: &(impl KeyLookup + ?Sized),
@@ -137,7 +138,7 @@ impl KeyCache {
         });
     }
 
-    /// How many derived keys are kept.
+    /// Returns the number of cached keys.
     pub fn len(&self) -> usize {
         let derived = self.derived.read().unwrap_or_else(PoisonError::into_inner);
         derived.values().map(Vec::len).sum()
@@ -163,7 +164,7 @@ impl<T: KeyLookup + ?Sized> KeyLookup for Arc<T> {
 mod tests {
     use super::*;
 
-    /// A lookup in which every id up to a number is known, all with one version.
+    /// A lookup in which every ID below a number is known, all with one version.
     struct Numbered {
         ids: usize,
         version: u64,
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_bounded() {
+    fn the_cache_is_bounded() {
         let cache = KeyCache::new([7; 32]);
         let keys = Numbered { ids: CACHED_KEYS_MAX + 10, version: 1 };
         for id in 0..CACHED_KEYS_MAX + 10 {
@@ -220,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_nobodys() {
+    fn an_unknown_key_has_no_principal() {
         let cache = KeyCache::new([7; 32]);
         let keys = Numbered { ids: 1, version: 1 };
         let (nobody, dummy) = cache.signing_key(&keys, "unknown", &scope(1));

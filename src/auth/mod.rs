@@ -140,7 +140,7 @@ pub const NODE_KEY_ID: &str = "@node";
 #[cfg(feature = "server")]
 pub const CERTIFICATE_ID: &str = "@certificate";
 
-/// The beginning of the credential ID of a caller that `chainfire etcd` trusts until `auth enable`.
-/// The caller's name follows.
+/// The prefix of the credential ID of a caller that `chainfire etcd` trusts until `auth enable`.
+/// The caller's name follows it.
 #[doc(hidden)]
 pub const TRUSTED_ID: &str = "@trusted:";

@@ -1,4 +1,4 @@
-//! Who owns a key file. Its owner can read it, and replace the keys in it.
+//! Checks the owner of a key file, who can read it and replace the keys in it.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::bounded::Bounded;
 
-/// With a longer list of users, the owner is shown by number.
+/// Maximum size of `/etc/passwd`. If it is larger, the owner is shown by number only.
 const PASSWD_BYTES_MAX: u64 = 16 << 20;
 
 /// Warns when a file belongs to neither root nor the user of this process.

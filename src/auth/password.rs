@@ -1,8 +1,8 @@
 //! Passwords, for clients that cannot sign.
 //!
-//! A password is never a signing key: whoever sees one signed request could try all weak ones at home.
-//! It is kept as a slow hash, which is sealed as secrets are (`seal`), so that the log, the state and
-//! backups say nothing of it.
+//! A password is never used as a signing key, because one captured request would allow an offline
+//! dictionary attack. It is stored as a slow hash, which is sealed like a secret (`seal`), so that
+//! the log, the state and backups reveal nothing about it.
 //!
 //! ```text
 //!   hash    hex of: salt: 16 bytes | Argon2id of the password: 32 bytes
@@ -13,11 +13,12 @@ use argon2::{Algorithm, Argon2, Params, Version};
 
 use super::{SecretKey, hex};
 
-/// The beginning of the credential ids of sessions that began with a password. No access key can have
-/// such an id.
+/// The prefix of the credential IDs of sessions that authenticated with a password. No access key
+/// can have such an ID.
 pub const PASSWORD_ID: &str = "@password";
 
-/// The longest password in bytes. Those that wait to be checked take memory.
+/// Maximum length of a password in bytes. It bounds the memory of passwords that wait to be
+/// checked.
 pub const PASSWORD_BYTES_MAX: usize = 1_024;
 
 /// bcrypt ignores the rest of a longer password.
@@ -30,11 +31,11 @@ const BCRYPT_COST: u32 = 10;
 pub const SALT_BYTES: usize = 16;
 const HASH_BYTES: usize = 32;
 
-/// Memory for one hash in KiB, and how often it is gone through: what OWASP recommends.
+/// Argon2's memory cost in KiB and its number of passes, as OWASP recommends.
 const MEMORY_KIB: u32 = 19 * 1_024;
 const PASSES: u32 = 2;
 
-/// Hashes a password. Takes tens of milliseconds of a processor. `salt` must be random.
+/// Hashes a password, which takes tens of milliseconds of CPU time. `salt` must be random.
 pub fn hash(password: &str, salt: [u8; SALT_BYTES]) -> SecretKey {
     let mut hashed = [0; SALT_BYTES + HASH_BYTES];
     hashed[..SALT_BYTES].copy_from_slice(&salt);
@@ -61,18 +62,18 @@ pub fn matches_bcrypt(password: &str, hash: &SecretKey) -> bool {
     bcrypt::verify(password, hash.expose()).unwrap_or(false)
 }
 
-/// Returns the credential id of sessions that began with this version of a user's password.
+/// Returns the credential ID of sessions that authenticated with this version of a user's password.
 pub fn credential_id(version: u64) -> String {
     format!("{PASSWORD_ID}:{version:016x}")
 }
 
-/// Returns the version in a [`credential_id`]; none when it is the id of something else.
+/// Returns the version in a [`credential_id`], or `None` for any other ID.
 pub fn version_in(credential_id: &str) -> Option<u64> {
     let version = credential_id.strip_prefix(PASSWORD_ID)?.strip_prefix(':')?;
     u64::from_str_radix(version, 16).ok()
 }
 
-/// Returns the salt of a hash; none when it is not one.
+/// Returns the salt of an Argon2 hash, or `None` if `hash` is not one.
 pub fn salt_of(hash: &SecretKey) -> Option<[u8; SALT_BYTES]> {
     let hashed = hex::decode::<{ SALT_BYTES + HASH_BYTES }>(hash.expose().as_bytes())?;
     hashed.first_chunk().copied()

@@ -3,8 +3,8 @@
 //! A file is created completely or not at all, never replaces another one, and has mode 0600 from
 //! its first byte on. A file that others can read is refused, because its secrets may be known.
 //!
-//! systemd and Kubernetes hand secrets over in files of root that a group may read, mode 0440. Whoever can
-//! read one as a member of that group may use it: only root can have given it that group.
+//! systemd and Kubernetes provide secrets as root-owned, group-readable files with mode 0440. Such
+//! a file is accepted, because only root can have chosen its group.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
@@ -16,14 +16,14 @@ use zeroize::Zeroizing;
 use crate::bounded::{Bounded, is_too_long};
 use crate::entropy;
 
-/// Largest key file, in bytes.
+/// Maximum size of a key file, in bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1_024;
 
-/// Group's and others' permissions.
-const NOT_THE_OWNERS: u32 = 0o077;
+/// The permission bits of the group and of other users.
+const GROUP_AND_OTHERS: u32 = 0o077;
 
-/// The mode of a secret that root hands to a group.
-const HANDED_OVER: u32 = 0o440;
+/// The mode of a secret that root shares with a group.
+const ROOT_SHARED_MODE: u32 = 0o440;
 
 /// Why a key file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -72,7 +72,7 @@ impl KeyFileError {
     }
 }
 
-/// What becomes of a key file that others can read.
+/// What to do with a key file that other users can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IfExposed {
     Refuse,
@@ -84,19 +84,19 @@ pub(crate) enum IfExposed {
 /// Reads a file that only its owner can read.
 ///
 /// # Errors
-/// [`KeyFileError`], also when the file is missing.
+/// Fails if the file is missing, unreadable, too large, or readable by other users.
 pub(crate) fn read(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
     read_as(path, IfExposed::Refuse)
 }
 
-/// Like [`read`], with a choice about the file's mode.
+/// Like [`read`], but `exposed` decides what happens if other users can read the file.
 pub(crate) fn read_as(path: &Path, exposed: IfExposed) -> Result<Zeroizing<String>, KeyFileError> {
     let failed = |source| KeyFileError::Io { action: "read", path: path.to_owned(), source };
     let file = File::open(path).map_err(failed)?;
     let found = file.metadata().map_err(failed)?;
     let mode = found.permissions().mode() & 0o7777;
-    let is_handed_over = mode == HANDED_OVER && found.uid() == 0;
-    if mode & NOT_THE_OWNERS != 0 && !is_handed_over {
+    let is_shared_by_root = mode == ROOT_SHARED_MODE && found.uid() == 0;
+    if mode & GROUP_AND_OTHERS != 0 && !is_shared_by_root {
         if exposed == IfExposed::Refuse {
             return Err(KeyFileError::ReadableByOthers { path: path.to_owned(), mode });
         }
@@ -110,7 +110,7 @@ pub(crate) fn read_as(path: &Path, exposed: IfExposed) -> Result<Zeroizing<Strin
     }
 }
 
-/// Refuses a text that cannot be read back whole.
+/// Rejects a text that would be too long to read back.
 fn check_length(path: &Path, text: &str) -> Result<(), KeyFileError> {
     if text.len() as u64 <= FILE_BYTES_MAX { Ok(()) } else { Err(too_long(path)) }
 }
@@ -120,8 +120,8 @@ fn too_long(path: &Path) -> KeyFileError {
     KeyFileError::Malformed { path: path.to_owned(), reason }
 }
 
-/// Why `text` did not parse, without quoting it. Key files have no version number: one that has
-/// `own_field` and an unknown field is taken for a newer format.
+/// Returns why `text` did not parse, without quoting it. Key files have no version number, so a
+/// file with `own_field` and an unknown field is assumed to have a newer format.
 pub(super) fn parse_failure(
     text: &str,
     own_field: &str,
@@ -135,64 +135,65 @@ pub(super) fn parse_failure(
     otherwise
 }
 
-/// Creates a file that only its owner can read. It is on the disk when this returns.
+/// Creates a file that only its owner can read, and syncs it to disk.
 ///
 /// # Errors
-/// [`KeyFileError::Exists`] when there is a file already; that file is not changed.
+/// Returns [`KeyFileError::Exists`] if the file already exists. That file is not changed.
 pub(super) fn create(path: &Path, text: &str) -> Result<(), KeyFileError> {
     // A hard link, unlike a rename, never replaces an existing file.
-    put(path, text, |unfinished| fs::hard_link(unfinished, path))
+    write_atomically(path, text, |temporary| fs::hard_link(temporary, path))
 }
 
-/// Replaces a file by one that the same users can read. It is on the disk when this returns.
+/// Replaces a file with one that the same users can read, and syncs it to disk.
 ///
 /// # Errors
-/// When it cannot be written. What was there is then as it was.
+/// Fails if the file cannot be written. The existing file is then unchanged.
 #[cfg(feature = "server")]
 pub(crate) fn replace(path: &Path, text: &str) -> Result<(), KeyFileError> {
-    put(path, text, |unfinished| {
-        // Root rotates the keys of a node that runs as another user, which must still read them.
+    write_atomically(path, text, |temporary| {
+        // Root may rotate the keys of a node that runs as another user, who must still be able to
+        // read them.
         if let Ok(old) = fs::metadata(path) {
-            let is_handed_over = old.mode() & 0o7777 == HANDED_OVER && old.uid() == 0;
-            let group = is_handed_over.then(|| old.gid());
-            std::os::unix::fs::chown(unfinished, Some(old.uid()), group)?;
-            if is_handed_over {
-                fs::set_permissions(unfinished, old.permissions())?;
+            let is_shared_by_root = old.mode() & 0o7777 == ROOT_SHARED_MODE && old.uid() == 0;
+            let group = is_shared_by_root.then(|| old.gid());
+            std::os::unix::fs::chown(temporary, Some(old.uid()), group)?;
+            if is_shared_by_root {
+                fs::set_permissions(temporary, old.permissions())?;
             }
         }
-        fs::rename(unfinished, path)
+        fs::rename(temporary, path)
     })
 }
 
-/// Writes a file beside `path`, and has `name` give it that name.
-fn put(
+/// Writes a temporary file next to `path`, and calls `install` to link or rename it to `path`.
+fn write_atomically(
     path: &Path,
     text: &str,
-    name: impl FnOnce(&Path) -> io::Result<()>,
+    install: impl FnOnce(&Path) -> io::Result<()>,
 ) -> Result<(), KeyFileError> {
     check_length(path, text)?;
-    let mut beside = path.as_os_str().to_owned();
-    // Nobody can guess it, and so put something there.
-    beside.push(format!(".{:016x}.unfinished", entropy::draw::<u64>()));
-    let unfinished = PathBuf::from(beside);
+    let mut temporary_name = path.as_os_str().to_owned();
+    // The name is unpredictable, so an attacker cannot create the file first.
+    temporary_name.push(format!(".{:016x}.unfinished", entropy::draw::<u64>()));
+    let temporary = PathBuf::from(temporary_name);
     let failed = |action, source| KeyFileError::Io { action, path: path.to_owned(), source };
     let write = || -> io::Result<()> {
-        // It follows no link.
+        // `create_new` does not follow symbolic links.
         let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
+            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
         // The process's umask may have removed permissions.
         file.set_permissions(fs::Permissions::from_mode(0o600))?;
         file.write_all(text.as_bytes())?;
         file.sync_all()
     };
     let made = write().map_err(|source| failed("write", source)).and_then(|()| {
-        name(&unfinished).map_err(|source| match source.kind() {
+        install(&temporary).map_err(|source| match source.kind() {
             io::ErrorKind::AlreadyExists => KeyFileError::Exists { path: path.to_owned() },
             _ => failed("create", source),
         })
     });
-    // The temporary name is no longer needed, whether or not the file has its own.
-    let _ = fs::remove_file(&unfinished);
+    // Remove the temporary name, whether or not the file was installed.
+    let _ = fs::remove_file(&temporary);
     made?;
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
@@ -208,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_its_owners_from_the_start_and_is_never_replaced() {
+    fn a_file_is_private_from_the_start_and_create_never_replaces_it() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("key.toml");
         create(&path, "one").unwrap();
@@ -231,8 +232,8 @@ mod tests {
             let error = read(&path).unwrap_err();
             assert!(matches!(error, KeyFileError::ReadableByOthers { .. }), "{error}");
         }
-        fs::set_permissions(&path, fs::Permissions::from_mode(HANDED_OVER)).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(ROOT_SHARED_MODE)).unwrap();
         let is_of_root = fs::metadata(&path).unwrap().uid() == 0;
-        assert_eq!(read(&path).is_ok(), is_of_root, "as systemd and Kubernetes hand it over");
+        assert_eq!(read(&path).is_ok(), is_of_root, "as systemd and Kubernetes provide it");
     }
 }

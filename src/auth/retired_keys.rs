@@ -18,7 +18,7 @@ use super::seal::MasterKey;
 
 const NAME: &str = "retired_key";
 
-/// Returns the retired keys in the text of a key file, or none if one of them is malformed.
+/// Returns the retired keys in the text of a key file, or `None` if one of them is malformed.
 pub(super) fn parse(text: &str) -> Option<Vec<MasterKey>> {
     let comments = text.lines().filter_map(|line| line.trim().strip_prefix('#'));
     let fields = comments.filter_map(|comment| comment.split_once('='));

@@ -1,8 +1,8 @@
 //! Encryption of secrets at rest: XChaCha20-Poly1305 under the cluster's master key.
 //!
 //! A secret is sealed before it enters the log, so the log, the state, snapshots and backups
-//! contain none in clear text. A sealed secret is bound to its cluster, its key id and its version;
-//! it cannot be opened as the secret of another key.
+//! contain none in clear text. A sealed secret is bound to its cluster, its key ID and its version.
+//! It cannot be decrypted as the secret of another key.
 //!
 //! ```text
 //!   sealed secret   format 1: u8 = 1 | nonce: 24 bytes | ciphertext | tag: 16 bytes
@@ -34,24 +34,24 @@ pub struct MasterKey {
     pub(super) retired: Vec<MasterKey>,
 }
 
-/// What a sealed secret belongs to.
+/// The context to which a sealed secret is bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealedFor<'a> {
     /// The cluster.
     pub cluster_id: ClusterId,
     /// The access key.
     pub key_id: &'a str,
-    /// Which of the key's secrets.
+    /// The version of the key's secret.
     pub version: u64,
 }
 
-/// Why a sealed secret does not open.
+/// Why a sealed secret cannot be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnsealError {
-    /// The bytes are no sealed secret, or come from a newer release.
+    /// The bytes are not a sealed secret, or come from a newer release.
     #[error("a sealed secret has a format that this release does not read; upgrade this node")]
     Format,
-    /// The secret is damaged, belongs to another key id, or was sealed under another master key.
+    /// The secret is corrupt, belongs to another key ID, or was sealed under another master key.
     #[error(
         "a secret does not open: the cluster key file is another cluster's, or the secret was changed"
     )]
@@ -59,12 +59,12 @@ pub enum UnsealError {
 }
 
 impl MasterKey {
-    /// The key of these bytes.
+    /// Creates a key from its bytes.
     pub fn new(bytes: [u8; 32]) -> Self {
         Self { bytes: Zeroizing::new(bytes), retired: Vec::new() }
     }
 
-    /// The bytes, for the key file.
+    /// Returns the bytes, for writing the key file.
     pub(super) fn expose(&self) -> &[u8; 32] {
         &self.bytes
     }
@@ -76,7 +76,7 @@ impl MasterKey {
         of: &SealedFor<'_>,
         nonce: [u8; NONCE_BYTES],
     ) -> Vec<u8> {
-        let payload = Payload { msg: secret.expose().as_bytes(), aad: &of.bound() };
+        let payload = Payload { msg: secret.expose().as_bytes(), aad: &of.associated_data() };
         let ciphertext = self
             .cipher()
             .encrypt(&XNonce::from(nonce), payload)
@@ -84,10 +84,10 @@ impl MasterKey {
         [&[FORMAT][..], &nonce, &ciphertext].concat()
     }
 
-    /// Opens a secret that [`seal`](Self::seal) sealed for the same key id and version.
+    /// Decrypts a secret that [`seal`](Self::seal) sealed for the same key ID and version.
     ///
     /// # Errors
-    /// When the secret was not sealed for them, or not under this master key.
+    /// Fails if the secret was sealed for another context, or under another master key.
     pub fn open(&self, sealed: &[u8], of: &SealedFor<'_>) -> Result<SecretKey, UnsealError> {
         let (format, rest) = sealed.split_first().ok_or(UnsealError::Format)?;
         let (nonce, ciphertext) =
@@ -95,7 +95,7 @@ impl MasterKey {
         if *format != FORMAT {
             return Err(UnsealError::Format);
         }
-        let payload = Payload { msg: ciphertext, aad: &of.bound() };
+        let payload = Payload { msg: ciphertext, aad: &of.associated_data() };
         let text = self.cipher().decrypt(&XNonce::from(*nonce), payload);
         let text = Zeroizing::new(text.map_err(|_| UnsealError::DoesNotOpen)?);
         let text = std::str::from_utf8(&text).map_err(|_| UnsealError::DoesNotOpen)?;
@@ -108,7 +108,7 @@ impl MasterKey {
 }
 
 impl SealedFor<'_> {
-    fn bound(&self) -> Vec<u8> {
+    fn associated_data(&self) -> Vec<u8> {
         let (cluster, version) = (self.cluster_id.0.to_be_bytes(), self.version.to_be_bytes());
         [DOMAIN, &cluster, &version, self.key_id.as_bytes()].concat()
     }
@@ -127,7 +127,7 @@ mod tests {
     const OF: SealedFor<'_> = SealedFor { cluster_id: ClusterId(7), key_id: "CF1", version: 3 };
 
     #[test]
-    fn a_secret_opens_for_its_own_key_and_version_alone() {
+    fn a_secret_decrypts_only_for_its_own_key_and_version() {
         let master = MasterKey::new([9; 32]);
         let sealed = master.seal(&SecretKey::new("the secret"), &OF, [1; NONCE_BYTES]);
         assert_eq!(master.open(&sealed, &OF).unwrap().expose(), "the secret");
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_found() {
+    fn every_bit_flip_and_every_truncation_is_detected() {
         let master = MasterKey::new([9; 32]);
         let sealed = master.seal(&SecretKey::new("s"), &OF, [1; NONCE_BYTES]);
         for bit in 0..8 * sealed.len() {

@@ -1,12 +1,13 @@
-//! Files that leave a cluster sealed: encrypted and authenticated under its master key.
+//! Sealed files, such as backups: encrypted and authenticated under the cluster's master key.
 //!
 //! ```text
 //!   [magic: 8 = "chfrseal"][format: u8 = 1][salt: 19 bytes, random]
-//!   parts of 65,536 bytes, the last one shorter or not, each [ciphertext][tag: 16 bytes]
+//!   parts of 65,536 bytes, the last may be shorter, each [ciphertext][tag: 16 bytes]
 //! ```
 //!
-//! XChaCha20-Poly1305 in the STREAM construction: the nonce of a part is the salt, its number and whether it
-//! is the last one. So no part can be changed, left out, moved or cut off.
+//! The cipher is XChaCha20-Poly1305 in the STREAM construction. The nonce of a part consists of the
+//! salt, the part's number, and whether it is the last. So no part can be modified, omitted,
+//! reordered or truncated without detection.
 
 use std::io::{self, Cursor, Read, Write};
 
@@ -19,29 +20,29 @@ pub(crate) const MAGIC: &[u8; 8] = b"chfrseal";
 const FORMAT: u8 = 1;
 const PART_BYTES: usize = 64 * 1_024;
 const TAG_BYTES: usize = 16;
-/// Bytes of the random salt.
+/// The length of the random salt, in bytes.
 pub const SALT_BYTES: usize = 19;
 
-/// Why a sealed file cannot be opened.
+/// Why a sealed file cannot be decrypted.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenSealedError {
-    /// It begins otherwise.
+    /// The file does not have the header of a sealed file.
     #[error(
         "the file is not sealed by this release; give one that a node's [backup] section sealed"
     )]
     Format,
-    /// Another key, or a damaged file.
+    /// The file was sealed with another key, or is corrupt.
     #[error(
         "the file does not open: it is truncated or damaged, or it was sealed by another cluster or with a \
          key that this cluster key file no longer has"
     )]
     DoesNotOpen,
-    /// It could not be read, or its content not be written.
+    /// Reading the file or writing its contents failed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// Returns whether a file begins as a sealed one does.
+/// Returns whether a file starts with the magic bytes of a sealed file.
 pub fn is_sealed(file: &std::fs::File) -> bool {
     let mut magic = [0; MAGIC.len()];
     std::os::unix::fs::FileExt::read_exact_at(file, &mut magic, 0).is_ok() && magic == *MAGIC
@@ -51,7 +52,7 @@ impl ClusterKey {
     /// Encrypts all of `from` into `to`. `salt` must be random.
     ///
     /// # Errors
-    /// Reading or writing fails.
+    /// Fails if reading or writing fails.
     pub fn seal_file(
         &self,
         from: impl Read,
@@ -64,18 +65,18 @@ impl ClusterKey {
         let key = Key::from(*self.file_keys()[0]);
         let mut stream = EncryptorBE32::<XChaCha20Poly1305>::new(&key, &salt.into());
         let mut parts = Parts::new(from, PART_BYTES)?;
-        let whole = |_| io::Error::from(io::ErrorKind::FileTooLarge);
+        let too_large = |_| io::Error::from(io::ErrorKind::FileTooLarge);
         while let Some(part) = parts.next_before_last()? {
-            to.write_all(&stream.encrypt_next(&part[..]).map_err(whole)?)?;
+            to.write_all(&stream.encrypt_next(&part[..]).map_err(too_large)?)?;
         }
-        to.write_all(&stream.encrypt_last(&parts.last[..]).map_err(whole)?)
+        to.write_all(&stream.encrypt_last(&parts.last[..]).map_err(too_large)?)
     }
 
     /// Decrypts the output of [`seal_file`](Self::seal_file). After an error, discard anything
     /// written to `to`.
     ///
     /// # Errors
-    /// The file is corrupt, or was not encrypted with a key of this cluster.
+    /// Fails if the file is corrupt, or was not encrypted with a key of this cluster.
     pub fn open_file(&self, from: impl Read, mut to: impl Write) -> Result<(), OpenSealedError> {
         let mut opened = self.opened(from)?;
         loop {
@@ -86,7 +87,7 @@ impl ClusterKey {
         }
     }
 
-    /// Returns a reader of what [`seal_file`](Self::seal_file) sealed.
+    /// Returns a reader that decrypts the output of [`seal_file`](Self::seal_file).
     #[cfg(feature = "server")]
     pub(crate) fn read_sealed<R: Read>(
         &self,
@@ -95,7 +96,7 @@ impl ClusterKey {
         self.opened(from)
     }
 
-    /// Finds the key that opens the first part.
+    /// Finds the key that decrypts the first part.
     fn opened<R: Read>(&self, mut from: R) -> Result<Opened<R>, OpenSealedError> {
         let mut head = [0; MAGIC.len() + 1 + SALT_BYTES];
         from.read_exact(&mut head).map_err(|_| OpenSealedError::Format)?;
@@ -132,10 +133,10 @@ impl ClusterKey {
     }
 }
 
-/// The contents of a sealed file, a part at a time.
+/// Decrypts a sealed file one part at a time.
 struct Opened<R> {
     parts: Parts<R>,
-    /// None after the last part.
+    /// `None` after the last part.
     stream: Option<DecryptorBE32<XChaCha20Poly1305>>,
     part: Cursor<Vec<u8>>,
 }
@@ -164,11 +165,11 @@ impl<R: Read> Read for Opened<R> {
     }
 }
 
-/// Reads parts of one length, and knows which is the last one.
+/// Reads fixed-length parts, with one part of lookahead to detect the last.
 struct Parts<R> {
     from: R,
     bytes: usize,
-    /// What was read and not handed out; the last part when there are no more.
+    /// The lookahead part. At the end of the input, it is the last part.
     last: Vec<u8>,
 }
 
@@ -214,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_any_length_opens_as_it_was_and_holds_nothing_in_the_clear() {
+    fn a_file_of_any_length_round_trips_and_contains_no_clear_text() {
         let key = key();
         for bytes in [0, 1, PART_BYTES - 1, PART_BYTES, PART_BYTES + 1, 3 * PART_BYTES] {
             let content: Vec<u8> = (0..bytes).map(|at| ((at * 31) >> 3) as u8).collect();
@@ -230,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_changed_cut_or_moved_does_not_open() {
+    fn a_modified_truncated_or_reordered_file_is_rejected() {
         let key = key();
         let sealed = sealed(&key, &vec![b'v'; 2 * PART_BYTES + 9]);
         let part = PART_BYTES + TAG_BYTES;
@@ -253,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn it_opens_during_and_after_a_rotation() {
+    fn a_file_decrypts_during_and_after_a_rotation() {
         let mut rng = entropy::source();
         let old = key();
         let sealed = sealed(&old, b"content");

@@ -1,13 +1,17 @@
 //! Signatures for the frames of one connection.
 //!
-//! Both ends send a nonce. Everything that both sides said about themselves is hashed into the
-//! *channel*, which identifies the connection. The client signs the channel and then every frame,
-//! as if each were an HTTP request with AWS Signature Version 4: `POST /chainfire/calls` with the
-//! headers `host` (the cluster's name), `x-amz-content-sha256`, `x-amz-date`,
-//! `x-chainfire-channel` and `x-chainfire-seq`. A frame holds all calls that leave together, with
-//! their methods and deadlines, so many calls cost one signature. The server proves with a MAC that it
-//! has the same secret, and adds a MAC to every frame. Its MAC keys are derived for this channel and
-//! this direction only, so no frame can be replayed in the other direction or on another connection.
+//! Both ends send a nonce. The handshake messages of both sides are hashed into the *channel*,
+//! which identifies the connection.
+//!
+//! The client signs the channel and then every frame, as if each were an HTTP request with AWS
+//! Signature Version 4: `POST /chainfire/calls` with the headers `host` (the cluster's name),
+//! `x-amz-content-sha256`, `x-amz-date`, `x-chainfire-channel` and `x-chainfire-seq`. A frame
+//! contains all calls that are sent together, with their methods and deadlines, so many calls cost
+//! one signature.
+//!
+//! The server proves with a MAC that it has the same secret, and adds a MAC to every frame. Its MAC
+//! keys are derived for this channel and this direction only, so no frame can be replayed in the
+//! other direction or on another connection.
 //!
 //! The signed text is built in a buffer that lives as long as the connection, so signing a frame
 //! does not allocate.
@@ -36,28 +40,28 @@ const CALLS_PATH: &str = "/chainfire/calls";
 const CHANNEL_DOMAIN: &[u8] = b"chainfire channel v1";
 /// The label for deriving the key with which the server proves that it has the secret.
 const PROOF_LABEL: &[u8] = b"chainfire server proof v1\0";
-/// Derives the key of the answers' MACs.
-const ANSWERS_LABEL: &[u8] = b"chainfire answers v1\0";
+/// The label for deriving the MAC key of responses.
+const RESPONSES_LABEL: &[u8] = b"chainfire answers v1\0";
 
-/// Names one connection for ever.
+/// The hash of a handshake, which uniquely identifies its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Channel(pub [u8; 32]);
 
-/// What both ends said before the first frame.
+/// The handshake messages that both ends sent before the first frame.
 #[derive(Clone, Copy, Debug)]
 pub struct Transcript<'a> {
     /// The version of the protocol.
     pub version: u16,
     /// The name of the cluster.
     pub cluster_name: &'a str,
-    /// What the client said about itself, including its nonce.
+    /// The client's handshake message, including its nonce.
     pub client: &'a [u8],
-    /// What the server said about itself, including its nonce.
+    /// The server's handshake message, including its nonce.
     pub server: &'a [u8],
 }
 
 impl Transcript<'_> {
-    /// The connection's name.
+    /// Returns the channel of the connection.
     pub fn channel(&self) -> Channel {
         let mut hasher = Sha256::new();
         let version = self.version.to_be_bytes();
@@ -109,15 +113,15 @@ impl FrameSigner {
         }
     }
 
-    /// Returns the scope for `date` when the key was derived for another day; none while the key is
-    /// valid.
+    /// Returns the scope for `date` if the key was derived for another day, or `None` if the key is
+    /// still valid.
     pub fn other_scope(&mut self, date: AmzDate) -> Option<Scope> {
         self.set_date(date);
         let is_same = self.date.1.as_bytes()[..8] == *self.scope.day.as_bytes();
         (!is_same).then(|| Scope { day: date.day(), ..self.scope.clone() })
     }
 
-    /// Goes on with the key of another day.
+    /// Switches to the key of another day.
     pub fn rekey(&mut self, scope: Scope, key: SigningKey) {
         (self.scope, self.key) = (scope, key);
     }
@@ -140,7 +144,7 @@ impl FrameSigner {
         self.key.verify(&[&self.text], signature)
     }
 
-    /// The signature of a frame.
+    /// Returns the signature of a frame.
     pub fn sign(&mut self, fields: FrameFields, body: &[u8]) -> Signature {
         self.write_frame(fields, body);
         self.key.sign(&[&self.text])
@@ -228,7 +232,7 @@ pub struct ResponseMac(SigningKey);
 impl ResponseMac {
     /// Derives the MAC key for one channel.
     pub fn new(key: &SigningKey, channel: &Channel) -> Self {
-        Self(key.subkey(&[ANSWERS_LABEL, &channel.0]))
+        Self(key.subkey(&[RESPONSES_LABEL, &channel.0]))
     }
 
     /// Returns the MAC of frame number `sequence`.
@@ -298,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_is_signed_as_the_request_that_it_stands_for() {
+    fn a_frame_is_signed_like_the_equivalent_http_request() {
         let channel = channel(b"me", b"you");
         let body = b"the body";
         let (channel_hex, hash) = (hex::encode(&channel.0), hex::encode(&sha256(body)));
@@ -320,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_proven_by_their_number_and_the_hash_of_their_messages() {
+    fn a_response_mac_covers_the_sequence_number_and_the_body_hash() {
         let (key, channel) = (key_of("secret"), channel(b"me", b"you"));
         let derived = key.sign(&[b"chainfire answers v1\0", &channel.0]);
         let text = [&7_u64.to_be_bytes()[..], &sha256(b"body")].concat();
@@ -329,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_is_good_for_one_frame_in_one_place_alone() {
+    fn a_signature_is_valid_for_only_one_frame_of_one_connection() {
         let ours = channel(b"me", b"you");
         let mut signer_of = signer(CLIENT_SERVICE, ours);
         let good = fields(7);
@@ -371,7 +375,7 @@ mod tests {
         assert!(fresh.verify(late, b"", &signature));
         assert!(
             signer.other_scope(before).is_some(),
-            "a frame signed just before is known as such"
+            "a frame from the previous day needs that day's key"
         );
     }
 

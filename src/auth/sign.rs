@@ -1,4 +1,4 @@
-//! Signing of requests, as a client does it.
+//! Client-side request signing.
 
 use super::canonical::{CanonicalRequest, Header, canonical_path, canonical_query};
 use super::encode::{MalformedPercent, Part, aws_uri_encode};
@@ -25,7 +25,7 @@ pub struct Presign<'a> {
     pub path: &'a [u8],
     /// Decoded query parameters that are signed too.
     pub query: &'a [(&'a [u8], &'a [u8])],
-    /// For how long the URL is valid, in seconds.
+    /// How long the URL is valid, in seconds.
     pub expires_seconds: u64,
 }
 
@@ -55,7 +55,7 @@ impl Signer {
         SigningKey::derive(&self.secret, &self.scope(date))
     }
 
-    /// Returns the id of the key that signs.
+    /// Returns the ID of the signing access key.
     pub fn access_key_id(&self) -> &str {
         &self.access_key_id
     }
@@ -70,7 +70,7 @@ impl Signer {
     /// target in the request line.
     ///
     /// # Errors
-    /// When the target contains a malformed escape.
+    /// Fails if the target contains a malformed percent escape.
     pub fn authorization(
         &self,
         method: &str,
@@ -110,8 +110,8 @@ impl Signer {
         ))
     }
 
-    /// Returns the target (path and query) of a URL that anybody who has it may GET until it
-    /// expires.
+    /// Returns the target (path and query) of a presigned URL. Anyone who has the URL can GET it
+    /// until it expires.
     pub fn presign(&self, url: &Presign<'_>, date: AmzDate) -> String {
         let scope = self.scope(date);
         let credential = format!("{}/{scope}", self.access_key_id);

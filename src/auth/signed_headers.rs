@@ -2,7 +2,7 @@
 
 use super::canonical::Header;
 
-/// Most headers of a request.
+/// Maximum number of headers in a request.
 pub const HEADERS_MAX: usize = 64;
 
 /// This header may be unsigned, because the payload line of the canonical request contains its
@@ -13,7 +13,7 @@ pub(super) const CONTENT_SHA256: &str = "x-amz-content-sha256";
 /// most [`HEADERS_MAX`].
 ///
 /// # Errors
-/// A description of what is wrong.
+/// Returns a description of the problem.
 pub(super) fn check<'a>(
     list: &'a str,
     headers: &[Header<'_>],
@@ -27,8 +27,8 @@ pub(super) fn check<'a>(
     if !signed.is_sorted_by(|one, next| one < next) {
         return Err("SignedHeaders must be in ascending order, each once");
     }
-    let must = if needs_date { &["host", "x-amz-date"][..] } else { &["host"] };
-    if !must.iter().all(|name| signed.contains(name)) {
+    let required = if needs_date { &["host", "x-amz-date"][..] } else { &["host"] };
+    if !required.iter().all(|name| signed.contains(name)) {
         return Err("SignedHeaders must have host, and x-amz-date unless the query is signed");
     }
     if signed.len() > headers.len() {
@@ -39,15 +39,15 @@ pub(super) fn check<'a>(
     for (name, _) in headers {
         let is = |other: &str| name.eq_ignore_ascii_case(other);
         let is_repeated = match signed.iter().position(|other| is(other)) {
-            Some(place) => {
+            Some(index) => {
                 let before = seen;
-                seen |= 1 << place;
+                seen |= 1 << index;
                 seen == before
             }
             None if is("host") || is("content-length") || is(CONTENT_SHA256) => {
                 headers.iter().filter(|(other, _)| is(other)).count() > 1
             }
-            None if ours(name) => {
+            None if is_interpreted(name) => {
                 return Err("every x-amz-* and x-chainfire-* header must be signed");
             }
             None => false,
@@ -66,7 +66,7 @@ const NOT_SENT: &str = "SignedHeaders names a header that was not sent";
 const _: () = assert!(HEADERS_MAX <= u64::BITS as usize);
 
 /// Returns whether the verifier or the service interprets this header.
-fn ours(name: &str) -> bool {
+fn is_interpreted(name: &str) -> bool {
     let begins_with = |prefix: &[u8]| {
         let start = name.as_bytes().get(..prefix.len());
         start.is_some_and(|start| start.eq_ignore_ascii_case(prefix))

@@ -20,7 +20,7 @@ pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// The last part of every scope.
 pub const TERMINATOR: &str = "aws4_request";
 
-/// What a signing key is valid for.
+/// The day, cluster and service for which a signing key is valid.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Scope {
     /// The day, `YYYYMMDD`.

@@ -5,14 +5,14 @@
 //! (also encoded ones), a literal `+` in the query, and repeated parameter names.
 
 use super::canonical::{canonical_path, canonical_query};
-use super::encode::{Part, percent_decode, stays};
+use super::encode::{Part, is_unescaped, percent_decode};
 use super::error::AuthError;
 
-/// Longest target in bytes. It has room for the longest key with every byte escaped, an equally
-/// long end of a range, and the parameters of a presigned URL.
+/// Maximum length of a target in bytes. It fits the longest key with every byte escaped, an equally
+/// long range end, and the parameters of a presigned URL.
 pub const TARGET_BYTES_MAX: usize = 8 * 1_024;
 
-/// Most parameters of a query.
+/// Maximum number of query parameters.
 pub const QUERY_PAIRS_MAX: usize = 32;
 
 /// A parameter's name and value, decoded.
@@ -27,15 +27,15 @@ pub struct Target {
 }
 
 impl Target {
-    /// Parses a target as it stood in the request line.
+    /// Parses the target of a request line.
     ///
     /// # Errors
-    /// [`AuthError::InvalidUri`] or [`AuthError::HeadTooLarge`].
+    /// Returns [`AuthError::InvalidUri`] or [`AuthError::HeadTooLarge`].
     pub fn parse(sent: &str) -> Result<Self, AuthError> {
         if sent.len() > TARGET_BYTES_MAX {
             return Err(AuthError::HeadTooLarge { what: "bytes of target", max: TARGET_BYTES_MAX });
         }
-        if sent.starts_with('/') && sent.bytes().all(|byte| stays(byte, Part::Path)) {
+        if sent.starts_with('/') && sent.bytes().all(|byte| is_unescaped(byte, Part::Path)) {
             // Most targets contain no escapes and equal their own encoding.
             check_segments(sent.as_bytes())?;
             let (path, canonical_path) = (sent.as_bytes().to_vec(), sent.to_owned());
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn what_means_nothing_or_two_things_is_refused() {
+    fn invalid_and_ambiguous_targets_are_rejected() {
         for sent in [
             "",
             "*",

@@ -1,13 +1,13 @@
-//! Tokens: proof that a client has shown its credentials, for clients that cannot sign.
+//! Tokens, which prove that a client has authenticated. They are for clients that cannot sign.
 //!
 //! ```text
 //!   token     base64url without padding of: format: u8 = 1 | claim (postcard) | mac: 32 bytes
 //!   mac       HMAC-SHA256 over format and claim, under a key derived from the cluster's master key
 //! ```
 //!
-//! A token holds everything that is needed to verify it, so every node accepts it, also after a
-//! restart. It says which credential was shown. Whoever verifies it asks as well whether that
-//! credential is still in force: so a revoked key ends its tokens at once.
+//! A token is self-contained, so every node accepts it, even after a restart. It identifies the
+//! credential that was presented. The code that verifies a token also checks that this credential
+//! is still valid, so revoking a key invalidates its tokens immediately.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -20,34 +20,34 @@ use zeroize::Zeroizing;
 const FORMAT: u8 = 1;
 /// Length of the authentication code in bytes.
 const MAC_BYTES: usize = 32;
-/// Longest token that is looked at, in bytes.
+/// Maximum length of a token, in bytes.
 const TOKEN_BYTES_MAX: usize = 1_024;
 
-/// The credential that a client has shown. Append only.
+/// The credential that a client has presented. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Shown {
     /// The secret of an access key.
     AccessKey {
-        /// The key.
+        /// The access key ID.
         id: String,
-        /// Which of its secrets.
+        /// The version of its secret.
         version: u64,
     },
     /// A user's password.
     Password {
         /// The user.
         user: String,
-        /// Which of its passwords.
+        /// The version of the password.
         version: u64,
     },
 }
 
-/// What a token says.
+/// The contents of a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenClaim {
-    /// What the client has shown.
+    /// The credential that the client presented.
     pub shown: Shown,
-    /// Until when the token is accepted, in seconds since 1970.
+    /// The expiry time, in Unix seconds.
     pub expires_seconds: u64,
 }
 
@@ -63,24 +63,25 @@ impl TokenKey {
     /// Issues a token.
     pub fn issue(&self, claim: &TokenClaim) -> String {
         let mut token = postcard::to_extend(claim, vec![FORMAT])
-            .expect("a vector takes every byte and no field refuses to be serialised");
+            .expect("writing to a vector cannot fail, and every field is serializable");
         let mac = self.mac(&token).finalize().into_bytes();
         token.extend_from_slice(&mac);
         URL_SAFE_NO_PAD.encode(token)
     }
 
-    /// Returns what a token says; none when this key did not authenticate it, or when it has expired.
+    /// Returns the contents of a token, or `None` if this key did not authenticate it or it has
+    /// expired.
     pub fn verify(&self, token: &str, now_seconds: u64) -> Option<TokenClaim> {
         let token = Some(token).filter(|token| token.len() <= TOKEN_BYTES_MAX)?;
         let token = URL_SAFE_NO_PAD.decode(token).ok()?;
-        let (said, mac) = token.split_last_chunk::<MAC_BYTES>()?;
-        self.mac(said).verify_slice(mac).ok()?;
-        let claim = said.strip_prefix(&[FORMAT])?;
+        let (payload, mac) = token.split_last_chunk::<MAC_BYTES>()?;
+        self.mac(payload).verify_slice(mac).ok()?;
+        let claim = payload.strip_prefix(&[FORMAT])?;
         let claim: TokenClaim = postcard::from_bytes(claim).ok()?;
         (now_seconds < claim.expires_seconds).then_some(claim)
     }
 
-    /// Compares two secrets. The time that it takes says nothing about either.
+    /// Compares two secrets in constant time.
     pub fn is_same(&self, expected: &str, given: &str) -> bool {
         let expected = self.mac(expected.as_bytes()).finalize().into_bytes();
         self.mac(given.as_bytes()).verify(&expected).is_ok()
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn every_changed_character_and_every_cut_is_found() {
+    fn every_changed_character_and_every_truncation_is_detected() {
         let token = key(1).issue(&claim());
         for at in 0..token.len() {
             assert_eq!(key(1).verify(&token[..at], 0), None, "{at} characters");

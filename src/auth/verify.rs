@@ -2,13 +2,12 @@
 //!
 //! It checks in this order: target, kind of signature (header or URL), credential, date, signed
 //! headers, query, body, key, signature. The head is checked before the body is read
-//! ([`check_head`]). When the client declared the body's hash, a stranger therefore cannot make the
-//! node read a body; afterwards the body is compared with the declared hash. Without a declared
-//! hash, the signature covers the hash of the body that arrives.
+//! ([`check_head`]). If the client declares the body's hash, the signature is verified before the
+//! node reads the body, which is then compared with that hash. Without a declared hash, the
+//! signature covers the hash of the body that arrives.
 //!
-//! Two questions are answered elsewhere: the replicated state knows whether a write was seen
-//! before, because its signature is its request id, and [`access`](crate::access) decides what the
-//! user may do.
+//! Two checks happen elsewhere. The state machine detects replayed writes, using the signature as
+//! the request ID. [`access`](crate::access) decides what the user may do.
 
 use std::borrow::Cow;
 
@@ -29,7 +28,7 @@ use crate::types::Principal;
 /// The largest difference between a request's date and the node's clock, in seconds.
 pub const SKEW_SECONDS_MAX: u64 = 900;
 
-/// Most bytes in the names and values of all headers.
+/// Maximum total size of the names and values of all headers, in bytes.
 pub const HEADER_BYTES_MAX: usize = 16 * 1_024;
 
 /// The payload line of a presigned URL that was created without knowing the body.
@@ -70,12 +69,12 @@ pub struct VerifiedPrincipal {
 }
 
 impl VerifiedPrincipal {
-    /// The user.
+    /// Returns the user.
     pub fn principal(&self) -> &Principal {
         &self.principal
     }
 
-    /// The key that signed.
+    /// Returns the ID of the access key that signed the request.
     pub fn access_key_id(&self) -> &str {
         &self.access_key_id
     }
@@ -101,17 +100,17 @@ impl Verified {
         &self.by
     }
 
-    /// The method.
+    /// Returns the method.
     pub fn method(&self) -> &str {
         &self.method
     }
 
-    /// The target.
+    /// Returns the target.
     pub fn target(&self) -> &Target {
         &self.target
     }
 
-    /// The body.
+    /// Returns the body.
     pub fn body(&self) -> &Bytes {
         &self.body
     }
@@ -122,12 +121,12 @@ impl Verified {
         self.signed_headers.split(';').any(|signed| signed == name)
     }
 
-    /// When it was signed.
+    /// Returns the signed date.
     pub fn date(&self) -> AmzDate {
         self.date
     }
 
-    /// Returns until when the request is accepted, in seconds since 1970.
+    /// Returns the time until which the request is accepted, in Unix seconds.
     pub fn good_until_seconds(&self) -> u64 {
         self.good_until_seconds
     }
@@ -173,7 +172,7 @@ struct Signed {
 impl Signed {
     /// Returns whether the signature is valid when `payload` is the payload line. The comparison is
     /// also made for inactive keys, so that they take the same time.
-    fn is_over(&self, payload: &[u8]) -> bool {
+    fn is_valid_for(&self, payload: &[u8]) -> bool {
         let mut canonical = Sha256::new();
         canonical.update(&self.canonical);
         canonical.update(payload);
@@ -201,7 +200,7 @@ impl CheckedHead {
                 return Err(mismatch("a presigned request has no body"));
             }
             Payload::Undeclared => {
-                self.matched = self.signed.is_over(&hex::encode_hash(&sha256(&body)));
+                self.matched = self.signed.is_valid_for(&hex::encode_hash(&sha256(&body)));
             }
             Payload::Declared(_) | Payload::NoneSent => {}
         }
@@ -269,11 +268,12 @@ pub fn check_head(
         known: principal.is_some(),
     };
     let matched = match payload {
-        Payload::Declared(hash) => Some(signed.is_over(&hex::encode_hash(&hash))),
+        Payload::Declared(hash) => Some(signed.is_valid_for(&hex::encode_hash(&hash))),
         // A presigned URL may use either payload line. They are equivalent, because there is no
         // body.
         Payload::NoneSent => Some(
-            signed.is_over(EMPTY_SHA256.as_bytes()) | signed.is_over(UNSIGNED_PAYLOAD.as_bytes()),
+            signed.is_valid_for(EMPTY_SHA256.as_bytes())
+                | signed.is_valid_for(UNSIGNED_PAYLOAD.as_bytes()),
         ),
         Payload::Undeclared => None,
     };
@@ -329,7 +329,7 @@ fn check_scope(claim: &Claim<'_>, rules: &VerifyRules) -> Result<(), AuthError> 
     Ok(())
 }
 
-/// Returns until when a request is accepted, in seconds since 1970.
+/// Returns the time until which a request is accepted, in Unix seconds.
 fn good_until_seconds(claim: &Claim<'_>) -> u64 {
     let dated = claim.date.unix_seconds();
     match claim.mode {

@@ -1,12 +1,13 @@
-//! Requests of web pages, on a node that asks nobody who they are.
+//! Detects cross-origin browser requests on a node that runs without authentication.
 //!
-//! Such a node listens on loopback alone, where a browser on the same machine reaches it for whatever page it
-//! shows. With every request to another place a browser names that page, or at least says that it is another.
+//! Such a node listens only on loopback, where any page in a browser on the same machine can reach
+//! it. With every cross-origin request, a browser sends the page's origin, or at least marks the
+//! request as cross-site.
 
 use std::str::from_utf8;
 
-/// Returns whether a web page made a request that is none of ours: not one from `authorities`. `header` finds
-/// a header of the request by its name.
+/// Returns whether a request comes from a web page whose origin is not one of `authorities`.
+/// `header` looks up a request header by name.
 pub fn is_foreign<'a>(
     header: impl Fn(&'static str) -> Option<&'a [u8]>,
     authorities: &[String],
@@ -15,8 +16,8 @@ pub fn is_foreign<'a>(
         let host = from_utf8(origin).ok().and_then(|origin| origin.split_once("://"));
         host.is_some_and(|(_, host)| authorities.iter().any(|own| own.eq_ignore_ascii_case(host)))
     };
-    let is_elsewhere = |site: &[u8]| !matches!(site, b"same-origin" | b"none");
-    header("sec-fetch-site").is_some_and(is_elsewhere)
+    let is_cross_site = |site: &[u8]| !matches!(site, b"same-origin" | b"none");
+    header("sec-fetch-site").is_some_and(is_cross_site)
         || header("origin").is_some_and(|origin| !is_ours(origin))
 }
 
@@ -25,9 +26,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_page_of_ours_and_what_is_no_page_are_not_foreign() {
+    fn only_requests_from_pages_of_other_origins_are_foreign() {
         let own = ["127.0.0.1:1".to_owned(), "localhost:1".to_owned()];
-        let ask = |origin: &'static str, site: &'static str| {
+        let check = |origin: &'static str, site: &'static str| {
             let header = |name| if name == "origin" { origin } else { site };
             is_foreign(|name| Some(header(name).as_bytes()).filter(|it| !it.is_empty()), &own)
         };
@@ -41,7 +42,7 @@ mod tests {
             ("", "same-site", true),
             ("http://localhost:1", "cross-site", true),
         ] {
-            assert_eq!(ask(origin, site), foreign, "{origin} {site}");
+            assert_eq!(check(origin, site), foreign, "{origin} {site}");
         }
     }
 }
