@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!   sealed secret   format 1: u8 = 1 | nonce: 24 bytes | ciphertext | tag: 16 bytes
-//!   associated data "chainfire secret v1\0" | cluster id: u128 BE | version: u64 BE | key id
+//!   associated data "chainfire secret v1\0" | cluster ID: u128 BE | version: u64 BE | key ID
 //! ```
 
 use std::fmt;

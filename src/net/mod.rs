@@ -1,14 +1,14 @@
-//! Sockets, TLS and listeners: what every connection stands on, whatever its protocol.
+//! Sockets, TLS and listeners: the layer under every protocol.
 //!
 //! ```text
-//!   listener  a port: accepts, limits, stops in order    (listener; nodes only)
+//!   listener  a port: accepts, limits, shuts down         (listener; nodes only)
 //!   Stream    a socket, or TLS over one                  (stream, tls)
 //!   socket    TCP: no delay, keepalive, user timeout     (socket)
-//!   gather    waits for what comes at the same time      (gather)
+//!   gather    waits for concurrent work to batch it      (gather)
 //! ```
 //!
-//! The client and the node share this room. In a build without the feature `tls`, the types of TLS
-//! exist and have no values.
+//! The client and the node share this module. In a build without the feature `tls`, the TLS types
+//! exist but are uninhabited.
 
 mod gather;
 #[cfg(feature = "server")]

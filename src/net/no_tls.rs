@@ -1,5 +1,5 @@
-//! Stands for TLS in a build without the feature `tls`. The types have no values, so code that uses
-//! them compiles and never runs.
+//! Stubs for a build without the feature `tls`. The types are uninhabited, so code that uses them
+//! compiles but never runs.
 
 use std::io;
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::tls_error::TlsError;
 use crate::net::socket::TcpStream;
 
-/// Connects to nodes that speak TLS; impossible in this build.
+/// A TLS client, which cannot be constructed in this build.
 #[derive(Clone, Debug)]
 pub enum TlsClient {}
 
@@ -25,11 +25,11 @@ impl TlsClient {
     }
 }
 
-/// TLS over a socket; impossible in this build.
+/// A TLS stream, which cannot be constructed in this build.
 #[derive(Debug)]
 pub enum TlsStream {}
 
-/// Returns the reason that TLS gives in an error of its socket: none in this build.
+/// Returns the TLS error inside an I/O error, which is always `None` in this build.
 pub fn reason_of(_: &io::Error) -> Option<TlsError> {
     None
 }

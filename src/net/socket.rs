@@ -8,24 +8,23 @@ use socket2::{SockRef, TcpKeepalive};
 pub(crate) use tokio::net::TcpListener;
 pub(crate) use tokio::net::{TcpStream, lookup_host};
 
-/// An idle TCP connection is probed after this long...
+/// The idle time after which TCP keepalive starts probing.
 pub const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
 
-/// ...and then this often...
+/// The interval between keepalive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// ...and given up after this many probes without an answer.
+/// The number of unanswered probes after which the connection is closed.
 const KEEPALIVE_PROBES: u32 = 3;
 
-/// Sets the options of a connection.
+/// Sets the socket options of a connection.
 ///
-/// - No delay: the program gathers its writes itself, and a response must not wait for the next
-///   one.
-/// - Keepalive: it detects that the other end has vanished (a lost machine, a cut network), also on
-///   an idle connection. tokio cannot set it, socket2 can.
+/// - No delay: the program batches its own writes, and a response must not wait for the next one.
+/// - Keepalive detects a dead peer or a network partition, even on an idle connection. tokio cannot
+///   set it, so this uses socket2.
 /// - User timeout: keepalive does not run while sent bytes are unacknowledged, and retransmissions
-///   become rare. `unacknowledged_max` ends such a connection on Linux; none = the limit of the
-///   system, about a quarter of an hour.
+///   back off. On Linux, `unacknowledged_max` closes such a connection. `None` uses the system's
+///   limit of about 15 minutes.
 pub fn configure(stream: &TcpStream, unacknowledged_max: Option<Duration>) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     SockRef::from(stream).set_tcp_user_timeout(unacknowledged_max)?;
@@ -38,7 +37,7 @@ pub fn configure(stream: &TcpStream, unacknowledged_max: Option<Duration>) -> io
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
-/// Sets the length of a listener's queue.
+/// Sets a listener's backlog.
 #[cfg(feature = "server")]
 pub(crate) fn set_backlog(listener: &TcpListener, connections: i32) -> io::Result<()> {
     SockRef::from(listener).listen(connections)
@@ -54,8 +53,8 @@ pub(crate) fn bind_dual_stack(port: u16) -> io::Result<TcpListener> {
     socket.listen(128)
 }
 
-/// Gives a Unix socket the type of all connections. Reading, writing, peeking and shutting down are
-/// the same system calls; it has no TCP options and no IP address.
+/// Converts a Unix socket to the type that all connections use. Read, write, peek and shutdown are
+/// the same system calls, but it has no TCP options and no IP address.
 #[cfg(unix)]
 pub(crate) fn from_unix(stream: tokio::net::UnixStream) -> io::Result<TcpStream> {
     TcpStream::from_std(std::os::fd::OwnedFd::from(stream.into_std()?).into())

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::tls::TlsStream;
 use crate::net::socket::TcpStream;
 
-/// The bytes of a connection.
+/// The byte stream of a connection.
 #[derive(Debug)]
 pub enum Stream {
     /// Not encrypted.
@@ -24,7 +24,7 @@ pub enum Stream {
     Counted(Box<Counted>),
 }
 
-/// Is told the bytes that were received and sent; one of the two is 0.
+/// A callback that receives the number of bytes received and sent. One of the two is 0.
 pub type Traffic = Box<dyn Fn(usize, usize) + Send + Sync>;
 
 /// A stream whose bytes are counted.
@@ -56,8 +56,8 @@ impl Stream {
         Self::Counted(Box::new(Counted { stream: self, traffic }))
     }
 
-    /// Returns the certificate that the other end showed, which TLS has verified, in DER. None over a
-    /// plain socket, and when it was not asked for one.
+    /// Returns the other end's verified certificate, in DER. Returns `None` on a plaintext socket,
+    /// or if no certificate was requested.
     pub fn peer_certificate(&self) -> Option<&[u8]> {
         let Self::Tls(stream) = self else { return None };
         let (_, session) = stream.get_ref();

@@ -5,13 +5,13 @@ use std::io;
 /// Why a TLS handshake failed. No data of the protocol above was sent.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// The other end said something else, or closed the connection instead of answering.
+    /// The other end sent something other than TLS, or closed the connection without responding.
     #[error(
         "the node does not speak TLS there, or takes no more connections; leave --tls-ca out if \
          that is meant"
     )]
     NotTls,
-    /// The host of the address cannot stand in a certificate.
+    /// The host of the address is not a valid name for a certificate.
     #[error("{host} is no name that a certificate can be for; use a DNS name or an IP address")]
     NoName {
         /// The host.
@@ -23,7 +23,7 @@ pub enum TlsError {
          signed it (--tls-ca, for a node 'ca')"
     )]
     UnknownIssuer,
-    /// The other end's certificate is for somebody else.
+    /// The other end's certificate is not valid for the host.
     #[error(
         "the other end's certificate is not for {name}; make one with that subjectAltName, or \
          connect to a name that it is for"
@@ -32,12 +32,12 @@ pub enum TlsError {
         /// The name or address that was connected to.
         name: String,
     },
-    /// The other end's certificate is too old, or too new.
+    /// The other end's certificate has expired or is not valid yet.
     #[error(
         "the other end's certificate has expired or is not valid yet; renew it, or set the clock"
     )]
     Expired,
-    /// We offered no certificate.
+    /// The other end requires a client certificate, and we offered none.
     #[error(
         "the node wants a client certificate; give --tls-cert FILE and --tls-key FILE, signed by \
          the CA that it trusts"
@@ -46,19 +46,19 @@ pub enum TlsError {
     /// The other end offered no certificate.
     #[error("no client certificate was offered, and this listener wants one")]
     CertificateMissing,
-    /// The other end does not trust us.
+    /// The other end rejected our certificate.
     #[error(
         "the other end does not accept our certificate ({alert}); check the CA that it was given, \
          and the certificate's names and dates"
     )]
     CertificateRefused {
-        /// What it said, in TLS's words.
+        /// The TLS alert that it sent.
         alert: String,
     },
-    /// TLS failed otherwise.
+    /// Any other TLS failure.
     #[error("TLS failed: {reason}")]
     Failed {
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// The socket failed.

@@ -20,12 +20,12 @@ pub enum Effect {
     /// The call may have been executed even if no response arrived. When it does not finish in
     /// time, its outcome is unknown.
     Changes,
-    /// The call keeps the cluster alive and is never refused for overload. Without heartbeats and
+    /// The call keeps the cluster alive and is never rejected for overload. Without heartbeats and
     /// appends, a burst of requests would make the cluster lose its leader. Callers have only a few
     /// such calls in flight.
     Sustains,
-    /// It waits for something to happen, and takes no request's place meanwhile. Each connection has
-    /// one such call at a time.
+    /// The call is a long poll, and does not count towards the request limit while it waits. Each
+    /// connection has one such call at a time.
     Waits,
 }
 
@@ -34,7 +34,7 @@ pub enum Effect {
 pub struct Method {
     /// Its name in metrics.
     pub name: &'static str,
-    /// What it does.
+    /// Its effect.
     pub effect: Effect,
 }
 
@@ -51,7 +51,7 @@ impl Method {
 
 /// The requests of a service.
 pub trait ServiceRequest: Serialize + DeserializeOwned + Send + 'static {
-    /// What they are answered with.
+    /// The response type.
     type Response: ServiceResponse;
     /// Its methods by number. Append only.
     const METHODS: &'static [Method];
@@ -60,12 +60,12 @@ pub trait ServiceRequest: Serialize + DeserializeOwned + Send + 'static {
     fn method_number(&self) -> u8;
     /// Returns approximately how many bytes the request takes in memory and on the wire.
     fn bytes(&self) -> usize;
-    /// Returns how many requests it brings that were made each for itself.
+    /// Returns the number of requests in the call, which is more than 1 for a batch.
     fn requests(&self) -> usize {
         1
     }
 
-    /// The method it calls.
+    /// Returns the called method.
     fn method(&self) -> &'static Method {
         &Self::METHODS[usize::from(self.method_number())]
     }
@@ -77,7 +77,7 @@ pub trait ServiceResponse: Serialize + DeserializeOwned + Send + 'static {
     fn bytes(&self) -> usize;
     /// Returns `ok` or the kind of error, for metrics.
     fn outcome(&self) -> &'static str;
-    /// Returns the kinds of the errors that some requests ended in, where several were made together.
+    /// Returns the error kinds of the failed requests in a batch.
     fn refusals(&self) -> Vec<&'static str> {
         Vec::new()
     }
@@ -109,7 +109,7 @@ pub fn result_kind<T, E: CallError>(result: &Result<T, E>) -> &'static str {
     result.as_ref().err().map_or("ok", CallError::kind)
 }
 
-/// Returns the kinds of the errors within the response to several requests.
+/// Returns the error kinds in the response to a batch.
 pub fn result_refusals<T: WireSize, E>(result: &Result<T, E>) -> Vec<&'static str> {
     result.as_ref().map_or_else(|_| Vec::new(), WireSize::refusals)
 }

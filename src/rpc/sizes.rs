@@ -14,7 +14,7 @@ use crate::types::{
     TxnOperation, TxnOperationResponse, TxnRequest, TxnResponse, Written,
 };
 
-/// The size of a message without its keys and values: ids, flags and lengths.
+/// The size of a message without its keys and values: IDs, flags and lengths.
 pub const MESSAGE_BYTES: usize = 256;
 
 /// The size of one join: a name, two addresses, a reason and numbers.
@@ -23,7 +23,7 @@ const JOIN_BYTES: usize = 2 * 1_024;
 /// The size of one operation or compare without its keys and values.
 pub const PART_BYTES: usize = 64;
 
-/// The longest encoding of a lease's name.
+/// The maximum encoded size of a lease ID.
 const LEASE_ID_BYTES: usize = 10;
 
 /// The size of a change of users, roles or keys: a few names, or the range of a permission.
@@ -36,20 +36,20 @@ pub trait WireSize {
         0
     }
 
-    /// Returns how many requests it contains that were made each for itself.
+    /// Returns the number of requests that it contains, which is more than 1 for a batch.
     fn requests(&self) -> usize {
         1
     }
 
-    /// Returns the kinds of the errors that some of those requests ended in.
+    /// Returns the error kinds of the failed requests in a batch.
     fn refusals(&self) -> Vec<&'static str> {
         Vec::new()
     }
 }
 
-/// Returns what a call with so many requests counts as. One that brings more than it may is refused, and
-/// nobody counts to the number that a stranger has chosen.
-pub(super) fn together(requests: usize) -> usize {
+/// Returns the number of requests that a batch counts as. An oversized batch is rejected anyway,
+/// and the cap keeps a client from choosing the count.
+pub(super) fn batch_count(requests: usize) -> usize {
     requests.clamp(1, SHARING_MAX)
 }
 
@@ -211,18 +211,18 @@ impl WireSize for Written {
     }
 }
 
-/// Requests that travel together.
+/// Batched reads.
 impl WireSize for Vec<RangeRequest> {
     fn wire_bytes(&self) -> usize {
         self.iter().map(WireSize::wire_bytes).sum()
     }
 
     fn requests(&self) -> usize {
-        together(self.len())
+        batch_count(self.len())
     }
 }
 
-/// Their responses.
+/// The responses to a batch.
 impl<T: WireSize> WireSize for Vec<Result<T, RequestError>> {
     fn wire_bytes(&self) -> usize {
         self.iter().map(result_bytes).sum()
@@ -322,16 +322,17 @@ mod tests {
     }
 
     #[test]
-    fn a_call_counts_for_no_more_requests_than_it_may_bring() {
+    fn a_batch_counts_as_at_most_the_batch_limit() {
         let read = RangeRequest::new(KeyRange::single("k"));
-        for (brings, counts) in [(0, 1), (1, 1), (SHARING_MAX, SHARING_MAX), (100_000, SHARING_MAX)]
+        for (batched, counts) in
+            [(0, 1), (1, 1), (SHARING_MAX, SHARING_MAX), (100_000, SHARING_MAX)]
         {
-            assert_eq!(vec![read.clone(); brings].requests(), counts);
+            assert_eq!(vec![read.clone(); batched].requests(), counts);
         }
     }
 
     #[test]
-    fn an_estimate_is_no_less_than_what_travels() {
+    fn an_estimate_is_at_least_the_encoded_size() {
         for bytes in [1, 200, 20_000] {
             let txn = TxnRequest {
                 compares: vec![Compare {
@@ -346,16 +347,16 @@ mod tests {
                 })],
             };
             for operation in [Operation::Put(put(bytes)), Operation::Txn(txn)] {
-                let travels = postcard::to_stdvec(&operation).expect("encodable").len();
-                assert!(operation.wire_bytes() >= travels, "{operation:?}");
+                let encoded = postcard::to_stdvec(&operation).expect("encodable").len();
+                assert!(operation.wire_bytes() >= encoded, "{operation:?}");
             }
             let range = RangeResponse { kvs: vec![pair(bytes); 10], ..RangeResponse::default() };
-            let travels = postcard::to_stdvec(&range).expect("encodable").len();
-            assert!(range.wire_bytes() >= travels);
+            let encoded = postcard::to_stdvec(&range).expect("encodable").len();
+            assert!(range.wire_bytes() >= encoded);
             let responses = vec![TxnOperationResponse::Range(range)];
             let txn = TxnResponse { revision: u64::MAX, succeeded: true, responses };
-            let travels = postcard::to_stdvec(&txn).expect("encodable").len();
-            assert!(OperationResponse::Txn(txn).wire_bytes() >= travels);
+            let encoded = postcard::to_stdvec(&txn).expect("encodable").len();
+            assert!(OperationResponse::Txn(txn).wire_bytes() >= encoded);
         }
     }
 }

@@ -43,7 +43,7 @@ impl std::fmt::Display for PeerAddress {
 }
 
 /// Which nodes vote and which only receive the log. There are two voter sets while a joint change
-/// is under way, otherwise one.
+/// is in progress, otherwise one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembershipConfig {
     /// The voter sets; a majority of each is a quorum.

@@ -17,7 +17,8 @@ impl ClusterRequest {
     /// Rewrites the member references so that every leader interprets them as intended. Returns an
     /// error message if a reference is ambiguous.
     pub(crate) fn resolve(&mut self, members: &[Member]) -> Result<(), String> {
-        for reference in self.references().into_iter().filter(|reference| !is_plain_name(reference)) {
+        for reference in self.references().into_iter().filter(|reference| !is_plain_name(reference))
+        {
             *reference = resolve(reference, members)?;
         }
         Ok(())
@@ -43,7 +44,9 @@ impl ClusterRequest {
 }
 
 fn is_plain_name(reference: &str) -> bool {
-    reference.parse::<NodeId>().is_err() && !reference.starts_with(ID) && !reference.starts_with(NAME)
+    reference.parse::<NodeId>().is_err()
+        && !reference.starts_with(ID)
+        && !reference.starts_with(NAME)
 }
 
 fn resolve(reference: &str, members: &[Member]) -> Result<String, String> {

@@ -119,7 +119,7 @@ pub enum ClusterResponse {
 /// Whether a node is a member. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MembershipStatus {
-    /// It is a member, and no join of it is under way.
+    /// It is a member, and no join of it is in progress.
     Member,
     /// It is joining.
     Joining,

@@ -8,7 +8,7 @@ use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::bound::{Bound, UNIX_ADDRESS};
-use super::places::Places;
+use super::slots::Slots;
 use super::{
     Connection, ConnectionLimits, Place, PlainConnection, Protocol, SetupError, StopSignal,
 };
@@ -16,8 +16,8 @@ use crate::net::socket::TcpStream;
 use crate::net::tls::{Opened, TlsServer};
 use crate::net::{Stream, configure_socket};
 
-/// How long the loop pauses after the system could not accept. The usual cause is a lack of file
-/// descriptors, which an immediate retry does not cure.
+/// How long the loop pauses after `accept` fails. The usual cause is a lack of file descriptors,
+/// which an immediate retry does not fix.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Connections accepted before the loop yields. Their tasks share a run queue with Raft, so with Tokio's
@@ -27,13 +27,13 @@ const ACCEPT_BATCH: u64 = 8;
 /// How long after the grace period a connection may take to close by itself.
 const CLOSING_MAX: Duration = Duration::from_millis(500);
 
-/// What the tasks of all connections of a listener share.
+/// The accept loop, and the state that all connection tasks of a listener share.
 pub(super) struct Acceptor<P> {
     protocol: P,
     limits: ConnectionLimits,
     tls: Option<TlsServer>,
     stop: StopSignal,
-    places: Places,
+    slots: Slots,
 }
 
 impl<P: Protocol> Acceptor<P> {
@@ -48,7 +48,7 @@ impl<P: Protocol> Acceptor<P> {
             limits,
             tls,
             stop,
-            places: Places::new(limits.connections_max).expecting_bursts(limits.expects_bursts),
+            slots: Slots::new(limits.connections_max).expecting_bursts(limits.expects_bursts),
         }
     }
 
@@ -59,7 +59,7 @@ impl<P: Protocol> Acceptor<P> {
         let mut stop = acceptor.stop.clone();
         let mut connections = JoinSet::new();
         let accept = || async {
-            acceptor.places.next_turn().await;
+            acceptor.slots.next_turn().await;
             socket.accept().await
         };
         let mut next = Box::pin(accept());
@@ -90,13 +90,14 @@ impl<P: Protocol> Acceptor<P> {
         drop(next);
         drop(socket);
         let all_closed = async { while connections.join_next().await.is_some() {} };
-        // Connections observe the end of the grace period themselves; this ends those that do not.
-        let in_order = timeout_at(stop.give_up() + CLOSING_MAX, all_closed).await.is_ok();
+        // Connections observe the end of the grace period themselves. This aborts those that do
+        // not.
+        let is_graceful = timeout_at(stop.deadline() + CLOSING_MAX, all_closed).await.is_ok();
         connections.shutdown().await;
-        in_order
+        is_graceful
     }
 
-    /// Starts the task of a connection. It ends when the connection does, or loses its place.
+    /// Spawns the task of a connection. It runs until the connection closes or is evicted.
     fn begin(
         self: &Arc<Self>,
         connections: &mut JoinSet<()>,
@@ -104,7 +105,7 @@ impl<P: Protocol> Acceptor<P> {
         remote: SocketAddr,
     ) {
         let acceptor = self.clone();
-        let place = Arc::new(self.places.enter(remote.ip()));
+        let place = Arc::new(self.slots.enter(remote.ip()));
         connections.spawn(async move {
             tokio::select! {
                 () = acceptor.serve(socket, remote, place.clone()) => {}
@@ -126,7 +127,8 @@ impl<P: Protocol> Acceptor<P> {
         }
     }
 
-    /// Sets up the stream of a connection. If that fails, tells the protocol and returns none.
+    /// Sets up the stream of a connection. On failure, it reports to the protocol and returns
+    /// `None`.
     async fn open(
         &self,
         socket: TcpStream,

@@ -9,7 +9,7 @@ use tokio::net::{UnixListener, UnixStream};
 
 use crate::net::socket::{TcpListener, TcpStream, from_unix};
 
-/// Stands for both ends of a Unix socket, which are on this machine.
+/// The placeholder address for both ends of a Unix socket, which are on this machine.
 pub(super) const UNIX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 #[derive(Debug)]
@@ -19,7 +19,8 @@ pub(super) enum Bound {
 }
 
 impl Bound {
-    /// Replaces the socket file of a process that was killed, and no other file.
+    /// Binds a Unix socket. It replaces a stale socket file left by a killed process, but no other
+    /// file.
     pub(super) async fn unix(path: &Path) -> io::Result<Self> {
         let is_socket = fs::symlink_metadata(path).is_ok_and(|it| it.file_type().is_socket());
         let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
@@ -44,7 +45,7 @@ impl Bound {
 impl Drop for Bound {
     fn drop(&mut self) {
         if let Self::Unix(_, path) = self {
-            // The next start replaces a file that stays.
+            // If this fails, the next start replaces the file.
             let _ = fs::remove_file(path);
         }
     }

@@ -1,30 +1,31 @@
 //! A port and its connections, whatever their protocol.
 //!
 //! ```text
-//!   Listener ──serve──> acceptor ──a place──> socket options ──> TLS ──> Protocol::serve
-//!                                                                 │ plain, where TLS is spoken
+//!   Listener ──serve──> acceptor ──get slot─> socket options ──> TLS ──> Protocol::serve
+//!                                                                 │ plaintext on a TLS port
 //!                                                                 └──> Protocol::refuse_plain
 //! ```
 //!
 //! Every listener of a node is one of these. It binds the port, accepts connections, limits their
-//! number, sets up TLS and stops in order. A [`Protocol`] serves the connections, and tells a
-//! client in its own words that it is refused.
+//! number, sets up TLS and shuts down gracefully. A [`Protocol`] serves the connections, and sends
+//! refusals in its own format.
 //!
-//! # What must stay true
+//! # Invariants
 //! - The accept loop only accepts. Each connection has its own task from its first byte on, so a
-//!   silent or hostile client delays nobody.
-//! - The number of these tasks is limited, and strangers never take the places of others (`places`).
-//! - A client without TLS gets an unencrypted refusal on a port with TLS, unless that is optional.
+//!   silent or hostile client delays no other.
+//! - The number of these tasks is limited, and unauthenticated connections never evict
+//!   authenticated ones (`slots`).
+//! - A plaintext client on a TLS port gets an unencrypted refusal, unless TLS is optional.
 //!
 //! # On failure
-//! When the system cannot accept, the loop pauses and tries again. A panic in the task of a
-//! connection closes that connection only.
+//! If `accept` fails, the loop pauses and retries. A panic in the task of a connection closes only
+//! that connection.
 
 mod acceptor;
 mod bound;
 mod limits;
-mod places;
 mod protocol;
+mod slots;
 mod stop;
 
 use std::io;
@@ -36,8 +37,8 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 
 pub use limits::ConnectionLimits;
-pub use places::{Place, ShareTaken, UNKNOWN_MAX};
 pub use protocol::{Connection, PlainConnection, Protocol, SetupError};
+pub use slots::{CallerLimitReached, Place, UNKNOWN_MAX};
 pub use stop::StopSignal;
 
 use super::socket::{TcpListener, bind_dual_stack, set_backlog};
@@ -51,10 +52,10 @@ use stop::StopSender;
 /// listeners keep the default of 128, which slows a flood of connections down before it costs CPU time.
 const BURST_BACKLOG: i32 = 16_384;
 
-/// Why there is no listener.
+/// Why a listener cannot be bound.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
-    /// Another process, or another listener of this one, has the port.
+    /// Another process, or another listener of this one, is using the port.
     #[error("cannot listen on {address}: the port is in use; stop who has it or choose another")]
     InUse {
         /// `HOST:PORT`.
@@ -65,19 +66,19 @@ pub enum ListenError {
     Bind {
         /// `HOST:PORT`.
         address: String,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// A bound port. Connections wait in the queue of the system until [`serve`](Self::serve).
+/// A bound port. Connections wait in the kernel's backlog until [`serve`](Self::serve) is called.
 #[derive(Clone, Debug)]
 pub struct Listener {
     /// Clones share it, so one protocol can follow another without a refused connection.
     socket: Arc<Bound>,
     local_addr: SocketAddr,
     tls: Option<TlsServer>,
-    /// Who owns the accept loop, and under which name.
+    /// The owner of the accept loop's task, and the task's name.
     owner: (Tasks, &'static str),
 }
 
@@ -130,17 +131,17 @@ impl Listener {
         }
     }
 
-    /// Returns whether it speaks TLS.
+    /// Returns whether it uses TLS.
     pub fn has_tls(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// Returns whether other machines reach it, and it does not speak TLS.
+    /// Returns whether it is reachable from other machines and accepts plaintext connections.
     pub fn is_clear_text(&self) -> bool {
         self.tls.as_ref().is_none_or(|tls| tls.is_optional) && !self.local_addr.ip().is_loopback()
     }
 
-    /// Speaks TLS with `tls`; without it the listener stays plain.
+    /// Enables TLS. With `None`, the listener stays plaintext.
     #[must_use]
     pub fn with_tls(self, tls: Option<TlsServer>) -> Self {
         Self { tls, ..self }
@@ -172,7 +173,7 @@ impl Listener {
     }
 }
 
-/// A port that is served. Dropping it closes the port and all its connections.
+/// The handle of a running listener. Dropping it closes the port and all its connections.
 #[derive(Debug)]
 pub struct ListenerHandle {
     local_addr: SocketAddr,
@@ -191,7 +192,7 @@ impl ListenerHandle {
     /// after `grace`. Returns whether all had ended by themselves.
     pub async fn stop(self, grace: Duration) -> bool {
         self.stop.send(grace);
-        // That the task panicked is in the log already.
+        // A panic of the task has already been logged.
         self.accepting.await.ok().flatten().unwrap_or(false)
     }
 }

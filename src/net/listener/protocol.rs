@@ -11,34 +11,34 @@ use super::{Place, StopSignal};
 use crate::net::socket::TcpStream;
 use crate::net::{Stream, TlsError};
 
-/// An accepted connection, with TLS if the listener speaks it.
+/// An accepted connection, with TLS if the listener uses it.
 pub struct Connection {
-    /// Its bytes.
+    /// Its byte stream.
     pub stream: Stream,
-    /// Who connected.
+    /// The remote address.
     pub remote: SocketAddr,
-    /// Its place. [`Place::admit`] keeps it from giving way to newer connections.
+    /// Its slot. [`Place::admit`] protects it from eviction by newer connections.
     pub place: Arc<Place>,
-    /// When the handshake of the protocol must be complete.
+    /// The deadline for the protocol's handshake.
     pub set_up_by: Instant,
-    /// Tells the connection to end.
+    /// Signals the connection to shut down.
     pub stop: StopSignal,
 }
 
-/// A connection without TLS where TLS is spoken. The protocol can still send it a message.
+/// A plaintext connection on a TLS port. The protocol can still send it a message.
 pub struct PlainConnection {
     /// The socket. Nothing was read from it.
     pub socket: TcpStream,
-    /// Who connected.
+    /// The remote address.
     pub remote: SocketAddr,
-    /// When the message must be sent.
+    /// The deadline for sending the message.
     pub until: Instant,
 }
 
 /// Why a connection was closed before its protocol started, without a message.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
-    /// Its caller had not proven who it is, and many others came after it.
+    /// The connection was still unauthenticated, and newer connections evicted it.
     #[error("it gave way to newer connections of unknown callers")]
     Crowded,
     /// The socket failed.
@@ -64,8 +64,8 @@ pub trait Protocol: Send + Sync + 'static {
     /// and returns.
     fn serve(&self, connection: Connection) -> impl Future<Output = ()> + Send;
 
-    /// Records that the client speaks no TLS, and tells it in the form of the protocol. Returns at
-    /// [`PlainConnection::until`] at the latest.
+    /// Records that the client does not use TLS, and sends it a refusal in the protocol's format.
+    /// Returns by [`PlainConnection::until`].
     fn refuse_plain(&self, refused: PlainConnection) -> impl Future<Output = ()> + Send;
 
     /// Records a connection that was closed before its protocol started.

@@ -1,20 +1,20 @@
-//! Decides which connections of a listener may stay.
+//! Connection slots: decides which connections of a listener may stay open.
 //!
 //! ```text
 //!   accepted --enter--> unknown --admit--> known
-//!                          |                 | the holder has its share already
-//!                          |                 +--> refused, or still unknown, as the protocol likes
+//!                          |                 | the caller has reached its limit
+//!                          |                 +--> refused or left unknown, as the protocol decides
 //!                          +--> too many: the oldest one of the busiest address is closed
 //! ```
 //!
-//! Whoever connects has said nothing yet, so it gets one of a few places for unknown callers. A caller
-//! that has proven who it is moves on and leaves that place to the next.
+//! A new connection is unauthenticated, so it gets one of a few slots for *unknown* callers. Once
+//! the caller has authenticated, the connection becomes *known* and frees that slot.
 //!
-//! # What must stay true
-//! - A new connection always gets a place. Strangers can only close strangers' connections, and
-//!   those of the address that has most of them first.
-//! - No holder has more places than it leaves free, or eight times as many with bursts. So there is
-//!   always room for another one.
+//! # Invariants
+//! - A new connection always gets a slot. It can only evict another unknown connection, starting
+//!   with the address that has the most of them.
+//! - No caller holds more slots than remain free, or eight times as many with bursts. So another
+//!   caller can always connect.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
@@ -25,23 +25,23 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-/// How many connections of unknown callers a listener has at a time. A handshake takes a few round
-/// trips, so these suffice for a thousand of new connections a second.
+/// Maximum number of unauthenticated connections per listener. A handshake takes a few round trips,
+/// so this is enough for a thousand new connections a second.
 pub const UNKNOWN_MAX: usize = 256;
 
-/// With bursts, how many times the free places one holder may have.
+/// With bursts, one caller may hold this many times the number of free slots.
 const BURST_SHARE: usize = 8;
-/// For how long new connections wait while none of the unknown is admitted.
-const BURST_PATIENCE: Duration = Duration::from_secs(1);
-/// How often they look for a place.
+/// How long new connections wait for a slot while no unknown connection gets admitted.
+const BURST_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How often the accept loop checks for a free slot.
 const BURST_POLL: Duration = Duration::from_millis(2);
 
-/// Where a connection comes from. A network of IPv6 is one source, because one machine has all of
+/// The origin of a connection. An IPv6 /64 counts as one origin, because one machine can use all of
 /// its addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Source(IpAddr);
+struct Origin(IpAddr);
 
-impl Source {
+impl Origin {
     fn of(address: IpAddr) -> Self {
         Self(match address.to_canonical() {
             IpAddr::V6(address) => {
@@ -53,9 +53,9 @@ impl Source {
     }
 }
 
-/// The places of one listener.
+/// The connection slots of one listener.
 #[derive(Clone, Debug)]
-pub(super) struct Places(Arc<Mutex<Table>>);
+pub(super) struct Slots(Arc<Mutex<Table>>);
 
 #[derive(Debug)]
 struct Table {
@@ -63,23 +63,24 @@ struct Table {
     expects_bursts: bool,
     /// Counts the admissions.
     admitted: u64,
-    /// Whether strangers fill the places of the unknown, so that waiting is of no use.
+    /// Whether the unknown slots are full of connections that do not authenticate, so that waiting
+    /// is pointless.
     is_flooded: bool,
     next: u64,
-    /// By number, so the oldest is first.
+    /// Keyed by connection number, so the oldest is first.
     unknown: BTreeMap<u64, Unknown>,
-    /// The holder of each connection, and how many each holder has.
+    /// The caller of each known connection. `holders` counts the connections of each caller.
     known: HashMap<u64, Arc<str>>,
     holders: HashMap<Arc<str>, usize>,
 }
 
 #[derive(Debug)]
 struct Unknown {
-    source: Source,
+    origin: Origin,
     closed: Arc<Notify>,
 }
 
-/// The place of one connection. Dropping it frees the place.
+/// The slot of one connection. Dropping it frees the slot.
 #[derive(Debug)]
 pub struct Place {
     table: Arc<Mutex<Table>>,
@@ -87,16 +88,16 @@ pub struct Place {
     closed: Arc<Notify>,
 }
 
-/// A holder has as many connections as it may have now.
+/// The caller has reached its connection limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the caller has {held} connections already")]
-pub struct ShareTaken {
-    /// How many it has.
+pub struct CallerLimitReached {
+    /// The number of connections that it has.
     pub held: usize,
 }
 
-impl Places {
-    /// Creates places for `known_max` connections of known callers, and for [`UNKNOWN_MAX`] others.
+impl Slots {
+    /// Creates slots for `known_max` authenticated connections, and for [`UNKNOWN_MAX`] others.
     pub(super) fn new(known_max: usize) -> Self {
         Self(Arc::new(Mutex::new(Table {
             known_max,
@@ -116,8 +117,9 @@ impl Places {
         self
     }
 
-    /// Returns when the next connection should be accepted. During a burst the others wait in the
-    /// system's queue, because closing half-made connections would only make their clients start again.
+    /// Waits until the next connection should be accepted. During a burst, connections wait in the
+    /// kernel's backlog, because evicting half-finished handshakes would only make their clients
+    /// reconnect.
     pub(super) async fn next_turn(&self) {
         let mut progress = (lock(&self.0).admitted, Instant::now());
         loop {
@@ -127,7 +129,7 @@ impl Places {
                     progress = (table.admitted, Instant::now());
                 }
                 table.is_flooded &= table.unknown.len() >= UNKNOWN_MAX / 2;
-                table.is_flooded |= progress.1.elapsed() >= BURST_PATIENCE;
+                table.is_flooded |= progress.1.elapsed() >= BURST_WAIT_MAX;
                 if !table.expects_bursts || table.is_flooded || table.unknown.len() < UNKNOWN_MAX {
                     return;
                 }
@@ -136,11 +138,11 @@ impl Places {
         }
     }
 
-    /// Gives a new connection a place among the unknown.
+    /// Assigns an unknown slot to a new connection.
     pub(super) fn enter(&self, address: IpAddr) -> Place {
         let closed = Arc::new(Notify::new());
         let number =
-            lock(&self.0).enter(Unknown { source: Source::of(address), closed: closed.clone() });
+            lock(&self.0).enter(Unknown { origin: Origin::of(address), closed: closed.clone() });
         Place { table: Arc::clone(&self.0), number, closed }
     }
 }
@@ -160,22 +162,22 @@ impl Table {
     }
 
     fn oldest_of_the_busiest(&self) -> Option<u64> {
-        let mut counts: HashMap<Source, usize> = HashMap::new();
+        let mut counts: HashMap<Origin, usize> = HashMap::new();
         for unknown in self.unknown.values() {
-            *counts.entry(unknown.source).or_default() += 1;
+            *counts.entry(unknown.origin).or_default() += 1;
         }
         let most = counts.values().copied().max()?;
         let mut oldest_first = self.unknown.iter();
-        oldest_first.find(|(_, unknown)| counts[&unknown.source] == most).map(|(number, _)| *number)
+        oldest_first.find(|(_, unknown)| counts[&unknown.origin] == most).map(|(number, _)| *number)
     }
 
-    fn admit(&mut self, number: u64, holder: &str) -> Result<(), ShareTaken> {
+    fn admit(&mut self, number: u64, holder: &str) -> Result<(), CallerLimitReached> {
         let held = self.holders.get(holder).copied().unwrap_or_default();
         let free = self.known_max.saturating_sub(self.known.len());
         if held >= free.saturating_mul(if self.expects_bursts { BURST_SHARE } else { 1 }) {
-            return Err(ShareTaken { held });
+            return Err(CallerLimitReached { held });
         }
-        // One that was closed a moment ago is still to end.
+        // The connection may have just been evicted, and not be closed yet.
         if self.unknown.remove(&number).is_some() {
             self.admitted += 1;
             let holder: Arc<str> = holder.into();
@@ -198,18 +200,19 @@ impl Table {
 }
 
 impl Place {
-    /// Returns a place of a listener that has no other.
+    /// Returns a slot that belongs to no real listener.
     #[cfg(test)]
     pub fn alone() -> Self {
-        Places::new(1).enter(Ipv6Addr::LOCALHOST.into())
+        Slots::new(1).enter(Ipv6Addr::LOCALHOST.into())
     }
 
-    /// Moves the connection to those of known callers. `holder` is who has proven to be there. A
-    /// connection that is known already stays with its first holder.
+    /// Marks the connection as known. `holder` identifies the authenticated caller. A connection
+    /// that is already known keeps its first holder.
     ///
     /// # Errors
-    /// [`ShareTaken`]: the holder has no fewer connections than are free. This one stays unknown.
-    pub fn admit(&self, holder: &str) -> Result<(), ShareTaken> {
+    /// Fails with [`CallerLimitReached`] if the caller has reached its limit. The connection then stays
+    /// unknown.
+    pub fn admit(&self, holder: &str) -> Result<(), CallerLimitReached> {
         let mut table = lock(&self.table);
         if table.known.contains_key(&self.number) {
             Ok(())
@@ -218,12 +221,12 @@ impl Place {
         }
     }
 
-    /// Returns whether the caller is known.
+    /// Returns whether the connection has been admitted.
     pub fn is_known(&self) -> bool {
         lock(&self.table).known.contains_key(&self.number)
     }
 
-    /// Returns when the place was given to another connection.
+    /// Waits until the connection is evicted.
     pub(super) async fn closed(&self) {
         self.closed.notified().await;
     }
@@ -245,57 +248,57 @@ mod tests {
 
     use super::*;
 
-    const STRANGER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
-    const FRIEND: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 2));
+    const FLOODER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
+    const OTHER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 2));
 
-    fn is_closed(place: &Place) -> bool {
-        place.closed().now_or_never().is_some()
+    fn is_closed(slot: &Place) -> bool {
+        slot.closed().now_or_never().is_some()
     }
 
     #[test]
-    fn a_stranger_closes_its_own_connections_only() {
-        let places = Places::new(4);
-        let friend = places.enter(FRIEND);
-        let mut strangers: Vec<_> = (0..UNKNOWN_MAX - 1).map(|_| places.enter(STRANGER)).collect();
-        assert!(!strangers.iter().any(is_closed), "as many as there are places");
-        strangers.extend((0..2 * UNKNOWN_MAX).map(|_| places.enter(STRANGER)));
-        assert!(!is_closed(&friend));
-        let open = strangers.iter().filter(|place| !is_closed(place)).count();
+    fn a_flood_evicts_only_connections_from_its_own_address() {
+        let slots = Slots::new(4);
+        let other = slots.enter(OTHER);
+        let mut flood: Vec<_> = (0..UNKNOWN_MAX - 1).map(|_| slots.enter(FLOODER)).collect();
+        assert!(!flood.iter().any(is_closed), "as many as there are slots");
+        flood.extend((0..2 * UNKNOWN_MAX).map(|_| slots.enter(FLOODER)));
+        assert!(!is_closed(&other));
+        let open = flood.iter().filter(|slot| !is_closed(slot)).count();
         assert_eq!(open, UNKNOWN_MAX - 1);
-        drop(strangers);
-        assert_eq!(lock(&places.0).unknown.len(), 1);
+        drop(flood);
+        assert_eq!(lock(&slots.0).unknown.len(), 1);
     }
 
     #[test]
-    fn among_equals_the_oldest_goes() {
-        let places = Places::new(4);
+    fn the_oldest_connection_is_evicted_on_a_tie() {
+        let slots = Slots::new(4);
         let network =
             |number: u128| IpAddr::V6(Ipv6Addr::from_bits((0x2001_0db8 << 96) | (number << 64)));
-        let first = places.enter(network(0));
+        let first = slots.enter(network(0));
         let others: Vec<_> =
-            (1..=UNKNOWN_MAX as u128).map(|number| places.enter(network(number))).collect();
+            (1..=UNKNOWN_MAX as u128).map(|number| slots.enter(network(number))).collect();
         assert!(is_closed(&first));
         assert!(!others.iter().any(is_closed));
         let same =
-            [1, 2].map(|host| Source::of(Ipv6Addr::from_bits((0x2001_0db8 << 96) | host).into()));
-        assert_eq!(same[0], same[1], "a network is one source");
+            [1, 2].map(|host| Origin::of(Ipv6Addr::from_bits((0x2001_0db8 << 96) | host).into()));
+        assert_eq!(same[0], same[1], "a network is one origin");
     }
 
     #[test]
-    fn nobody_holds_more_than_is_left() {
-        let places = Places::new(8);
+    fn no_caller_holds_more_slots_than_remain_free() {
+        let slots = Slots::new(8);
         let enter = |holder: &str| {
-            let place = places.enter(FRIEND);
-            place.admit(holder).map(|()| place)
+            let slot = slots.enter(OTHER);
+            slot.admit(holder).map(|()| slot)
         };
         let greedy: Vec<_> = std::iter::from_fn(|| enter("greedy").ok()).collect();
         assert_eq!(greedy.len(), 4);
         let second: Vec<_> = std::iter::from_fn(|| enter("second").ok()).collect();
         assert_eq!(second.len(), 2);
-        let third = enter("third").expect("there is room for one more");
-        assert_eq!(enter("third").expect_err("its share"), ShareTaken { held: 1 });
+        let third = enter("third").expect("one more caller fits");
+        assert_eq!(enter("third").expect_err("its share"), CallerLimitReached { held: 1 });
         assert!(third.is_known() && third.admit("somebody else").is_ok());
         drop((greedy, second, third));
-        assert!(lock(&places.0).holders.is_empty() && lock(&places.0).known.is_empty());
+        assert!(lock(&slots.0).holders.is_empty() && lock(&slots.0).known.is_empty());
     }
 }

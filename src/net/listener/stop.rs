@@ -1,4 +1,4 @@
-//! The signal by which a listener ends its connections.
+//! The signal with which a listener shuts down its connections.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 pub(super) struct StopSender(watch::Sender<Option<Instant>>);
 
 impl StopSender {
-    /// Tells every connection to end within `grace`.
+    /// Signals every connection to close within `grace`.
     pub(super) fn send(&self, grace: Duration) {
         self.0.send_replace(Some(Instant::now() + grace));
     }
@@ -21,15 +21,15 @@ impl StopSender {
 pub struct StopSignal(watch::Receiver<Option<Instant>>);
 
 impl StopSignal {
-    /// Returns when the listener stops, or its handle was dropped.
+    /// Waits until the listener stops, or its handle is dropped.
     pub async fn requested(&mut self) {
-        // An error is a sender that was dropped.
+        // An error means that the sender was dropped.
         let _ = self.0.wait_for(Option::is_some).await.map(drop);
     }
 
-    /// Returns when the connections that are still open will be closed. Call it after
+    /// Returns the time at which the remaining connections will be closed. Call it after
     /// [`requested`](Self::requested).
-    pub fn give_up(&self) -> Instant {
+    pub fn deadline(&self) -> Instant {
         self.0.borrow().unwrap_or_else(Instant::now)
     }
 }

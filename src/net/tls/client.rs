@@ -1,4 +1,4 @@
-//! The connecting side.
+//! The client side of TLS.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,104 +16,109 @@ use crate::auth::IfExposed;
 use crate::net::socket::TcpStream;
 use crate::net::tls_error::TlsError;
 
-/// The way to nodes that speak TLS. Clones share what was loaded last.
+/// The TLS configuration for connecting to nodes. Clones share the most recently loaded
+/// certificates.
 #[derive(Clone)]
 pub struct TlsClient {
-    shared: Arc<Shared>,
-    /// The protocols above TLS that are offered, the preferred one first. None = nothing is said.
+    state: Arc<ClientState>,
+    /// The ALPN protocols to offer, in order of preference. If it is empty, ALPN is not used.
     protocols: &'static [&'static str],
 }
 
-struct Shared {
-    source: Source,
+struct ClientState {
+    source: ClientFiles,
     configs: RwLock<[Arc<ClientConfig>; 2]>,
-    /// The addresses that may be reached without TLS; none = all.
+    /// The addresses that may be reached without TLS. `None` allows all.
     plain_addresses: Option<RwLock<BTreeSet<String>>>,
 }
 
 #[derive(Debug)]
-enum Source {
+enum ClientFiles {
     Files(TlsClientFiles),
     #[cfg(feature = "server")]
     EtcdPeer(EtcdPeerFiles),
 }
 
-/// What a member connects to its peers with under `chainfire etcd`.
+/// The files with which a member connects to its peers under `chainfire etcd`.
 #[cfg(feature = "server")]
 #[derive(Debug)]
 pub(crate) struct EtcdPeerFiles {
-    /// None: peers are not verified, as with `--peer-auto-tls`.
+    /// With `None`, peers are not verified, as with `--peer-auto-tls`.
     pub(crate) ca: Option<std::path::PathBuf>,
     pub(crate) identity: Option<IdentityFiles>,
     pub(crate) policy: crate::types::tls_policy::TlsPolicy,
 }
 
 impl TlsClient {
-    /// Reads the files.
+    /// Loads the certificates and the private key.
     ///
     /// # Errors
-    /// [`TlsFileError`]: one of them is missing, or is not what it should be.
+    /// Fails if a file is missing or invalid.
     pub fn load(files: TlsClientFiles) -> Result<Self, TlsFileError> {
-        Self::new(Source::Files(files), Some(BTreeSet::new()))
+        Self::new(ClientFiles::Files(files), Some(BTreeSet::new()))
     }
 
-    /// Reads a member's files. `plain_addresses` may be reached without TLS; none = all.
+    /// Loads a member's files. `plain_addresses` may be reached without TLS; `None` allows all.
     #[cfg(feature = "server")]
     pub(crate) fn for_etcd_peers(
         files: EtcdPeerFiles,
         plain_addresses: Option<BTreeSet<String>>,
     ) -> Result<Self, TlsFileError> {
-        Self::new(Source::EtcdPeer(files), plain_addresses)
+        Self::new(ClientFiles::EtcdPeer(files), plain_addresses)
     }
 
     fn new(
-        source: Source,
+        source: ClientFiles,
         plain_addresses: Option<BTreeSet<String>>,
     ) -> Result<Self, TlsFileError> {
         let (configs, plain_addresses) =
             (RwLock::new(source.read()?), plain_addresses.map(RwLock::new));
-        Ok(Self { shared: Arc::new(Shared { source, configs, plain_addresses }), protocols: &[] })
+        Ok(Self {
+            state: Arc::new(ClientState { source, configs, plain_addresses }),
+            protocols: &[],
+        })
     }
 
-    /// Returns whether `address` may be reached without TLS, as a member's whose URL is still http.
+    /// Returns whether `address` may be reached without TLS, like a member whose URL is still
+    /// `http`.
     pub(crate) fn allows_plain(&self, address: &str) -> bool {
-        let addresses = self.shared.plain_addresses.as_ref();
+        let addresses = self.state.plain_addresses.as_ref();
         addresses
             .is_none_or(|it| it.read().unwrap_or_else(PoisonError::into_inner).contains(address))
     }
 
-    /// Changes that for one address, unless it holds for all.
+    /// Sets whether one address may be reached without TLS. Has no effect if all addresses may.
     #[cfg(feature = "server")]
     pub(crate) fn set_plain(&self, address: &str, is_allowed: bool) {
-        let Some(addresses) = &self.shared.plain_addresses else { return };
+        let Some(addresses) = &self.state.plain_addresses else { return };
         let mut addresses = addresses.write().unwrap_or_else(PoisonError::into_inner);
         addresses.remove(address);
         addresses.extend(is_allowed.then(|| address.to_owned()));
     }
 
-    /// Offers these protocols to each server (ALPN, RFC 7301), and TLS 1.2 too.
+    /// Offers these protocols to each server (ALPN, RFC 7301), and also enables TLS 1.2.
     #[must_use]
     pub fn with_protocols(self, protocols: &'static [&'static str]) -> Self {
         Self { protocols, ..self }
     }
 
-    /// Reads the files again; connections to come use what is in them.
+    /// Reloads the files for future connections.
     ///
     /// # Errors
-    /// As [`load`](Self::load); what was loaded before stays in use.
+    /// As for [`load`](Self::load). The previous configuration then stays in use.
     pub fn reload(&self) -> Result<(), TlsFileError> {
-        let configs = self.shared.source.read()?;
-        *self.shared.configs.write().unwrap_or_else(PoisonError::into_inner) = configs;
+        let configs = self.state.source.read()?;
+        *self.state.configs.write().unwrap_or_else(PoisonError::into_inner) = configs;
         Ok(())
     }
 
-    /// TLS over `socket`, with whoever is at `address` (`HOST:PORT`): its certificate must be for
-    /// that host.
+    /// Performs the TLS handshake over `socket`. The server's certificate must be valid for the
+    /// host of `address` (`HOST:PORT`).
     pub async fn connect(&self, socket: TcpStream, address: &str) -> Result<TlsStream, TlsError> {
         let name = name_at(address)?;
         let host = name.to_str().into_owned();
         let mut config = {
-            let configs = self.shared.configs.read().unwrap_or_else(PoisonError::into_inner);
+            let configs = self.state.configs.read().unwrap_or_else(PoisonError::into_inner);
             configs[usize::from(!self.protocols.is_empty())].clone()
         };
         if !self.protocols.is_empty() {
@@ -124,7 +129,7 @@ impl TlsClient {
             Ok(stream) => Ok(stream.into()),
             Err(error) => Err(match (reason(&error), error.kind()) {
                 (Some(reason), _) => tls_error(reason, &host),
-                // What does not understand our first words closes the connection over them.
+                // A plaintext server closes the connection when it receives a TLS ClientHello.
                 (None, io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
                     TlsError::NotTls
                 }
@@ -136,11 +141,11 @@ impl TlsClient {
 
 impl fmt::Debug for TlsClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TlsClient").field("files", &self.shared.source).finish_non_exhaustive()
+        f.debug_struct("TlsClient").field("files", &self.state.source).finish_non_exhaustive()
     }
 }
 
-impl Source {
+impl ClientFiles {
     fn read(&self) -> Result<[Arc<ClientConfig>; 2], TlsFileError> {
         match self {
             Self::Files(TlsClientFiles { ca, identity }) => {

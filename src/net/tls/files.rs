@@ -1,4 +1,4 @@
-//! Certificates and keys as files in PEM.
+//! Certificates and private keys in PEM files.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -14,53 +14,54 @@ use crate::bounded::Bounded;
 /// Some editors begin a file with it. The PEM parser would skip the block that follows.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// Largest file of certificates that is read, in bytes. A bigger one is a mistaken path.
+/// Maximum size of a certificate file, in bytes. A larger file indicates a wrong path.
 const CERTIFICATES_BYTES_MAX: u64 = 16 * 1_024 * 1_024;
 
-/// A certificate, those that lead from it to its CA after it in the same file, and its key.
+/// The PEM files of a certificate and its private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdentityFiles {
-    /// The certificate.
+    /// The certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
-    /// Its private key; a file that only its owner can read.
+    /// Its private key. Only the file's owner may have read permission.
     pub key: PathBuf,
 }
 
-/// What it takes to connect.
+/// The PEM files that a TLS client needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsClientFiles {
-    /// The CAs, one of which must have signed the other end's certificate.
+    /// The trusted CAs. One of them must have signed the server's certificate.
     pub ca: PathBuf,
-    /// What to show to who wants a certificate.
+    /// The client certificate, for servers that require one.
     pub identity: Option<IdentityFiles>,
 }
 
-/// What it takes to accept.
+/// The PEM files that a TLS server needs.
 #[cfg(feature = "server")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsServerFiles {
-    /// Who we are.
+    /// The server's certificate and private key.
     pub identity: IdentityFiles,
-    /// The CAs, one of which must have signed the certificate of whoever connects; none = nobody
-    /// is asked for one.
+    /// The CAs, one of which must have signed each client's certificate. With `None`, no client
+    /// certificate is requested.
     pub client_ca: Option<PathBuf>,
 }
 
-/// Why a certificate or key cannot be used. Each is one line that says what to do.
+/// Why a certificate or private key cannot be used. Each message is one line that includes the
+/// remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsFileError {
-    /// The system refused.
+    /// The file cannot be read.
     #[error("cannot read {}: {source}; check the path and its permissions", path.display())]
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The key cannot be read, or others can.
+    /// The private key cannot be read, or other users can read it.
     #[error(transparent)]
     Key(#[from] KeyFileError),
-    /// No certificate in it.
+    /// The file contains no certificate.
     #[error(
         "{} holds no certificate in PEM (-----BEGIN CERTIFICATE-----); convert it, or check the \
          path", path.display()
@@ -69,7 +70,7 @@ pub enum TlsFileError {
         /// The file.
         path: PathBuf,
     },
-    /// No key in it.
+    /// The file contains no unencrypted private key.
     #[error(
         "{} holds no unencrypted private key in PEM (-----BEGIN PRIVATE KEY-----); convert it, or \
          check the path", path.display()
@@ -78,23 +79,23 @@ pub enum TlsFileError {
         /// The file.
         path: PathBuf,
     },
-    /// Two files that do not belong together.
+    /// The private key does not match the certificate.
     #[error(
         "the key {} is not that of the certificate {}; give the two that were made together",
         key.display(), certificate.display()
     )]
     OtherKey {
-        /// The key.
+        /// The private key file.
         key: PathBuf,
-        /// The certificate.
+        /// The certificate file.
         certificate: PathBuf,
     },
-    /// What is in it is of no use.
+    /// The contents of the file are invalid or unsupported.
     #[error("{} cannot be used: {reason}; make it again", path.display())]
     Unfit {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
@@ -108,7 +109,7 @@ pub(super) fn read_public(path: &Path) -> Result<Vec<u8>, TlsFileError> {
     Ok(text)
 }
 
-/// The certificates in a file, at least one.
+/// Reads the certificates in a file. There must be at least one.
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
     let text = read_public(path)?;
     // Concatenated files each bring their own byte order mark.
@@ -121,7 +122,7 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     Ok(found)
 }
 
-/// The CAs in a file.
+/// Reads the CAs in a file.
 pub(super) fn authorities(path: &Path) -> Result<RootCertStore, TlsFileError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(path)? {
@@ -130,11 +131,11 @@ pub(super) fn authorities(path: &Path) -> Result<RootCertStore, TlsFileError> {
     Ok(roots)
 }
 
-/// A certificate with its chain, and its key.
+/// A certificate chain and its private key.
 pub(super) type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 impl IdentityFiles {
-    /// Reads both. That they belong together is seen when they are used.
+    /// Reads both files. Whether they match is checked when they are used.
     pub(super) fn read(&self, exposed: IfExposed) -> Result<Identity, TlsFileError> {
         let chain = certificates(&self.certificate)?;
         let text = read_private_file(&self.key, exposed)?;
@@ -144,7 +145,7 @@ impl IdentityFiles {
         Ok((chain, key))
     }
 
-    /// Why rustls does not take the two.
+    /// Converts the error with which rustls rejected this certificate and private key.
     pub(super) fn refused(&self, error: &Error) -> TlsFileError {
         match error {
             Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => TlsFileError::OtherKey {
@@ -163,7 +164,7 @@ impl IdentityFiles {
     }
 }
 
-/// A file that was read and is of no use.
+/// Returns the error for a file with invalid contents.
 pub(super) fn unfit(path: &Path, reason: &dyn std::error::Error) -> TlsFileError {
     TlsFileError::Unfit { path: path.to_owned(), reason: reason.to_string() }
 }

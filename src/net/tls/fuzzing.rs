@@ -2,7 +2,7 @@
 
 use super::validity;
 
-/// Reads the last second in which a certificate is valid.
+/// Parses the expiry time of a certificate.
 pub fn not_after(certificate: &[u8]) {
     validity::not_after(certificate);
 }

@@ -1,16 +1,15 @@
 //! TLS between the socket and the handshake.
 //!
-//! TLS keeps what is said from others on the way; who may ask what is decided by signatures above
-//! it, with TLS and without. Our own protocols use version 1.3; HTTP and gRPC also accept 1.2, for
-//! other people's programs. The provider of cryptography (ring) is named in every configuration and
-//! not installed for the process, so several nodes and other users of rustls can share one.
+//! TLS provides confidentiality. Authorization relies on the signatures above it, with or without
+//! TLS. Chainfire's own protocols use TLS 1.3. HTTP and gRPC also accept 1.2, for third-party
+//! clients. The cryptography provider (ring) is set in each configuration instead of process-wide,
+//! so several nodes and other users of rustls can share a process.
 //!
-//! Sessions are not resumed: connections live long, and a certificate that is trusted no more
-//! must not come back in an old session.
+//! Sessions are not resumed. Connections are long-lived, and a certificate that is no longer
+//! trusted must not regain access through an old session.
 //!
-//! `TlsServer` and [`TlsClient`] hold the configuration of the next handshake. Reloading one
-//! replaces it whole or, when a file is not as it should be, not at all; connections that are
-//! open go on as they are.
+//! `TlsServer` and [`TlsClient`] hold the configuration for the next handshake. A reload replaces
+//! it completely or, if a file is invalid, not at all. Open connections are not affected.
 
 mod client;
 mod files;
@@ -49,14 +48,14 @@ use super::tls_error::TlsError;
 use crate::net::socket::TcpStream;
 use crate::types::etcd_records::socket_file;
 
-/// TLS over a socket, either end.
+/// A TLS stream over a socket, on either side.
 pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;
 
 /// The versions for our own protocols, and for those that are negotiated by ALPN. With 1.2, rustls
 /// offers only suites with ECDHE and AEAD.
 const VERSIONS: [&[&SupportedProtocolVersion]; 2] = [&[&TLS13], &[&TLS13, &TLS12]];
 
-/// What ring implements.
+/// The algorithms that ring implements, for error messages.
 const ALGORITHMS: &str = "keys must be RSA of 2,048 bits or more, P-256, P-384 or Ed25519 (not P-521), \
     and signatures must not use SHA-1";
 
@@ -71,7 +70,7 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// The name that the certificate of whoever is at `address` (`HOST:PORT`) must be for.
+/// Returns the name for which the certificate at `address` (`HOST:PORT`) must be valid.
 fn name_at(address: &str) -> Result<ServerName<'static>, TlsError> {
     let address = socket_file(address).unwrap_or(address);
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -79,18 +78,18 @@ fn name_at(address: &str) -> Result<ServerName<'static>, TlsError> {
     ServerName::try_from(host.to_owned()).map_err(|_| TlsError::NoName { host: host.to_owned() })
 }
 
-/// What TLS says in an error of the socket under it. Among it is that the other end does not take our
-/// certificate, which it says after our side of TLS is complete.
+/// Returns the TLS error inside an I/O error. This is how a rejection of our certificate arrives,
+/// because the other end sends it after our side of the handshake is complete.
 pub fn reason_of(error: &io::Error) -> Option<TlsError> {
     reason(error).map(|reason| tls_error(reason, ""))
 }
 
-/// TLS's reason in an error of a socket.
+/// Returns the rustls error inside an I/O error.
 fn reason(error: &io::Error) -> Option<&Error> {
     error.get_ref().and_then(|source| source.downcast_ref())
 }
 
-/// What a reason means to who connected to `name`; empty for who accepted.
+/// Converts a rustls error. `name` is the host that was connected to, or empty on the server side.
 fn tls_error(reason: &Error, name: &str) -> TlsError {
     match reason {
         Error::InvalidMessage(_) => TlsError::NotTls,

@@ -11,7 +11,7 @@ use x509_cert::ext::pkix::name::{DirectoryString, GeneralName};
 /// The type of a common name (RFC 4519, 2.3).
 const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 
-/// Returns the common name of a certificate's subject; none when it has none or several.
+/// Returns the common name of a certificate's subject, or `None` unless it has exactly one.
 pub fn common_name(certificate: &[u8]) -> Option<String> {
     let certificate = Certificate::from_der(certificate).ok()?;
     let subject = certificate.tbs_certificate().subject();
@@ -61,7 +61,7 @@ mod tests {
     fn a_certificate_names_a_user_by_its_one_common_name() {
         let text = |text: &str| DnValue::Utf8String(text.to_owned());
         let printable = DnValue::PrintableString("ann".try_into().unwrap());
-        // Written as another type to rcgen, which keeps one value of each.
+        // rcgen keeps one value per type, so the second common name is given by its OID.
         let second = DnType::CustomDnType(vec![2, 5, 4, 3]);
         for (subject, name) in [
             (vec![(DnType::CommonName, text("änn"))], Some("änn")),

@@ -1,4 +1,4 @@
-//! The accepting side.
+//! The server side of TLS.
 
 use std::fmt;
 use std::fs;
@@ -26,26 +26,27 @@ use crate::net::socket::TcpStream;
 use crate::net::tls_error::TlsError;
 use crate::types::tls_policy::TlsPolicy;
 
-/// The first byte of TLS: a record of its handshake.
+/// The first byte of a TLS connection: the type of a handshake record.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// How long a connection whose TLS failed is read on, so that no reset overtakes what it is told.
-const GOODBYE: Duration = Duration::from_millis(500);
+/// How long a connection is drained after a failed handshake, so that a TCP reset does not overtake
+/// the alert.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Most bytes read meanwhile.
-const GOODBYE_BYTES_MAX: u64 = 16 * 1_024;
+/// Maximum number of bytes drained.
+const DRAIN_BYTES_MAX: u64 = 16 * 1_024;
 
-/// What a listener speaks TLS with. Clones share what was loaded last.
+/// The TLS configuration of a listener. Clones share the most recently loaded certificates.
 #[derive(Clone)]
 pub struct TlsServer {
-    shared: Arc<Shared>,
-    /// The protocols above TLS, the preferred one first. None = clients are not asked for theirs.
+    state: Arc<ServerState>,
+    /// The ALPN protocols, in order of preference. If it is empty, ALPN is not used.
     protocols: &'static [&'static str],
     /// Whether the same port also serves connections without TLS.
     pub(crate) is_optional: bool,
 }
 
-struct Shared {
+struct ServerState {
     files: TlsServerFiles,
     policy: Option<TlsPolicy>,
     current: RwLock<Loaded>,
@@ -56,12 +57,12 @@ struct Loaded {
     not_after: Option<u64>,
 }
 
-/// Tells whether files are still those that were read.
+/// A fingerprint of files' metadata, which reveals whether they have changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileStamp(Vec<Option<(SystemTime, u64, u64)>>);
 
 impl FileStamp {
-    /// Of these files as they are now; one that is missing is as different as any other.
+    /// Returns the current stamp of these files. A missing file also counts as a state.
     fn of<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Self {
         let stamp = |path: &PathBuf| {
             let metadata = fs::metadata(path).ok()?;
@@ -71,19 +72,19 @@ impl FileStamp {
     }
 }
 
-/// What came over a socket first.
+/// The kind of connection that a client has opened.
 pub enum Opened {
-    /// TLS.
+    /// A completed TLS handshake.
     Tls(Box<TlsStream>),
-    /// Something else, none of which was read.
+    /// A plaintext connection. Nothing was consumed from the socket.
     Plain(TcpStream),
 }
 
 impl TlsServer {
-    /// Reads the files.
+    /// Loads the certificates and the private key.
     ///
     /// # Errors
-    /// [`TlsFileError`]: one of them is missing, or is not what it should be.
+    /// Fails if a file is missing or invalid.
     pub fn load(files: TlsServerFiles) -> Result<Self, TlsFileError> {
         Self::load_with(files, None)
     }
@@ -98,7 +99,7 @@ impl TlsServer {
     ) -> Result<Self, TlsFileError> {
         let current = RwLock::new(read(&files, policy.as_ref())?);
         Ok(Self {
-            shared: Arc::new(Shared { files, policy, current }),
+            state: Arc::new(ServerState { files, policy, current }),
             protocols: &[],
             is_optional: false,
         })
@@ -111,45 +112,46 @@ impl TlsServer {
         Self { protocols, ..self }
     }
 
-    /// Reads the files again; connections to come are shown what is in them.
+    /// Reloads the files for future connections.
     ///
     /// # Errors
-    /// As [`load`](Self::load); what was loaded before stays in use.
+    /// As for [`load`](Self::load). The previous configuration then stays in use.
     pub fn reload(&self) -> Result<(), TlsFileError> {
-        let loaded = read(&self.shared.files, self.shared.policy.as_ref())?;
-        *self.shared.current.write().unwrap_or_else(PoisonError::into_inner) = loaded;
+        let loaded = read(&self.state.files, self.state.policy.as_ref())?;
+        *self.state.current.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         Ok(())
     }
 
-    /// The files as they are now on the disk.
+    /// Returns the current stamp of the files on disk.
     pub fn stamp(&self) -> FileStamp {
-        let TlsServerFiles { identity, client_ca } = &self.shared.files;
-        let revocations = self.shared.policy.iter().flat_map(|policy| &policy.revocation_list);
+        let TlsServerFiles { identity, client_ca } = &self.state.files;
+        let revocations = self.state.policy.iter().flat_map(|policy| &policy.revocation_list);
         FileStamp::of(
             [&identity.certificate, &identity.key].into_iter().chain(client_ca).chain(revocations),
         )
     }
 
-    /// The last second of the certificate that is shown, since 1970; none when it cannot be told.
+    /// Returns the expiry time of the served certificate in Unix seconds, or `None` if it cannot be
+    /// parsed.
     pub fn not_after(&self) -> Option<u64> {
-        self.shared.current.read().unwrap_or_else(PoisonError::into_inner).not_after
+        self.state.current.read().unwrap_or_else(PoisonError::into_inner).not_after
     }
 
-    /// TLS over `socket`, if that is what comes over it. May wait for ever: put a timeout around
-    /// it.
+    /// Performs the TLS handshake if the client starts one. It can wait indefinitely, so the caller
+    /// must apply a timeout.
     pub async fn open(&self, socket: TcpStream) -> Result<Opened, TlsError> {
         let mut first = [0];
         match socket.peek(&mut first).await? {
             0 => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
             _ if first[0] != HANDSHAKE_RECORD => Ok(Opened::Plain(socket)),
-            // Boxed: the state of a handshake is large, and is gone when the connection begins.
+            // Boxed, because the handshake state is large and not needed afterwards.
             _ => Box::pin(self.accept(socket)).await.map(|stream| Opened::Tls(Box::new(stream))),
         }
     }
 
     async fn accept(&self, socket: TcpStream) -> Result<TlsStream, TlsError> {
         let mut config = {
-            let current = self.shared.current.read().unwrap_or_else(PoisonError::into_inner);
+            let current = self.state.current.read().unwrap_or_else(PoisonError::into_inner);
             current.configs[usize::from(!self.protocols.is_empty())].clone()
         };
         if !self.protocols.is_empty() {
@@ -161,8 +163,8 @@ impl TlsServer {
             Ok(stream) => return Ok(stream.into()),
             Err(failed) => failed,
         };
-        // What it is worth telling was told; that it arrives is all that is left to do.
-        let _ = timeout(GOODBYE, say_goodbye(socket)).await;
+        // rustls has written its alert. Drain the socket so that the alert arrives.
+        let _ = timeout(DRAIN_TIMEOUT, drain(socket)).await;
         Err(match reason(&error) {
             Some(reason) => tls_error(reason, ""),
             None => TlsError::Socket(error),
@@ -172,21 +174,21 @@ impl TlsServer {
 
 impl fmt::Debug for TlsServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TlsServer").field("files", &self.shared.files).finish_non_exhaustive()
+        f.debug_struct("TlsServer").field("files", &self.state.files).finish_non_exhaustive()
     }
 }
 
-/// Returns whether a certificate, in DER, is for the host of `address` (`HOST:PORT`). Whether it can be
-/// trusted is another question, which the handshake of TLS answers.
+/// Returns whether a certificate, in DER, is valid for the host of `address` (`HOST:PORT`). This
+/// does not check that it is trusted, which the TLS handshake does.
 pub fn is_for_host_of(address: &str, certificate: &[u8]) -> bool {
     let certificate = CertificateDer::from(certificate);
     let Ok(certificate) = ParsedCertificate::try_from(&certificate) else { return false };
     name_at(address).is_ok_and(|name| verify_server_name(&certificate, &name).is_ok())
 }
 
-async fn say_goodbye(mut socket: TcpStream) -> io::Result<()> {
+async fn drain(mut socket: TcpStream) -> io::Result<()> {
     socket.shutdown().await?;
-    tokio::io::copy(&mut socket.take(GOODBYE_BYTES_MAX), &mut tokio::io::sink()).await?;
+    tokio::io::copy(&mut socket.take(DRAIN_BYTES_MAX), &mut tokio::io::sink()).await?;
     Ok(())
 }
 

@@ -6,7 +6,8 @@
 use x509_cert::der::{AnyRef, Decode, SliceReader, Tag, Tagged};
 use x509_cert::time::Time;
 
-/// The last second in which a certificate is valid, since 1970; none when it is no certificate.
+/// Returns the last second in which a certificate is valid, in Unix time, or `None` if it is
+/// malformed.
 pub(super) fn not_after(certificate: &[u8]) -> Option<u64> {
     let fields = signed_fields(certificate)?;
     // The sequences before it are the signature algorithm and the issuer.
@@ -33,14 +34,14 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_certificate_is_read_in_both_forms_of_a_date() {
+    fn the_expiry_is_read_from_both_date_encodings() {
         assert_eq!(not_after(&certificate(2030)), Some(1_898_812_800));
         assert_eq!(not_after(&certificate(2060)), Some(2_845_584_000));
         assert_eq!(not_after(&certificate(9999)), Some(253_376_121_600));
     }
 
     #[test]
-    fn a_certificate_that_only_a_strict_parser_refuses_has_an_end() {
+    fn the_expiry_is_read_from_a_certificate_that_a_strict_parser_rejects() {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut usual = rcgen::CertificateParams::default();
         usual.not_after = rcgen::date_time_ymd(2030, 3, 4);
@@ -56,14 +57,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_has_no_end() {
-        let whole = certificate(2030);
-        for end in 0..whole.len() {
-            not_after(&whole[..end]);
+    fn a_malformed_certificate_has_no_expiry() {
+        let valid = certificate(2030);
+        for end in 0..valid.len() {
+            not_after(&valid[..end]);
         }
-        for place in 0..whole.len().min(256) {
-            let mut changed = whole.clone();
-            changed[place] ^= 0xff;
+        for index in 0..valid.len().min(256) {
+            let mut changed = valid.clone();
+            changed[index] ^= 0xff;
             not_after(&changed);
         }
         assert_eq!(not_after(b""), None);

@@ -35,7 +35,7 @@ use crate::types::tls_policy::TlsPolicy;
 /// Verifies clients or servers.
 #[derive(Debug)]
 pub(super) struct Verifier {
-    /// None: every server is accepted, and no client.
+    /// With `None`, every server is accepted, and no client is.
     ca: Option<Authorities>,
     policy: TlsPolicy,
     revoked_serials: HashSet<Vec<u8>>,

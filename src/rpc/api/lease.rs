@@ -1,29 +1,29 @@
-//! Asking about leases, and keeping them alive. They are granted and revoked by writes.
+//! Lease queries and renewals. Grants and revocations are writes.
 
 use serde::{Deserialize, Serialize};
 
 use crate::rpc::sizes::{PART_BYTES, WireSize};
 use crate::types::{LeaseId, LeaseStatus};
 
-/// What may be asked of leases. Append only.
+/// A lease request. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseRequest {
-    /// Have them live on. Many at once are one entry of the log. As in etcd, any user may renew any
-    /// lease: that changes no key.
+    /// Renew leases. Many renewals share one log entry. As in etcd, any user may renew any lease,
+    /// because that changes no key.
     KeepAlive {
         /// The leases.
         ids: Vec<LeaseId>,
     },
-    /// What one has left.
+    /// Return the remaining TTL of a lease.
     TimeToLive {
         /// The lease.
         id: LeaseId,
-        /// Whether to name the keys attached to it.
+        /// Whether to return the attached keys.
         keys: bool,
     },
-    /// Which there are, in pages.
+    /// List the leases, one page at a time.
     List {
-        /// Only those with a larger name; 0 at first.
+        /// Only leases with a larger ID are returned; 0 for the first page.
         after: LeaseId,
     },
 }
@@ -31,16 +31,16 @@ pub enum LeaseRequest {
 /// The response to a [`LeaseRequest`]. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseResponse {
-    /// To `KeepAlive`: for how many seconds each lives from now on, in the order asked for; 0 = there
-    /// is no such lease.
+    /// The response to `KeepAlive`: the new TTL of each lease in seconds, in request order. It is 0
+    /// if the lease does not exist.
     KeptAlive(Vec<u64>),
-    /// To `TimeToLive`; none when there is no such lease.
+    /// The response to `TimeToLive`, or `None` if the lease does not exist.
     TimeToLive(Option<LeaseStatus>),
-    /// To `List`: ascending, with whether there are more.
+    /// The response to `List`: the IDs in ascending order, and whether there are more.
     List(Vec<LeaseId>, bool),
 }
 
-/// The longest encoding of a lease's name.
+/// The maximum encoded size of a lease ID.
 const LEASE_ID_BYTES: usize = 10;
 
 impl WireSize for LeaseRequest {

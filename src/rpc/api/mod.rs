@@ -27,12 +27,12 @@ use crate::types::{
     RateSample, RequestError, RequestId, TxnRequest, TxnResponse,
 };
 
-/// A write, and the id under which it may be sent again.
+/// A write with the request ID that deduplicates its retries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteRequest {
-    /// The write's name.
+    /// The request ID.
     pub request_id: RequestId,
-    /// What to write.
+    /// The operation to apply.
     pub operation: Operation,
 }
 
@@ -70,7 +70,7 @@ service_table!(StoreRequest => StoreResponse {
 /// over its connection to the leader. The deadline is part of tarpc's context.
 #[tarpc::service]
 pub trait Store {
-    /// Applies an operation once.
+    /// Applies an operation once per request ID.
     async fn write(request: WriteRequest) -> Result<OperationResponse, RequestError>;
     /// Reads a range. Linearizable unless the request says serializable.
     async fn range(request: RangeRequest) -> Result<RangeResponse, RequestError>;
@@ -78,47 +78,47 @@ pub trait Store {
     /// meaning as for a range.
     async fn read_txn(request: TxnRequest, serializable: bool)
     -> Result<TxnResponse, RequestError>;
-    /// Returns the status of the asked node.
+    /// Returns the status of this node.
     async fn status() -> Result<NodeStatus, RequestError>;
-    /// Returns the members as the asked node knows them.
+    /// Returns the members as this node knows them.
     async fn members() -> Result<Vec<Member>, RequestError>;
     /// Opens a snapshot that contains everything acknowledged until now.
     async fn snapshot_open(request: SnapshotOpenRequest) -> Result<SnapshotOpened, RequestError>;
     /// Reads a piece of a snapshot that was opened on the same node.
     async fn snapshot_read(request: SnapshotReadRequest) -> Result<SnapshotPiece, RequestError>;
-    /// Answers a question about members, or changes the membership. Any node accepts it; the leader
-    /// executes it.
+    /// Reads or changes the membership. Any node accepts it, and the leader executes it.
     async fn cluster(request: ClusterRequest) -> Result<ClusterResponse, RequestError>;
     /// Lists or changes users, roles and keys. Any node accepts it.
     async fn access(request: AccessRequest) -> Result<AccessResponse, RequestError>;
-    /// Keeps leases alive, or tells of them. Any node takes it.
+    /// Renews or queries leases. Any node accepts it.
     async fn lease(request: LeaseRequest) -> Result<LeaseResponse, RequestError>;
-    /// Changes the watches of this connection, or waits for what they have to tell. One at a time.
+    /// Creates or cancels the watches of this connection, or polls for their updates. Only one poll
+    /// may wait at a time.
     async fn watch(request: WatchRequest) -> Result<WatchResponse, RequestError>;
-    /// Gives free room of the asked node's state back to its disk.
+    /// Reclaims the unused disk space of this node's database.
     async fn defragment() -> Result<Defragmented, RequestError>;
-    /// Returns what the asked node did for clients in the last hour.
+    /// Returns this node's request rates and latencies for the last hour.
     async fn rates() -> Result<Vec<RateSample>, RequestError>;
-    /// Reads some keys, each for itself.
+    /// Executes a batch of independent reads.
     async fn ranges(
         requests: Vec<RangeRequest>,
     ) -> Result<Vec<Result<RangeResponse, RequestError>>, RequestError>;
-    /// Applies some operations, each for itself.
+    /// Applies a batch of independent writes.
     async fn writes(
         requests: Vec<WriteRequest>,
     ) -> Result<Vec<Result<OperationResponse, RequestError>>, RequestError>;
-    /// Returns how the asked node's actors and their tasks are.
+    /// Returns the health of this node's actors and their tasks.
     async fn actors() -> Result<Vec<ActorHealth>, RequestError>;
-    /// Returns what each member reports of its backups, certificates and cluster key.
+    /// Returns each member's report on its backups, certificates and cluster key.
     async fn health() -> Result<Vec<MemberHealth>, RequestError>;
-    /// Returns the asked node's HTTP address, `SCHEME://HOST:PORT`; none when it serves no console.
+    /// Returns this node's HTTP address as `SCHEME://HOST:PORT`, or `None` if it serves no console.
     async fn console() -> Result<Option<String>, RequestError>;
     /// Executes a request of an exact import from etcd, once.
     async fn import(
         request_id: RequestId,
         request: ImportRequest,
     ) -> Result<ImportResponse, RequestError>;
-    /// Returns the backups of the asked node that its store does not descend from.
+    /// Returns this node's backups that its store does not descend from.
     async fn foreign_backups() -> Result<Option<ForeignBackups>, RequestError>;
 
     /// Returns whether the node runs with `ETCD_TRUST_NETWORK`.
@@ -126,7 +126,8 @@ pub trait Store {
 
     /// Returns the members that do not respond at their updated peer addresses.
     async fn pending_moves() -> Result<Vec<NodeId>, RequestError>;
-    /// Like `snapshot_open`, without a file on the node. Returns none if that call must be used.
+    /// Like `snapshot_open`, but without a file on the node. Returns `None` if that call must be
+    /// used.
     async fn stream_open() -> Result<Option<StreamHead>, RequestError>;
     /// Reads a piece of a stream that was opened on the same node.
     async fn stream_read(request: StreamRead) -> Result<StreamPiece, RequestError>;
@@ -134,6 +135,6 @@ pub trait Store {
     async fn conditions() -> Result<Conditions, RequestError>;
     /// Refuses or allows writes in the whole cluster.
     async fn set_read_only(request_id: RequestId, is_read_only: bool) -> Result<(), RequestError>;
-    /// Returns where the store was at a time, if this node remembers it.
+    /// Returns the store's point in history at a given time, if this node still has a record of it.
     async fn point_at(time_ms: u64) -> Result<Option<Point>, RequestError>;
 }

@@ -1,9 +1,9 @@
-//! The sizes of what clients send and get, where no file of its own has them.
+//! The wire sizes of the client API's remaining message types.
 
 use super::{
     SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest, WriteRequest,
 };
-use crate::rpc::sizes::{PART_BYTES, WireSize, counts_nothing, together};
+use crate::rpc::sizes::{PART_BYTES, WireSize, batch_count, counts_nothing};
 use crate::types::RequestId;
 use crate::types::archive::Point;
 use crate::types::conditions::Conditions;
@@ -59,13 +59,13 @@ impl WireSize for WriteRequest {
     }
 }
 
-/// Requests that travel together.
+/// Batched writes.
 impl WireSize for Vec<WriteRequest> {
     fn wire_bytes(&self) -> usize {
         self.iter().map(WireSize::wire_bytes).sum()
     }
 
     fn requests(&self) -> usize {
-        together(self.len())
+        batch_count(self.len())
     }
 }

@@ -5,26 +5,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{ClusterId, LogId};
 
-/// Asks for a snapshot to read.
+/// A request to open a snapshot for reading.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotOpenRequest {
     /// The digest of a snapshot that the client has begun to read. When the node no longer has it,
     /// the response names another one.
     pub resume: Option<[u8; 32]>,
-    /// The log entry that the snapshot must contain. None in the first request: everything
-    /// acknowledged until now.
+    /// The log entry that the snapshot must contain. The first request passes `None`, which means
+    /// all writes acknowledged so far.
     pub least_index: Option<u64>,
 }
 
-/// The response to a [`SnapshotOpenRequest`]. Append only.
+/// The response to opening a snapshot. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SnapshotOpened {
-    /// The snapshot is being written. Ask again with this index.
+    /// The snapshot is still being written. Retry with this index.
     Writing {
-        /// The entry it will hold.
+        /// The log index that the snapshot will include.
         least_index: u64,
     },
-    /// The snapshot can be read. It stays available for a while after each piece.
+    /// The snapshot can be read. It stays available for a while after each read.
     Ready(SnapshotInfo),
 }
 
@@ -33,11 +33,11 @@ pub enum SnapshotOpened {
 pub struct SnapshotInfo {
     /// SHA-256 of the file.
     pub digest: [u8; 32],
-    /// Its size.
+    /// The size of the file, in bytes.
     pub size_bytes: u64,
-    /// The cluster it is of.
+    /// The cluster that it was taken from.
     pub cluster_id: ClusterId,
-    /// The last entry it holds.
+    /// The last log entry that it includes.
     pub last_log_id: Option<LogId>,
     /// The main revision.
     pub revision: u64,
@@ -47,12 +47,12 @@ pub struct SnapshotInfo {
     pub keys: u64,
 }
 
-/// Requests a piece of a snapshot.
+/// A request for a piece of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotReadRequest {
-    /// Which.
+    /// The digest of the snapshot.
     pub digest: [u8; 32],
-    /// Where the piece begins.
+    /// The offset of the piece in the file.
     pub offset_bytes: u64,
 }
 

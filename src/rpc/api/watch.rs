@@ -1,34 +1,34 @@
-//! Watching: a caller has one call waiting for all its watches.
+//! The watch protocol: a client keeps one long poll open for all its watches.
 //!
-//! The watches live with the connection. A call that failed may have taken updates along: the caller
-//! then connects anew, and watches from where each watch was.
+//! Watches last as long as their connection. A failed call may have lost updates, so the client
+//! then reconnects and recreates each watch from its last position.
 
 use serde::{Deserialize, Serialize};
 
 use crate::rpc::sizes::{PART_BYTES, WireSize};
 use crate::types::{CreateWatch, WatchEvent, WatchId, WatchUpdate};
 
-/// Change the watches of this connection, or wait for what they have to tell.
+/// A request that creates or cancels the watches of this connection, or polls for their updates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchRequest {
-    /// Watches to add. With any the response comes at once.
+    /// The watches to create. If there are any, the response is sent immediately.
     pub create: Vec<CreateWatch>,
-    /// Watches to end, before others are added.
+    /// The watches to cancel. They are cancelled before the others are created.
     pub cancel: Vec<WatchId>,
-    /// How long to wait for something to tell, in milliseconds.
+    /// How long to wait for updates, in milliseconds.
     pub wait_ms: u64,
-    /// Have the call that waits answer at once, so that its progress is known. This one answers at
-    /// once too.
+    /// Whether the waiting poll should respond immediately, to report its progress. This call then
+    /// responds immediately too.
     pub report: bool,
 }
 
 /// The response to a [`WatchRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchResponse {
-    /// What there is to tell; nothing when the time passed.
+    /// The updates. It is empty if the wait timed out.
     pub updates: Vec<WatchUpdate>,
-    /// The main revision up to which every watch of the connection was told everything; none while
-    /// there is more to tell.
+    /// The main revision up to which every watch of the connection has received all events. `None`
+    /// while more events are pending.
     pub progress_revision: Option<u64>,
 }
 

@@ -1,27 +1,27 @@
-//! The pause after a peer could not be reached.
+//! The reconnect backoff for an unreachable peer.
 
 use std::time::Duration;
 
-/// The pause after the first failure.
+/// The backoff after the first failure.
 const FIRST: Duration = Duration::from_millis(20);
 
-/// The longest pause. A peer that is back is found within this time.
+/// The maximum backoff. A peer that has recovered is reached within this time.
 const LONGEST: Duration = Duration::from_millis(300);
 
-/// Pauses that double and have jitter, so that nodes which lost each other at the same moment do
-/// not all reconnect at the same moment.
+/// Exponential backoff with jitter, so that nodes that were disconnected together do not all
+/// reconnect at the same moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Backoff {
     failures: u32,
 }
 
 impl Backoff {
-    /// Returns the pause after another failure. It lies between half and the whole of a duration
-    /// that doubles each time. `chance` is a random number in 0..1.
-    pub(super) fn after_failure(&mut self, chance: f64) -> Duration {
+    /// Returns the backoff after another failure. It is between half and all of a duration that
+    /// doubles each time. `jitter` is a random number in 0..1.
+    pub(super) fn after_failure(&mut self, jitter: f64) -> Duration {
         let doubled = FIRST.saturating_mul(1 << self.failures.min(16));
         self.failures = self.failures.saturating_add(1);
-        doubled.min(LONGEST).mul_f64(0.5 + chance.clamp(0.0, 1.0) / 2.0)
+        doubled.min(LONGEST).mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
     }
 }
 

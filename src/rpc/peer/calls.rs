@@ -1,9 +1,9 @@
 //! The calls that a node makes on a peer.
 //!
-//! Every call has a time limit that covers connecting, waiting for its turn, and the response. The
+//! Every call has a timeout that covers connecting, waiting for a permit, and the response. The
 //! result distinguishes three cases: the call was certainly not executed, its outcome is unknown,
-//! or the peer responded. A call ends before its time limit when its connection appears to be dead
-//! (see `life`).
+//! or the peer responded. A call fails before its timeout if its connection appears to be dead (see
+//! `liveness`).
 
 use std::future::Future;
 use std::sync::Arc;
@@ -43,13 +43,13 @@ pub enum PeerCallError {
     /// The call was never sent, so it was certainly not executed.
     #[error("the peer cannot be reached: {reason}")]
     Unreachable {
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// The call was sent, and it is unknown whether it was executed.
     #[error("the peer did not answer: {reason}")]
     Lost {
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// The peer refused the call.
@@ -88,14 +88,14 @@ impl PeerConnection {
         match &result {
             // The call was not sent, so it says nothing about the connection.
             Err(PeerCallError::Unreachable { .. }) => {}
-            Err(PeerCallError::Lost { .. }) => self.link.round_trip().missed(),
-            _ => self.link.round_trip().answered(started.elapsed(), monotonic()),
+            Err(PeerCallError::Lost { .. }) => self.link.round_trip().record_timeout(),
+            _ => self.link.round_trip().record_response(started.elapsed(), monotonic()),
         }
         result
     }
 
-    /// Returns whether the peer's operating system reports that nobody listens at its addresses,
-    /// which means that its process has ended. Returns false when there is no reply.
+    /// Returns whether connections to all of the peer's addresses are refused, which means that its
+    /// process has exited. Returns false if there is no reply.
     pub async fn is_refused(&self, wait: Duration) -> bool {
         let tried = self.link.addresses.iter().map(|address| is_refused(address, wait));
         join_all(tried).await.into_iter().all(|refused| refused)
@@ -111,7 +111,7 @@ impl PeerConnection {
         self.link.target
     }
 
-    /// Returns the time limit for a call that the peer answers from memory.
+    /// Returns the timeout for a call that the peer serves from memory.
     pub fn quick_limit(&self) -> Duration {
         self.round_trip_max() + RESPONSE_TIME_MAX
     }
@@ -121,27 +121,26 @@ impl PeerConnection {
         self.link.dialer().round_trip_max
     }
 
-    /// Returns how long to wait for the response to an append on this lane. The limit follows the
-    /// round trip.
+    /// Returns the timeout for an append on this lane. It adapts to the round-trip time.
     pub fn append_limit(&self) -> Duration {
         self.link.round_trip().limit()
     }
 
-    /// Returns the round trip to the peer, measured by the appends on this lane; none before the
+    /// Returns the minimum recent round-trip time of the appends on this lane, or `None` before the
     /// first response.
     pub fn distance(&self) -> Option<Duration> {
         self.link.round_trip().distance()
     }
 
-    /// Returns how soon the peer should answer on this lane, for sorting: whether it is silent, and its
-    /// distance.
+    /// Returns a sort key that puts the peer likely to respond first at the front: whether it is
+    /// unresponsive, and its minimum round-trip time.
     pub fn expected(&self) -> (bool, Duration) {
         self.link.round_trip().expected()
     }
 
-    /// Notes that the peer is silent, until it answers an append.
+    /// Marks the peer as unresponsive until it responds to an append.
     pub fn note_silent(&self) {
-        self.link.round_trip().silent();
+        self.link.round_trip().mark_silent();
     }
 
     /// Counts a snapshot that consensus is about to send to the peer.
@@ -149,7 +148,7 @@ impl PeerConnection {
         self.link.dialer().observer.consensus_snapshot_sent(self.link.target);
     }
 
-    /// Counts that the peer has less of the log than it had acknowledged.
+    /// Counts a case in which the peer has lost log entries that it had acknowledged.
     pub fn note_lost_entries(&self) {
         self.link.dialer().observer.lost_entries(self.link.target);
     }
@@ -180,8 +179,8 @@ impl PeerConnection {
     }
 }
 
-/// Declares the calls that need nothing but a time limit. `bytes` is the size of a large request or
-/// response, for which the connection may be silent longer.
+/// Declares the calls that need nothing but a timeout. `bytes` is the size of a large request or
+/// response, during which the connection may be silent for longer.
 macro_rules! calls {
     ($($(#[$doc:meta])* $name:ident($($argument:ident: $type:ty)?) -> $response:ty $(, bytes = $bytes:expr)?;)*) => {
         impl PeerConnection {$(
@@ -212,9 +211,9 @@ calls! {
     propose(write: ForwardedWrite) -> AppliedWrite, bytes = serialized_size(&write).unwrap_or(0);
     /// Proposes several small writes to the leader.
     propose_batch(writes: Vec<BatchedWrite>) -> BatchOutcomes, bytes = writes.wire_bytes();
-    /// Asks the leader what must be applied before a linearizable read.
+    /// Asks the leader for the read index.
     read_index() -> Option<LogId>;
-    /// Asks how the peer voted last.
+    /// Returns the peer's last vote.
     last_vote() -> Option<Vote>;
     /// Offers a snapshot.
     snapshot_offer(offer: SnapshotOffer) -> SnapshotProgress;
@@ -224,7 +223,7 @@ calls! {
     snapshot_install(digest: [u8; 32]) -> Vote;
     /// Returns which snapshots the peer has.
     snapshot_status() -> SnapshotStatus;
-    /// Asks the peer to send a snapshot to another node, or how far that has got.
+    /// Asks the peer to send a snapshot to another node, or polls the progress of that transfer.
     seed(request: SeedRequest) -> SeedReport;
     /// Reports that no snapshot will be sent.
     snapshot_abandon() -> ();
@@ -242,11 +241,11 @@ calls! {
     state_hash(index: u64) -> HashReport;
     /// Tells the peer that its state after a log entry differs from the majority's.
     state_differs(index: u64) -> ();
-    /// Returns whether the peer knows a node as a member, or as one that joins.
+    /// Returns whether the peer knows a node as a member or as a joining node.
     knows(node_id: NodeId) -> bool;
     /// Returns the status of the peer.
     status() -> NodeStatus;
-    /// Returns what the peer did for clients in the last hour.
+    /// Returns the peer's request rates and latencies for the last hour.
     rates() -> Vec<RateSample>;
     /// Offers a stream.
     stream_offer(offer: StreamOffer) -> StreamCursor;
@@ -256,6 +255,7 @@ calls! {
     stream_open(least_index: u64) -> Option<StreamHead>;
     /// Reads a piece of an export.
     stream_read(request: StreamRead) -> StreamPiece, bytes = SNAPSHOT_CHUNK_BYTES_MAX;
-    /// Returns the peer's report. Release 0.2 closes the connection at this call.
+    /// Returns the peer's health report. Release 0.2 closes the connection when it receives this
+    /// call.
     health() -> NodeHealth;
 }

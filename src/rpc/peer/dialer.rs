@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::incarnations::{Caller, Incarnations};
-use super::life::Life;
+use super::liveness::Liveness;
 use super::messages::{PeerClient, PeerRequest, PeerResponse};
 use super::{Lane, frame_limits};
 use crate::auth::Signer;
@@ -24,19 +24,19 @@ use crate::rpc::transport::{
 use crate::runtime::Tasks;
 use crate::types::NodeId;
 
-/// How much later each further address of a peer is tried.
+/// The delay between the connection attempts to successive addresses of a peer.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(50);
 /// TCP, TLS and the handshake take four round trips; the fifth is a margin.
 const CONNECT_ROUND_TRIPS: u32 = 5;
 
-/// Who responds to a connection that is meant for a member.
+/// The process that responds at a member's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occupant {
-    /// The process that connects.
+    /// The dialing process itself.
     ThisProcess,
     /// Another process with the ID of that member.
     OtherProcess,
-    /// Nobody, or another node.
+    /// No process, or another node.
     Nobody,
 }
 
@@ -58,7 +58,7 @@ pub trait PeerObserver: Send + Sync + 'static {
         let _ = peer;
     }
 
-    /// A follower has less of the log than it had acknowledged.
+    /// A follower has lost log entries that it had acknowledged.
     fn lost_entries(&self, peer: NodeId) {
         let _ = peer;
     }
@@ -68,34 +68,34 @@ pub trait PeerObserver: Send + Sync + 'static {
         let _ = (peer, lane, method);
     }
 
-    /// Returns what counts the bytes of a connection to a peer.
+    /// Returns the callback that counts the bytes of a connection to a peer.
     fn traffic(&self, _peer: NodeId) -> Traffic {
         Box::new(|_, _| {})
     }
 }
 
-/// Watches nothing.
+/// An observer that ignores all events.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoPeerObserver;
 
 impl PeerObserver for NoPeerObserver {}
 
-/// Who dials, and what it knows.
+/// The identity and settings with which this node connects to its peers.
 #[derive(Clone)]
 pub struct PeerDialer {
     /// This node.
     pub identity: Identity,
     /// The known incarnations, shared with the listener for peers.
     pub incarnations: Incarnations,
-    /// The signer with the cluster's peer secret; none without authentication.
+    /// The signer with the cluster's peer secret. `None` without authentication.
     pub credentials: Option<Arc<Signer>>,
-    /// The TLS configuration; none when peers do not use TLS.
+    /// The TLS configuration. `None` if peers do not use TLS.
     pub tls: Option<TlsClient>,
     /// The longest supported round trip to a peer.
     pub round_trip_max: Duration,
-    /// Is told of every call.
+    /// Observes every call.
     pub observer: Arc<dyn PeerObserver>,
-    /// Set to the peer's message when a peer knows this node's id with another data directory.
+    /// Set to the peer's message when a peer knows this node's ID with another data directory.
     pub not_recognised: watch::Sender<Option<String>>,
     /// Owns the connections. One whose task panics is dialed again.
     pub tasks: Tasks,
@@ -145,15 +145,15 @@ impl PeerDialer {
         Err(failure)
     }
 
-    /// Returns who responds as `target` at `address`. The nonce of a start tells this process from
-    /// one that runs on a copy of its data directory.
+    /// Returns which process responds as `target` at `address`. The start nonce distinguishes this
+    /// process from one that runs on a copy of its data directory.
     pub(super) async fn occupant(&self, target: NodeId, address: &str) -> Occupant {
         let is_own = target == self.identity.node_id;
         match Box::pin(self.greet(target, address, Lane::Control)).await {
-            Ok((_, there, _)) if is_own && there.claim.nonce == self.identity.claim.nonce => {
+            Ok((_, remote, _)) if is_own && remote.claim.nonce == self.identity.claim.nonce => {
                 Occupant::ThisProcess
             }
-            Ok((_, there, _)) if is_own || self.verify(target, &there).is_ok() => {
+            Ok((_, remote, _)) if is_own || self.verify(target, &remote).is_ok() => {
                 Occupant::OtherProcess
             }
             // Releases before 0.4 refuse a copy of themselves.
@@ -190,17 +190,17 @@ impl PeerDialer {
         };
         let (credentials, tls) = (self.credentials.clone(), self.tls.as_ref());
         let wait = CONNECT_TIMEOUT.max(self.round_trip_max * CONNECT_ROUND_TRIPS);
-        let (stream, there, authenticator) = dial(address, &hello, credentials, tls, wait).await?;
-        Ok((stream, there.identity, authenticator))
+        let (stream, remote, authenticator) = dial(address, &hello, credentials, tls, wait).await?;
+        Ok((stream, remote.identity, authenticator))
     }
 
     async fn connect_at(&self, target: NodeId, address: &str, lane: Lane) -> Result<Link, String> {
         let dialed = self.greet(target, address, lane).await;
-        let (stream, there, authenticator) = dialed.map_err(|error| {
+        let (stream, remote, authenticator) = dialed.map_err(|error| {
             self.note_not_recognised(&error);
             reason_of(&error)
         })?;
-        let there = self.verify(target, &there)?;
+        let remote = self.verify(target, &remote)?;
         let stream = stream.counted(self.observer.traffic(target));
         let frames = AuthenticatedFrames::new(stream, authenticator, frame_limits(lane));
         let transport: ClientTransport<_, PeerRequest, PeerResponse> = ClientTransport::new(frames);
@@ -208,7 +208,7 @@ impl PeerDialer {
         let new = PeerClient::new(client_config(in_flight_max, in_flight_max), transport);
         let (closing, closed) = watch::channel(false);
         let dispatch = new.dispatch;
-        let superseded = self.incarnations.superseded(there);
+        let superseded = self.incarnations.superseded(remote);
         self.tasks.run_request("peer-connection", async move {
             let ended = tokio::select! {
                 ended = dispatch => ended.map_err(|error| error.to_string()),
@@ -219,11 +219,11 @@ impl PeerDialer {
             }
             closing.send_replace(true);
         });
-        Ok(Link { client: new.client, closed, life: Arc::new(Life::new()) })
+        Ok(Link { client: new.client, closed, liveness: Arc::new(Liveness::new()) })
     }
 
     /// Records a refusal that concerns this node's identity: the peer knows another data directory,
-    /// or another start of it, under this node's id. Retrying cannot help.
+    /// or another start of it, under this node's ID. Retrying cannot help.
     fn note_not_recognised(&self, error: &ConnectError) {
         if let ConnectError::Handshake { source: HandshakeError::Refused(refusal), .. } = error
             && let Refusal::OtherIncarnation { node_id } | Refusal::StaleStart { node_id, .. } =
@@ -235,17 +235,17 @@ impl PeerDialer {
     }
 
     /// Checks that the node that accepted the connection is the intended one.
-    fn verify(&self, target: NodeId, there: &Identity) -> Result<Caller, String> {
-        if (there.cluster_id, there.node_id) != (self.identity.cluster_id, target) {
+    fn verify(&self, target: NodeId, remote: &Identity) -> Result<Caller, String> {
+        if (remote.cluster_id, remote.node_id) != (self.identity.cluster_id, target) {
             return Err(format!(
                 "node {} of cluster {} is there, not node {target}; check the addresses of the members",
-                there.node_id, there.cluster_id
+                remote.node_id, remote.cluster_id
             ));
         }
-        let Identity { incarnation, claim, .. } = *there;
-        let there = Caller { node_id: target, incarnation, claim };
-        match self.incarnations.recognise(&there) {
-            Ok(()) => Ok(there),
+        let Identity { incarnation, claim, .. } = *remote;
+        let remote = Caller { node_id: target, incarnation, claim };
+        match self.incarnations.recognise(&remote) {
+            Ok(()) => Ok(remote),
             Err(Refusal::StaleStart { .. }) => Err(format!(
                 "what runs there as node {target} is a copy of its data directory, or one that was put back older; stop it"
             )),
@@ -269,8 +269,8 @@ fn reason_of(error: &ConnectError) -> String {
     }
 }
 
-/// Returns the most calls in flight on one lane. A further call waits on the append lane, and fails
-/// at once on the others.
+/// Returns the maximum number of calls in flight on one lane. A further call waits on the append
+/// lane, and fails immediately on the others.
 pub(super) fn in_flight_max(lane: Lane) -> usize {
     match lane {
         // Forwarded requests: as many as the clients of a follower may have in flight.
@@ -285,17 +285,17 @@ pub(super) fn in_flight_max(lane: Lane) -> usize {
 pub(super) struct Link {
     pub(super) client: PeerClient,
     closed: watch::Receiver<bool>,
-    life: Arc<Life>,
+    liveness: Arc<Liveness>,
 }
 
 impl Link {
     /// Returns whether the connection can no longer be used.
     pub(super) fn is_closed(&self) -> bool {
-        self.life.is_retired() || *self.closed.borrow() || self.closed.has_changed().is_err()
+        self.liveness.is_retired() || *self.closed.borrow() || self.closed.has_changed().is_err()
     }
 
-    /// Returns the signs of life of the connection.
-    pub(super) fn life(&self) -> &Life {
-        &self.life
+    /// Returns the liveness state of the connection.
+    pub(super) fn liveness(&self) -> &Liveness {
+        &self.liveness
     }
 }

@@ -1,4 +1,4 @@
-//! Sends one call and waits for its response, but not on a connection that is dead (see `life`).
+//! Sends one call and waits for its response, unless the connection is dead (see `liveness`).
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -16,10 +16,10 @@ use super::messages::PeerClient;
 use crate::rpc::transport::call_context;
 use crate::types::RequestError;
 
-/// Timers are this coarse.
+/// The resolution of timers.
 const ROUNDING: Duration = Duration::from_millis(2);
-/// How much longer than the longest round trip the test of a connection may take.
-const TEST_MARGIN: Duration = Duration::from_millis(100);
+/// How much longer than the longest round trip a liveness probe may take.
+const PROBE_MARGIN: Duration = Duration::from_millis(100);
 
 impl PeerConnection {
     /// Waits for `call` until `deadline`, but gives up earlier when the connection appears to be
@@ -32,32 +32,32 @@ impl PeerConnection {
     ) -> Result<Result<T, Elapsed>, PeerCallError> {
         let limit = self.link.round_trip().limit();
         // Only a leader measures round trips, so `limit` may be shorter than one.
-        let test_limit = limit.max(self.round_trip_max() + TEST_MARGIN);
+        let probe_limit = limit.max(self.round_trip_max() + PROBE_MARGIN);
         loop {
-            let look_at = Instant::now() + limit;
-            if look_at >= deadline {
+            let check_at = Instant::now() + limit;
+            if check_at >= deadline {
                 break;
             }
-            if let Ok(response) = timeout_at(look_at, &mut call).await {
+            if let Ok(response) = timeout_at(check_at, &mut call).await {
                 return Ok(Ok(response));
             }
-            if link.is_closed() && link.life().is_retired() {
-                return Err(nothing_heard());
+            if link.is_closed() && link.liveness().is_retired() {
+                return Err(connection_dead());
             }
-            if !link.life().is_silent_for(limit + link.life().transfer_time()) {
+            if !link.liveness().is_silent_for(limit + link.liveness().transfer_time()) {
                 continue;
             }
-            let Some(asking) = link.life().begin_asking() else { continue };
+            let Some(probe) = link.liveness().begin_probe() else { continue };
             tokio::select! {
                 biased;
                 response = &mut call => {
-                    asking.asked(true);
+                    probe.finish(true);
                     return Ok(Ok(response));
                 }
-                lives = Box::pin(shows_life(link, test_limit)) => {
-                    asking.asked(lives);
-                    if !lives {
-                        return Err(nothing_heard());
+                is_alive = Box::pin(responds_to_probe(link, probe_limit)) => {
+                    probe.finish(is_alive);
+                    if !is_alive {
+                        return Err(connection_dead());
                     }
                 }
             }
@@ -65,10 +65,11 @@ impl PeerConnection {
         let started = Instant::now();
         let response = timeout_at(deadline, &mut call).await;
         let waited = started.elapsed();
-        // The time limit of an append already is the usual limit, so a timeout itself is the sign
-        // of silence.
-        if response.is_err() && waited + ROUNDING >= limit && link.life().is_silent_for(waited) {
-            link.life().retire();
+        // An append's timeout already equals the usual limit, so timing out is itself the evidence
+        // of a dead connection.
+        if response.is_err() && waited + ROUNDING >= limit && link.liveness().is_silent_for(waited)
+        {
+            link.liveness().retire();
         }
         Ok(response)
     }
@@ -85,7 +86,7 @@ impl PeerConnection {
         PeerCallError: From<E>,
     {
         let unreachable = |reason: &str| PeerCallError::Unreachable { reason: reason.to_owned() };
-        let Some(_place) = self.link.place(deadline).await else {
+        let Some(_permit) = self.link.acquire_permit(deadline).await else {
             return Err(unreachable("too many calls are in flight"));
         };
         let link = self.link.link(deadline).await.map_err(|reason| unreachable(&reason))?;
@@ -96,17 +97,17 @@ impl PeerConnection {
         // tarpc panics when the response belongs to another method. That is the peer's error, not
         // ours.
         let call = send(link.client.clone(), call_context(left));
-        // Boxed, because the future is large and every caller would need room for it.
+        // Boxed, because this future is large and would enlarge that of every caller.
         let call = Box::pin(AssertUnwindSafe(call).catch_unwind());
-        let _carried = link.life().carry(bytes);
-        let answered = self.response(&link, call, deadline).await?.map(|answered| {
-            link.life().heard();
-            answered.map_err(|_panic| PeerCallError::Lost {
+        let _in_transit = link.liveness().track_message(bytes);
+        let result = self.response(&link, call, deadline).await?.map(|result| {
+            link.liveness().note_response();
+            result.map_err(|_panic| PeerCallError::Lost {
                 reason: "the peer answered something else".into(),
             })
         });
-        match answered {
-            Ok(Err(another)) => Err(another),
+        match result {
+            Ok(Err(mismatch)) => Err(mismatch),
             Ok(Ok(Ok(response))) => response.map_err(PeerCallError::from),
             // tarpc returns this error only for a message that it could not encode into a frame.
             Ok(Ok(Err(RpcError::Send(error)))) => Err(unreachable(&error.to_string())),
@@ -121,13 +122,13 @@ impl PeerConnection {
     }
 }
 
-/// Returns whether the peer responds to a call that takes it no time.
-async fn shows_life(link: &Link, limit: Duration) -> bool {
-    timeout(limit, link.client.status(call_context(limit))).await.is_ok_and(|said| said.is_ok())
+/// Probes the connection with a trivial call, and returns whether the peer responds.
+async fn responds_to_probe(link: &Link, limit: Duration) -> bool {
+    timeout(limit, link.client.status(call_context(limit))).await.is_ok_and(|status| status.is_ok())
 }
 
-/// The connection is retired.
-fn nothing_heard() -> PeerCallError {
+/// Returns the error for a call on a retired connection.
+fn connection_dead() -> PeerCallError {
     PeerCallError::Lost { reason: "nothing is heard on its connection any more".into() }
 }
 

@@ -1,16 +1,17 @@
-//! Checks which data directory, and which start of it, belongs to a node id.
+//! Checks which data directory, and which start of it, belongs to a node ID.
 //!
-//! A node id is never reused. A node that lost its data has forgotten its votes and
-//! acknowledgements, and under its old id it could elect a leader that lacks acknowledged writes.
-//! So a wiped node must join as a new one. Each data directory has an incarnation, a random number
-//! drawn when it was created. The valid incarnation is the one that the cluster has agreed on;
-//! until then it is the first one seen. Connections with another incarnation are refused in both
-//! directions.
+//! A node ID is never reused. A node that lost its data has forgotten its votes and
+//! acknowledgements, and under its old ID it could elect a leader that lacks acknowledged writes.
+//! So a wiped node must join as a new one.
 //!
-//! A directory that was copied or restored has the right incarnation, but it is detected by its
-//! [`StartClaim`]. A claim that neither equals nor continues the last accepted one is refused. So
-//! is the previous start once a later one has continued it: that process has ended, or it is the
-//! original of a copy and was frozen in the meantime.
+//! Each data directory has an incarnation, a random number generated when it was created. The valid
+//! incarnation is the one in the replicated state. Until there is one, it is the first one seen.
+//! Connections with another incarnation are refused in both directions.
+//!
+//! A directory that was copied or restored has the right incarnation, but its [`StartClaim`]
+//! exposes it. A claim that neither equals nor continues the last accepted one is refused. So is
+//! the previous start once a later one has continued it. That process has either exited, or it is
+//! the original of a copy and was paused in the meantime.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -24,11 +25,11 @@ use crate::types::{Claim, ClaimOrder, NodeId, NodeRegistry, StartClaim};
 /// The known incarnations and claims. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Incarnations {
-    shared: Arc<Shared>,
+    table: Arc<IncarnationTable>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct IncarnationTable {
     known: Mutex<Known>,
     /// Notified when a node that was recognised may no longer be.
     changes: watch::Sender<()>,
@@ -39,47 +40,47 @@ struct Known {
     /// From the replicated state.
     agreed: BTreeMap<NodeId, u128>,
     claims: BTreeMap<NodeId, Claim>,
-    /// First come.
+    /// The first incarnation seen of each node.
     seen: HashMap<NodeId, u128>,
     /// For each node, the last start seen that continues the claim in `claims`, and that claim's
     /// nonce.
     continued: HashMap<NodeId, (u64, u64)>,
 }
 
-/// A node as it says who it is.
+/// The identity that a node claims.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
-    /// Its id.
+    /// Its node ID.
     pub node_id: NodeId,
-    /// Its data directory.
+    /// The incarnation of its data directory.
     pub incarnation: u128,
-    /// Its start.
+    /// The claim of its current start.
     pub claim: StartClaim,
 }
 
 impl Incarnations {
-    /// Nothing known yet.
+    /// Creates an empty table.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Replaces what the cluster has agreed on.
+    /// Replaces the incarnations and claims with those of the replicated state.
     pub fn agree(&self, node_registry: &NodeRegistry) {
-        let mut known = self.shared.known.lock();
+        let mut known = self.table.known.lock();
         if known.agreed != node_registry.incarnations || known.claims != node_registry.claims {
             known.agreed = node_registry.incarnations.clone();
             known.claims = node_registry.claims.clone();
-            self.shared.changes.send_replace(());
+            self.table.changes.send_replace(());
         }
     }
 
-    /// Checks that a node is the one known under its id, or remembers it when it is the first.
+    /// Checks that a node is the one known under its ID, or records it if it is the first.
     ///
     /// # Errors
-    /// When another data directory is known, or a start that this one does not continue.
+    /// Fails if another data directory is known, or a start that this one does not continue.
     pub fn recognise(&self, caller: &Caller) -> Result<(), Refusal> {
         let Caller { node_id, incarnation, claim } = *caller;
-        let mut known = self.shared.known.lock();
+        let mut known = self.table.known.lock();
         let agreed = known.agreed.get(&node_id).copied();
         let agreed = agreed.unwrap_or_else(|| *known.seen.entry(node_id).or_insert(incarnation));
         if agreed != incarnation {
@@ -93,7 +94,7 @@ impl Incarnations {
             (ClaimOrder::Continues, Some((_, start))) if start == claim.nonce => Ok(()),
             (ClaimOrder::Continues, _) => {
                 known.continued.insert(node_id, (last.nonce, claim.nonce));
-                self.shared.changes.send_replace(());
+                self.table.changes.send_replace(());
                 Ok(())
             }
             (ClaimOrder::Stale, _) | (ClaimOrder::Same, Some(_)) => {
@@ -102,17 +103,18 @@ impl Incarnations {
         }
     }
 
-    /// Returns when a recognised node is no longer recognised. Its connections must then be closed.
+    /// Completes when a recognised node is no longer recognised. Its connections must then be
+    /// closed.
     pub fn superseded(&self, caller: Caller) -> impl Future<Output = ()> + Send + 'static {
         let this = self.clone();
-        let mut changes = self.shared.changes.subscribe();
-        async move { while this.still(&caller) && changes.changed().await.is_ok() {} }
+        let mut changes = self.table.changes.subscribe();
+        async move { while this.is_current(&caller) && changes.changed().await.is_ok() {} }
     }
 
     /// Returns whether no later start has replaced this one. Unlike [`recognise`](Self::recognise),
-    /// this does not remember the start, so asking again cannot make it count as a newer one.
-    fn still(&self, caller: &Caller) -> bool {
-        let known = self.shared.known.lock();
+    /// this does not record the start, so checking again cannot make it count as a newer one.
+    fn is_current(&self, caller: &Caller) -> bool {
+        let known = self.table.known.lock();
         let Caller { node_id, incarnation, claim } = caller;
         if known.agreed.get(node_id).is_some_and(|agreed| agreed != incarnation) {
             return false;
@@ -156,7 +158,7 @@ mod tests {
         }
     }
 
-    /// The cluster took (5, 50).
+    /// The cluster has accepted the claim with counter 5 and nonce 50.
     fn known() -> Incarnations {
         let incarnations = Incarnations::new();
         incarnations.agree(&agreed(10, Some(Claim { counter: 5, nonce: 50 })));
@@ -173,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_agreed_on_wins_over_what_came_first() {
+    fn the_replicated_incarnation_overrides_the_first_one_seen() {
         let incarnations = Incarnations::new();
         assert_eq!(incarnations.recognise(&directory(1, 11)), Ok(()));
         incarnations.agree(&agreed(10, None));
@@ -206,7 +208,7 @@ mod tests {
         open.await.expect("the copy's connections are closed");
         // The log decides.
         incarnations.agree(&agreed(10, Some(Claim { counter: 6, nonce: 61 })));
-        assert!(incarnations.still(&other));
+        assert!(incarnations.is_current(&other));
         let stale = Err(Refusal::StaleStart { node_id: 1, counter: 6 });
         assert_eq!(incarnations.recognise(&copy), stale);
         assert_eq!(incarnations.recognise(&original), stale);

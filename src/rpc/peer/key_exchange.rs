@@ -5,7 +5,8 @@
 //!   response   length: u16 BE | the text of the key file; length 0 is a refusal
 //! ```
 //!
-//! It is not HTTP, so that no web page and no forged request of a server can ask for the key.
+//! The protocol is not HTTP, so that neither a web page nor a server-side request forgery can fetch
+//! the key.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,9 +24,9 @@ pub(in crate::rpc) const REQUEST: [u8; 8] = *b"\x94CHFKEY\n";
 /// How long a member may take: five round trips of 600 ms, with connecting.
 const FETCH_MAX: Duration = Duration::from_millis(3_500);
 
-/// Who is given which key.
+/// The key that this member hands out, and to whom.
 pub struct KeyOffer {
-    /// None: the operator distributes the key.
+    /// `None` if the operator distributes the key.
     pub key: Option<ClusterKey>,
     /// Whether callers need no verified certificate.
     pub trusts_network: bool,
@@ -57,10 +58,10 @@ impl KeyOffer {
     }
 }
 
-/// Asks the member at `address` for the key. Returns none if it refuses.
+/// Requests the key from the member at `address`. Returns `None` if it refuses.
 ///
 /// # Errors
-/// It is not reached, or its response is not a shared key.
+/// Fails if the member is unreachable, or its response is not a shared key.
 pub async fn fetch(
     address: &str,
     tls: Option<&TlsClient>,
@@ -68,14 +69,14 @@ pub async fn fetch(
     let fetched = async {
         let mut stream = open(address, tls, None, FETCH_MAX).await?;
         let failed = |source| ConnectError::Handshake { address: address.to_owned(), source };
-        ask(&mut stream).await.map_err(failed)
+        request_key(&mut stream).await.map_err(failed)
     };
     timeout(FETCH_MAX, fetched)
         .await
         .map_err(|_| ConnectError::Timeout { address: address.to_owned() })?
 }
 
-async fn ask(stream: &mut Stream) -> Result<Option<ClusterKey>, HandshakeError> {
+async fn request_key(stream: &mut Stream) -> Result<Option<ClusterKey>, HandshakeError> {
     stream.write_all(&REQUEST).await?;
     stream.flush().await?;
     let mut text = Zeroizing::new(vec![0; stream.read_u16().await?.into()]);

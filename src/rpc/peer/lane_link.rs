@@ -1,17 +1,17 @@
-//! One lane to one peer at its known addresses: connected, connecting, or pausing after a failure.
+//! One lane to one peer at its known addresses: connected, connecting, or backing off after a
+//! failure.
 //!
 //! ```text
-//!            call, pause over              welcomed
-//!   Apart ---------------------> Dialing -----------> Linked
-//!     ^                             |                    |
-//!     +-----------------------------+                    |  closed or retired:
-//!     |   failed: a longer pause                         |  dial at the next call
-//!     +--------------------------------------------------+
+//!                call, backoff over           accepted
+//!   Disconnected ------------------> Dialing ----------> Connected
+//!        ^                              |                    |
+//!        +------------------------------+                    |  closed or retired:
+//!        |   failed: a longer backoff                        |  dial at the next call
+//!        +---------------------------------------------------+
 //! ```
 //!
-//! Nothing happens without a call. During the pause after a failure, a call fails at once. While a
-//! connection is being made, all calls wait for that one attempt, but no longer than their own time
-//! limits.
+//! Only a call triggers a connection attempt. During the backoff, a call fails immediately. While
+//! connecting, all calls wait for that one attempt, but no longer than their own timeouts.
 
 use std::sync::Arc;
 
@@ -26,16 +26,16 @@ use super::round_trip::RoundTrip;
 use crate::entropy;
 use crate::types::NodeId;
 
-/// The result of a connection attempt; none while it is under way.
+/// The result of a connection attempt. It is `None` while the attempt is in progress.
 type Attempt = watch::Receiver<Option<Result<Link, Arc<str>>>>;
 
 enum State {
-    Apart { backoff: Backoff, not_before: Instant, reason: Option<Arc<str>> },
+    Disconnected { backoff: Backoff, not_before: Instant, reason: Option<Arc<str>> },
     Dialing(Attempt),
-    Linked(Link),
+    Connected(Link),
 }
 
-/// See the module.
+/// The connection state of one lane; see the module documentation.
 pub(super) struct LaneLink {
     dialer: Arc<PeerDialer>,
     pub(super) target: NodeId,
@@ -44,7 +44,7 @@ pub(super) struct LaneLink {
     pub(super) lane: Lane,
     state: Mutex<State>,
     in_flight: Semaphore,
-    /// Measured by appends and heartbeats, which a peer answers as soon as it can.
+    /// Measured by appends and heartbeats, to which a peer responds as soon as it can.
     round_trip: Mutex<RoundTrip>,
 }
 
@@ -55,14 +55,17 @@ impl LaneLink {
         addresses: Vec<String>,
         lane: Lane,
     ) -> Self {
-        let apart =
-            State::Apart { backoff: Backoff::default(), not_before: Instant::now(), reason: None };
+        let disconnected = State::Disconnected {
+            backoff: Backoff::default(),
+            not_before: Instant::now(),
+            reason: None,
+        };
         Self {
             dialer,
             target,
             addresses,
             lane,
-            state: Mutex::new(apart),
+            state: Mutex::new(disconnected),
             in_flight: Semaphore::new(in_flight_max(lane)),
             round_trip: Mutex::default(),
         }
@@ -77,12 +80,12 @@ impl LaneLink {
         self.round_trip.lock()
     }
 
-    /// Reserves a place for one more call; returns none when too many are in flight. On the append
-    /// lane, which carries forwarded writes, a call waits for its turn. The number of waiting calls
-    /// is bounded by the requests that the node admits.
-    pub(super) async fn place(&self, deadline: Instant) -> Option<SemaphorePermit<'_>> {
+    /// Acquires a permit for one more call, or returns `None` if too many are in flight. On the
+    /// append lane, which carries forwarded writes, a call waits for a permit. The number of
+    /// waiting calls is bounded by the requests that the node admits.
+    pub(super) async fn acquire_permit(&self, deadline: Instant) -> Option<SemaphorePermit<'_>> {
         match self.in_flight.try_acquire() {
-            Ok(place) => Some(place),
+            Ok(permit) => Some(permit),
             Err(_) if self.lane == Lane::Append => {
                 timeout_at(deadline, self.in_flight.acquire()).await.ok()?.ok()
             }
@@ -104,23 +107,23 @@ impl LaneLink {
         }
     }
 
-    /// Returns, without waiting, the connection or the attempt under way. Fails during a pause.
+    /// Returns the connection or the attempt in progress, without waiting. Fails during a backoff.
     fn link_or_attempt(self: &Arc<Self>) -> Result<Result<Link, Attempt>, Arc<str>> {
         let mut state = self.state.lock();
         let (backoff, last) = match &*state {
-            State::Linked(link) if !link.is_closed() => return Ok(Ok(link.clone())),
-            State::Linked(_) => (Backoff::default(), None),
+            State::Connected(link) if !link.is_closed() => return Ok(Ok(link.clone())),
+            State::Connected(_) => (Backoff::default(), None),
             State::Dialing(attempt) if attempt.has_changed().is_ok() => {
                 return Ok(Err(attempt.clone()));
             }
             // The attempt's task vanished without a result, because it panicked or was cancelled.
             State::Dialing(_) => (Backoff::default(), None),
-            State::Apart { not_before, reason: Some(reason), .. }
+            State::Disconnected { not_before, reason: Some(reason), .. }
                 if Instant::now() < *not_before =>
             {
                 return Err(reason.clone());
             }
-            State::Apart { backoff, reason, .. } => (*backoff, reason.clone()),
+            State::Disconnected { backoff, reason, .. } => (*backoff, reason.clone()),
         };
         let attempt = self.dial(backoff, last);
         *state = State::Dialing(attempt.clone());
@@ -154,14 +157,14 @@ impl LaneLink {
                 if last.is_some() {
                     tracing::info!(peer, address, lane, "peer is reachable again");
                 }
-                State::Linked(link.clone())
+                State::Connected(link.clone())
             }
             Err(reason) => {
                 if last != Some(reason) {
                     tracing::warn!(peer, address, lane, %reason, "the peer is not reached");
                 }
                 let not_before = Instant::now() + backoff.after_failure(entropy::draw());
-                State::Apart { backoff, not_before, reason: Some(reason.clone()) }
+                State::Disconnected { backoff, not_before, reason: Some(reason.clone()) }
             }
         }
     }

@@ -1,10 +1,10 @@
 //! Detects connections that are open but dead.
 //!
-//! Something between the nodes may accept bytes without passing them on, or the other process may
-//! be stopped. When a call takes longer than responses usually do, and nothing else arrived on the
-//! connection either, the node sends a trivial call. Without a response to that, the connection is
-//! retired and the next call opens a new one. Large messages get time to cross a thin link first,
-//! because the trivial call would wait behind them.
+//! A middlebox may accept bytes without forwarding them, or the other process may be stopped. If a
+//! call takes longer than usual and nothing else has arrived on the connection either, the node
+//! sends a trivial call as a probe. If the probe gets no response, the connection is retired, and
+//! the next call opens a new one. Large messages first get time to cross a slow link, because the
+//! probe would queue behind them.
 
 use crate::budget::{Budget, Reservation};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,61 +12,62 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The slowest link that is not mistaken for a dead one, in bytes a millisecond.
-const THIN_BYTES_PER_MS: u64 = 100;
+/// The slowest link that is not mistaken for a dead one, in bytes per millisecond.
+const SLOWEST_BYTES_PER_MS: u64 = 100;
 /// A smaller message crosses such a link within the usual time limit.
 const LARGE_BYTES: usize = 16 * 1_024;
 
-/// The signs of life of one connection, shared by its calls.
+/// The liveness state of one connection, shared by its calls.
 #[derive(Debug)]
-pub(super) struct Life {
+pub(super) struct Liveness {
     opened: Instant,
     /// When something was last received, in microseconds after `opened`.
-    heard_us: AtomicU64,
-    /// Whether a call is already testing the connection. Only one does so at a time.
-    asking: AtomicBool,
+    last_response_us: AtomicU64,
+    /// Whether a call is already probing the connection. Only one does so at a time.
+    is_probing: AtomicBool,
     retired: AtomicBool,
-    /// The size of the large messages that are under way.
-    carried_bytes: Budget,
+    /// The total size of the large messages in transit.
+    bytes_in_transit: Budget,
 }
 
-impl Life {
+impl Liveness {
     /// Creates the record of a connection that was just opened.
     pub(super) fn new() -> Self {
         Self {
             opened: Instant::now(),
-            heard_us: AtomicU64::new(0),
-            asking: AtomicBool::new(false),
+            last_response_us: AtomicU64::new(0),
+            is_probing: AtomicBool::new(false),
             retired: AtomicBool::new(false),
-            carried_bytes: Budget::default(),
+            bytes_in_transit: Budget::default(),
         }
     }
 
-    /// Something came back.
-    pub(super) fn heard(&self) {
+    /// Records that a response has arrived.
+    pub(super) fn note_response(&self) {
         let age = u64::try_from(self.opened.elapsed().as_micros()).unwrap_or(u64::MAX);
-        self.heard_us.fetch_max(age, Ordering::Relaxed);
+        self.last_response_us.fetch_max(age, Ordering::Relaxed);
     }
 
     /// Returns whether nothing was received for `time`.
     pub(super) fn is_silent_for(&self, time: Duration) -> bool {
-        let heard_at = self.opened + Duration::from_micros(self.heard_us.load(Ordering::Relaxed));
-        heard_at.elapsed() >= time
+        let last_response =
+            self.opened + Duration::from_micros(self.last_response_us.load(Ordering::Relaxed));
+        last_response.elapsed() >= time
     }
 
-    /// Notes a message of `bytes` until the result is dropped.
-    pub(super) fn carry(&self, bytes: usize) -> Reservation {
-        self.carried_bytes.reserve(if bytes < LARGE_BYTES { 0 } else { bytes })
+    /// Counts a message of `bytes` as in transit until the result is dropped.
+    pub(super) fn track_message(&self, bytes: usize) -> Reservation {
+        self.bytes_in_transit.reserve(if bytes < LARGE_BYTES { 0 } else { bytes })
     }
 
-    /// Returns how long a thin link needs for the messages that are under way.
+    /// Returns how long the slowest link needs for the messages in transit.
     pub(super) fn transfer_time(&self) -> Duration {
-        Duration::from_millis(self.carried_bytes.used() as u64 / THIN_BYTES_PER_MS)
+        Duration::from_millis(self.bytes_in_transit.used() as u64 / SLOWEST_BYTES_PER_MS)
     }
 
-    /// Begins a test of the connection, unless one is under way.
-    pub(super) fn begin_asking(&self) -> Option<Asking<'_>> {
-        (!self.asking.swap(true, Ordering::Relaxed)).then(|| Asking(self))
+    /// Starts a probe, unless one is in progress.
+    pub(super) fn begin_probe(&self) -> Option<Probe<'_>> {
+        (!self.is_probing.swap(true, Ordering::Relaxed)).then(|| Probe(self))
     }
 
     /// Ensures that no further call uses this connection.
@@ -80,19 +81,19 @@ impl Life {
     }
 }
 
-/// A test of a connection. When its caller is dropped, the next one may test.
-pub(super) struct Asking<'a>(&'a Life);
+/// A probe in progress. Dropping it allows the next one.
+pub(super) struct Probe<'a>(&'a Liveness);
 
-impl Asking<'_> {
+impl Probe<'_> {
     /// Records the result.
-    pub(super) fn asked(self, lives: bool) {
-        if lives { self.0.heard() } else { self.0.retire() }
+    pub(super) fn finish(self, is_alive: bool) {
+        if is_alive { self.0.note_response() } else { self.0.retire() }
     }
 }
 
-impl Drop for Asking<'_> {
+impl Drop for Probe<'_> {
     fn drop(&mut self) {
-        self.0.asking.store(false, Ordering::Relaxed);
+        self.0.is_probing.store(false, Ordering::Relaxed);
     }
 }
 
@@ -101,25 +102,25 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn silence_begins_with_what_was_heard_last() {
-        let life = Life::new();
+    async fn silence_is_measured_from_the_last_response() {
+        let liveness = Liveness::new();
         tokio::time::advance(Duration::from_millis(500)).await;
-        assert!(life.is_silent_for(Duration::from_millis(500)));
-        life.heard();
-        assert!(!life.is_silent_for(Duration::from_millis(1)));
+        assert!(liveness.is_silent_for(Duration::from_millis(500)));
+        liveness.note_response();
+        assert!(!liveness.is_silent_for(Duration::from_millis(1)));
         tokio::time::advance(Duration::from_millis(1)).await;
-        assert!(life.is_silent_for(Duration::from_millis(1)));
+        assert!(liveness.is_silent_for(Duration::from_millis(1)));
     }
 
     #[test]
-    fn one_asks_at_a_time_and_without_a_sign_of_life_it_is_retired() {
-        let life = Life::new();
-        drop(life.begin_asking().expect("abandoned"));
-        let asking = life.begin_asking().expect("the first");
-        assert!(life.begin_asking().is_none());
-        asking.asked(true);
-        assert!(!life.is_retired());
-        life.begin_asking().expect("the next").asked(false);
-        assert!(life.is_retired());
+    fn one_probe_runs_at_a_time_and_a_failed_probe_retires_the_connection() {
+        let liveness = Liveness::new();
+        drop(liveness.begin_probe().expect("abandoned"));
+        let probe = liveness.begin_probe().expect("the first");
+        assert!(liveness.begin_probe().is_none());
+        probe.finish(true);
+        assert!(!liveness.is_retired());
+        liveness.begin_probe().expect("the next").finish(false);
+        assert!(liveness.is_retired());
     }
 }

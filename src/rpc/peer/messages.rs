@@ -12,7 +12,7 @@ use tarpc::ServerError;
 use super::seed::{SeedReport, SeedRequest, SnapshotStatus};
 use crate::rpc::api::{SnapshotOpenRequest, SnapshotOpened, SnapshotPiece, SnapshotReadRequest};
 use crate::rpc::message::{CallError, service_table};
-use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, counts_nothing, together};
+use crate::rpc::sizes::{MESSAGE_BYTES, PART_BYTES, WireSize, batch_count, counts_nothing};
 use crate::types::etcd_records::URLS_BYTES_MAX;
 use crate::types::member_health::NodeHealth;
 pub use crate::types::snapshot_stream::StreamRead;
@@ -32,7 +32,7 @@ pub struct AppendRequest {
     pub prev_log_id: Option<LogId>,
     /// Consecutive entries.
     pub entries: Vec<LogEntry>,
-    /// How far the leader has committed.
+    /// The leader's last committed entry.
     pub leader_commit: Option<LogId>,
 }
 
@@ -53,8 +53,8 @@ impl AppendRequest {
 pub enum AppendResponse {
     /// All entries are on the follower's disk.
     Success {
-        /// Whether somebody waits on the follower for what is committed. If not, the leader need not
-        /// hurry to tell.
+        /// Whether a request on the follower is waiting for a commit. If not, the leader need not
+        /// send the commit index immediately.
         awaits_commits: bool,
     },
     /// The entries up to this one are on the follower's disk. The leader may send more at once.
@@ -65,25 +65,25 @@ pub enum AppendResponse {
     HigherVote(Vote),
 }
 
-/// A candidate's request for a vote, or the question whether it would get one.
+/// A candidate's request for a vote or a pre-vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoteRequest {
     /// The candidate's vote.
     pub vote: Vote,
-    /// The end of its log.
+    /// The ID of its last log entry.
     pub last_log_id: Option<LogId>,
     /// Whether the leader asked for this election.
     pub leadership_transfer: bool,
 }
 
-/// The answer to a vote request.
+/// The response to a vote request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoteResponse {
     /// The voter's vote afterwards.
     pub vote: Vote,
     /// Whether it was granted.
     pub vote_granted: bool,
-    /// The end of the voter's log.
+    /// The ID of the voter's last log entry.
     pub last_log_id: Option<LogId>,
 }
 
@@ -92,34 +92,34 @@ pub struct VoteResponse {
 pub struct TransferLeaderRequest {
     /// The leader's vote.
     pub from: Vote,
-    /// Who takes over.
+    /// The new leader.
     pub to: NodeId,
     /// The last entry that the new leader must have in its log.
     pub last_log_id: Option<LogId>,
 }
 
-/// A write on its way to the leader.
+/// A write that is forwarded to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForwardedWrite {
-    /// The id of the write; none for commands that the cluster proposes itself.
+    /// The request ID. It is `None` for commands that the cluster proposes itself.
     pub request_id: Option<RequestName>,
     /// The user, which the node that received the request has verified.
     pub principal: Principal,
-    /// The revision of the access tables with which that node authorised the request.
+    /// The auth revision at which that node authorized the request.
     pub auth_revision: u64,
-    /// What to write.
+    /// The operation to apply.
     pub operation: LogOperation,
 }
 
 impl ForwardedWrite {
-    /// A command that the cluster proposes itself: it has no id, and nobody's rights limit it.
+    /// Creates a write that the cluster proposes itself. It has no request ID, and all permissions.
     pub fn of_cluster(operation: impl Into<LogOperation>) -> Self {
         let operation = operation.into();
         Self { request_id: None, principal: Principal::cluster(), auth_revision: 0, operation }
     }
 }
 
-/// A write that is forwarded together with others.
+/// A write in a forwarded batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchedWrite {
     /// The write.
@@ -136,7 +136,7 @@ pub type BatchOutcomes = Vec<Result<AppliedWrite, RequestError>>;
 pub struct SnapshotOffer {
     /// The leader's vote.
     pub vote: Vote,
-    /// The last entry the snapshot holds.
+    /// The last log entry that the snapshot includes.
     pub last_log_id: Option<LogId>,
     /// The log entry that contains the membership in the snapshot.
     pub membership_log_id: Option<LogId>,
@@ -152,11 +152,11 @@ pub struct SnapshotOffer {
 /// The size in the offer of a draft: a file that release 0.3 sends while it writes it.
 pub(crate) const DRAFT_SIZE: u64 = u64::MAX;
 
-/// Tells the receiver of a draft which snapshot it is the beginning of.
+/// Tells the receiver of a draft the digest of the finished snapshot.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotRename {
-    /// The name under which the draft was offered.
+    /// The placeholder digest under which the draft was offered.
     pub draft: [u8; 32],
     /// The digest of the finished file.
     pub digest: [u8; 32],
@@ -183,7 +183,7 @@ pub struct SnapshotProgress {
 pub struct SnapshotChunk {
     /// The digest of the offer.
     pub digest: [u8; 32],
-    /// Where the piece belongs.
+    /// The offset of the piece in the file.
     pub offset_bytes: u64,
     /// CRC-32 of `bytes`.
     pub checksum: u32,
@@ -191,7 +191,7 @@ pub struct SnapshotChunk {
     pub bytes: bytes::Bytes,
 }
 
-/// What the leader responds to a write that it applied.
+/// The leader's response to a write that it has applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppliedWrite {
     /// The write's entry in the log, for a node that waits until it has applied it too.
@@ -200,10 +200,10 @@ pub struct AppliedWrite {
     pub response: OperationResponse,
 }
 
-/// A node's information about its state after a log entry. Append only.
+/// A node's state hash after a log entry. Append only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HashReport {
-    /// The hash; none when the entry is not applied yet, or was applied too long ago.
+    /// The hash, or `None` if the entry is not applied yet or was applied too long ago.
     pub hash: Option<StateHash>,
     /// The last entry that the node has applied.
     pub applied: u64,
@@ -217,25 +217,25 @@ pub enum PeerRefusal {
     /// Consensus on the node has stopped.
     #[error("the node is stopping: {reason}")]
     Stopped {
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// The message is invalid or damaged.
+    /// The message is invalid or corrupt.
     #[error("refused: {reason}")]
     Invalid {
         /// What is wrong.
         reason: String,
     },
-    /// The transfer that the call refers to is not under way.
+    /// The transfer that the call refers to is not in progress.
     #[error("no such snapshot transfer; offer the snapshot again")]
     NoSuchTransfer,
     /// The receiver could not store it.
     #[error("could not store the snapshot: {reason}")]
     Storage {
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// Another step of the same kind is under way.
+    /// Another step of the same kind is in progress.
     #[error("another step of a transfer is under way; try again")]
     Busy,
     /// The caller's vote is older than what the node has seen.
@@ -247,7 +247,7 @@ pub enum PeerRefusal {
     /// The node does not trust its own data, so it neither votes nor sends its state to others.
     #[error("the node does not trust what it holds: {reason}")]
     Untrusted {
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
@@ -343,7 +343,7 @@ impl WireSize for Vec<BatchedWrite> {
     }
 
     fn requests(&self) -> usize {
-        together(self.len())
+        batch_count(self.len())
     }
 }
 
@@ -389,8 +389,8 @@ pub trait Peer {
     async fn transfer_leader(request: TransferLeaderRequest) -> Result<bool, PeerRefusal>;
     /// Proposes a write. Only the leader accepts it.
     async fn propose(request: ForwardedWrite) -> Result<AppliedWrite, RequestError>;
-    /// Confirms that the node still leads, and returns the entry that must be applied before a
-    /// linearizable read. Only the leader responds.
+    /// Confirms that the node is still the leader, and returns the read index. Only the leader
+    /// responds.
     async fn read_index() -> Result<Option<LogId>, RequestError>;
     /// Offers a snapshot.
     async fn snapshot_offer(request: SnapshotOffer) -> Result<SnapshotProgress, PeerRefusal>;
@@ -401,7 +401,7 @@ pub trait Peer {
     async fn snapshot_install(digest: [u8; 32]) -> Result<Vote, PeerRefusal>;
     /// Returns the status of the node.
     async fn status() -> Result<NodeStatus, RequestError>;
-    /// Returns what the node has: its state, complete snapshots and incomplete ones.
+    /// Returns the node's vote, the position of its state, and its complete and partial snapshots.
     async fn snapshot_status() -> Result<SnapshotStatus, PeerRefusal>;
     /// Asks the node to send a snapshot to a node that is not a member. The first call begins the
     /// transfer, and the following calls return its progress. When they stop, the transfer is
@@ -409,10 +409,10 @@ pub trait Peer {
     async fn seed(request: SeedRequest) -> Result<SeedReport, PeerRefusal>;
     /// Reports that no snapshot will be sent, so the node removes the received parts.
     async fn snapshot_abandon() -> Result<(), PeerRefusal>;
-    /// Answers a question about members, or changes the membership. Only the leader responds.
+    /// Reads or changes the membership. Only the leader responds.
     async fn cluster(request: ClusterRequest) -> Result<ClusterResponse, RequestError>;
-    /// Tells the node that the cluster may have continued without it. The node then asks the
-    /// cluster.
+    /// Notifies the node that it may have been removed. The node then checks its membership with
+    /// the cluster.
     async fn check_standing() -> Result<(), RequestError>;
     /// Returns whether the node has ever been part of a cluster, that is, whether it has a log or
     /// has voted.
@@ -427,14 +427,14 @@ pub trait Peer {
     /// Tells the node that its state after this entry differs from the majority's. The leader sends
     /// this.
     async fn state_differs(index: u64) -> Result<(), RequestError>;
-    /// Returns whether a node is a member or joins, as far as this node knows.
+    /// Returns whether this node knows a node as a member or as a joining node.
     async fn knows(node_id: NodeId) -> Result<bool, RequestError>;
-    /// Returns what the node did for clients in the last hour.
+    /// Returns the node's request rates and latencies for the last hour.
     async fn rates() -> Result<Vec<RateSample>, RequestError>;
-    /// Returns how the node voted last; none before its first vote. A leader that asks a quorum learns
-    /// whether another one was elected.
+    /// Returns the node's last vote, or `None` before its first. A leader that queries a quorum
+    /// learns whether another leader was elected.
     async fn last_vote() -> Result<Option<Vote>, PeerRefusal>;
-    /// Returns the node's report of its backups, certificates and cluster key.
+    /// Returns the node's report on its backups, certificates and cluster key.
     async fn health() -> Result<NodeHealth, RequestError>;
     /// Ends a draft of release 0.3. Always refused, like the draft itself.
     async fn snapshot_rename(request: SnapshotRename) -> Result<(), PeerRefusal>;
@@ -445,8 +445,8 @@ pub trait Peer {
     async fn stream_offer(request: StreamOffer) -> Result<StreamCursor, PeerRefusal>;
     /// Sends the next piece of an offered stream.
     async fn stream_piece(piece: StreamPiece) -> Result<(), PeerRefusal>;
-    /// Opens an export that contains an entry, for a member that repairs its state. Returns none if the
-    /// member must use `snapshot_open` instead.
+    /// Opens an export that includes a log entry, for a member that repairs its state. Returns
+    /// `None` if the member must use `snapshot_open` instead.
     async fn stream_open(least_index: u64) -> Result<Option<StreamHead>, RequestError>;
     /// Reads a piece of such an export.
     async fn stream_read(request: StreamRead) -> Result<StreamPiece, RequestError>;

@@ -1,8 +1,8 @@
 //! The calls that nodes make on each other, and the connections for them.
 //!
-//! A caller gets a [`PeerConnection`] from [`PeerConnections`] by node id, address and [`Lane`],
-//! and calls the methods of the [`Peer`] service on it. The connection takes care of connecting,
-//! reconnecting and time limits, and distinguishes "never sent" from "outcome unknown".
+//! A caller gets a [`PeerConnection`] from [`PeerConnections`] by node ID, address and [`Lane`],
+//! and calls the methods of the [`Peer`] service on it. The connection handles connecting,
+//! reconnecting and timeouts, and distinguishes "never sent" from "outcome unknown".
 
 mod backoff;
 mod calls;
@@ -12,7 +12,7 @@ mod exchange;
 mod incarnations;
 pub mod key_exchange;
 mod lane_link;
-mod life;
+mod liveness;
 mod messages;
 mod round_trip;
 mod seed;
@@ -40,7 +40,7 @@ pub use super::transport::Lane;
 use super::transport::FrameLimits;
 use super::transport::limits::{PEER_FRAME_BYTES_MAX, SNAPSHOT_FRAME_BYTES_MAX};
 
-/// Returns the longest frames on a lane, in both directions.
+/// Returns the maximum frame sizes on a lane, in both directions.
 pub fn frame_limits(lane: Lane) -> FrameLimits {
     let max = match lane {
         Lane::Control | Lane::Append => PEER_FRAME_BYTES_MAX,

@@ -6,12 +6,14 @@
 //! take longer than the limit, they would otherwise all be discarded, and the limit would never
 //! adapt.
 //!
-//! # What must stay true
-//! - The limit lies between [`LIMIT_MIN`] and [`LIMIT_MAX`], whatever was measured.
+//! The *distance* is the minimum recent round-trip time.
+//!
+//! # Invariants
+//! - The limit is between [`LIMIT_MIN`] and [`LIMIT_MAX`], whatever was measured.
 //! - However long responses take, up to [`LIMIT_MAX`], the limit reaches that time after a few
 //!   calls.
-//! - The distance is not the smoothed round trip: when a disk or a queue delays responses for a few
-//!   seconds, the peer must not appear to be farther away.
+//! - The distance is not smoothed. If a disk or a queue delays responses for a few seconds, the
+//!   peer must not appear to be farther away.
 
 use std::time::{Duration, Instant};
 
@@ -32,7 +34,7 @@ pub(super) struct RoundTrip {
     measured: Option<Measured>,
     /// How many calls in a row got no response.
     missed: u32,
-    /// Whether somebody stopped waiting for the peer since its last response.
+    /// Whether a caller has given up on the peer since its last response.
     silent: bool,
 }
 
@@ -48,8 +50,8 @@ struct Measured {
 }
 
 impl RoundTrip {
-    /// An answer came after `took`.
-    pub(super) fn answered(&mut self, took: Duration, now: Instant) {
+    /// Records a response that arrived after `took`.
+    pub(super) fn record_response(&mut self, took: Duration, now: Instant) {
         (self.missed, self.silent) = (0, false);
         let took = took.min(LIMIT_MAX);
         let Some(measured) = &mut self.measured else {
@@ -73,13 +75,13 @@ impl RoundTrip {
         }
     }
 
-    /// No answer came in time.
-    pub(super) fn missed(&mut self) {
+    /// Records a call that timed out.
+    pub(super) fn record_timeout(&mut self) {
         self.missed = (self.missed + 1).min(DOUBLINGS_MAX);
     }
 
-    /// Somebody waits no longer. It says nothing about how long others should.
-    pub(super) fn silent(&mut self) {
+    /// Records that a caller has given up on the peer. This does not change the limit.
+    pub(super) fn mark_silent(&mut self) {
         self.silent = true;
     }
 
@@ -91,13 +93,13 @@ impl RoundTrip {
         (usual * (1 << self.missed)).min(LIMIT_MAX)
     }
 
-    /// Returns the round trip without delays of single responses; none before the first response.
+    /// Returns the minimum recent round-trip time, or `None` before the first response.
     pub(super) fn distance(&self) -> Option<Duration> {
         self.measured.map(|measured| measured.least.min(measured.least_before))
     }
 
-    /// Returns whether the peer is silent, and the distance; [`LIMIT_MIN`] before the first response.
-    /// Whoever should answer soonest comes first.
+    /// Returns a sort key that puts the peer likely to respond first at the front: whether it is
+    /// silent, and its distance, which is [`LIMIT_MIN`] before the first response.
     pub(super) fn expected(&self) -> (bool, Duration) {
         (self.silent || self.missed > 0, self.distance().unwrap_or(LIMIT_MIN))
     }
@@ -120,9 +122,9 @@ mod tests {
         let mut endless = near;
         let now = monotonic();
         for _ in 0..64 {
-            near.answered(Duration::from_micros(200), now);
-            far.answered(ms(250), now);
-            endless.answered(Duration::from_secs(3_600), now);
+            near.record_response(Duration::from_micros(200), now);
+            far.record_response(ms(250), now);
+            endless.record_response(Duration::from_secs(3_600), now);
         }
         assert_eq!(near.limit(), LIMIT_MIN);
         assert!((ms(500)..ms(520)).contains(&far.limit()), "{:?}", far.limit());
@@ -133,44 +135,45 @@ mod tests {
     fn jitter_makes_the_limit_longer() {
         let mut link = RoundTrip::default();
         for round in 0..256 {
-            link.answered(if round % 2 == 0 { ms(200) } else { ms(400) }, monotonic());
+            link.record_response(if round % 2 == 0 { ms(200) } else { ms(400) }, monotonic());
         }
         assert!(link.limit() > ms(800), "{:?}", link.limit());
     }
 
     #[test]
-    fn answers_that_suddenly_take_longer_than_the_limit_are_waited_for_after_a_few_calls() {
+    fn the_limit_adapts_to_suddenly_slow_responses_within_a_few_calls() {
         for took in [ms(700), ms(2_500), LIMIT_MAX] {
             let mut link = RoundTrip::default();
             let now = monotonic();
             for _ in 0..64 {
-                link.answered(ms(1), now);
+                link.record_response(ms(1), now);
             }
             let mut calls = 0;
             while link.limit() < took {
-                link.missed();
+                link.record_timeout();
                 calls += 1;
                 assert!(calls <= 4, "{took:?} is never waited for");
             }
-            link.answered(took, now);
+            link.record_response(took, now);
             assert!(link.limit() > took || link.limit() == LIMIT_MAX, "{took:?}");
         }
     }
 
     #[test]
-    fn whoever_answers_is_expected_before_whoever_does_not_and_near_before_far() {
-        let answered = |milliseconds| {
+    fn responsive_peers_sort_before_silent_ones_and_near_before_far() {
+        let measured_at = |milliseconds| {
             let mut link = RoundTrip::default();
-            link.answered(ms(milliseconds), monotonic());
+            link.record_response(ms(milliseconds), monotonic());
             link
         };
         let unknown = RoundTrip::default();
-        for fall_silent in [RoundTrip::missed, RoundTrip::silent] {
-            let mut silent = answered(1);
+        for fall_silent in [RoundTrip::record_timeout, RoundTrip::mark_silent] {
+            let mut silent = measured_at(1);
             fall_silent(&mut silent);
-            let order = [answered(2), answered(90), unknown, silent].map(|link| link.expected());
+            let order =
+                [measured_at(2), measured_at(90), unknown, silent].map(|link| link.expected());
             assert!(order.is_sorted(), "{order:?}");
-            silent.answered(ms(1), monotonic());
+            silent.record_response(ms(1), monotonic());
             assert!(silent.expected() < order[0]);
         }
     }
@@ -179,17 +182,17 @@ mod tests {
     fn the_distance_falls_at_once_and_rises_after_two_windows() {
         let mut link = RoundTrip::default();
         let mut now = monotonic();
-        link.answered(ms(100), now);
-        link.answered(ms(2), now);
+        link.record_response(ms(100), now);
+        link.record_response(ms(2), now);
         assert_eq!(link.distance(), Some(ms(2)));
         for _ in 0..99 {
             now += DISTANCE_WINDOW / 100;
-            link.answered(ms(400), now);
+            link.record_response(ms(400), now);
         }
-        assert_eq!(link.distance(), Some(ms(2)), "a few slow seconds are no distance");
+        assert_eq!(link.distance(), Some(ms(2)), "a few slow seconds do not change it");
         for _ in 0..200 {
             now += DISTANCE_WINDOW / 100;
-            link.answered(ms(400), now);
+            link.record_response(ms(400), now);
         }
         assert_eq!(link.distance(), Some(ms(400)));
     }

@@ -9,7 +9,7 @@ use crate::types::{LogId, NodeId, Vote};
 pub struct SnapshotStatus {
     /// The node's vote. It refuses a snapshot that comes with an older one.
     pub vote: Vote,
-    /// The last log entry in its state; none = an empty state.
+    /// The last log entry in its state, or `None` if the state is empty.
     pub held: Option<LogId>,
     /// The snapshots that it has received in part.
     pub parts: Vec<SnapshotPart>,
@@ -31,16 +31,16 @@ pub struct SnapshotPart {
 pub struct SnapshotName {
     /// The digest of the file.
     pub digest: [u8; 32],
-    /// The last entry it holds.
+    /// The last log entry that it includes.
     pub last_log_id: Option<LogId>,
-    /// Its size.
+    /// Its size, in bytes.
     pub size_bytes: u64,
 }
 
 /// Asks a node to send a snapshot to a node that is not a member. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeedRequest {
-    /// Identifies the transfer: a second request with the same join id and target refers to the
+    /// Identifies the transfer: a second request with the same join ID and target refers to the
     /// same one.
     pub join_id: u64,
     /// The node that receives the snapshot.
@@ -49,18 +49,18 @@ pub struct SeedRequest {
     pub peer_addr: String,
     /// The leader's committed vote.
     pub vote: Vote,
-    /// The last entry that the leader has removed from its log. The snapshot must include it.
+    /// The last entry that the leader has purged from its log. The snapshot must include it.
     pub purged_index: Option<u64>,
 }
 
 /// The progress of a transfer. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeedReport {
-    /// Where it is.
+    /// The current phase.
     pub phase: SeedPhase,
-    /// The snapshot; none until it is written.
+    /// The snapshot, or `None` until it is written.
     pub snapshot: Option<SnapshotName>,
-    /// Bytes the target has.
+    /// The number of bytes that the target has received.
     pub sent_bytes: u64,
 }
 
@@ -75,7 +75,7 @@ pub enum SeedPhase {
     Installing,
     /// The target's state contains this entry and all before it.
     Done(LogId),
-    /// It came to nothing.
+    /// The transfer failed.
     Failed(SeedFailure),
 }
 
@@ -85,23 +85,23 @@ pub enum SeedFailure {
     /// The source could not write a snapshot, because its disk is full or broken.
     #[error("the source cannot write a snapshot: {reason}")]
     Export {
-        /// The system's words.
+        /// The underlying error.
         reason: String,
     },
-    /// The source's state lacks entries that the leader has removed from its log.
+    /// The source's state lacks entries that the leader has purged from its log.
     #[error("the source has applied entry {applied}, the leader's log begins after {purged}")]
     SourceBehind {
-        /// Where the source is.
+        /// The source's applied index.
         applied: u64,
-        /// The last entry that the leader has removed.
+        /// The last entry that the leader has purged.
         purged: u64,
     },
-    /// Nothing moved for too long.
+    /// The transfer made no progress for too long.
     #[error("the target made no progress for {seconds} seconds: {reason}")]
     Stalled {
-        /// How long.
+        /// The time without progress.
         seconds: u64,
-        /// What its last try ended with.
+        /// The error of the last attempt.
         reason: String,
     },
     /// The target has seen a newer leader.
@@ -113,19 +113,19 @@ pub enum SeedFailure {
     /// The target could not store the snapshot, because its disk is full or broken.
     #[error("the target cannot store the snapshot: {reason}")]
     TargetStorage {
-        /// The system's words.
+        /// The underlying error.
         reason: String,
     },
     /// The target refused it.
     #[error("the target refused the snapshot: {reason}")]
     TargetRefused {
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// The source is stopping or could not be reached.
     #[error("the source cannot go on: {reason}")]
     Source {
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }

@@ -1,13 +1,13 @@
-//! Asks a member how far its takeover is. etcd responds with an HTTP error. A member that does not
-//! trust the caller sends nothing.
+//! Queries a member's progress in a takeover. etcd responds with an HTTP error. A member that does
+//! not trust the caller sends nothing.
 //!
 //! ```text
 //!   request    8 bytes | nonce: 32 | MAC of the nonce: 32
 //!   response   length: u16 BE | the report in postcard | MAC of the nonce and the report: 32
 //! ```
 //!
-//! Members are trusted as they are afterwards: by the cluster key file if there is one, and else by
-//! a certificate or `ETCD_TRUST_NETWORK`.
+//! Members authenticate each other as they will after the takeover: by the cluster key file if
+//! there is one, and otherwise by a certificate or `ETCD_TRUST_NETWORK`.
 
 use std::io;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::types::takeover::Report;
 pub const REQUEST: [u8; 8] = *b"\x95CHFTKO\n";
 
 /// How long a member may take: five round trips of 600 ms, with connecting.
-const ASK_MAX: Duration = Duration::from_millis(3_500);
+const QUERY_MAX: Duration = Duration::from_millis(3_500);
 
 /// One end of the exchange.
 #[derive(Clone)]
@@ -58,22 +58,22 @@ impl ReportExchange {
         stream.flush().await
     }
 
-    /// Returns the report of the member at `address`; none if it runs etcd.
+    /// Returns the report of the member at `address`, or `None` if it still runs etcd.
     pub async fn ask(
         &self,
         address: &str,
         is_plain: bool,
         tls: Option<&TlsClient>,
     ) -> Result<Option<Report>, String> {
-        let asked = async {
+        let query = async {
             let tls = tls.filter(|_| self.needs_certificate || !is_plain);
             let mut stream =
-                open(address, tls, None, ASK_MAX).await.map_err(|error| error.to_string())?;
+                open(address, tls, None, QUERY_MAX).await.map_err(|error| error.to_string())?;
             self.exchange(&mut stream)
                 .await
                 .map_err(|_| format!("{address} is stopping, or does not trust this member"))
         };
-        timeout(ASK_MAX, asked).await.map_err(|_| format!("{address} does not respond"))?
+        timeout(QUERY_MAX, query).await.map_err(|_| format!("{address} does not respond"))?
     }
 
     async fn exchange(&self, stream: &mut Stream) -> io::Result<Option<Report>> {
@@ -83,7 +83,7 @@ impl ReportExchange {
             .await?;
         stream.flush().await?;
         let length = stream.read_u16().await?;
-        // No report is that long.
+        // This is the start of `HTTP`. No report is that long.
         if length.to_be_bytes() == *b"HT" {
             return Ok(None);
         }

@@ -8,24 +8,24 @@ use super::service::Acceptor;
 use super::store_service::StoreService;
 use crate::net::tls::is_for_host_of;
 use crate::rpc::peer::{Caller, Incarnations, frame_limits};
-use crate::rpc::transport::limits::{ANSWER_FRAME_BYTES_MAX, REQUEST_FRAME_BYTES_MAX};
+use crate::rpc::transport::limits::{REQUEST_FRAME_BYTES_MAX, RESPONSE_FRAME_BYTES_MAX};
 use crate::rpc::transport::{
     FrameLimits, Guard, Hello, Identity, Lane, PeerHello, Refusal, SessionUser,
 };
 use crate::service::Backend;
 use crate::types::NodeId;
 
-/// The longest frames between a client and a node, from the node's point of view.
+/// The maximum frame sizes between a client and a node, from the node's point of view.
 pub(super) const STORE_FRAME_LIMITS: FrameLimits = FrameLimits {
     incoming_bytes_max: REQUEST_FRAME_BYTES_MAX,
-    outgoing_bytes_max: ANSWER_FRAME_BYTES_MAX,
+    outgoing_bytes_max: RESPONSE_FRAME_BYTES_MAX,
 };
 
 /// Accepts clients.
 pub struct StoreAcceptor {
     /// This node.
     pub identity: Identity,
-    /// Checks signatures; none without authentication.
+    /// Verifies signatures. `None` without authentication.
     pub guard: Option<Guard>,
     /// Executes the requests.
     pub backend: Arc<Backend>,
@@ -68,19 +68,19 @@ impl Acceptor for StoreAcceptor {
 pub struct PeerAcceptor {
     /// This node.
     pub identity: Identity,
-    /// Checks signatures; none without authentication.
+    /// Verifies signatures. `None` without authentication.
     pub guard: Option<Guard>,
     /// The known incarnations, shared with the dialer.
     pub incarnations: Incarnations,
     /// Executes the calls.
     pub service: PeerService,
-    /// Whether a member must show a certificate for the host at which the cluster knows it.
+    /// Whether a member's certificate must be valid for its host in the membership.
     pub bind_certificates: bool,
 }
 
 impl PeerAcceptor {
-    /// Checks that the certificate is for the host of one of the node's addresses. A node without a known address
-    /// passes: `PeerCalls` decides whether its calls are taken.
+    /// Checks that the certificate is valid for the host of one of the node's addresses. A node
+    /// without a known address passes, and `PeerCalls` decides whether its calls are accepted.
     fn check_certificate(
         &self,
         node_id: NodeId,
@@ -117,10 +117,10 @@ impl Acceptor for PeerAcceptor {
 
     fn check_verified(&self, hello: &Hello, certificate: Option<&[u8]>) -> Result<(), Refusal> {
         if let Some(peer) = hello.peer() {
-            // First: what is recognised is remembered.
+            // This check comes first, because the next one records the node's identity.
             self.check_certificate(peer.node_id, certificate)?;
-            // This node, or a copy of it, only wants to see who is here. A copy must not be
-            // remembered as the start that supersedes this one.
+            // This node, or a copy of it, is only probing the address. A copy must not be recorded
+            // as the start that supersedes this one.
             if peer.node_id == self.identity.node_id {
                 return Ok(());
             }
@@ -135,7 +135,7 @@ impl Acceptor for PeerAcceptor {
         remote: SocketAddr,
     ) -> (PeerService, FrameLimits) {
         let Some(peer) = hello.peer() else {
-            // Not let in.
+            // The handshake has already rejected callers that are not peers.
             return (self.service.clone(), frame_limits(Lane::Control));
         };
         let service = self.service.for_caller(self.incarnations.clone(), caller_of(peer), remote);
@@ -172,8 +172,8 @@ pub(super) fn check_peer(identity: &Identity, hello: &Hello) -> Result<(), Refus
     Ok(())
 }
 
-/// Accepts nodes whose identity has not changed, and remembers it. Therefore it must only be called
-/// after the authentication: only a node with the cluster's secret may claim an id.
+/// Accepts nodes whose identity has not changed, and records it. It must only be called after
+/// authentication, because only a node with the cluster's secret may claim an ID.
 pub(super) fn check_verified_peer(
     incarnations: &Incarnations,
     hello: &Hello,
@@ -206,7 +206,7 @@ mod tests {
     };
 
     #[test]
-    fn clients_are_let_in_unless_they_look_for_another_cluster() {
+    fn clients_are_accepted_unless_they_specify_another_cluster() {
         let wrong = Refusal::WrongCluster { asked: OTHER, actual: OURS };
         let cases = [
             (Hello::Client { cluster_id: None }, Ok(())),
@@ -214,13 +214,13 @@ mod tests {
             (Hello::Client { cluster_id: Some(OTHER) }, Err(wrong)),
             (Hello::Peer(PEER), Err(Refusal::ClientsOnly)),
         ];
-        for (hello, judged) in cases {
-            assert_eq!(check_client(&IDENTITY, &hello), judged, "{hello:?}");
+        for (hello, expected) in cases {
+            assert_eq!(check_client(&IDENTITY, &hello), expected, "{hello:?}");
         }
     }
 
     #[test]
-    fn peers_are_let_in_when_everything_is_as_it_should_be() {
+    fn peers_are_accepted_only_with_the_expected_cluster_node_and_incarnation() {
         let incarnations = Incarnations::new();
         let cases = [
             (Hello::Peer(PEER), Ok(())),
@@ -238,10 +238,10 @@ mod tests {
             ),
             (Hello::Client { cluster_id: Some(OURS) }, Err(Refusal::PeersOnly)),
         ];
-        for (hello, judged) in cases {
+        for (hello, expected) in cases {
             let found = check_peer(&IDENTITY, &hello);
             let found = found.and_then(|()| check_verified_peer(&incarnations, &hello));
-            assert_eq!(found, judged, "{hello:?}");
+            assert_eq!(found, expected, "{hello:?}");
         }
     }
 }

@@ -13,7 +13,7 @@
 //! Invariants:
 //! - At most `requests_max` admitted requests and [`REFUSALS_WAITING_MAX`] refusals exist at a
 //!   time. Beyond that the socket is not read, which slows the client down.
-//! - When [`ANSWERS_WAITING_BYTES_MAX`] of responses wait for the socket, the handlers pause. When
+//! - When [`RESPONSES_WAITING_BYTES_MAX`] of responses wait for the socket, the handlers pause. When
 //!   the socket accepts nothing for a while, the connection is closed. So a client that does not
 //!   read cannot hold its responses, or its part of the node's budget, for longer.
 //! - Every handler ends: with its response, at its deadline, by a cancellation, or with the
@@ -34,7 +34,7 @@ use tarpc::server::{BaseChannel, Config, TrackedRequest};
 use tarpc::{ChannelError, Request, Response, ServerError};
 use tokio::time::{Instant, Sleep, sleep_until, timeout, timeout_at};
 
-use super::limits::{ANSWERS_WAITING_BYTES_MAX, LINGER, REFUSALS_WAITING_MAX};
+use super::limits::{LINGER, REFUSALS_WAITING_MAX, RESPONSES_WAITING_BYTES_MAX};
 use super::service::{ResponseOf, Service};
 use crate::net::Stream;
 use crate::net::listener::StopSignal;
@@ -47,10 +47,10 @@ use crate::types::RequestError;
 /// before other tasks run.
 const FAIR_SHARE: usize = 128;
 
-/// How many reads are computed before their responses are sent. With all of them in one frame, a busy
-/// client would rest while they are computed, and the node while the client goes on. The responses to
-/// writes are there already when the handlers are told of them.
-const READS_TOGETHER: usize = 32;
+/// How many reads are executed before their responses are sent. If a whole frame of reads were
+/// executed first, the client and the node would take turns being idle. Writes need no such limit,
+/// because their responses are already complete when their handlers wake up.
+const READS_PER_FLUSH: usize = 32;
 
 pub(super) type Transport<S> = ServerTransport<Stream, <S as Service>::Request, ResponseOf<S>>;
 type Channel<S> = BaseChannel<<S as Service>::Request, ResponseOf<S>, Transport<S>>;
@@ -61,7 +61,8 @@ pub(super) struct ConnectionParts<S: Service> {
     pub(super) service: S,
     pub(super) transport: Transport<S>,
     pub(super) admission: Arc<ConnectionAdmission>,
-    /// What the user has under way on all of its connections; none = nobody's.
+    /// The user's share of the node's budget, across all of its connections. `None` without
+    /// authentication.
     pub(super) share: Option<Arc<Share>>,
     pub(super) requests_max: usize,
     pub(super) idle_timeout: Duration,
@@ -70,8 +71,8 @@ pub(super) struct ConnectionParts<S: Service> {
     pub(super) observer: Arc<dyn RequestObserver>,
 }
 
-/// Runs a connection to its end. After a stop was requested, the connection reads no further
-/// requests. It closes when the requests in flight are completed, or when `stop` gives up.
+/// Runs a connection until it closes. After a stop request, the connection reads no further
+/// requests. It closes when the requests in flight have completed, or when the grace period ends.
 pub(super) async fn run<S: Service>(
     parts: ConnectionParts<S>,
     mut stop: StopSignal,
@@ -85,11 +86,11 @@ pub(super) async fn run<S: Service>(
     connection.stopping = true;
     // The connection is closed in both cases. The difference is only whether every request got its
     // response.
-    let _ = timeout_at(stop.give_up(), async {
+    let _ = timeout_at(stop.deadline(), async {
         poll_fn(|cx| connection.poll(cx)).await?;
         connection.channel.close().await?;
-        let goodbye = async { while let Some(Ok(_)) = connection.channel.next().await {} };
-        let _ = timeout(LINGER, goodbye).await;
+        let drain = async { while let Some(Ok(_)) = connection.channel.next().await {} };
+        let _ = timeout(LINGER, drain).await;
         Ok::<(), ConnectionError>(())
     })
     .await;
@@ -99,7 +100,7 @@ pub(super) async fn run<S: Service>(
 /// A completed request. It has no message when it was cancelled.
 struct Finished<S: Service> {
     id: u64,
-    /// How many reads it answers.
+    /// The number of reads in its response.
     reads: usize,
     message: Option<Result<ResponseOf<S>, ServerError>>,
     bytes: usize,
@@ -229,12 +230,12 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Lets the handlers continue, until [`READS_TOGETHER`] reads have ended. Returns whether any
-    /// handler has.
+    /// Polls the handlers until [`READS_PER_FLUSH`] reads have finished. Returns whether any
+    /// handler finished.
     fn poll_handlers(&mut self, cx: &mut Context<'_>) -> bool {
         let mut progress = false;
         let mut reads = 0;
-        while self.waiting_bytes < ANSWERS_WAITING_BYTES_MAX && reads < READS_TOGETHER {
+        while self.waiting_bytes < RESPONSES_WAITING_BYTES_MAX && reads < READS_PER_FLUSH {
             let Poll::Ready(Some(finished)) = self.handlers.poll_next_unpin(cx) else { break };
             reads += finished.reads;
             self.waiting_bytes += finished.bytes;
@@ -283,7 +284,8 @@ async fn handle<S: Service>(
         (request.method(), request.method_number(), request.requests());
     let refusal = |error| ResponseOf::<S>::refusal(number, error);
     let left = remaining(&context);
-    // Both futures are pinned, because they are large: they would be copied into those around them.
+    // Both futures are pinned, because they are large and would be copied into the enclosing
+    // futures.
     let answered = pin!(async {
         if left.is_zero() {
             return refusal(RequestError::DeadlinePassed);

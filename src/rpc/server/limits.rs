@@ -3,43 +3,43 @@
 use std::time::Duration;
 
 use crate::rpc::transport::limits::{
-    ANSWER_FRAME_BYTES_MAX, CLIENT_IN_FLIGHT_MAX, DEADLINE_MAX, HANDSHAKE_TIMEOUT,
-    PEER_FRAME_BYTES_MAX, PEER_UNACKNOWLEDGED_MAX, REQUEST_FRAME_BYTES_MAX,
+    CLIENT_IN_FLIGHT_MAX, DEADLINE_MAX, HANDSHAKE_TIMEOUT, PEER_FRAME_BYTES_MAX,
+    PEER_UNACKNOWLEDGED_MAX, REQUEST_FRAME_BYTES_MAX, RESPONSE_FRAME_BYTES_MAX,
 };
 
-/// Most connections of clients.
+/// Maximum number of client connections.
 pub const CLIENT_CONNECTIONS_MAX: usize = 4_096;
 
-/// Most connections from peers: three lanes for each of a few dozen nodes, and twice as many while
-/// they reconnect.
+/// Maximum number of peer connections: three lanes for each of a few dozen nodes, and twice as many
+/// while they reconnect.
 pub const PEER_CONNECTIONS_MAX: usize = 256;
 
-/// Most client requests in flight on one node.
+/// Maximum number of client requests in flight on one node.
 pub const NODE_REQUESTS_MAX: usize = 16_384;
 
-/// Most requests in flight on one connection.
+/// Maximum number of requests in flight on one connection.
 pub const CONNECTION_REQUESTS_MAX: usize = CLIENT_IN_FLIGHT_MAX;
 
-/// Most bytes of requests in flight and of responses to be computed or sent, on one node.
+/// Maximum total size of the requests in flight and their pending responses on one node, in bytes.
 pub const NODE_BYTES_MAX: usize = 256 * 1_024 * 1_024;
 
-/// The same on one connection.
+/// The same limit for one connection.
 pub const CONNECTION_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 
-/// Most requests of peers in flight, on one connection and on the node.
+/// Maximum number of peer requests in flight, on one connection and on the node.
 pub const PEER_REQUESTS_MAX: usize = 16_384;
 
-/// Most bytes of forwarded requests in flight, on one connection and on the node.
+/// Maximum total size of the forwarded requests in flight, on one connection and on the node.
 pub const PEER_BYTES_MAX: usize = 256 * 1_024 * 1_024;
 
-/// Most refusals that may wait to be written, in addition to the admitted requests. Beyond it the
-/// connection is not read.
+/// Maximum number of refusals that wait to be written, in addition to the admitted requests. Beyond
+/// it, the connection is not read.
 pub const REFUSALS_WAITING_MAX: usize = 1_024;
 
 /// When this many bytes of responses wait for a connection's socket, its handlers pause.
-pub const ANSWERS_WAITING_BYTES_MAX: usize = 4 * 1_024 * 1_024;
+pub const RESPONSES_WAITING_BYTES_MAX: usize = 4 * 1_024 * 1_024;
 
-/// Most bytes of long frames that arrive at one time, on all connections of clients.
+/// Maximum total size of the large frames being received, across all client connections.
 pub const ARRIVING_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 
 /// A connection without any request for this long is closed.
@@ -52,22 +52,22 @@ pub const LINGER: Duration = Duration::from_millis(500);
 const _: () = {
     assert!(CONNECTION_REQUESTS_MAX < NODE_REQUESTS_MAX, "one connection cannot fill a node");
     assert!(CONNECTION_BYTES_MAX < NODE_BYTES_MAX, "one connection cannot fill a node");
-    assert!(REQUEST_FRAME_BYTES_MAX + ANSWER_FRAME_BYTES_MAX < CONNECTION_BYTES_MAX);
+    assert!(REQUEST_FRAME_BYTES_MAX + RESPONSE_FRAME_BYTES_MAX < CONNECTION_BYTES_MAX);
     assert!(PEER_FRAME_BYTES_MAX < PEER_BYTES_MAX);
-    assert!(ANSWERS_WAITING_BYTES_MAX < CONNECTION_BYTES_MAX);
+    assert!(RESPONSES_WAITING_BYTES_MAX < CONNECTION_BYTES_MAX);
 };
 
 /// The limits of one listener and of each of its connections.
 #[derive(Clone, Copy, Debug)]
 pub struct ListenerLimits {
-    /// Most connections at the same time.
+    /// Maximum number of connections.
     pub connections_max: usize,
-    /// Most requests in flight on one connection.
+    /// Maximum number of requests in flight on one connection.
     pub connection_requests_max: usize,
-    /// Most bytes in flight on one connection.
+    /// Maximum number of bytes in flight on one connection.
     pub connection_bytes_max: usize,
-    /// Most bytes of long frames that arrive at one time, on all connections; none = no limit, and
-    /// they may take as long as they like.
+    /// Maximum total size of the large frames being received, across all connections. With `None`,
+    /// neither their size nor their arrival time is limited.
     pub arriving_bytes_max: Option<usize>,
     /// How long the handshake may take.
     pub handshake_timeout: Duration,
@@ -75,7 +75,7 @@ pub struct ListenerLimits {
     pub idle_timeout: Duration,
     /// The longest deadline of a request. A longer one is shortened.
     pub deadline_max: Duration,
-    /// How long sent data may stay unacknowledged; none = the system's default.
+    /// How long sent data may stay unacknowledged. `None` uses the system's default.
     pub unacknowledged_max: Option<Duration>,
 }
 

@@ -17,8 +17,8 @@ use crate::net::listener::{
 };
 use crate::net::{Listener, ListenerHandle, Stream, TlsError};
 use crate::rpc::transport::{
-    AcceptError, AuthenticatedFrames, FrameAuthenticator, FrameError, FrameLimits, FrameRoom,
-    Greeting, HandshakeError, HandshakePolicy, Hello, Presence, Refusal, ServerTransport,
+    AcceptError, AuthenticatedFrames, FrameAuthenticator, FrameBudget, FrameError, FrameLimits,
+    Greeting, HandshakeError, HandshakePolicy, Hello, NodeInfo, Refusal, ServerTransport,
     SessionUser, accept_greeted, refuse,
 };
 use crate::service::{Admission, CallerRefused, ConnectionAdmission, RequestObserver, Share};
@@ -36,12 +36,12 @@ pub fn serve<A: Acceptor>(
     listener.serve(protocol, connection_limits)
 }
 
-/// What the connections of one listener share.
+/// The RPC protocol, with the state that the connections of one listener share.
 pub struct RpcProtocol<A> {
     acceptor: A,
     limits: ListenerLimits,
-    /// None: callers are trusted with this node's memory.
-    room: Option<FrameRoom>,
+    /// The memory budget for incoming frames. `None` if the callers are trusted.
+    budget: Option<FrameBudget>,
     node: Arc<Admission>,
     observer: Arc<dyn RequestObserver>,
 }
@@ -65,7 +65,7 @@ impl<A: Acceptor> Protocol for RpcProtocol<A> {
 
     fn record_failure(&self, remote: SocketAddr, error: SetupError) {
         let error = match error {
-            // What anybody can cause without a word is counted, and no more.
+            // Any unauthenticated connection can cause this, so it is only counted.
             SetupError::Crowded => {
                 return self.observer.connection_refused(self.acceptor.name(), "crowded");
             }
@@ -78,26 +78,27 @@ impl<A: Acceptor> Protocol for RpcProtocol<A> {
 }
 
 /// An accepted connection.
-struct Welcomed<S> {
+struct Established<S> {
     stream: Stream,
     service: S,
     limits: FrameLimits,
     authenticator: FrameAuthenticator,
-    /// The key that signs its frames; none without authentication.
+    /// The access key that signs its frames. `None` without authentication.
     key: Option<String>,
-    /// What its user has under way on all of its connections; none without authentication.
+    /// The user's share of the node's budget, across all of its connections. `None` without
+    /// authentication.
     share: Option<Arc<Share>>,
 }
 
-/// Adapts an acceptor to the handshake, and gives callers that have proven who they are a place.
-struct PolicyOf<'a, A> {
+/// Adapts an acceptor to the handshake, and admits the slots of authenticated callers.
+struct AcceptorPolicy<'a, A> {
     acceptor: &'a A,
     remote: SocketAddr,
     certificate: Option<&'a [u8]>,
     place: &'a Place,
 }
 
-impl<A: Acceptor> HandshakePolicy for PolicyOf<'_, A> {
+impl<A: Acceptor> HandshakePolicy for AcceptorPolicy<'_, A> {
     fn check_hello(&self, hello: &Hello) -> Result<(), Refusal> {
         self.acceptor.check_hello(hello)
     }
@@ -121,8 +122,8 @@ impl<A: Acceptor> RpcProtocol<A> {
         node: Arc<Admission>,
         observer: Arc<dyn RequestObserver>,
     ) -> Self {
-        let room = limits.arriving_bytes_max.map(FrameRoom::new);
-        Self { acceptor, limits, room, node, observer }
+        let budget = limits.arriving_bytes_max.map(FrameBudget::new);
+        Self { acceptor, limits, budget, node, observer }
     }
 
     pub(super) fn connection_limits(&self) -> ConnectionLimits {
@@ -136,17 +137,17 @@ impl<A: Acceptor> RpcProtocol<A> {
 
     pub(super) async fn serve_greeted(&self, connection: Connection, greeting: Option<Greeting>) {
         let Connection { stream, remote, place, set_up_by, mut stop } = connection;
-        let shaken = tokio::select! {
-            shaken = self.shake_hands(stream, greeting, remote, &place, set_up_by) => shaken,
+        let outcome = tokio::select! {
+            outcome = self.handshake(stream, greeting, remote, &place, set_up_by) => outcome,
             () = stop.requested() => return,
         };
-        let Welcomed { stream, service, limits, authenticator, key, share } = match shaken {
-            Ok(welcomed) => welcomed,
+        let Established { stream, service, limits, authenticator, key, share } = match outcome {
+            Ok(established) => established,
             Err(error) => return self.record_rejection(remote, &error),
         };
         let frames = AuthenticatedFrames::new(stream, authenticator, limits);
-        let frames = match &self.room {
-            Some(room) => frames.within(room),
+        let frames = match &self.budget {
+            Some(budget) => frames.within(budget),
             None => frames,
         };
         let parts = self.connection_parts(service, ServerTransport::new(frames), share);
@@ -169,21 +170,23 @@ impl<A: Acceptor> RpcProtocol<A> {
         }
     }
 
-    async fn shake_hands(
+    async fn handshake(
         &self,
         mut stream: Stream,
         greeting: Option<Greeting>,
         remote: SocketAddr,
         place: &Place,
-        give_up: Instant,
-    ) -> Result<Welcomed<A::Service>, AcceptError> {
+        deadline: Instant,
+    ) -> Result<Established<A::Service>, AcceptError> {
         let acceptor = &self.acceptor;
-        let presence = Presence { identity: acceptor.identity(), time_ms: acceptor.time_ms() };
-        let left = give_up.saturating_duration_since(Instant::now());
+        let node_info = NodeInfo { identity: acceptor.identity(), time_ms: acceptor.time_ms() };
+        let left = deadline.saturating_duration_since(Instant::now());
         let certificate = stream.peer_certificate().map(<[u8]>::to_vec);
-        let policy = PolicyOf { acceptor, remote, certificate: certificate.as_deref(), place };
+        let policy =
+            AcceptorPolicy { acceptor, remote, certificate: certificate.as_deref(), place };
         let accepted =
-            accept_greeted(&mut stream, greeting, presence, acceptor.guard(), left, policy).await?;
+            accept_greeted(&mut stream, greeting, node_info, acceptor.guard(), left, policy)
+                .await?;
         let key = accepted.user.as_ref().map(|user| user.access_key_id.clone());
         let share = accepted.user.as_ref().map(|user| self.node.share_of(&user.principal.0));
         let (service, limits) = acceptor.open(&accepted.hello, accepted.user, remote);
@@ -191,7 +194,7 @@ impl<A: Acceptor> RpcProtocol<A> {
             stream = stream.counted(self.observer.peer_traffic(peer.node_id));
         }
         let authenticator = accepted.authenticator;
-        Ok(Welcomed { stream, service, limits, authenticator, key, share })
+        Ok(Established { stream, service, limits, authenticator, key, share })
     }
 
     fn connection_parts(
@@ -222,7 +225,7 @@ impl<A: Acceptor> RpcProtocol<A> {
         self.observer.connection_refused(listener, reason);
         let access_key_id = match error {
             AcceptError::Unproven { access_key_id, .. } => Some(access_key_id.as_str()),
-            // A lack of room, or of users, says nothing about the caller, so it is not audited.
+            // A full or unready node says nothing about the caller, so this is not audited.
             AcceptError::Refused(Refusal::Full { .. } | Refusal::NotReady) => return,
             // The caller falls back to this release's version.
             AcceptError::Refused(Refusal::NewerProtocol { .. }) => return,

@@ -17,19 +17,19 @@ use crate::rpc::transport::{Greeting, HandshakeError};
 use crate::telemetry::LogLimit;
 use crate::types::takeover::Report;
 
-/// What the port serves besides peers.
+/// The protocols that the port serves in addition to the peer protocol.
 pub struct SharedPort<C> {
     /// The native protocol.
     pub clients: RpcProtocol<C>,
     /// The cluster key, for new members.
     pub key: KeyOffer,
-    /// For the members of an etcd cluster that was taken over.
+    /// The takeover reports, for the members of an etcd cluster that was taken over.
     pub takeover: (ReportExchange, Box<dyn Fn() -> Report + Send + Sync>),
     /// Serves HTTP on a connection whose first byte has been read.
     pub http: Box<dyn Fn(u8, Connection) -> BoxFuture<'static, ()> + Send + Sync>,
 }
 
-/// Serves peers on `listener`, and what shares it.
+/// Serves peers on `listener`, along with the protocols in `shared`.
 pub fn serve_peers<P: Acceptor, C: Acceptor>(
     listener: Listener,
     peers: Arc<RpcProtocol<P>>,

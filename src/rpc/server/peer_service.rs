@@ -18,12 +18,12 @@ use crate::types::NodeId;
 #[derive(Clone)]
 pub struct PeerService {
     calls: PeerCalls,
-    /// The peer at the other end; none before a connection exists.
+    /// The peer at the other end. `None` before a connection exists.
     caller: Option<Arc<Connected>>,
 }
 
-/// The peer at the other end of a connection. Dropping it tells consensus that the connection
-/// ended.
+/// The peer at the other end of a connection. Dropping it notifies consensus that the connection
+/// has closed.
 struct Connected {
     calls: PeerCalls,
     incarnations: Incarnations,
@@ -38,12 +38,12 @@ impl Drop for Connected {
 }
 
 impl PeerService {
-    /// Before anybody is connected.
+    /// Creates a service that is not yet bound to a connection.
     pub fn new(calls: PeerCalls) -> Self {
         Self { calls, caller: None }
     }
 
-    /// Where the cluster knows a member, or a node that joins.
+    /// Returns the known addresses of a member or a joining node.
     pub(super) fn addresses_of(&self, node: NodeId) -> Vec<String> {
         self.calls.addresses_of(node)
     }

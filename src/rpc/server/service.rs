@@ -17,7 +17,7 @@ pub trait Service: Clone + Send + Sync + 'static {
     /// Its requests.
     type Request: ServiceRequest;
 
-    /// Returns when the connection must be closed because its key is no longer active.
+    /// Completes when the connection must be closed because its key is no longer active.
     fn revoked(&self) -> impl Future<Output = ()> + Send + 'static {
         std::future::pending()
     }
@@ -45,17 +45,17 @@ pub trait Acceptor: Send + Sync + 'static {
     fn time_ms(&self) -> u64 {
         0
     }
-    /// Returns what checks signatures; none without authentication.
+    /// Returns the signature verifier, or `None` without authentication.
     fn guard(&self) -> Option<&Guard>;
-    /// Decides by what the caller says about itself. Nothing of it is proven yet.
+    /// Checks the caller's hello, which is not authenticated yet.
     fn check_hello(&self, hello: &Hello) -> Result<(), Refusal>;
-    /// Decides again once the caller has proven its identity. `certificate` is what it showed to TLS, in
-    /// DER.
+    /// Checks the caller again after it has authenticated. `certificate` is its TLS client
+    /// certificate, in DER.
     fn check_verified(&self, hello: &Hello, certificate: Option<&[u8]>) -> Result<(), Refusal> {
         let _ = (hello, certificate);
         Ok(())
     }
-    /// Returns the service for an accepted connection, and the longest frames on it.
+    /// Returns the service for an accepted connection, and its maximum frame sizes.
     fn open(
         &self,
         hello: &Hello,

@@ -17,7 +17,7 @@ use crate::service::{Backend, Session, Watcher};
 #[derive(Clone)]
 pub struct StoreService {
     session: Arc<Session>,
-    /// What the connection watches with.
+    /// The watches of the connection.
     watcher: Arc<Watcher>,
 }
 
@@ -41,8 +41,8 @@ impl Service for StoreService {
         self.session.revoked()
     }
 
-    /// The returned future has room for the largest call, and it is moved into the connection's set
-    /// of handlers. Calls with large futures are therefore boxed, so that reads are small.
+    /// The returned future is as large as the largest call, and it is moved into the connection's
+    /// set of handlers. Calls with large futures are therefore boxed, to keep reads cheap.
     async fn call(
         self,
         context: Context,

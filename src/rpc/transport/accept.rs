@@ -11,7 +11,7 @@ use super::frame_authenticator::{
     check_date,
 };
 use super::handshake::{
-    HandshakeError, HandshakeResponse, Hello, Identity, PROTOCOL_VERSION, Presence, Proof,
+    HandshakeError, HandshakeResponse, Hello, Identity, NodeInfo, PROTOCOL_VERSION, Proof,
     Received, body_of, decode_hello, decode_proof, encode, receive,
 };
 use super::refusal::Refusal;
@@ -22,14 +22,15 @@ use crate::entropy;
 use crate::types::Principal;
 use crate::types::access::is_key_id;
 
-/// What the server needs to check signatures. Without it there is no authentication.
+/// The settings and keys with which the server verifies signatures. Without them there is no
+/// authentication.
 #[derive(Clone)]
 pub struct Guard {
     /// The cluster's name.
     pub cluster_name: String,
-    /// The service in the scope of the keys: that of clients or that of peers.
+    /// The service in the signing scope: that of clients or that of peers.
     pub service: &'static str,
-    /// The keys in force.
+    /// The active keys.
     pub keys: Arc<dyn SessionKeys>,
 }
 
@@ -38,18 +39,17 @@ pub struct Guard {
 pub struct SessionUser {
     /// The user, or the cluster itself for a peer.
     pub principal: Principal,
-    /// The key.
+    /// The access key ID.
     pub access_key_id: String,
 }
 
 /// Decides who may connect.
 pub trait HandshakePolicy {
-    /// Decides by what the caller says about itself. Nothing of it is proven, so this must not
-    /// change anything.
+    /// Checks the caller's hello. It is not authenticated yet, so this must have no side effects.
     fn check_hello(&self, hello: &Hello) -> Result<(), Refusal>;
 
-    /// Decides again once the caller has proven its identity, if there is authentication.
-    /// `user`: who it is; none without authentication.
+    /// Checks the caller again after it has authenticated. `user` is its identity, or `None`
+    /// without authentication.
     fn check_verified(&self, hello: &Hello, user: Option<&SessionUser>) -> Result<(), Refusal> {
         let _ = (hello, user);
         Ok(())
@@ -62,21 +62,21 @@ impl<F: Fn(&Hello) -> Result<(), Refusal>> HandshakePolicy for F {
     }
 }
 
-/// A connection that was let in.
+/// An accepted connection.
 #[derive(Debug)]
 pub struct Accepted {
-    /// Who connected.
+    /// The caller's hello.
     pub hello: Hello,
-    /// Who signs the frames; none without authentication.
+    /// The user who signs the frames. `None` without authentication.
     pub user: Option<SessionUser>,
-    /// For its frames.
+    /// The authenticator of its frames.
     pub authenticator: FrameAuthenticator,
 }
 
 /// Why a connection was not accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum AcceptError {
-    /// We refused it, and said why.
+    /// This node refused it, and sent the reason.
     #[error("refused: {0}")]
     Refused(Refusal),
     /// The caller named a key but could not prove that it has the secret.
@@ -97,27 +97,27 @@ pub enum AcceptError {
 /// `check_hello` is called only for a hello with a known version and a valid encoding.
 pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
-    presence: impl Into<Presence>,
+    node_info: impl Into<NodeInfo>,
     guard: Option<&Guard>,
     wait: Duration,
     check_hello: impl HandshakePolicy,
 ) -> Result<Accepted, AcceptError> {
-    accept_greeted(socket, None, presence, guard, wait, check_hello).await
+    accept_greeted(socket, None, node_info, guard, wait, check_hello).await
 }
 
-/// The first message of a connection, read ahead to decide who serves it.
+/// The first message of a connection, read ahead to decide which protocol serves it.
 pub struct Greeting(Received);
 
 impl Greeting {
-    /// Reads it. May wait for ever.
+    /// Reads the first message. It can wait indefinitely, so the caller must apply a timeout.
     ///
     /// # Errors
-    /// The socket fails, or the other end speaks another protocol.
+    /// Fails if the socket fails, or the other end uses another protocol.
     pub async fn read<S: AsyncRead + Unpin>(socket: &mut S) -> Result<Self, HandshakeError> {
         receive(socket).await.map(Self)
     }
 
-    /// Returns whether it is that of a client, not of a peer.
+    /// Returns whether it comes from a client rather than a peer.
     pub fn is_of_client(&self) -> bool {
         decode_hello(&self.0.body).is_ok_and(|hello| hello.peer().is_none())
     }
@@ -130,33 +130,33 @@ impl Greeting {
 pub async fn accept_greeted<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
     greeting: Option<Greeting>,
-    presence: impl Into<Presence>,
+    node_info: impl Into<NodeInfo>,
     guard: Option<&Guard>,
     wait: Duration,
     check_hello: impl HandshakePolicy,
 ) -> Result<Accepted, AcceptError> {
-    let presence = presence.into();
+    let node_info = node_info.into();
     let exchange = async {
         let received = match greeting {
             Some(Greeting(received)) => received,
             None => receive(socket).await?,
         };
-        let judged = check_hello_of(&received, guard, &check_hello);
-        let (hello, claim) = match judged {
-            Ok(judged) => judged,
+        let checked = check_hello_of(&received, guard, &check_hello);
+        let (hello, claim) = match checked {
+            Ok(checked) => checked,
             Err(refusal) => {
-                say_goodbye(socket, received.version, &refusal).await?;
+                send_refusal(socket, received.version, &refusal).await?;
                 return Err(AcceptError::Refused(refusal));
             }
         };
         let Some((guard, access_key_id)) = claim else {
-            say(socket, &encode_at(received.version, &HandshakeResponse::Welcome(presence)))
+            send(socket, &encode_at(received.version, &HandshakeResponse::Welcome(node_info)))
                 .await?;
             let authenticator = PassThrough::new().into();
             return Ok(Accepted { hello, user: None, authenticator });
         };
         let claim = Claim { guard, access_key_id, hello: &hello, received: &received };
-        let (user, authenticator) = challenge(socket, presence, &claim, &check_hello).await?;
+        let (user, authenticator) = challenge(socket, node_info, &claim, &check_hello).await?;
         Ok(Accepted { hello, user: Some(user), authenticator })
     };
     timeout(wait, exchange).await.unwrap_or(Err(HandshakeError::Timeout.into()))
@@ -166,19 +166,20 @@ pub async fn accept_greeted<S: AsyncRead + AsyncWrite + Unpin>(
 struct Claim<'a> {
     guard: &'a Guard,
     access_key_id: String,
-    /// The hello, and how it arrived.
+    /// The decoded hello. `received` has its bytes.
     hello: &'a Hello,
     received: &'a Received,
 }
 
-/// An acceptable hello, with the guard and the key that it must prove to have, if there is a guard.
-type Judged<'a> = (Hello, Option<(&'a Guard, String)>);
+/// An acceptable hello. With authentication, it comes with the guard and the access key whose
+/// secret the caller must prove.
+type CheckedHello<'a> = (Hello, Option<(&'a Guard, String)>);
 
 fn check_hello_of<'a>(
     received: &Received,
     guard: Option<&'a Guard>,
     check_hello: &impl HandshakePolicy,
-) -> Result<Judged<'a>, Refusal> {
+) -> Result<CheckedHello<'a>, Refusal> {
     if received.version > PROTOCOL_VERSION {
         return Err(Refusal::NewerProtocol { newest: PROTOCOL_VERSION });
     }
@@ -187,7 +188,8 @@ fn check_hello_of<'a>(
     let (cluster_name, access_key_id) = match &hello {
         Hello::SignedClient { cluster_name, access_key_id, .. }
         | Hello::SignedPeer { cluster_name, access_key_id, .. } => {
-            // Whatever is named here stands in the audit log. Nodes have keys that begin with @.
+            // This ID is written to the audit log, so it is validated. The key IDs of nodes begin
+            // with @.
             if !is_key_id(access_key_id.strip_prefix('@').unwrap_or(access_key_id)) {
                 return Err(Refusal::Malformed);
             }
@@ -215,14 +217,14 @@ fn check_hello_of<'a>(
 /// Lets the caller prove that it has the secret, and proves that this node has it too.
 async fn challenge<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
-    presence: Presence,
+    node_info: NodeInfo,
     claim: &Claim<'_>,
     check_hello: &impl HandshakePolicy,
 ) -> Result<(SessionUser, FrameAuthenticator), AcceptError> {
     let version = claim.received.version;
     let challenge =
-        encode_at(version, &HandshakeResponse::Challenge { presence, nonce: entropy::draw() });
-    say(socket, &challenge).await?;
+        encode_at(version, &HandshakeResponse::Challenge { node_info, nonce: entropy::draw() });
+    send(socket, &challenge).await?;
     let received = receive(socket).await?;
     let transcript = Transcript {
         version,
@@ -240,11 +242,11 @@ async fn challenge<S: AsyncRead + AsyncWrite + Unpin>(
         });
     match checked {
         Ok((user, mac, authenticator)) => {
-            say(socket, &encode_at(version, &HandshakeResponse::Confirmed { mac: mac.0 })).await?;
+            send(socket, &encode_at(version, &HandshakeResponse::Confirmed { mac: mac.0 })).await?;
             Ok((user, authenticator))
         }
         Err(refusal) => {
-            say_goodbye(socket, version, &refusal).await?;
+            send_refusal(socket, version, &refusal).await?;
             let access_key_id = claim.access_key_id.clone();
             Err(AcceptError::Unproven { access_key_id, refusal })
         }
@@ -268,8 +270,8 @@ fn check_proof(
     let (mac, responses) = (server_proof(&key, &channel), ResponseMac::new(&key, &channel));
     let mut signer = FrameSigner::new(channel, scope, key, date);
     // The signature is checked first, so that an unknown key takes as long as a known one.
-    let is_right = signer.verify_session(date, &Signature(proof.signature));
-    let principal = principal.filter(|_| is_right).ok_or(Refusal::SignatureDoesNotMatch)?;
+    let is_valid = signer.verify_session(date, &Signature(proof.signature));
+    let principal = principal.filter(|_| is_valid).ok_or(Refusal::SignatureDoesNotMatch)?;
     let access_key_id = access_key_id.to_owned();
     let authenticator = ResponderAuthenticator::new(
         guard.keys.clone(),
@@ -282,19 +284,19 @@ fn check_proof(
     Ok((user, mac, FrameAuthenticator::Responder(Box::new(authenticator))))
 }
 
-async fn say<S: AsyncWrite + Unpin>(socket: &mut S, message: &[u8]) -> Result<(), HandshakeError> {
+async fn send<S: AsyncWrite + Unpin>(socket: &mut S, message: &[u8]) -> Result<(), HandshakeError> {
     socket.write_all(message).await?;
     Ok(socket.flush().await?)
 }
 
-/// Sends a refusal in a version that the caller can read, and closes the connection in order;
-/// otherwise a reset could overtake the refusal.
-async fn say_goodbye<S: AsyncWrite + Unpin>(
+/// Sends a refusal in a version that the caller can read, and shuts the connection down gracefully.
+/// Otherwise a reset could overtake the refusal.
+async fn send_refusal<S: AsyncWrite + Unpin>(
     socket: &mut S,
     version: u16,
     refusal: &Refusal,
 ) -> Result<(), HandshakeError> {
-    say(socket, &encode_at(version, &HandshakeResponse::Refused(refusal.clone()))).await?;
+    send(socket, &encode_at(version, &HandshakeResponse::Refused(refusal.clone()))).await?;
     Ok(socket.shutdown().await?)
 }
 
@@ -325,7 +327,7 @@ mod tests {
         Identity { cluster_id: ClusterId(1), node_id: 2, incarnation: 3, claim: StartClaim::NONE };
 
     #[tokio::test]
-    async fn who_is_let_in_learns_who_is_there() {
+    async fn an_accepted_caller_learns_the_identity_of_the_node() {
         let (mut near, mut far) = tokio::io::duplex(256);
         let hello = Hello::Client { cluster_id: None };
         let (greeted, accepted) = tokio::join!(
@@ -333,11 +335,11 @@ mod tests {
             accept(&mut far, IDENTITY, None, WAIT, |_: &Hello| Ok(())),
         );
         assert_eq!(greeted.expect("welcome"), IDENTITY.into());
-        assert_eq!(accepted.expect("let in").hello, hello);
+        assert_eq!(accepted.expect("accepted").hello, hello);
     }
 
     #[tokio::test]
-    async fn who_is_refused_learns_why() {
+    async fn a_refused_caller_learns_the_reason() {
         let (mut near, mut far) = tokio::io::duplex(256);
         let hello = Hello::Client { cluster_id: None };
         let (greeted, refused) = tokio::join!(
@@ -348,9 +350,9 @@ mod tests {
         assert!(matches!(refused, AcceptError::Refused(Refusal::Full { held: 7 })));
     }
 
-    async fn answer_to(bytes: &[u8]) -> (Vec<u8>, Result<Accepted, AcceptError>) {
+    async fn response_to(bytes: &[u8]) -> (Vec<u8>, Result<Accepted, AcceptError>) {
         let (mut near, mut far) = tokio::io::duplex(256);
-        near.write_all(bytes).await.expect("there is room");
+        near.write_all(bytes).await.expect("the pipe is not full");
         let accepted = accept(&mut far, IDENTITY, None, WAIT, |_: &Hello| Ok(())).await;
         drop(far);
         let mut response = Vec::new();
@@ -359,9 +361,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_newer_protocol_is_told_what_we_speak() {
+    async fn a_newer_protocol_is_refused_with_the_newest_supported_version() {
         // The body has an unknown version and must not be decoded.
-        let (response, accepted) = answer_to(&[&MAGIC[..], b"\x00\x63\x00\x03???"].concat()).await;
+        let (response, accepted) =
+            response_to(&[&MAGIC[..], b"\x00\x63\x00\x03???"].concat()).await;
         let refusal = Refusal::NewerProtocol { newest: PROTOCOL_VERSION };
         assert_eq!(response, encode_handshake_response(&HandshakeResponse::Refused(refusal)));
         assert!(matches!(accepted, Err(AcceptError::Refused(Refusal::NewerProtocol { .. }))));
@@ -371,7 +374,7 @@ mod tests {
     async fn a_malformed_hello_is_refused() {
         // A client hello with a trailing byte.
         let bytes = [&MAGIC[..], b"\x00\x01\x00\x03\x00\x00\x00"].concat();
-        let (response, accepted) = answer_to(&bytes).await;
+        let (response, accepted) = response_to(&bytes).await;
         assert_eq!(
             response,
             encode(1, &HandshakeResponse::Refused(Refusal::Malformed)),
@@ -381,8 +384,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_not_ours_gets_no_answer() {
-        let (response, accepted) = answer_to(b"GET / HTTP/1.1\r\n\r\n").await;
+    async fn another_protocol_gets_no_response() {
+        let (response, accepted) = response_to(b"GET / HTTP/1.1\r\n\r\n").await;
         assert!(response.is_empty());
         assert!(matches!(accepted, Err(AcceptError::Handshake(HandshakeError::NotChainfire))));
     }

@@ -18,16 +18,16 @@ const SPARE_BYTES: usize = 1_024;
 /// Why a message could not be decoded or encoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// Not a message of this type.
+    /// The bytes are not a message of this type.
     #[error("the message is malformed: {reason}")]
     Malformed {
-        /// What postcard says of it.
+        /// The underlying error.
         reason: postcard::Error,
     },
     /// A message is followed by other bytes.
     #[error("{bytes} bytes follow the message")]
     TrailingBytes {
-        /// How many.
+        /// The number of trailing bytes.
         bytes: usize,
     },
     /// A decoder panicked.
@@ -36,7 +36,7 @@ pub enum CodecError {
     /// A value could not be encoded.
     #[error("the message could not be encoded: {reason}")]
     Unencodable {
-        /// What postcard says of it.
+        /// The underlying error.
         reason: postcard::Error,
     },
 }
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_encoded_is_decoded() {
+    fn a_value_round_trips() {
         let value = (7_u64, "text".to_owned(), bytes::Bytes::from_static(b"bytes"));
         let mut out = BytesMut::from(&b"before"[..]);
         encode_into(&value, &mut out).expect("encodable");
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_message_is_refused() {
+    fn a_truncated_message_is_refused() {
         assert!(matches!(decode::<String>(&[5, b'a']), Err(CodecError::Malformed { .. })));
         assert!(matches!(decode::<u8>(&[]), Err(CodecError::Malformed { .. })));
     }

@@ -1,4 +1,4 @@
-//! The client's way to a node.
+//! Opens a client's connection to a node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use super::frame_authenticator::{FrameAuthenticator, PassThrough};
 use super::frames::{AuthenticatedFrames, FrameLimits};
 use super::greet_signed::greet_signed_in;
 use super::handshake::{
-    HandshakeError, Hello, Identity, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, Presence, greet_in,
+    HandshakeError, Hello, Identity, NodeInfo, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, greet_in,
 };
 use super::limits::{
-    ANSWER_FRAME_BYTES_MAX, CLIENT_IN_FLIGHT_MAX, CLIENT_PENDING_MAX, CONNECT_TIMEOUT,
-    PEER_CONNECT_MAX, REQUEST_FRAME_BYTES_MAX,
+    CLIENT_IN_FLIGHT_MAX, CLIENT_PENDING_MAX, CONNECT_TIMEOUT, PEER_CONNECT_MAX,
+    REQUEST_FRAME_BYTES_MAX, RESPONSE_FRAME_BYTES_MAX,
 };
 use super::messages::ClientTransport;
 use super::refusal::Refusal;
@@ -29,15 +29,15 @@ use crate::types::ClusterId;
 /// Why no connection was established. Only the handshake was sent.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// There is no socket: the name does not resolve, nobody listens, or the network is down.
+    /// No socket was opened: the name does not resolve, the port is closed, or the network is down.
     #[error("cannot reach {address}: {source}")]
     Unreachable {
         /// `HOST:PORT`.
         address: String,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// It took too long.
+    /// The attempt timed out.
     #[error("cannot reach {address}: no answer in time")]
     Timeout {
         /// `HOST:PORT`.
@@ -48,7 +48,7 @@ pub enum ConnectError {
     Handshake {
         /// `HOST:PORT`.
         address: String,
-        /// Why.
+        /// The cause.
         source: HandshakeError,
     },
 }
@@ -56,11 +56,11 @@ pub enum ConnectError {
 /// The options of a client's connection.
 #[derive(Clone, Debug)]
 pub struct ConnectOptions {
-    /// The cluster to reach; none = any.
+    /// The expected cluster. `None` accepts any.
     pub cluster_id: Option<ClusterId>,
-    /// The signer; none for a node that runs without authentication.
+    /// The signer. `None` for a node that runs without authentication.
     pub credentials: Option<Arc<Signer>>,
-    /// The TLS configuration; none for a node without TLS.
+    /// The TLS configuration. `None` for a node without TLS.
     pub tls: Option<TlsClient>,
     /// How long connecting may take, including the handshake.
     pub timeout: Duration,
@@ -78,7 +78,7 @@ pub struct StoreConnection {
     /// Makes the calls. Create their contexts with [`call_context`](super::call_context), and put
     /// your own timeout around each call, because tarpc's timeout does not cover everything.
     pub client: StoreClient,
-    /// Who is there.
+    /// The identity of the node.
     pub identity: Identity,
     /// The replicated time that the node had applied when the connection was made, in milliseconds.
     pub time_ms: u64,
@@ -91,7 +91,7 @@ impl StoreConnection {
         *self.closed.borrow() || self.closed.has_changed().is_err()
     }
 
-    /// Returns when the connection can no longer be used.
+    /// Waits until the connection can no longer be used.
     pub async fn closed(&self) {
         // An error means that the dispatch task has ended, and the connection with it.
         let _ = self.closed.clone().wait_for(|closed| *closed).await;
@@ -108,7 +108,7 @@ pub(in crate::rpc) async fn dial(
     credentials: Option<Arc<Signer>>,
     tls: Option<&TlsClient>,
     wait: Duration,
-) -> Result<(Stream, Presence, FrameAuthenticator), ConnectError> {
+) -> Result<(Stream, NodeInfo, FrameAuthenticator), ConnectError> {
     let mut version = PROTOCOL_VERSION;
     // Only our own configuration allows a connection without TLS, never the other end.
     let mut used = tls.filter(|tls| !tls.allows_plain(address));
@@ -134,7 +134,7 @@ async fn dial_in(
     credentials: Option<Arc<Signer>>,
     tls: Option<&TlsClient>,
     wait: Duration,
-) -> Result<(Stream, Presence, FrameAuthenticator), ConnectError> {
+) -> Result<(Stream, NodeInfo, FrameAuthenticator), ConnectError> {
     let deadline = Instant::now() + wait;
     let unacknowledged_max = hello.peer().map(|peer| peer.lane.unacknowledged_max());
     let mut stream = match timeout_at(deadline, open(address, tls, unacknowledged_max, wait)).await
@@ -146,11 +146,11 @@ async fn dial_in(
     let greeted = match credentials {
         None => greet_in(version, &mut stream, hello, left)
             .await
-            .map(|presence| (presence, FrameAuthenticator::PassThrough(PassThrough::new()))),
+            .map(|node_info| (node_info, FrameAuthenticator::PassThrough(PassThrough::new()))),
         Some(signer) => greet_signed_in(version, &mut stream, hello, signer, left).await,
     };
     match greeted {
-        Ok((presence, authenticator)) => Ok((stream, presence, authenticator)),
+        Ok((node_info, authenticator)) => Ok((stream, node_info, authenticator)),
         Err(source) => {
             let source = match source {
                 HandshakeError::Socket(error) => match tls::reason_of(&error) {
@@ -164,8 +164,7 @@ async fn dial_in(
     }
 }
 
-/// Returns whether the system at `address` reports that nobody listens there. Returns false when
-/// there is no reply.
+/// Returns whether a connection to `address` is refused. Returns false if there is no reply.
 #[cfg(feature = "server")]
 pub(in crate::rpc) async fn is_refused(address: &str, wait: Duration) -> bool {
     let connected = timeout_at(Instant::now() + wait, connect_socket(address, None, wait)).await;
@@ -174,13 +173,13 @@ pub(in crate::rpc) async fn is_refused(address: &str, wait: Duration) -> bool {
     })
 }
 
-/// Connects to the first of the addresses behind `address` whose system responds soon. `wait` is
-/// the time for the whole attempt, which grows with the longest supported round trip.
+/// Connects to the first resolved address of `address` that responds quickly. `wait` is the time
+/// for the whole attempt, which grows with the longest supported round trip.
 async fn connect_peer(address: &str, wait: Duration) -> std::io::Result<TcpStream> {
     let limit = PEER_CONNECT_MAX.mul_f64(wait.div_duration_f64(CONNECT_TIMEOUT).max(1.0));
     let mut last = std::io::Error::new(std::io::ErrorKind::NotFound, "the name has no address");
-    for place in lookup_host(address).await? {
-        match timeout(limit, TcpStream::connect(place)).await {
+    for resolved in lookup_host(address).await? {
+        match timeout(limit, TcpStream::connect(resolved)).await {
             Ok(Ok(socket)) => return Ok(socket),
             Ok(Err(error)) => last = error,
             Err(_elapsed) => last = std::io::ErrorKind::TimedOut.into(),
@@ -242,9 +241,9 @@ pub async fn connect_store(
     };
     let (credentials, tls) = (options.credentials.clone(), options.tls.as_ref());
     let dialed = dial(address, &hello, credentials, tls, options.timeout).await;
-    let (stream, Presence { identity, time_ms }, authenticator) = dialed?;
+    let (stream, NodeInfo { identity, time_ms }, authenticator) = dialed?;
     let limits = FrameLimits {
-        incoming_bytes_max: ANSWER_FRAME_BYTES_MAX,
+        incoming_bytes_max: RESPONSE_FRAME_BYTES_MAX,
         outgoing_bytes_max: REQUEST_FRAME_BYTES_MAX,
     };
     let frames = AuthenticatedFrames::new(stream, authenticator, limits);

@@ -1,4 +1,4 @@
-//! Deadlines. They travel as the remaining time, and are limited on arrival.
+//! Deadlines. They are sent as the remaining time, and clamped on arrival.
 //!
 //! tarpc has its own timer for every call. When it fires, tarpc drops the call without a response
 //! and logs an error. Callers should get a typed error instead, so tarpc's timer is set [`GRACE`]
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn what_travels_is_the_true_rest() {
+    fn the_wire_carries_the_remaining_time_without_the_grace() {
         let sent = to_wire(call_context(Duration::from_secs(5)).deadline);
         assert!((4_000..=5_000).contains(&sent), "{sent}");
     }

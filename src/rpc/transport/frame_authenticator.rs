@@ -27,37 +27,37 @@ use crate::auth::session::{FrameFields, FrameSigner, ResponseMac, SESSION_SKEW_S
 use crate::auth::{AmzDate, Scope, Signature, Signer, SigningKey};
 use crate::types::Principal;
 
-/// Bytes of a signature or MAC.
+/// The length of a signature or MAC, in bytes.
 const TAG_BYTES: usize = 32;
 /// Length of the head before the body of a client's frame, in bytes.
 const CALL_HEAD_BYTES: usize = 8 + 8 + TAG_BYTES;
 
-/// Why a frame did not open.
+/// Why a frame failed authentication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameAuthError {
     /// All sequence numbers are used up. A new connection is needed.
     #[error("the connection has carried as many frames as it may; connect again")]
     SequenceExhausted,
-    /// Too short for its seal.
+    /// The frame is too short to contain a signature or MAC.
     #[error("a frame of {bytes} bytes has no seal")]
     TooShort {
         /// The frame's length.
         bytes: usize,
     },
-    /// Repeated, left out or moved.
+    /// A frame was replayed, dropped or reordered.
     #[error("frame {found} came in place of frame {expected}")]
     Sequence {
-        /// The next frame's number.
+        /// The expected sequence number.
         expected: u64,
-        /// The number that came.
+        /// The received sequence number.
         found: u64,
     },
-    /// The dates are too far apart.
+    /// The frame's date is too far from this node's clock.
     #[error(
         "a frame is dated {skew_seconds} s away from this node's clock, at most {SESSION_SKEW_SECONDS_MAX} s are allowed; set the clock"
     )]
     Skewed {
-        /// How far.
+        /// The difference, in seconds.
         skew_seconds: u64,
     },
     /// The signature or MAC is wrong, or its key is no longer active.
@@ -66,7 +66,7 @@ pub enum FrameAuthError {
 }
 
 impl FrameAuthError {
-    /// In metrics and audit lines.
+    /// Returns its name in metrics and the audit log.
     pub fn name(self) -> &'static str {
         match self {
             Self::SequenceExhausted => "sequence_exhausted",
@@ -86,8 +86,8 @@ pub trait SessionKeys: Send + Sync + 'static {
     fn signing_key(&self, access_key_id: &str, scope: &Scope) -> (Option<Principal>, SigningKey);
 
     /// Returns whether the node already knows which keys are active. A node that is joining, or
-    /// whose cluster is being founded, knows no user yet. It must not refuse a caller for that
-    /// reason.
+    /// whose cluster is being bootstrapped, knows no user yet. It must not report a caller's key as
+    /// invalid for that reason.
     fn can_tell(&self, _access_key_id: &str) -> bool {
         true
     }
@@ -99,9 +99,9 @@ pub trait SessionKeys: Send + Sync + 'static {
 pub enum FrameAuthenticator {
     /// Without authentication.
     PassThrough(PassThrough),
-    /// The end that calls.
+    /// The client's end.
     Caller(Box<CallerAuthenticator>),
-    /// The end that answers.
+    /// The server's end.
     Responder(Box<ResponderAuthenticator>),
 }
 
@@ -131,7 +131,7 @@ impl FrameAuthenticator {
         }
     }
 
-    /// Opens a frame and returns its body, which ends the frame.
+    /// Verifies a frame and returns its body, which follows the head.
     pub fn open<'frame>(
         &mut self,
         frame: &'frame [u8],
@@ -311,13 +311,15 @@ pub(super) fn check_date(seconds: u64, now: Duration) -> Result<AmzDate, FrameAu
 
 impl fmt::Debug for CallerAuthenticator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CallerSealer").field("sealed", &self.sealed).finish_non_exhaustive()
+        f.debug_struct("CallerAuthenticator").field("sealed", &self.sealed).finish_non_exhaustive()
     }
 }
 
 impl fmt::Debug for ResponderAuthenticator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AnswererSealer").field("opened", &self.opened).finish_non_exhaustive()
+        f.debug_struct("ResponderAuthenticator")
+            .field("opened", &self.opened)
+            .finish_non_exhaustive()
     }
 }
 

@@ -1,4 +1,4 @@
-//! What opens and what does not, over two ends that shook hands.
+//! Frame authentication between two ends that have completed a handshake.
 
 use tokio::io::duplex;
 
@@ -25,7 +25,7 @@ impl SessionKeys for OneKey {
     }
 }
 
-/// The two ends of a new connection.
+/// Returns the two ends of a new connection.
 async fn ends() -> (FrameAuthenticator, FrameAuthenticator) {
     ends_in(PROTOCOL_VERSION).await
 }
@@ -48,7 +48,7 @@ async fn ends_in(version: u16) -> (FrameAuthenticator, FrameAuthenticator) {
         accept(&mut far, IDENTITY, Some(&guard), WAIT, check_hello),
     );
     let (identity, caller) = greeted.expect("confirmed");
-    let Accepted { user, authenticator, .. } = accepted.expect("let in");
+    let Accepted { user, authenticator, .. } = accepted.expect("accepted");
     assert_eq!(identity, IDENTITY.into());
     assert_eq!(user.expect("signed").principal, Principal("ann".to_owned()));
     (caller, authenticator)
@@ -70,7 +70,7 @@ fn open(authenticator: &mut FrameAuthenticator, frame: &[u8]) -> Result<Vec<u8>,
 }
 
 #[tokio::test]
-async fn frames_open_in_their_order_in_both_directions() {
+async fn frames_verify_in_order_in_both_directions() {
     let (mut caller, mut responder) = ends().await;
     for number in 0..5_u8 {
         let call = frame(&mut caller, &[number]);
@@ -81,7 +81,7 @@ async fn frames_open_in_their_order_in_both_directions() {
 }
 
 #[tokio::test]
-async fn a_frame_repeated_left_out_or_moved_does_not_open() {
+async fn a_replayed_dropped_or_reordered_frame_is_rejected() {
     let (mut caller, mut responder) = ends().await;
     let first = frame(&mut caller, b"1");
     let second = frame(&mut caller, b"2");
@@ -105,7 +105,7 @@ async fn a_frame_repeated_left_out_or_moved_does_not_open() {
 }
 
 #[tokio::test]
-async fn a_repeated_frame_under_the_next_number_does_not_open() {
+async fn a_frame_replayed_with_the_next_sequence_number_is_rejected() {
     let (mut caller, mut responder) = ends().await;
     let mut first = frame(&mut caller, b"pay once");
     open(&mut responder, &first).expect("opened");
@@ -114,7 +114,7 @@ async fn a_repeated_frame_under_the_next_number_does_not_open() {
 }
 
 #[tokio::test]
-async fn a_changed_bit_anywhere_does_not_open() {
+async fn a_bit_flip_anywhere_is_rejected() {
     let bits = (CALL_HEAD_BYTES + 4) * 8;
     for bit in (0..bits).step_by(5) {
         let (mut caller, mut responder) = ends().await;
@@ -131,7 +131,7 @@ async fn a_changed_bit_anywhere_does_not_open() {
 }
 
 #[tokio::test]
-async fn an_unsigned_frame_does_not_open() {
+async fn an_unsigned_frame_is_rejected() {
     let (_, mut responder) = ends().await;
     let mut unsigned = vec![0; CALL_HEAD_BYTES];
     unsigned[7] = 1;
@@ -142,16 +142,16 @@ async fn an_unsigned_frame_does_not_open() {
 }
 
 #[tokio::test]
-async fn what_was_sent_is_not_taken_when_it_comes_back() {
+async fn a_reflected_frame_is_rejected() {
     let (mut caller, mut responder) = ends().await;
     let call = frame(&mut caller, b"body");
     assert_eq!(open(&mut caller, &call), Err(FrameAuthError::Signature));
     let response = frame(&mut responder, &[0; 64]);
-    open(&mut responder, &response).expect_err("an answer is no call");
+    open(&mut responder, &response).expect_err("a response is not a call");
 }
 
 #[tokio::test]
-async fn answers_repeated_or_left_out_do_not_open() {
+async fn replayed_or_dropped_responses_are_rejected() {
     let (mut caller, mut responder) = ends().await;
     let first = frame(&mut responder, b"1");
     let second = frame(&mut responder, b"2");
@@ -161,7 +161,7 @@ async fn answers_repeated_or_left_out_do_not_open() {
 }
 
 #[tokio::test]
-async fn a_date_too_far_away_is_named_and_a_new_day_is_none() {
+async fn clock_skew_is_reported_and_midnight_is_not_skew() {
     let (mut caller, mut responder) = ends().await;
     let body = |authenticator: &mut FrameAuthenticator, at: Duration| {
         let mut frame = vec![0; authenticator.head_bytes()];
@@ -178,7 +178,7 @@ async fn a_date_too_far_away_is_named_and_a_new_day_is_none() {
             assert!(matches!(opened, Ok(_) | Err(FrameAuthError::Sequence { .. })), "{opened:?}");
             if opened.is_err() {
                 let FrameAuthenticator::Responder(authenticator) = &mut responder else {
-                    unreachable!("it answers")
+                    unreachable!("it is the server's end")
                 };
                 authenticator.opened -= 1;
             }
@@ -204,7 +204,7 @@ fn a_frame_without_authentication_is_left_as_it_is() {
 }
 
 #[tokio::test]
-async fn every_version_covers_the_whole_of_a_large_frame_and_takes_no_digest_for_it() {
+async fn every_version_authenticates_the_whole_body_and_rejects_its_digest_in_its_place() {
     let body = Vec::from_iter((0..1 << 17).map(|_| entropy::draw::<u8>()));
     let digest = blake3::hash(&body);
     assert_eq!((&*payload(3, &body), &*payload(4, &body)), (&body[..], &digest.as_bytes()[..]));

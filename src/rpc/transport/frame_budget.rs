@@ -1,5 +1,5 @@
-//! Room for the long frames that arrive at one time on the connections of a server: a long frame is read
-//! only while there is room for all of it, and only for so long.
+//! The memory budget for large incoming frames, shared by the connections of a server. A large
+//! frame is read only with permits for its whole length, and must arrive within a time limit.
 
 use std::future::Future as _;
 use std::pin::Pin;
@@ -12,17 +12,17 @@ use tokio_util::sync::PollSemaphore;
 
 use super::limits::{FRAME_ARRIVAL_MAX, PEER_FRAME_BYTES_MAX, READ_BYTES};
 
-/// Longest frame that needs no room: a read takes as much at once.
-pub(super) const ROOMLESS_BYTES_MAX: usize = READ_BYTES;
-/// The unit in which room is counted.
-const ROOM_UNIT_BYTES: usize = 1_024;
+/// The largest frame that needs no permits. One read can return this much anyway.
+pub(super) const SMALL_FRAME_BYTES_MAX: usize = READ_BYTES;
+/// The number of bytes per permit.
+const PERMIT_BYTES: usize = 1_024;
 
-/// Room for the long frames that arrive at one time on the connections of a server.
+/// The memory budget for the large frames that a server's connections are receiving.
 #[derive(Clone, Debug)]
-pub struct FrameRoom(Arc<Semaphore>);
+pub struct FrameBudget(Arc<Semaphore>);
 
-impl FrameRoom {
-    /// Room for `bytes`, and for one frame at least, however long.
+impl FrameBudget {
+    /// Creates a budget of `bytes`, but at least enough for one frame of the maximum size.
     pub fn new(bytes: usize) -> Self {
         Self::of_units(units_of(bytes.max(PEER_FRAME_BYTES_MAX)))
     }
@@ -31,7 +31,7 @@ impl FrameRoom {
         Self(Arc::new(Semaphore::new(units.min(Semaphore::MAX_PERMITS))))
     }
 
-    /// Room for `bytes` and no more.
+    /// Creates a budget of exactly `bytes`.
     #[cfg(test)]
     pub(super) fn exactly(bytes: usize) -> Self {
         Self::of_units(units_of(bytes))
@@ -44,39 +44,39 @@ impl FrameRoom {
 }
 
 fn units_of(bytes: usize) -> usize {
-    bytes.div_ceil(ROOM_UNIT_BYTES)
+    bytes.div_ceil(PERMIT_BYTES)
 }
 
-/// A frame has begun to arrive and does not end.
+/// A frame did not arrive completely within the time limit.
 pub(super) struct Overdue;
 
-/// What one connection takes of the room.
+/// One connection's use of the budget.
 #[derive(Debug)]
-pub(super) struct ArrivalRoom {
-    room: PollSemaphore,
-    /// For a long frame: its room, and when it must have arrived.
+pub(super) struct FrameReservation {
+    budget: PollSemaphore,
+    /// The permits and the deadline of the large frame being received.
     long: Option<(OwnedSemaphorePermit, Pin<Box<Sleep>>)>,
 }
 
-impl ArrivalRoom {
-    /// Nothing of `room` yet.
-    pub(super) fn of(room: &FrameRoom) -> Self {
-        Self { room: PollSemaphore::new(Arc::clone(&room.0)), long: None }
+impl FrameReservation {
+    /// Creates a reservation that holds no permits yet.
+    pub(super) fn of(budget: &FrameBudget) -> Self {
+        Self { budget: PollSemaphore::new(Arc::clone(&budget.0)), long: None }
     }
 
-    /// Ready when a frame of `length` bytes may go on arriving.
+    /// Ready when a frame of `length` bytes may continue to be read.
     pub(super) fn poll(
         &mut self,
         cx: &mut Context<'_>,
         length: usize,
     ) -> Poll<Result<(), Overdue>> {
-        if length <= ROOMLESS_BYTES_MAX {
+        if length <= SMALL_FRAME_BYTES_MAX {
             return Poll::Ready(Ok(()));
         }
         if self.long.is_none() {
             let units = u32::try_from(units_of(length)).expect("a frame's length is 32 bits");
-            // None: the room was closed, which nobody does.
-            let Some(permit) = ready!(self.room.poll_acquire_many(cx, units)) else {
+            // `None` means that the semaphore was closed, which never happens.
+            let Some(permit) = ready!(self.budget.poll_acquire_many(cx, units)) else {
                 return Poll::Ready(Err(Overdue));
             };
             self.long = Some((permit, Box::pin(sleep(FRAME_ARRIVAL_MAX))));
@@ -86,7 +86,7 @@ impl ArrivalRoom {
         Poll::Ready(if late { Err(Overdue) } else { Ok(()) })
     }
 
-    /// The frame has arrived, and nothing of it is kept.
+    /// Releases the permits after the frame has been consumed.
     pub(super) fn give_back(&mut self) {
         self.long = None;
     }

@@ -1,19 +1,19 @@
-//! Frames over a byte stream. Each has a length of four bytes, big endian, followed by an
-//! authenticated body of that many bytes: one message after the other, each with its own length before
-//! it.
+//! Frames over a byte stream. A frame is a big-endian length of four bytes, followed by an
+//! authenticated body of that length. The body is a sequence of length-prefixed messages.
 //!
-//! Messages that wait for the socket are collected into one frame, and a frame is authenticated when its
-//! turn to be written comes. So the busier a connection is, the less a signature costs each message.
+//! Messages that wait for the socket are collected into one frame, which is authenticated just
+//! before it is written. So the busier a connection is, the less a signature costs per message.
 //!
 //! Invariants:
 //! - A length above the limit closes the connection as soon as its four bytes have arrived.
-//! - Memory for a frame grows with the bytes received, not with the announced length. A server reads
-//!   a long frame only while there is room for all of it ([`FrameRoom`]), and only for so long
-//!   ([`FRAME_ARRIVAL_MAX`]), so that frames that never end take neither memory nor other's room.
+//! - Memory for a frame grows with the bytes received, not with the announced length.
+//! - A server reads a large frame only with permits for all of it ([`FrameBudget`]), and within a
+//!   time limit ([`FRAME_ARRIVAL_MAX`]). Frames that never complete can therefore exhaust neither
+//!   memory nor the budget.
 //! - A message is encoded directly into the write buffer and decoded directly from the read buffer,
 //!   without another copy.
-//! - Messages are collected only up to [`ROOMLESS_BYTES_MAX`]: a longer frame holds one message.
-//! - The write buffer contains at most [`WRITE_BACKPRESSURE_BYTES`] and one message. When the other
+//! - Messages are collected only up to [`SMALL_FRAME_BYTES_MAX`]. A larger frame holds one message.
+//! - The write buffer contains at most [`WRITE_BACKPRESSURE_BYTES`] and one message. If the other
 //!   end accepts nothing for [`WRITE_STALL_TIMEOUT`], the connection is closed, so it cannot hold
 //!   the waiting frames for longer.
 //!
@@ -31,7 +31,7 @@ use tokio_util::io::poll_read_buf;
 
 use super::codec::CodecError;
 use super::frame_authenticator::{FrameAuthError, FrameAuthenticator};
-use super::frame_room::{ArrivalRoom, FrameRoom, Overdue, ROOMLESS_BYTES_MAX};
+use super::frame_budget::{FrameBudget, FrameReservation, Overdue, SMALL_FRAME_BYTES_MAX};
 use super::limits::{
     BUFFER_KEPT_BYTES, READ_BYTES, RECEIVED_KEPT_BYTES, WRITE_BACKPRESSURE_BYTES,
     WRITE_STALL_TIMEOUT,
@@ -40,7 +40,7 @@ use crate::clock;
 
 const LENGTH_BYTES: usize = 4;
 
-/// The most bytes that are reserved for a frame whose length alone has arrived.
+/// Maximum number of bytes reserved for a frame when only its length has arrived.
 const RESERVED_BYTES_MAX: usize = 128 * 1_024;
 
 /// Why no more frames can be sent or received.
@@ -65,16 +65,16 @@ pub enum FrameError {
         /// The limit.
         max: u64,
     },
-    /// A long frame has begun and does not end.
+    /// A large frame did not arrive completely within the time limit.
     #[error("a frame did not arrive in time")]
     Unfinished,
     /// The other end has accepted nothing for too long.
     #[error("the other end has stopped reading")]
     WriteStalled,
-    /// The messages of a frame are not as long as the frame.
+    /// The lengths of a frame's messages do not add up to the frame's length.
     #[error("a frame does not end with a message")]
     Split,
-    /// What stands in a frame is no message.
+    /// A frame contains an invalid message.
     #[error(transparent)]
     Codec(#[from] CodecError),
     /// A call has a method, variant or field that this release does not know.
@@ -83,12 +83,12 @@ pub enum FrameError {
         /// The call's number.
         id: u64,
     },
-    /// A frame did not open.
+    /// A frame failed authentication.
     #[error(transparent)]
     Seal(#[from] FrameAuthError),
 }
 
-/// The longest frames, in bytes of the authenticated body.
+/// The maximum frame sizes, in bytes of the authenticated body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameLimits {
     /// From the other end.
@@ -111,8 +111,8 @@ pub struct AuthenticatedFrames<S> {
     /// messages.
     sealed_bytes: usize,
     write_stall: Option<Pin<Box<Sleep>>>,
-    /// None: this end trusts the other with its memory.
-    room: Option<ArrivalRoom>,
+    /// `None` if the other end is trusted, and so needs no memory limit.
+    budget: Option<FrameReservation>,
 }
 
 impl<S> AuthenticatedFrames<S> {
@@ -131,14 +131,14 @@ impl<S> AuthenticatedFrames<S> {
             outgoing: BytesMut::new(),
             sealed_bytes: 0,
             write_stall: None,
-            room: None,
+            budget: None,
         }
     }
 
-    /// Reads long frames only while there is room for them.
+    /// Limits the memory of large incoming frames by `budget`.
     #[must_use]
-    pub fn within(self, room: &FrameRoom) -> Self {
-        Self { room: Some(ArrivalRoom::of(room)), ..self }
+    pub fn within(self, budget: &FrameBudget) -> Self {
+        Self { budget: Some(FrameReservation::of(budget)), ..self }
     }
 
     /// Returns how many bytes wait for the socket.
@@ -169,7 +169,7 @@ impl<S> AuthenticatedFrames<S> {
             return Err(error.into());
         }
         let message_bytes = self.outgoing.len() - start;
-        // In a frame of its own.
+        // The size that the message would have in a frame of its own.
         let (bytes, max) =
             (head_bytes - LENGTH_BYTES + message_bytes, self.limits.outgoing_bytes_max);
         if bytes > max {
@@ -178,10 +178,10 @@ impl<S> AuthenticatedFrames<S> {
         }
         write_length(&mut self.outgoing[start..], message_bytes - LENGTH_BYTES);
         let collected_bytes = self.outgoing.len() - self.sealed_bytes - LENGTH_BYTES;
-        if start > before || collected_bytes <= ROOMLESS_BYTES_MAX.min(max) {
+        if start > before || collected_bytes <= SMALL_FRAME_BYTES_MAX.min(max) {
             return Ok(());
         }
-        // It begins the next frame: the head of that goes before it.
+        // The message starts the next frame, so insert that frame's head before it.
         self.seal(start)?;
         self.outgoing.put_bytes(0, head_bytes);
         self.outgoing.copy_within(start..start + message_bytes, start + head_bytes);
@@ -235,8 +235,8 @@ impl<S> AuthenticatedFrames<S> {
         if self.opened_bytes > 0 {
             return message;
         }
-        if let Some(room) = &mut self.room {
-            room.give_back();
+        if let Some(budget) = &mut self.budget {
+            budget.give_back();
         }
         // The capacity excludes what was consumed.
         if self.received.is_empty() && self.received.capacity().max(length) > RECEIVED_KEPT_BYTES {
@@ -279,8 +279,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AuthenticatedFrames<S> {
                     }
                 }
                 Ok(Some(length)) => {
-                    let room = self.room.as_mut().map(|room| room.poll(cx, length));
-                    if let Err(Overdue) = ready!(room.unwrap_or(Poll::Ready(Ok(())))) {
+                    let budget = self.budget.as_mut().map(|budget| budget.poll(cx, length));
+                    if let Err(Overdue) = ready!(budget.unwrap_or(Poll::Ready(Ok(())))) {
                         return Poll::Ready(Some(Err(FrameError::Unfinished)));
                     }
                     LENGTH_BYTES + length - self.received.len()
@@ -303,7 +303,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AuthenticatedFrames<S> {
         Poll::Ready(Some(self.take(decode)))
     }
 
-    /// Ready when there is room for another message.
+    /// Ready when the write buffer can take another message.
     pub(super) fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), FrameError>> {
         while self.outgoing.len() >= WRITE_BACKPRESSURE_BYTES {
             ready!(self.poll_write_some(cx))?;
@@ -385,11 +385,12 @@ mod tests {
     const LONG: u32 = 60_000;
     const SOON: std::time::Duration = std::time::Duration::from_secs(1);
 
-    /// A server's end of a connection that has received `bytes` of a frame that takes `length`.
-    async fn received(room: &FrameRoom, length: u32, bytes: usize) -> (Server, DuplexStream) {
+    /// Returns the server's end of a connection that has received `bytes` of a frame of `length`
+    /// bytes.
+    async fn received(budget: &FrameBudget, length: u32, bytes: usize) -> (Server, DuplexStream) {
         let (near, mut far) = duplex(1 << 20);
         let limits = FrameLimits { incoming_bytes_max: 1 << 20, outgoing_bytes_max: 1 };
-        let frames = AuthenticatedFrames::new(near, PassThrough::new(), limits).within(room);
+        let frames = AuthenticatedFrames::new(near, PassThrough::new(), limits).within(budget);
         far.write_all(&length.to_be_bytes()).await.expect("sent");
         // One message, which fills the frame.
         far.write_all(&(length - LENGTH_BYTES as u32).to_be_bytes()).await.expect("sent");
@@ -407,38 +408,38 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_frame_that_never_ends_takes_the_room_of_others_for_a_while_only() {
-        let room = FrameRoom::exactly(100_000);
-        let (mut endless, _far) = received(&room, LONG, 1_000).await;
+    async fn an_incomplete_frame_holds_its_permits_only_until_its_deadline() {
+        let budget = FrameBudget::exactly(100_000);
+        let (mut endless, _far) = received(&budget, LONG, 1_000).await;
         assert!(timeout(SOON, endless.next()).await.is_err(), "it goes on");
-        let (mut short, _far) = received(&room, 100, 100).await;
-        short.next().await.expect("it needs no room");
-        let (mut long, _far) = received(&room, LONG, LONG as usize).await;
-        assert!(timeout(SOON, long.next()).await.is_err(), "there is no room");
+        let (mut short, _far) = received(&budget, 100, 100).await;
+        short.next().await.expect("it needs no permits");
+        let (mut long, _far) = received(&budget, LONG, LONG as usize).await;
+        assert!(timeout(SOON, long.next()).await.is_err(), "the budget is used up");
         assert!(long.0.received.len() < 2 * READ_BYTES, "it is not read either");
         assert!(matches!(endless.next().await, Err(FrameError::Unfinished)));
         drop(endless);
-        long.next().await.expect("there is room now");
+        long.next().await.expect("the permits were released");
         assert!(long.0.received.capacity() <= RECEIVED_KEPT_BYTES);
-        assert_eq!(room.free_units(), FrameRoom::exactly(100_000).free_units());
+        assert_eq!(budget.free_units(), FrameBudget::exactly(100_000).free_units());
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_receive_buffer_is_bounded_by_what_arrived_and_freed_when_idle() {
-        let room = FrameRoom::exactly(1 << 20);
+        let budget = FrameBudget::exactly(1 << 20);
         for bytes in [8, 20_000, 100_000] {
-            let (mut server, _far) = received(&room, 1 << 20, bytes).await;
+            let (mut server, _far) = received(&budget, 1 << 20, bytes).await;
             assert!(timeout(SOON, server.next()).await.is_err(), "it is incomplete");
             assert!(server.0.received.capacity() <= 2 * RESERVED_BYTES_MAX, "{bytes}");
         }
         for bytes in (100_000..1 << 20).step_by(79_193) {
-            let (mut server, _far) = received(&room, 1 << 20, bytes).await;
+            let (mut server, _far) = received(&budget, 1 << 20, bytes).await;
             assert!(timeout(SOON, server.next()).await.is_err(), "it is incomplete");
             let limit = (9 * bytes).min(LENGTH_BYTES + (1 << 20) + READ_BYTES);
             assert!(server.0.received.capacity() <= limit, "{bytes}");
         }
         for length in (40_000..1_000_000).step_by(7_919) {
-            let (mut server, _far) = received(&room, length, length as usize).await;
+            let (mut server, _far) = received(&budget, length, length as usize).await;
             server.next().await.expect("it is complete");
             assert!(!server.0.received.try_reclaim(RECEIVED_KEPT_BYTES + 1), "{length}");
         }
@@ -490,14 +491,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_that_leave_together_share_a_frame_that_needs_no_room() {
+    async fn messages_sent_together_share_a_small_frame() {
         assert_eq!(sent(&[1, 2, 3]).await, [3 * LENGTH_BYTES + 6]);
         assert_eq!(sent(&[]).await, [0; 0]);
         let frames = sent(&[100; 1_000]).await;
         assert_eq!(frames.iter().sum::<usize>(), 1_000 * (LENGTH_BYTES + 100));
-        assert!(frames.iter().all(|bytes| *bytes <= ROOMLESS_BYTES_MAX), "{frames:?}");
+        assert!(frames.iter().all(|bytes| *bytes <= SMALL_FRAME_BYTES_MAX), "{frames:?}");
         assert!(frames.len() < 10, "{frames:?}");
-        let long = 2 * ROOMLESS_BYTES_MAX;
+        let long = 2 * SMALL_FRAME_BYTES_MAX;
         let alone = long + LENGTH_BYTES;
         assert_eq!(
             sent(&[1, long, 1, long]).await,

@@ -8,22 +8,21 @@ use tokio::time::timeout;
 
 use super::frame_authenticator::{CallerAuthenticator, FrameAuthenticator};
 use super::handshake::{
-    HandshakeError, HandshakeResponse, Hello, PROTOCOL_VERSION, Presence, Proof, body_of,
+    HandshakeError, HandshakeResponse, Hello, NodeInfo, PROTOCOL_VERSION, Proof, body_of,
     decode_handshake_response, encode, receive,
 };
 use crate::auth::session::{FrameSigner, ResponseMac, Transcript, verify_server_proof};
 use crate::auth::{AmzDate, Signature, Signer};
 use crate::clock;
 
-/// Sends `hello`, which must be a signed one, proves that this side has its key's secret, and
-/// checks that the other end has it too. Returns who is there and how far its state is, and the
-/// authenticator for the frames.
+/// Sends `hello`, which must be a signed one, and performs mutual authentication. Returns the
+/// node's identity and replicated time, and the authenticator for the frames.
 pub async fn greet_signed<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
     hello: &Hello,
     credentials: Arc<Signer>,
     wait: Duration,
-) -> Result<(Presence, FrameAuthenticator), HandshakeError> {
+) -> Result<(NodeInfo, FrameAuthenticator), HandshakeError> {
     greet_signed_in(PROTOCOL_VERSION, socket, hello, credentials, wait).await
 }
 
@@ -34,7 +33,7 @@ pub(super) async fn greet_signed_in<S: AsyncRead + AsyncWrite + Unpin>(
     hello: &Hello,
     credentials: Arc<Signer>,
     wait: Duration,
-) -> Result<(Presence, FrameAuthenticator), HandshakeError> {
+) -> Result<(NodeInfo, FrameAuthenticator), HandshakeError> {
     let exchange = async {
         let hello = encode(version, hello);
         socket.write_all(&hello).await?;
@@ -43,9 +42,9 @@ pub(super) async fn greet_signed_in<S: AsyncRead + AsyncWrite + Unpin>(
         if challenge.version > version {
             return Err(HandshakeError::UnknownVersion { version: challenge.version });
         }
-        let presence = match decode_handshake_response(&challenge.body)? {
-            HandshakeResponse::Challenge { presence, .. } if challenge.version == version => {
-                presence
+        let node_info = match decode_handshake_response(&challenge.body)? {
+            HandshakeResponse::Challenge { node_info, .. } if challenge.version == version => {
+                node_info
             }
             HandshakeResponse::Refused(refusal) => return Err(HandshakeError::Refused(refusal)),
             // A node that accepts the connection without a proof must not receive the requests.
@@ -77,7 +76,7 @@ pub(super) async fn greet_signed_in<S: AsyncRead + AsyncWrite + Unpin>(
         }
         let responses = ResponseMac::new(&key, &channel);
         let authenticator = CallerAuthenticator::new(credentials, signer, responses, version);
-        Ok((presence, FrameAuthenticator::Caller(Box::new(authenticator))))
+        Ok((node_info, FrameAuthenticator::Caller(Box::new(authenticator))))
     };
     timeout(wait, exchange).await.unwrap_or(Err(HandshakeError::Timeout))
 }

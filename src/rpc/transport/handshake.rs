@@ -1,19 +1,19 @@
-//! The handshake: one exchange before the first frame, in which both ends say and prove who they
-//! are.
+//! The handshake: one exchange before the first frame, in which both ends identify and authenticate
+//! themselves.
 //!
 //! ```text
 //!   0        8         10       12
 //!   | magic  | version | length | body, in postcard ... |
 //!
 //!   client                                     server
-//!   Hello: key id or node, nonce  ---------->
+//!   Hello: key ID or node, nonce  ---------->
 //!                                 <----------  Challenge: node, replicated time, nonce
 //!   Proof: date, signature        ---------->
 //!                                 <----------  Confirmed: MAC
 //! ```
 //!
-//! Both ends hash the bytes of the hello and the challenge into the channel's id, and the signature
-//! and the MAC cover that id ([`auth::session`](crate::auth::session)). Each side thereby learns
+//! Both ends hash the bytes of the hello and the challenge into the channel ID, and the signature
+//! and the MAC cover that ID ([`auth::session`](crate::auth::session)). Each side thereby learns
 //! that the other has the secret and received the same bytes. A node without authentication
 //! responds to an unsigned hello with `HandshakeResponse::Welcome` instead.
 //!
@@ -90,42 +90,42 @@ impl Lane {
     }
 }
 
-/// What the client's side says about itself. Append only.
+/// The first message of the connecting side, with which it identifies itself. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Hello {
     /// A client.
     Client {
-        /// The cluster to reach; none = any.
+        /// The expected cluster. `None` accepts any.
         cluster_id: Option<ClusterId>,
     },
     /// Another node, without authentication.
     Peer(PeerHello),
     /// A client with a key.
     SignedClient {
-        /// The cluster to reach; none = any with this name.
+        /// The expected cluster. `None` accepts any with this name.
         cluster_id: Option<ClusterId>,
         /// The cluster's name, which the signatures cover.
         cluster_name: String,
         /// The key that it will sign with.
         access_key_id: String,
-        /// Drawn for this connection.
+        /// A random value for this connection.
         nonce: [u8; 32],
     },
     /// Another node that has the cluster's peer secret.
     SignedPeer {
-        /// Who it is.
+        /// Its identity.
         peer: PeerHello,
         /// The cluster's name.
         cluster_name: String,
-        /// The id of the peer secret that it will sign with.
+        /// The ID of the peer secret that it will sign with.
         access_key_id: String,
-        /// Drawn for this connection.
+        /// A random value for this connection.
         nonce: [u8; 32],
     },
 }
 
 impl Hello {
-    /// Returns what a node says about itself, if the caller is a node.
+    /// Returns the caller's node identity, if the caller is a node.
     pub fn peer(&self) -> Option<&PeerHello> {
         match self {
             Self::Peer(peer) | Self::SignedPeer { peer, .. } => Some(peer),
@@ -143,41 +143,41 @@ pub struct Proof {
     pub signature: [u8; 32],
 }
 
-/// What a node says about itself to another node.
+/// The identity with which a node connects to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerHello {
     /// Its cluster.
     pub cluster_id: ClusterId,
-    /// Its id.
+    /// Its node ID.
     pub node_id: NodeId,
-    /// The random number drawn when its data directory was created. It distinguishes a wiped node
-    /// from its predecessor.
+    /// The random number generated when its data directory was created. It distinguishes a wiped
+    /// node from its predecessor.
     pub incarnation: u128,
     /// The claim of its start. It reveals a data directory that was copied or restored.
     pub claim: StartClaim,
     /// The node that it wants to reach.
     pub expected_node_id: NodeId,
-    /// What the connection is for.
+    /// The kind of traffic that the connection carries.
     pub lane: Lane,
 }
 
-/// What the accepting node says about itself.
+/// The identity of the accepting node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     /// Its cluster.
     pub cluster_id: ClusterId,
-    /// Its id.
+    /// Its node ID.
     pub node_id: NodeId,
-    /// The random number drawn when its data directory was created.
+    /// The random number generated when its data directory was created.
     pub incarnation: u128,
     /// The claim of its start. Clients ignore it.
     pub claim: StartClaim,
 }
 
-/// The identity of the accepting node, and how far its state was at that moment.
+/// The identity of the accepting node, and its replicated time at the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Presence {
-    /// Who it is.
+pub struct NodeInfo {
+    /// Its identity.
     pub identity: Identity,
     /// The replicated time that the node had applied, in milliseconds; 0 where it is not needed. A
     /// client that begins a session later uses this time as its beginning
@@ -185,7 +185,7 @@ pub struct Presence {
     pub time_ms: u64,
 }
 
-impl From<Identity> for Presence {
+impl From<Identity> for NodeInfo {
     fn from(identity: Identity) -> Self {
         Self { identity, time_ms: 0 }
     }
@@ -195,14 +195,14 @@ impl From<Identity> for Presence {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HandshakeResponse {
     /// Frames may follow.
-    Welcome(Presence),
+    Welcome(NodeInfo),
     /// The connection is refused and will be closed.
     Refused(Refusal),
     /// The client must prove that it has the secret of the key that it named.
     Challenge {
-        /// Who asks.
-        presence: Presence,
-        /// Drawn for this connection.
+        /// The node's identity and replicated time.
+        node_info: NodeInfo,
+        /// A random value for this connection.
         nonce: [u8; 32],
     },
     /// The proof is correct, and the node proves itself in return. Frames may follow.
@@ -218,19 +218,19 @@ pub enum HandshakeError {
     /// The socket failed or was closed.
     #[error("the connection broke during the handshake: {0}")]
     Socket(#[from] io::Error),
-    /// It took too long.
+    /// The handshake timed out.
     #[error("the other end did not complete the handshake in time")]
     Timeout,
-    /// Something else speaks there.
+    /// The other end uses another protocol.
     #[error("the other end does not speak chainfire's protocol; check the address and the port")]
     NotChainfire,
-    /// TLS, where none is spoken.
+    /// The other end uses TLS, and this end does not.
     #[error(
         "the other end speaks TLS and this end does not; set both up for it, or neither \
          (docs/operations/secure.md, TLS)"
     )]
     TlsUnexpected,
-    /// TLS was not set up.
+    /// The TLS handshake failed.
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// The other end speaks an unknown version of the protocol.
@@ -269,7 +269,7 @@ pub(super) fn encode<T: Serialize>(version: u16, body: &T) -> Vec<u8> {
     bytes.extend_from_slice(&MAGIC);
     bytes.extend_from_slice(&version.to_be_bytes());
     bytes.extend_from_slice(&[0; 2]);
-    encode_into(body, &mut bytes).expect("a buffer takes every byte and no field refuses");
+    encode_into(body, &mut bytes).expect("writing to a buffer cannot fail");
     let length = u16::try_from(bytes.len() - HEADER_BYTES).expect("a handshake is short");
     bytes[HEADER_BYTES - 2..HEADER_BYTES].copy_from_slice(&length.to_be_bytes());
     bytes.into()
@@ -285,7 +285,7 @@ pub fn encode_handshake_response(reply: &HandshakeResponse) -> Vec<u8> {
     encode(PROTOCOL_VERSION, reply)
 }
 
-/// Reads the body of a hello.
+/// Decodes the body of a hello.
 pub fn decode_hello(body: &[u8]) -> Result<Hello, CodecError> {
     decode(body)
 }
@@ -295,12 +295,12 @@ pub fn encode_proof(proof: &Proof) -> Vec<u8> {
     encode(PROTOCOL_VERSION, proof)
 }
 
-/// Reads the body of a proof.
+/// Decodes the body of a proof.
 pub fn decode_proof(body: &[u8]) -> Result<Proof, CodecError> {
     decode(body)
 }
 
-/// Reads the body of a reply.
+/// Decodes the body of a response.
 pub fn decode_handshake_response(body: &[u8]) -> Result<HandshakeResponse, CodecError> {
     decode(body)
 }
@@ -346,12 +346,12 @@ pub(super) async fn receive<S: AsyncRead + Unpin>(
     Ok(Received { version, body })
 }
 
-/// Performs the client's side of the handshake without authentication. Returns who is there.
+/// Performs the client's side of the handshake without authentication. Returns the node's identity.
 pub async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
     hello: &Hello,
     wait: Duration,
-) -> Result<Presence, HandshakeError> {
+) -> Result<NodeInfo, HandshakeError> {
     greet_in(PROTOCOL_VERSION, socket, hello, wait).await
 }
 
@@ -361,7 +361,7 @@ pub(super) async fn greet_in<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut S,
     hello: &Hello,
     wait: Duration,
-) -> Result<Presence, HandshakeError> {
+) -> Result<NodeInfo, HandshakeError> {
     let exchange = async {
         socket.write_all(&encode(version, hello)).await?;
         socket.flush().await?;
@@ -370,7 +370,7 @@ pub(super) async fn greet_in<S: AsyncRead + AsyncWrite + Unpin>(
             return Err(HandshakeError::UnknownVersion { version: reply.version });
         }
         match decode_handshake_response(&reply.body)? {
-            HandshakeResponse::Welcome(presence) => Ok(presence),
+            HandshakeResponse::Welcome(node_info) => Ok(node_info),
             HandshakeResponse::Refused(refusal) => Err(HandshakeError::Refused(refusal)),
             HandshakeResponse::Challenge { .. } | HandshakeResponse::Confirmed { .. } => {
                 Err(HandshakeError::OutOfTurn)

@@ -27,11 +27,11 @@ fn the_bytes_of_a_hello_never_change() {
 #[test]
 fn the_bytes_of_a_reply_never_change() {
     let identity = Identity { cluster_id: CLUSTER, node_id: 3, incarnation: 5, claim: CLAIM };
-    let presence = Presence { identity, time_ms: 300 };
+    let node_info = NodeInfo { identity, time_ms: 300 };
     let name = |name: &str| name.to_owned();
     let cases: [(HandshakeResponse, &[u8]); 17] = [
         (
-            HandshakeResponse::Welcome(presence),
+            HandshakeResponse::Welcome(node_info),
             b"\x00\x11\x00\x82\x02\x03\x05\x06\x09\x08\0\0\0\0\0\0\0\xac\x02",
         ),
         (
@@ -113,8 +113,8 @@ fn the_bytes_of_a_signed_handshake_never_change() {
         [&b"\x03\x82\x02\x01\xac\x02"[..], CLAIM_BYTES, b"\x02\x02\x01c\x02@p", &nonce].concat();
     assert_eq!(body_of(&peer), expected);
     let identity = Identity { cluster_id: CLUSTER, node_id: 3, incarnation: 5, claim: CLAIM };
-    let presence = Presence { identity, time_ms: 300 };
-    let challenge = encode_handshake_response(&HandshakeResponse::Challenge { presence, nonce });
+    let node_info = NodeInfo { identity, time_ms: 300 };
+    let challenge = encode_handshake_response(&HandshakeResponse::Challenge { node_info, nonce });
     assert_eq!(
         body_of(&challenge),
         [&b"\x02\x82\x02\x03\x05"[..], CLAIM_BYTES, b"\xac\x02", &nonce].concat()
@@ -130,7 +130,7 @@ async fn the_first_wrong_byte_ends_a_handshake() {
     // After these bytes the other end stays connected and silent.
     for bytes in [&b"G"[..], b"\x93CHFIRE\r", b"\0\0\0\0"] {
         let (mut near, mut far) = tokio::io::duplex(64);
-        far.write_all(bytes).await.expect("there is room");
+        far.write_all(bytes).await.expect("the pipe is not full");
         let received = receive(&mut near).await;
         assert!(matches!(received, Err(HandshakeError::NotChainfire)), "{bytes:?}");
     }
@@ -139,14 +139,14 @@ async fn the_first_wrong_byte_ends_a_handshake() {
 #[tokio::test]
 async fn tls_is_known_by_its_first_byte() {
     let (mut near, mut far) = tokio::io::duplex(64);
-    far.write_all(b"\x16\x03\x01\x02").await.expect("there is room");
+    far.write_all(b"\x16\x03\x01\x02").await.expect("the pipe is not full");
     assert!(matches!(receive(&mut near).await, Err(HandshakeError::TlsUnexpected)));
 }
 
 #[tokio::test]
 async fn a_long_handshake_is_refused_from_its_header() {
     let (mut near, mut far) = tokio::io::duplex(64);
-    far.write_all(b"\x93CHFIRE\n\x00\x01\xff\xff").await.expect("there is room");
+    far.write_all(b"\x93CHFIRE\n\x00\x01\xff\xff").await.expect("the pipe is not full");
     let received = receive(&mut near).await;
     assert!(matches!(received, Err(HandshakeError::TooLong { bytes: 0xffff })));
 }

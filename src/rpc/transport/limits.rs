@@ -1,4 +1,4 @@
-//! The limits on sizes and times of a connection, and how they relate.
+//! The size limits and timeouts of a connection, and the relations between them.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::types::limits::{
     TXN_ANSWER_BYTES_MAX,
 };
 
-/// Most bytes that either side reads before the handshake has succeeded.
+/// Maximum number of bytes that either side reads before the handshake has succeeded.
 pub const HANDSHAKE_BYTES_MAX: usize = 4 * 1_024;
 
 /// How long a connection may take from being accepted to the end of its handshake.
@@ -16,24 +16,26 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a client or a node waits for a connection by default, including the handshake.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Longest frame from a client, in bytes.
+/// Maximum size of a frame from a client, in bytes.
 pub const REQUEST_FRAME_BYTES_MAX: usize = REQUEST_BYTES_MAX + ENVELOPE_BYTES_MAX;
 
-/// Longest frame to a client, in bytes. The longest response is one change of a watched key with
-/// what was there before: two pairs, each as large as a request may be.
-pub const ANSWER_FRAME_BYTES_MAX: usize = 2 * REQUEST_BYTES_CEILING + ENVELOPE_BYTES_MAX;
+/// Maximum size of a frame to a client, in bytes. The largest response is a watch event with its
+/// previous pair: two pairs, each as large as a request may be.
+pub const RESPONSE_FRAME_BYTES_MAX: usize = 2 * REQUEST_BYTES_CEILING + ENVELOPE_BYTES_MAX;
 
-/// Longest frame between nodes except for snapshots, in bytes: a batch of log entries, or a
-/// forwarded request and its response.
+/// Maximum size of a frame between nodes, except for snapshots, in bytes. It holds a batch of log
+/// entries, or a forwarded request or its response.
 pub const PEER_FRAME_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
-/// Most bytes of log entries in one append. One entry is always sent, whatever its size.
+/// Maximum size of the log entries in one append, in bytes. One entry is always sent, whatever its
+/// size.
 pub const APPEND_BYTES_MAX: usize = 4 * 1_024 * 1_024;
 
-/// Largest piece of a snapshot in one message, in bytes.
+/// Maximum size of a snapshot chunk in one message, in bytes.
 pub const SNAPSHOT_CHUNK_BYTES_MAX: usize = 1_024 * 1_024;
 
-/// Longest frame on the snapshot lane, in bytes. A piece of a stream has at least one whole record.
+/// Maximum size of a frame on the snapshot lane, in bytes. A piece of a stream has at least one
+/// whole record.
 pub const SNAPSHOT_FRAME_BYTES_MAX: usize =
     REQUEST_BYTES_CEILING + SNAPSHOT_CHUNK_BYTES_MAX + ENVELOPE_BYTES_MAX;
 
@@ -61,21 +63,21 @@ pub const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// of several years.
 pub const DEADLINE_MAX: Duration = Duration::from_secs(3_600);
 
-/// How long data sent to another node may stay unacknowledged by its system before the connection
-/// is replaced. It applies to lanes whose calls need nothing but the other end's attention. After
-/// an outage a new connection works at once, whereas the old one waits for a retransmission, which
-/// comes later the longer the outage was.
+/// How long data sent to another node may stay unacknowledged before the connection is replaced
+/// (the TCP user timeout). It applies to lanes whose receiver never has a reason to stop reading.
+/// After an outage, a new connection works immediately, whereas the old one waits for a
+/// retransmission, whose backoff grows with the length of the outage.
 pub const PEER_UNACKNOWLEDGED_MAX: Duration = Duration::from_millis(1_500);
 
-/// How long the system of another node may take to accept a connection. Beyond this time TCP would
-/// wait for its second attempt, a second later; a new connection tries sooner. The limit is above
-/// the longest round trip and does not include slow name resolution.
+/// The timeout for the TCP handshake with another node. After this time, TCP would wait a full
+/// second to retransmit its SYN, and a new connection tries sooner. The limit is above the longest
+/// round trip, and does not include name resolution.
 pub const PEER_CONNECT_MAX: Duration = Duration::from_millis(700);
 
-/// Most calls in flight on one client connection. Further calls wait.
+/// Maximum number of calls in flight on one client connection. Further calls wait.
 pub const CLIENT_IN_FLIGHT_MAX: usize = 4_096;
 
-/// Most calls that wait to be written on one client connection.
+/// Maximum number of calls that wait to be written on one client connection.
 pub const CLIENT_PENDING_MAX: usize = 1_024;
 
 const _: () = {
@@ -83,7 +85,7 @@ const _: () = {
     assert!(TXN_ANSWER_BYTES_MAX <= ANSWER_BYTES_MAX);
     // The budget of a response counts its pairs as they are encoded; the operations of a transaction
     // need a few bytes more each.
-    assert!(ANSWER_BYTES_MAX + ENVELOPE_BYTES_MAX <= ANSWER_FRAME_BYTES_MAX);
+    assert!(ANSWER_BYTES_MAX + ENVELOPE_BYTES_MAX <= RESPONSE_FRAME_BYTES_MAX);
     assert!(APPEND_BYTES_MAX + REQUEST_BYTES_CEILING + ENVELOPE_BYTES_MAX < PEER_FRAME_BYTES_MAX);
     assert!(2 * TXN_ANSWER_BYTES_MAX + ENVELOPE_BYTES_MAX < PEER_FRAME_BYTES_MAX);
     assert!(PEER_FRAME_BYTES_MAX < u32::MAX as usize, "a frame's length is 32 bits");

@@ -25,7 +25,7 @@ use super::deadline;
 use super::frames::{AuthenticatedFrames, FrameError};
 use crate::rpc::message::ServiceRequest;
 
-/// From the side that calls.
+/// A message from the client's side.
 #[derive(Serialize, Deserialize)]
 enum RequestFrame<M> {
     /// A call.
@@ -44,10 +44,10 @@ enum RequestFrame<M> {
     },
 }
 
-/// From the side that answers.
+/// A message from the server's side.
 #[derive(Serialize, Deserialize)]
 enum ResponseFrame<M> {
-    /// An answer.
+    /// A response.
     OperationResponse {
         /// The call's number.
         id: u64,
@@ -58,14 +58,14 @@ enum ResponseFrame<M> {
     Failed {
         /// The call's number.
         id: u64,
-        /// Why.
+        /// The kind of failure.
         failure: Failure,
-        /// For people.
+        /// A human-readable description.
         detail: String,
     },
 }
 
-/// Why a call has no answer.
+/// Why a call has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Failure {
     /// The handler failed.
@@ -104,7 +104,8 @@ pub trait WireMessage: Sized {
     fn encode(&self, out: &mut BytesMut) -> Result<(), CodecError>;
     /// Decodes a message.
     fn decode(body: &[u8]) -> Result<Self, FrameError>;
-    /// Returns what to send when this message does not fit into a frame; none = sending fails.
+    /// Returns what to send instead if this message does not fit into a frame. With `None`, the
+    /// send fails.
     fn when_too_long(&self, error: &FrameError) -> Option<Self>;
 }
 
@@ -212,19 +213,20 @@ pub fn decode_response<M: Serialize + DeserializeOwned>(
 #[derive(Debug)]
 pub struct MessageTransport<S, Incoming, Outgoing> {
     frames: AuthenticatedFrames<S>,
-    /// An unsupported call that has no response yet. Nothing is read until there is room for one.
+    /// An unsupported call that has no response yet. Nothing is read until the write buffer can
+    /// take that response.
     unsupported: Option<u64>,
     messages: PhantomData<fn(Outgoing) -> Incoming>,
 }
 
-/// The calling side.
+/// The client's side.
 pub type ClientTransport<S, Req, Resp> = MessageTransport<S, Response<Resp>, ClientMessage<Req>>;
 
-/// The answering side.
+/// The server's side.
 pub type ServerTransport<S, Req, Resp> = MessageTransport<S, ClientMessage<Req>, Response<Resp>>;
 
 impl<S, Incoming, Outgoing> MessageTransport<S, Incoming, Outgoing> {
-    /// Messages over `frames`.
+    /// Creates a transport over `frames`.
     pub fn new(frames: AuthenticatedFrames<S>) -> Self {
         Self { frames, unsupported: None, messages: PhantomData }
     }

@@ -1,4 +1,4 @@
-//! The bytes of calls and responses, and their way over a connection.
+//! The encoding of calls and responses, and their transport over a connection.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::rpc::transport::frames::frame_of;
 use crate::rpc::transport::{FrameLimits, PassThrough, call_context, remaining};
 use crate::types::RequestError;
 
-/// What the tests call.
+/// A minimal service whose requests and responses are strings.
 impl ServiceRequest for String {
     type Response = String;
     const METHODS: &'static [Method] = &[Method { name: "say", effect: Effect::Reads }];
@@ -95,16 +95,16 @@ fn an_absurd_deadline_from_the_wire_is_clamped() {
 }
 
 #[tokio::test]
-async fn calls_and_answers_cross_a_connection() {
+async fn calls_and_responses_cross_a_connection() {
     // The pipe is smaller than one frame, so frames arrive in pieces.
     let (near, far) = duplex(10);
     let (mut caller, mut responder): (Caller, Responder) = (transport(near), transport(far));
-    let asking = async {
+    let calling = async {
         for id in 0..100 {
             caller.feed(call(id, &"x".repeat(id as usize))).await.expect("sent");
         }
         SinkExt::<ClientMessage<String>>::flush(&mut caller).await.expect("flushed");
-        caller.next().await.expect("an answer").expect("a good answer")
+        caller.next().await.expect("a response").expect("a successful response")
     };
     let responding = async {
         for id in 0..100 {
@@ -115,7 +115,7 @@ async fn calls_and_answers_cross_a_connection() {
         }
         responder.send(Response { request_id: 99, message: Ok("done".to_owned()) }).await
     };
-    let (response, sent) = tokio::join!(asking, responding);
+    let (response, sent) = tokio::join!(calling, responding);
     sent.expect("sent");
     assert_eq!(response.message, Ok("done".to_owned()));
 }
@@ -123,19 +123,19 @@ async fn calls_and_answers_cross_a_connection() {
 #[tokio::test]
 async fn an_announced_4_gib_frame_is_refused_from_its_length() {
     let (mut near, far) = duplex(64);
-    near.write_all(&[0xff; 4]).await.expect("there is room");
+    near.write_all(&[0xff; 4]).await.expect("the pipe is not full");
     let mut responder: Responder = transport(far);
     let error = responder.next().await.expect("an item").expect_err("an error");
     assert!(matches!(error, FrameError::TooLong { bytes: 0xffff_ffff, max: 1_024 }));
 }
 
 #[tokio::test]
-async fn a_frame_cut_in_the_middle_is_an_error_and_between_frames_the_end() {
+async fn eof_is_an_error_inside_a_frame_but_not_between_frames() {
     for (bytes, cut) in
         [(&b"\x00\x00\x00\x03\x01\x00"[..], true), (b"\x00\x00", true), (b"", false)]
     {
         let (mut near, far) = duplex(64);
-        near.write_all(bytes).await.expect("there is room");
+        near.write_all(bytes).await.expect("the pipe is not full");
         drop(near);
         let mut responder: Responder = transport(far);
         match responder.next().await {
@@ -152,7 +152,7 @@ async fn a_frame_cut_in_the_middle_is_an_error_and_between_frames_the_end() {
 #[tokio::test]
 async fn trailing_bytes_in_a_frame_are_refused() {
     let (mut near, far) = duplex(64);
-    near.write_all(&frame_of(b"\x01\x00\x00")).await.expect("there is room");
+    near.write_all(&frame_of(b"\x01\x00\x00")).await.expect("the pipe is not full");
     let mut responder: Responder = transport(far);
     let error = responder.next().await.expect("an item").expect_err("an error");
     assert!(matches!(error, FrameError::Codec(CodecError::TrailingBytes { bytes: 1 })));
@@ -170,17 +170,17 @@ async fn a_call_that_does_not_fit_is_not_sent_and_the_next_one_is() {
 }
 
 #[tokio::test]
-async fn an_answer_that_does_not_fit_becomes_a_failure_and_the_connection_lives() {
+async fn an_oversized_response_fails_its_call_and_keeps_the_connection() {
     let (near, far) = duplex(4_096);
     let (mut caller, mut responder): (Caller, Responder) = (transport(near), transport(far));
     for (request_id, bytes) in [(1, 1_025), (2, 1)] {
         let message = Ok("x".repeat(bytes));
         responder.send(Response { request_id, message }).await.expect("sent");
     }
-    let first = caller.next().await.expect("open").expect("an answer");
+    let first = caller.next().await.expect("open").expect("a response");
     let error = first.message.expect_err("a failure");
     assert_eq!((first.request_id, error.kind), (1, io::ErrorKind::FileTooLarge));
-    let second = caller.next().await.expect("open").expect("an answer");
+    let second = caller.next().await.expect("open").expect("a response");
     assert_eq!(second.message, Ok("x".to_owned()));
 }
 
@@ -199,7 +199,7 @@ async fn a_peer_that_stops_reading_fails_the_connection_and_bounds_the_buffer() 
 }
 
 #[test]
-fn a_refused_frame_takes_no_place_in_the_sequence() -> Result<(), FrameError> {
+fn a_rejected_message_consumes_no_sequence_number() -> Result<(), FrameError> {
     let mut frames = AuthenticatedFrames::new((), PassThrough::new(), LIMITS);
     let message = Response { request_id: 1, message: Ok("x".repeat(2_000)) };
     frames.push(|out| message.encode(out)).expect_err("too long");

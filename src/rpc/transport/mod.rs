@@ -1,7 +1,7 @@
 //! The layers between a socket and tarpc.
 //!
 //! ```text
-//!   tarpc                calls, responses and cancellations, matched by id
+//!   tarpc                calls, responses and cancellations, matched by ID
 //!   MessageTransport     one message <-> one frame body, in postcard     (messages, codec)
 //!   AuthenticatedFrames  length, limit, authentication, buffers, stalls  (frames)
 //!   handshake            who is at the other end, before the first frame (handshake)
@@ -23,7 +23,7 @@ mod codec;
 mod connect;
 mod deadline;
 mod frame_authenticator;
-mod frame_room;
+mod frame_budget;
 mod frames;
 mod greet_signed;
 mod handshake;
@@ -44,14 +44,14 @@ pub use connect::{ConnectError, ConnectOptions, StoreConnection, connect_store};
 pub(in crate::rpc) use connect::{client_config, dial, is_refused};
 pub use deadline::{call_context, remaining, shorten};
 pub use frame_authenticator::{FrameAuthError, FrameAuthenticator, PassThrough, SessionKeys};
-pub use frame_room::FrameRoom;
+pub use frame_budget::FrameBudget;
 #[cfg(test)]
 pub(in crate::rpc) use frames::frame_of;
 pub use frames::{AuthenticatedFrames, FrameError, FrameLimits};
 pub use greet_signed::greet_signed;
 pub use handshake::{
-    HandshakeError, HandshakeResponse, Hello, Identity, Lane, PROTOCOL_VERSION, PeerHello,
-    Presence, Proof, decode_handshake_response, decode_hello, decode_proof,
+    HandshakeError, HandshakeResponse, Hello, Identity, Lane, NodeInfo, PROTOCOL_VERSION,
+    PeerHello, Proof, decode_handshake_response, decode_hello, decode_proof,
     encode_handshake_response, encode_hello, encode_proof, greet,
 };
 pub use messages::{

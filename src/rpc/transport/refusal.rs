@@ -1,4 +1,4 @@
-//! Why a node refuses a connection, in words that say what to do.
+//! The reasons for which a node refuses a connection. Each message includes the remedy.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,13 +8,13 @@ use crate::types::{ClusterId, NodeId};
 /// Why a connection was refused. Append only.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// Another cluster lives here.
+    /// The node belongs to another cluster.
     #[error(
         "the node belongs to cluster {actual}, not {asked}; check the address, and that all members \
          were created or restored with the same member list, token and snapshot"
     )]
     WrongCluster {
-        /// The cluster asked for.
+        /// The cluster that the caller expected.
         asked: ClusterId,
         /// The node's cluster.
         actual: ClusterId,
@@ -25,20 +25,20 @@ pub enum Refusal {
         /// The newest version the node speaks.
         newest: u16,
     },
-    /// Another node lives here.
+    /// Another node is at this address.
     #[error("node {actual} is there, not node {expected}; check the addresses of the members")]
     NotThatNode {
-        /// The node asked for.
+        /// The node that the caller expected.
         expected: NodeId,
-        /// The node that is there.
+        /// The node at this address.
         actual: NodeId,
     },
-    /// The connecting node has another data directory than the one known under its id.
+    /// The connecting node has another data directory than the one known under its ID.
     #[error(
         "node {node_id} is known with another data directory; a node that lost its data is a new one: if a healthy majority has the data, remove it with 'chainfire member remove {node_id}', move its directory aside and start it with --join"
     )]
     OtherIncarnation {
-        /// The id.
+        /// The node ID.
         node_id: NodeId,
     },
     /// A client connected to the port for peers.
@@ -47,18 +47,18 @@ pub enum Refusal {
     /// A peer connected to the port for clients.
     #[error("this is the port for clients; use the node's peer address")]
     ClientsOnly,
-    /// The caller has as many connections as it may have beside those of others.
+    /// The caller has reached its share of the node's connections.
     #[error(
         "this caller has {held} connections to the node, and as many as it takes; close some or use another node"
     )]
     Full {
-        /// How many it has.
+        /// The number of connections that it has.
         held: u64,
     },
     /// The hello was not understood.
     #[error("the node did not understand the handshake")]
     Malformed,
-    /// An unsigned hello.
+    /// The hello is unsigned, but the node requires authentication.
     #[error(
         "the node wants signed requests and none were offered; give credentials (--credentials FILE)"
     )]
@@ -78,7 +78,7 @@ pub enum Refusal {
         "RequestTimeTooSkewed: this machine's clock and the node's are {skew_seconds} s apart, at most 900 s are allowed; set the clock"
     )]
     RequestTimeTooSkewed {
-        /// How far.
+        /// The difference, in seconds.
         skew_seconds: u64,
     },
     /// The credentials belong to a cluster with another name.
@@ -102,25 +102,25 @@ pub enum Refusal {
     /// continue.
     #[error("{}", stale_start(*node_id, *counter))]
     StaleStart {
-        /// The id.
+        /// The node ID.
         node_id: NodeId,
         /// The counter of the start that was accepted last.
         counter: u64,
     },
-    /// The certificate that the caller showed is not that of the node that it says it is.
+    /// The caller's certificate is not valid for the node that it claims to be.
     #[error(
         "node {node_id} is known at {address}, and the certificate that was shown is not for that host; give the node a certificate that names it (subjectAltName)"
     )]
     OtherCertificate {
-        /// The node's id.
+        /// The node ID.
         node_id: NodeId,
-        /// Where the cluster knows it.
+        /// The node's address in the membership.
         address: String,
     },
 }
 
 impl Refusal {
-    /// Returns whether the same hello may be accepted later without anybody changing something.
+    /// Returns whether the refusal is transient, so that the same hello may be accepted later.
     pub fn is_passing(&self) -> bool {
         match self {
             Self::Full { .. } | Self::NotReady => true,
@@ -142,7 +142,7 @@ impl Refusal {
         }
     }
 
-    /// In metrics and audit lines.
+    /// Returns its name in metrics and the audit log.
     pub fn name(&self) -> &'static str {
         match self {
             Self::WrongCluster { .. } | Self::WrongClusterName { .. } => "wrong_cluster",

@@ -1,7 +1,8 @@
-//! Why nodes turn a client's connections down, for the advice of the command line.
+//! Why nodes reject a client's connections, so that the command line can give advice.
 //!
-//! The client's `Failure::Unavailable` is released: it has only a text, and cannot get another
-//! field. So a client reports the typed cause here, where the command line looks it up.
+//! The client's `Failure::Unavailable` is a released variant that has only a text and cannot get
+//! another field. A client therefore reports the typed cause here, where the command line looks it
+//! up.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::{ConnectError, HandshakeError, Refusal};
 use crate::net::TlsError;
 
-/// A node was reached, and the handshake failed on settings. Waiting does not help.
+/// A node was reached, but the handshake failed because of the configuration. Retrying does not
+/// help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rejection {
     /// One end does not accept the other's credentials or certificate.
@@ -19,7 +21,8 @@ pub(crate) enum Rejection {
 }
 
 impl Rejection {
-    /// Returns none for an error that says nothing about the settings, such as a closed port.
+    /// Returns `None` for an error that says nothing about the configuration, such as a closed
+    /// port.
     pub(crate) fn of(error: &ConnectError) -> Option<Self> {
         let ConnectError::Handshake { source, .. } = error else { return None };
         match source {
@@ -41,7 +44,7 @@ impl Rejection {
     }
 }
 
-/// The rejections that are in force. Clones share them, so several clients can report to one.
+/// The current rejections. Clones share them, so several clients can report to one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rejections(Arc<Mutex<Known>>);
 

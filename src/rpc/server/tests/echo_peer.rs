@@ -1,4 +1,4 @@
-//! A peer that agrees with everything, or does what it is asked to.
+//! A stub peer that returns fixed responses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::rpc::transport::{FrameLimits, Guard, Hello, Identity, Lane, Refusal, 
 use crate::service::Admission;
 use crate::types::{LogId, OperationResponse, RequestError};
 
-/// See the module. An append with entries is never answered.
+/// The stub peer. It never responds to an append with entries.
 #[derive(Clone)]
 pub(super) struct EchoPeer {
     pub(super) counts: Arc<Counts>,

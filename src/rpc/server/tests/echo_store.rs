@@ -1,4 +1,4 @@
-//! A store that stores nothing: answers what it was asked, or does what the key says.
+//! A stub store that echoes its requests. Special keys make it block or panic.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,14 +29,14 @@ use crate::types::{
     RangeRequest, RangeResponse, RequestError, RequestId,
 };
 
-/// A write of this key is answered when the test opens the gate.
+/// A write of this key blocks until the test opens the gate.
 pub(super) const HOLD: &str = "hold";
 /// A write of this key panics.
 pub(super) const PANIC: &str = "panic";
-/// A write of this key is never answered.
+/// A write of this key blocks forever.
 pub(super) const NEVER: &str = "never";
 
-/// See the module.
+/// The stub store.
 #[derive(Clone)]
 pub(super) struct EchoStore {
     pub(super) gate: Arc<Semaphore>,
@@ -61,7 +61,7 @@ impl EchoStore {
     }
 }
 
-/// As many bytes as the limit says.
+/// Returns a value whose size in bytes is the request's limit.
 fn range(request: RangeRequest) -> RangeResponse {
     let value = vec![b'v'; usize::try_from(request.limit).expect("64 bits")];
     let kvs = vec![pair(request.range.key, value.into())];
@@ -93,7 +93,7 @@ impl Service for EchoStore {
     }
 }
 
-/// Lets every client in.
+/// Accepts every client.
 pub(super) struct EchoAcceptor {
     pub(super) guard: Option<Guard>,
     pub(super) service: EchoStore,
@@ -157,10 +157,10 @@ impl EchoServer {
 
     pub(super) async fn connect(&self) -> StoreConnection {
         let options = ConnectOptions::default();
-        soon(connect_store(&self.address, &options)).await.expect("let in")
+        soon(connect_store(&self.address, &options)).await.expect("accepted")
     }
 
-    /// A socket that was welcomed and has sent no frame.
+    /// Returns a socket that has completed the handshake and sent no frame.
     pub(super) async fn raw(&self) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).await.expect("listening");
         stream.write_all(&encode_hello(&Hello::Client { cluster_id: None })).await.expect("sent");
@@ -173,7 +173,7 @@ impl EchoServer {
     }
 }
 
-/// A write.
+/// Returns a put request.
 pub(super) fn write(key: &str, sequence: u64) -> WriteRequest {
     let client = ClientId(1);
     let request_id =
@@ -182,7 +182,7 @@ pub(super) fn write(key: &str, sequence: u64) -> WriteRequest {
     WriteRequest { request_id, operation: Operation::Put(put) }
 }
 
-/// A read whose answer has `bytes`.
+/// Returns a read whose response has a value of `bytes` bytes.
 pub(super) fn read(bytes: u64) -> RangeRequest {
     RangeRequest { limit: bytes, ..RangeRequest::new(KeyRange::single("k")) }
 }
@@ -191,6 +191,6 @@ pub(super) fn read(bytes: u64) -> RangeRequest {
 pub(super) async fn is_served(connection: &StoreConnection) {
     let context = call_context(Duration::from_secs(10));
     let response = soon(connection.client.write(context, write("k", 7))).await;
-    let response = response.expect("an answer").expect("a good answer");
+    let response = response.expect("a response").expect("a successful response");
     assert_eq!(response, OperationResponse::Put(PutResponse { revision: 7, prev_kv: None }));
 }

@@ -1,4 +1,4 @@
-//! Whoever comes to the port with whatever: closed, counted, and nobody else disturbed.
+//! Malformed and hostile input closes only its own connection, and is counted.
 
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use crate::rpc::transport::{call_context, frame_of};
 use crate::service::Admission;
 use crate::types::RequestError;
 
-/// Returns when the other end has closed; answers what it said before.
+/// Waits until the other end has closed, and returns the bytes that it sent.
 async fn closed(stream: &mut TcpStream) -> Vec<u8> {
-    let mut said = Vec::new();
-    // A reset is a way of closing, too.
-    let _ = soon(stream.read_to_end(&mut said)).await;
-    said
+    let mut received = Vec::new();
+    // A reset also counts as closing.
+    let _ = soon(stream.read_to_end(&mut received)).await;
+    received
 }
 
 #[tokio::test]
-async fn what_does_not_speak_the_protocol_is_closed_at_once_without_an_answer() {
+async fn another_protocol_is_closed_immediately_without_a_response() {
     let server = EchoServer::start().await;
     let good = server.connect().await;
     let tls = &b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"[..];
@@ -43,7 +43,7 @@ async fn what_does_not_speak_the_protocol_is_closed_at_once_without_an_answer() 
 }
 
 #[tokio::test]
-async fn a_connection_that_says_nothing_is_closed_after_the_handshake_timeout() {
+async fn a_silent_connection_is_closed_after_the_handshake_timeout() {
     let handshake_timeout = Duration::from_millis(50);
     let limits = ListenerLimits { handshake_timeout, ..ListenerLimits::clients() };
     let server = EchoServer::with(limits, Admission::new(10, 1 << 20)).await;
@@ -59,7 +59,7 @@ async fn a_connection_that_says_nothing_is_closed_after_the_handshake_timeout() 
 
 #[tokio::test]
 #[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-async fn a_connection_that_asks_nothing_is_closed_after_the_idle_timeout() {
+async fn an_idle_connection_is_closed_after_the_idle_timeout() {
     let idle_timeout = Duration::from_millis(100);
     let limits = ListenerLimits { idle_timeout, ..ListenerLimits::clients() };
     let server = EchoServer::with(limits, Admission::new(10, 1 << 20)).await;
@@ -79,7 +79,7 @@ async fn a_connection_that_asks_nothing_is_closed_after_the_idle_timeout() {
 }
 
 #[tokio::test]
-async fn a_frame_that_announces_4_gib_or_is_no_message_ends_its_connection_only() {
+async fn an_oversized_or_malformed_frame_closes_only_its_connection() {
     let server = EchoServer::start().await;
     let good = server.connect().await;
     let frames: [&[u8]; 7] = [
@@ -127,23 +127,23 @@ async fn an_absurd_deadline_is_served_like_any_other() {
     let body = [&[0, 7][..], &[0xff; 9], &[1, 4]].concat();
     stream.write_all(&frame_of(&body)).await.expect("sent");
     let mut response = [0; 13];
-    soon(stream.read_exact(&mut response)).await.expect("an answer");
-    // An answer to number 7: members, fine, none.
+    soon(stream.read_exact(&mut response)).await.expect("a response");
+    // The response to call 7: `members`, success, an empty list.
     assert_eq!(response[..], frame_of(&[0, 7, 4, 0, 0]));
     let good = server.connect().await;
     is_served(&good).await;
 }
 
 #[tokio::test]
-async fn a_deadline_that_has_passed_is_answered_without_work() {
+async fn an_expired_request_is_rejected_without_being_executed() {
     let server = EchoServer::start().await;
     let good = server.connect().await;
     let response = soon(good.client.write(call_context(Duration::ZERO), write(PANIC, 1))).await;
-    assert_eq!(response.expect("an answer"), Err(RequestError::DeadlinePassed));
+    assert_eq!(response.expect("a response"), Err(RequestError::DeadlinePassed));
 }
 
 #[tokio::test]
-async fn a_handler_that_does_not_end_is_answered_at_the_deadline() {
+async fn a_stuck_handler_times_out_at_the_deadline() {
     let server = EchoServer::start().await;
     let good = server.connect().await;
     let context = call_context(Duration::from_millis(50));
@@ -154,7 +154,7 @@ async fn a_handler_that_does_not_end_is_answered_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn a_handler_that_panics_costs_its_call_and_nothing_else() {
+async fn a_panicking_handler_fails_only_its_call() {
     let server = EchoServer::start().await;
     let good = server.connect().await;
     let context = call_context(Duration::from_secs(10));
@@ -166,7 +166,7 @@ async fn a_handler_that_panics_costs_its_call_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_call_that_was_given_up_is_cancelled() {
+async fn a_dropped_call_is_cancelled() {
     let server = EchoServer::start().await;
     let good = server.connect().await;
     let call = good.client.write(call_context(Duration::from_secs(20)), write(NEVER, 1));

@@ -1,4 +1,4 @@
-//! Overload: refused at once, in bounds, and without harm to others.
+//! Overload is rejected immediately, with bounded memory and without affecting other clients.
 
 #![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 
@@ -19,7 +19,7 @@ fn hold(connection: &StoreConnection) -> tokio::task::JoinHandle<Result<(), Requ
     let client = connection.client.clone();
     tokio::spawn(async move {
         let response = client.write(call_context(LONG), write(HOLD, 1)).await;
-        response.expect("an answer").map(drop)
+        response.expect("a response").map(drop)
     })
 }
 
@@ -30,7 +30,7 @@ async fn a_request_over_the_connections_share_is_refused_at_once() {
     let busy = server.connect().await;
     let held = [hold(&busy), hold(&busy)];
     server.counts.reaches("held", 2).await;
-    let response = soon(busy.client.members(call_context(LONG))).await.expect("an answer");
+    let response = soon(busy.client.members(call_context(LONG))).await.expect("a response");
     assert!(
         matches!(response, Err(RequestError::Overloaded { retry_after_ms: 1.. })),
         "{response:?}"
@@ -45,17 +45,17 @@ async fn a_request_over_the_connections_share_is_refused_at_once() {
 }
 
 #[tokio::test]
-async fn requests_that_share_a_call_count_one_by_one() {
+async fn batched_requests_count_individually() {
     let server = EchoServer::with(ListenerLimits::clients(), Admission::new(3, 1 << 20)).await;
     let client = server.connect().await.client;
     let mut unknown = write("k", 2);
     unknown.operation = Operation::Compact(CompactRequest { revision: 1 });
     let three = vec![write("k", 1), unknown.clone(), write("k", 3)];
     let outcomes = soon(client.writes(call_context(LONG), three.clone())).await;
-    let outcomes = outcomes.expect("an answer").expect("admitted");
+    let outcomes = outcomes.expect("a response").expect("admitted");
     assert_eq!(outcomes.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, false, true]);
     let four = [three, vec![unknown]].concat();
-    let refused = soon(client.writes(call_context(LONG), four)).await.expect("an answer");
+    let refused = soon(client.writes(call_context(LONG), four)).await.expect("a response");
     assert!(matches!(refused, Err(RequestError::Overloaded { .. })), "{refused:?}");
     let counts = ["write ok", "write invalid", "write overloaded"];
     assert_eq!(counts.map(|what| server.counts.of(what)), [2, 1, 4]);
@@ -67,7 +67,7 @@ async fn a_request_over_the_nodes_budget_is_refused_on_every_connection() {
     let (one, other) = (server.connect().await, server.connect().await);
     let held = [hold(&one), hold(&one)];
     server.counts.reaches("held", 2).await;
-    let response = soon(other.client.members(call_context(LONG))).await.expect("an answer");
+    let response = soon(other.client.members(call_context(LONG))).await.expect("a response");
     assert!(matches!(response, Err(RequestError::Overloaded { .. })), "{response:?}");
     server.gate.add_permits(2);
     for held in held {
@@ -77,7 +77,7 @@ async fn a_request_over_the_nodes_budget_is_refused_on_every_connection() {
 }
 
 #[tokio::test]
-async fn bytes_are_a_budget_too() {
+async fn a_request_over_the_byte_budget_is_refused() {
     let server = EchoServer::with(ListenerLimits::clients(), Admission::new(100, 10_000)).await;
     let connection = server.connect().await;
     let mut large = write("k", 1);
@@ -85,7 +85,7 @@ async fn bytes_are_a_budget_too() {
         put.value = vec![0; 10_001].into();
     }
     let response = soon(connection.client.write(call_context(LONG), large)).await;
-    let response = response.expect("an answer");
+    let response = response.expect("a response");
     assert!(matches!(response, Err(RequestError::Overloaded { .. })), "{response:?}");
     is_served(&connection).await;
     assert_eq!(server.node.bytes(), 0);
@@ -96,7 +96,7 @@ async fn a_client_that_does_not_read_holds_no_more_than_its_share() {
     let server = EchoServer::start().await;
     let good = server.connect().await;
     let mut greedy = server.raw().await;
-    // 1,000 reads of 100,000 bytes each; nobody reads the answers.
+    // 1,000 reads of 100,000 bytes each, whose responses are never read.
     let mut frames = Vec::new();
     for id in 0..1_000_u32 {
         let mut body = vec![0];
@@ -104,7 +104,7 @@ async fn a_client_that_does_not_read_holds_no_more_than_its_share() {
         frames.extend(frame_of(&body));
     }
     greedy.write_all(&frames).await.expect("the server goes on reading requests");
-    let most = 2 * crate::rpc::server::limits::ANSWERS_WAITING_BYTES_MAX;
+    let most = 2 * crate::rpc::server::limits::RESPONSES_WAITING_BYTES_MAX;
     let mut busiest = 0;
     for _ in 0..100 {
         is_served(&good).await;
@@ -118,7 +118,7 @@ async fn a_client_that_does_not_read_holds_no_more_than_its_share() {
 }
 
 #[tokio::test]
-async fn a_connection_that_ends_gives_everything_back() {
+async fn a_closed_connection_releases_all_its_permits() {
     let server = EchoServer::start().await;
     let connection = server.connect().await;
     for sequence in 0..10 {
@@ -127,7 +127,7 @@ async fn a_connection_that_ends_gives_everything_back() {
     }
     server.counts.reaches("held", 10).await;
     assert_eq!(server.node.requests(), 10);
-    // A frame of nonsense over another connection does nothing to this one.
+    // A malformed frame on another connection does not affect this one.
     let mut stray = server.raw().await;
     stray.write_all(&[0xff; 64]).await.expect("sent");
     assert_eq!(server.node.requests(), 10);
@@ -144,7 +144,7 @@ async fn many_callers_share_one_connection() {
         let client = connection.client.clone();
         async move {
             let response = client.write(call_context(LONG), write("k", sequence)).await;
-            let response = response.expect("an answer").expect("a good answer");
+            let response = response.expect("a response").expect("a successful response");
             let expected = crate::types::PutResponse { revision: sequence, prev_kv: None };
             assert_eq!(response, crate::types::OperationResponse::Put(expected));
         }

@@ -1,4 +1,4 @@
-//! Facts about listeners and connections, shown on loopback with services that do little.
+//! Tests of listeners and connections, on loopback with stub services.
 
 mod echo_peer;
 mod echo_store;
@@ -23,7 +23,7 @@ use crate::service::{CallerRefused, RequestObserver};
 use crate::types::{ClusterId, StartClaim};
 
 /// Nothing in these tests takes longer than this unless it is broken.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 const CLUSTER: ClusterId = ClusterId(0xC1);
 const IDENTITY: Identity =
@@ -31,10 +31,10 @@ const IDENTITY: Identity =
 
 /// Fails the test when `future` takes too long.
 async fn soon<T>(future: impl Future<Output = T>) -> T {
-    timeout(PATIENCE, future).await.expect("this takes no time unless it is broken")
+    timeout(TIMEOUT, future).await.expect("this takes no time unless it is broken")
 }
 
-/// Tries until it works.
+/// Retries `attempt` until it succeeds.
 async fn eventually<T, E: std::fmt::Debug, F>(mut attempt: impl FnMut() -> F) -> T
 where
     F: Future<Output = Result<T, E>>,
@@ -50,13 +50,13 @@ where
             tick.tick().await;
         }
     };
-    match timeout(PATIENCE, trying).await {
+    match timeout(TIMEOUT, trying).await {
         Ok(done) => done,
         Err(_) => panic!("never worked; at last: {:?}", last_error.lock().unwrap()),
     }
 }
 
-/// Counts what an observer is told.
+/// Counts the events that an observer receives.
 #[derive(Debug)]
 struct Counts(watch::Sender<HashMap<String, usize>>);
 
@@ -77,7 +77,7 @@ impl Counts {
         self.0.borrow().get(what).copied().unwrap_or(0)
     }
 
-    /// Returns when `what` was counted `times`.
+    /// Waits until `what` has been counted `times` times.
     async fn reaches(&self, what: &str, times: usize) {
         let mut counts = self.0.subscribe();
         let reached = counts.wait_for(|counts| counts.get(what).is_some_and(|n| *n >= times));

@@ -1,4 +1,4 @@
-//! Calls between nodes: lanes, reconnection, and what is known of a call that failed.
+//! Calls between nodes: lanes, reconnection, and the classification of failed calls.
 
 #![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 
@@ -23,15 +23,15 @@ const SELF: Identity =
     Identity { cluster_id: CLUSTER, node_id: 2, incarnation: 22, claim: StartClaim::NONE };
 const VOTE: Vote = Vote { term: 1, node_id: 2, committed: true };
 const LONG: Duration = Duration::from_secs(20);
-/// Shorter than a call waits before it asks for a sign of life.
-const UNASKED: Duration = Duration::from_millis(400);
+/// A timeout that is too short for a call to probe the connection.
+const BEFORE_PROBE: Duration = Duration::from_millis(400);
 const SHORT: Duration = Duration::from_millis(200);
 
 fn connections() -> PeerConnections {
     PeerConnections::new(PeerDialer::new(SELF))
 }
 
-/// Entries of about `bytes`; none = a heartbeat.
+/// Returns an append of about `bytes` bytes, or a heartbeat for 0.
 fn append(bytes: usize) -> AppendRequest {
     let payload = LogEntryPayload::Commands(vec![7; bytes].into());
     let entry = LogEntry { log_id: LogId { term: 1, index: 1 }, payload };
@@ -96,13 +96,13 @@ async fn many_calls_at_once_share_one_attempt_to_connect() {
 }
 
 #[tokio::test]
-async fn a_peer_that_is_not_there_is_unreachable_and_found_when_it_comes() {
-    let place = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let address = place.local_addr().expect("bound").to_string();
-    drop(place);
+async fn a_stopped_peer_is_unreachable_until_it_starts() {
+    let reserved = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = reserved.local_addr().expect("bound").to_string();
+    drop(reserved);
     let control = connections().peer(1, &address, Lane::Control);
     for _ in 0..50 {
-        // Most of these fall into the pause after the first.
+        // Most of these fall into the backoff after the first.
         let error = soon(control.read_index(LONG)).await.expect_err("nobody is there");
         assert!(matches!(error, PeerCallError::Unreachable { .. }), "{error}");
         assert!(error.to_string().contains(&address), "{error}");
@@ -150,7 +150,7 @@ async fn a_node_that_is_not_the_one_expected_is_unreachable() {
 }
 
 #[tokio::test]
-async fn a_node_that_lost_its_data_is_not_taken_for_itself() {
+async fn a_node_that_lost_its_data_is_not_recognised() {
     let server = PeerServer::start(IDENTITY).await;
     let control = connections().peer(1, &server.address, Lane::Control);
     control.read_index(LONG).await.expect("answered");
@@ -180,15 +180,15 @@ async fn calls_that_are_not_answered_in_time_are_lost_and_the_connection_stays()
     assert_eq!(server.counts.of("opened append"), 1);
 }
 
-/// A peer whose append lane is never read after its handshake. Its control lane is passed on to
-/// `control_address`.
-async fn deaf_on_append(control_address: String) -> (String, tokio::task::JoinHandle<()>) {
+/// Starts a peer that never reads its append lane after the handshake. Its control lane is
+/// forwarded to `control_address`.
+async fn stalled_on_append(control_address: String) -> (String, tokio::task::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     let task = tokio::spawn(async move {
-        let mut deaf = Vec::new();
+        let mut unread = Vec::new();
         loop {
-            let (mut stream, _) = listener.accept().await.expect("somebody comes");
+            let (mut stream, _) = listener.accept().await.expect("a connection");
             let mut peeked = [0; 64];
             let length = stream.peek(&mut peeked).await.expect("a hello");
             if peeked[length - 1] == 0 {
@@ -200,7 +200,7 @@ async fn deaf_on_append(control_address: String) -> (String, tokio::task::JoinHa
                 accept(&mut stream, IDENTITY, None, LONG, |_: &Hello| Ok(()))
                     .await
                     .expect("a good hello");
-                deaf.push(stream);
+                unread.push(stream);
             }
         }
     });
@@ -210,7 +210,7 @@ async fn deaf_on_append(control_address: String) -> (String, tokio::task::JoinHa
 #[tokio::test]
 async fn a_lane_whose_peer_stops_reading_is_bounded_and_delays_no_other() {
     let server = PeerServer::start(IDENTITY).await;
-    let (address, deaf) = deaf_on_append(server.address.clone()).await;
+    let (address, unread) = stalled_on_append(server.address.clone()).await;
     let connections = connections();
     let appends = connections.peer(1, &address, Lane::Append);
     let control = connections.peer(1, &address, Lane::Control);
@@ -220,7 +220,7 @@ async fn a_lane_whose_peer_stops_reading_is_bounded_and_delays_no_other() {
     let stalled: Vec<_> = (0..CALLS)
         .map(|_| {
             let (lane, batch) = (appends.clone(), batch.clone());
-            tokio::spawn(async move { lane.append(batch, UNASKED).await })
+            tokio::spawn(async move { lane.append(batch, BEFORE_PROBE).await })
         })
         .collect();
     for _ in 0..50 {
@@ -238,11 +238,11 @@ async fn a_lane_whose_peer_stops_reading_is_bounded_and_delays_no_other() {
     const ADMITTED_MAX: usize = 2 * 256;
     assert!(too_many >= CALLS - ADMITTED_MAX, "{too_many}");
     soon(control.append(append(0), LONG)).await.expect("heartbeats go on");
-    deaf.abort();
+    unread.abort();
 }
 
 #[tokio::test]
-async fn a_forgotten_peer_is_connected_anew() {
+async fn a_forgotten_peer_gets_a_new_connection() {
     let server = PeerServer::start(IDENTITY).await;
     let connections = connections();
     connections.peer(1, &server.address, Lane::Control).read_index(LONG).await.expect("answered");
@@ -252,7 +252,7 @@ async fn a_forgotten_peer_is_connected_anew() {
 }
 
 #[tokio::test]
-async fn a_message_that_fits_no_frame_is_surely_not_sent() {
+async fn an_oversized_message_is_reported_as_not_sent() {
     let server = PeerServer::start(IDENTITY).await;
     let lane = connections().peer(1, &server.address, Lane::Append);
     let error = soon(lane.append(append(17 * 1_024 * 1_024), LONG)).await.expect_err("too long");
@@ -262,14 +262,14 @@ async fn a_message_that_fits_no_frame_is_surely_not_sent() {
 }
 
 #[tokio::test]
-async fn a_peer_that_answers_another_question_is_lost_and_harms_nobody() {
+async fn a_response_of_the_wrong_type_fails_the_call_without_a_panic() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     let responding = tokio::spawn(async move {
-        let (mut stream, _) = listener.accept().await.expect("somebody comes");
+        let (mut stream, _) = listener.accept().await.expect("a connection");
         accept(&mut stream, IDENTITY, None, LONG, |_: &Hello| Ok(())).await.expect("a good hello");
         stream.read_exact(&mut [0; 12]).await.expect("a call");
-        // An answer to call 0: of `transfer_leader`, true.
+        // A response to call 0, but of `transfer_leader`: true.
         stream.write_all(&frame_of(&[0, 0, 3, 0, 1])).await.expect("sent");
         stream
     });

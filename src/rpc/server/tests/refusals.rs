@@ -18,14 +18,14 @@ const OTHER: ClusterId = ClusterId(0xC2);
 
 async fn refusal_of(address: &str, hello: Hello) -> Refusal {
     let mut stream = TcpStream::connect(address).await.expect("listening");
-    match greet(&mut stream, &hello, super::PATIENCE).await {
+    match greet(&mut stream, &hello, super::TIMEOUT).await {
         Err(HandshakeError::Refused(refusal)) => refusal,
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test]
-async fn a_client_of_another_cluster_is_told_which_one_is_there() {
+async fn a_client_of_another_cluster_gets_the_actual_cluster_id() {
     let server = EchoServer::start().await;
     let options = ConnectOptions { cluster_id: Some(OTHER), ..ConnectOptions::default() };
     let error = connect_store(&server.address, &options).await.expect_err("refused");
@@ -39,13 +39,13 @@ async fn a_client_of_another_cluster_is_told_which_one_is_there() {
     );
     server.counts.reaches("client wrong_cluster", 1).await;
     let options = ConnectOptions { cluster_id: Some(CLUSTER), ..ConnectOptions::default() };
-    let connection = connect_store(&server.address, &options).await.expect("let in");
+    let connection = connect_store(&server.address, &options).await.expect("accepted");
     assert_eq!(connection.identity, super::IDENTITY);
     is_served(&connection).await;
 }
 
 #[tokio::test]
-async fn a_client_on_the_port_for_peers_and_a_peer_on_that_for_clients_are_sent_away() {
+async fn a_client_on_the_peer_port_and_a_peer_on_the_client_port_are_refused() {
     let peers = PeerServer::start(super::IDENTITY).await;
     let client = Hello::Client { cluster_id: None };
     assert_eq!(refusal_of(&peers.address, client).await, Refusal::PeersOnly);
@@ -66,7 +66,7 @@ fn peer_hello() -> PeerHello {
 }
 
 #[tokio::test]
-async fn a_peer_that_is_not_who_it_should_be_is_refused() {
+async fn a_peer_with_an_unexpected_identity_is_refused() {
     let server = PeerServer::start(super::IDENTITY).await;
     let cases = [
         (
@@ -83,14 +83,14 @@ async fn a_peer_that_is_not_who_it_should_be_is_refused() {
     }
     let mut stream = TcpStream::connect(&server.address).await.expect("listening");
     let hello = Hello::Peer(peer_hello());
-    greet(&mut stream, &hello, super::PATIENCE).await.expect("let in");
+    greet(&mut stream, &hello, super::TIMEOUT).await.expect("accepted");
     let wiped = Hello::Peer(PeerHello { incarnation: 23, ..peer_hello() });
     let refusal = refusal_of(&server.address, wiped).await;
     assert_eq!(refusal, Refusal::OtherIncarnation { node_id: 2 });
 }
 
 #[tokio::test]
-async fn one_connection_too_many_is_told_so_and_its_place_is_given_to_the_next() {
+async fn a_connection_over_the_limit_is_refused_until_a_slot_is_free() {
     let limits = ListenerLimits { connections_max: 4, ..ListenerLimits::clients() };
     let server = EchoServer::with(limits, Admission::new(10, 1 << 20)).await;
     let first = server.connect().await;
@@ -114,7 +114,7 @@ async fn one_connection_too_many_is_told_so_and_its_place_is_given_to_the_next()
 
 #[tokio::test]
 #[expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
-async fn nobody_listening_and_something_else_listening_are_told_apart() {
+async fn a_closed_port_and_another_protocol_give_different_errors() {
     let free = Listener::bind("127.0.0.1:0").await.expect("a free port");
     let address = free.local_addr().to_string();
     drop(free);
@@ -124,7 +124,7 @@ async fn nobody_listening_and_something_else_listening_are_told_apart() {
     let other = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = other.local_addr().expect("bound").to_string();
     let speaking = tokio::spawn(async move {
-        let (mut stream, _) = other.accept().await.expect("somebody comes");
+        let (mut stream, _) = other.accept().await.expect("a connection");
         let greeting = b"220 mail.example ESMTP\r\n";
         tokio::io::AsyncWriteExt::write_all(&mut stream, greeting).await.expect("sent");
         let _ = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;

@@ -1,4 +1,4 @@
-//! Who is let in with a signature, and what becomes of those who have none.
+//! Authentication of connections and frames.
 
 #![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 
@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::echo_peer::PeerServer;
 use super::echo_store::{EchoServer, is_served, write};
-use super::{CLUSTER, IDENTITY, PATIENCE, soon};
+use super::{CLUSTER, IDENTITY, TIMEOUT, soon};
 use crate::auth::{
     CLIENT_SERVICE, PEER_KEY_ID, PEER_SERVICE, Scope, SecretKey, Signer, SigningKey,
 };
@@ -74,14 +74,14 @@ fn refusal(result: Result<StoreConnection, ConnectError>) -> Refusal {
 async fn a_signed_connection_is_served() {
     let server = store().await;
     let credentials = signer("K", "secret", NAME, CLIENT_SERVICE);
-    let connection = connect(&server.address, Some(credentials)).await.expect("let in");
+    let connection = connect(&server.address, Some(credentials)).await.expect("accepted");
     assert_eq!(connection.identity, IDENTITY);
     is_served(&connection).await;
     is_served(&connection).await;
 }
 
 #[tokio::test]
-async fn an_unknown_key_and_a_wrong_secret_are_refused_in_the_same_words() {
+async fn an_unknown_key_and_a_wrong_secret_get_the_same_refusal() {
     let server = store().await;
     let wrong = signer("K", "another", NAME, CLIENT_SERVICE);
     let unknown = signer("X", "secret", NAME, CLIENT_SERVICE);
@@ -100,7 +100,7 @@ async fn an_unknown_key_and_a_wrong_secret_are_refused_in_the_same_words() {
 }
 
 #[tokio::test]
-async fn who_does_not_sign_is_not_served_and_who_does_trusts_no_node_that_does_not() {
+async fn both_ends_must_agree_on_whether_to_authenticate() {
     let signed = store().await;
     assert_eq!(refusal(connect(&signed.address, None).await), Refusal::SignatureRequired);
     signed.counts.reaches("nobody: unsigned", 1).await;
@@ -123,7 +123,7 @@ fn peer_hello() -> PeerHello {
 }
 
 #[tokio::test]
-async fn a_key_of_clients_opens_no_port_for_peers_and_the_other_way_round() {
+async fn client_keys_and_peer_secrets_are_not_interchangeable() {
     let (clients, peers) = (store().await, peer().await);
     let client_key = signer("K", "secret", NAME, CLIENT_SERVICE);
     let peer_key = signer(PEER_KEY_ID, "peers", NAME, PEER_SERVICE);
@@ -137,14 +137,14 @@ async fn a_key_of_clients_opens_no_port_for_peers_and_the_other_way_round() {
     };
     let greet = async |address: &str, hello: Hello, signer| {
         let mut stream = TcpStream::connect(address).await.expect("listening");
-        match greet_signed(&mut stream, &hello, signer, PATIENCE).await {
+        match greet_signed(&mut stream, &hello, signer, TIMEOUT).await {
             Err(HandshakeError::Refused(refusal)) => refusal,
             other => panic!("{other:?}"),
         }
     };
     let refused = greet(&clients.address, as_peer([1; 32]), peer_key.clone()).await;
     assert_eq!(refused, Refusal::ClientsOnly);
-    // With the right words and the other kind of key, either way.
+    // A valid hello, but signed with the other kind of key, in both directions.
     let refused = greet(&peers.address, as_peer([2; 32]), client_key).await;
     assert_eq!(refused, Refusal::SignatureDoesNotMatch);
     let as_client = Hello::SignedClient {
@@ -167,26 +167,28 @@ fn dialer(secret: &str) -> PeerConnections {
 async fn a_node_with_another_cluster_key_is_refused_by_name_and_claims_no_identity() {
     let server = peer().await;
     let impostor = dialer("another").peer(1, &server.address, Lane::Control);
-    let error = soon(impostor.read_index(PATIENCE)).await.expect_err("refused").to_string();
+    let error = soon(impostor.read_index(TIMEOUT)).await.expect_err("refused").to_string();
     assert!(error.contains("another cluster key"), "{error}");
     server.counts.reaches("peer signature_does_not_match", 1).await;
-    // The impostor claimed to be node 2 with another data directory; the real one is let in.
+    // The impostor claimed to be node 2 with another data directory. The real one is still
+    // accepted.
     let us = Identity { cluster_id: CLUSTER, node_id: 2, incarnation: 99, claim: StartClaim::NONE };
     let credentials = Some(signer(PEER_KEY_ID, "peers", NAME, PEER_SERVICE));
     let real = PeerConnections::new(PeerDialer { credentials, ..PeerDialer::new(us) });
     let lane = real.peer(1, &server.address, Lane::Control);
-    soon(lane.read_index(PATIENCE)).await.expect("let in");
+    soon(lane.read_index(TIMEOUT)).await.expect("accepted");
     let late = dialer("peers").peer(1, &server.address, Lane::Control);
-    let error = soon(late.read_index(PATIENCE)).await.expect_err("refused").to_string();
+    let error = soon(late.read_index(TIMEOUT)).await.expect_err("refused").to_string();
     assert!(error.contains("known with another data directory"), "{error}");
 }
 
-/// Accepts one connection and passes bytes on to `to`, after `change` saw each piece from there.
-async fn between(to: String, change: fn(usize, &mut [u8])) -> String {
+/// Starts a proxy to `to` for one connection. `change` may modify the bytes that come back from
+/// `to`.
+async fn proxy(to: String, change: fn(usize, &mut [u8])) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     tokio::spawn(async move {
-        let (near, _) = listener.accept().await.expect("somebody comes");
+        let (near, _) = listener.accept().await.expect("a connection");
         let far = TcpStream::connect(to).await.expect("listening");
         let ((mut near_in, mut near_out), (mut far_in, mut far_out)) =
             (near.into_split(), far.into_split());
@@ -204,11 +206,11 @@ async fn between(to: String, change: fn(usize, &mut [u8])) -> String {
     address
 }
 
-/// Bytes of challenge and confirmation, which come before the first answer.
+/// The size of the challenge and the confirmation, which precede the first response.
 const HANDSHAKE_BYTES: usize = (12 + 1 + 2 + 1 + 1 + 32) + (12 + 1 + 32);
 
 #[tokio::test]
-async fn a_changed_answer_never_reaches_the_caller() {
+async fn a_modified_response_never_reaches_the_caller() {
     let server = store().await;
     let change = |seen: usize, bytes: &mut [u8]| {
         if seen >= HANDSHAKE_BYTES {
@@ -216,9 +218,9 @@ async fn a_changed_answer_never_reaches_the_caller() {
             bytes[last] ^= 1;
         }
     };
-    let address = between(server.address.clone(), change).await;
+    let address = proxy(server.address.clone(), change).await;
     let credentials = signer("K", "secret", NAME, CLIENT_SERVICE);
-    let connection = connect(&address, Some(credentials)).await.expect("let in");
+    let connection = connect(&address, Some(credentials)).await.expect("accepted");
     let context = call_context(Duration::from_secs(10));
     let response = soon(connection.client.write(context, write("k", 7))).await;
     assert!(response.is_err(), "{response:?}");
@@ -226,25 +228,25 @@ async fn a_changed_answer_never_reaches_the_caller() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_not_who_it_says_is_not_believed() {
+async fn a_modified_challenge_or_proof_fails_the_handshake() {
     let server = store().await;
     let credentials = signer("K", "secret", NAME, CLIENT_SERVICE);
-    // The node id in the challenge, and the proof.
+    // Corrupt the node ID in the challenge, and then the proof.
     let renamed = |seen: usize, bytes: &mut [u8]| {
         if seen == 0 {
             bytes[15] ^= 2;
         }
     };
-    let address = between(server.address.clone(), renamed).await;
+    let address = proxy(server.address.clone(), renamed).await;
     let refused = refusal(connect(&address, Some(credentials.clone())).await);
-    assert_eq!(refused, Refusal::SignatureDoesNotMatch, "the node heard other words");
+    assert_eq!(refused, Refusal::SignatureDoesNotMatch, "the transcripts differ");
     let forged = |seen: usize, bytes: &mut [u8]| {
         if seen > 0 {
             let last = bytes.len() - 1;
             bytes[last] ^= 1;
         }
     };
-    let address = between(server.address.clone(), forged).await;
+    let address = proxy(server.address.clone(), forged).await;
     let error = connect(&address, Some(credentials)).await.expect_err("no proof");
     assert!(
         matches!(error, ConnectError::Handshake { source: HandshakeError::Unproven, .. }),
@@ -252,12 +254,12 @@ async fn a_node_that_is_not_who_it_says_is_not_believed() {
     );
 }
 
-/// Sends everything back where it came from.
-async fn mirror() -> String {
+/// Starts a server that echoes every byte.
+async fn reflector() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     tokio::spawn(async move {
-        let (stream, _) = listener.accept().await.expect("somebody comes");
+        let (stream, _) = listener.accept().await.expect("a connection");
         let (mut read, mut write) = stream.into_split();
         tokio::io::copy(&mut read, &mut write).await
     });
@@ -265,31 +267,34 @@ async fn mirror() -> String {
 }
 
 #[tokio::test]
-async fn a_reflected_handshake_and_a_server_without_the_secret_come_to_nothing() {
+async fn a_reflected_handshake_and_a_server_without_the_secret_are_rejected() {
     let credentials = signer("K", "secret", NAME, CLIENT_SERVICE);
-    let reflected = connect(&mirror().await, Some(credentials.clone())).await;
+    let reflected = connect(&reflector().await, Some(credentials.clone())).await;
     assert!(matches!(reflected, Err(ConnectError::Handshake { .. })), "{reflected:?}");
 
-    // It accepts every proof, and cannot make one.
-    struct Believer;
-    impl SessionKeys for Believer {
+    // This server has only guessed the secret.
+    struct GuessedKey;
+    impl SessionKeys for GuessedKey {
         fn signing_key(&self, _: &str, scope: &Scope) -> (Option<Principal>, SigningKey) {
             let key = SigningKey::derive(&SecretKey::new("guessed"), scope);
             (Some(Principal("ann".to_owned())), key)
         }
     }
-    let guard =
-        Guard { cluster_name: NAME.to_owned(), service: CLIENT_SERVICE, keys: Arc::new(Believer) };
+    let guard = Guard {
+        cluster_name: NAME.to_owned(),
+        service: CLIENT_SERVICE,
+        keys: Arc::new(GuessedKey),
+    };
     let node = Admission::new(10, 1 << 26);
     let server = EchoServer::guarded(ListenerLimits::clients(), node, Some(guard)).await;
     let refused = connect(&server.address, Some(credentials.clone())).await;
     assert!(matches!(refused, Err(ConnectError::Handshake { .. })), "{refused:?}");
 
-    // It welcomes without any proof, as a node without authentication does.
+    // This server accepts without any proof, as a node without authentication does.
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     tokio::spawn(async move {
-        let (mut stream, _) = listener.accept().await.expect("somebody comes");
+        let (mut stream, _) = listener.accept().await.expect("a connection");
         let reply = crate::rpc::transport::HandshakeResponse::Welcome(IDENTITY.into());
         let welcome = crate::rpc::transport::encode_handshake_response(&reply);
         stream.write_all(&welcome).await.expect("sent");
@@ -308,20 +313,20 @@ async fn a_replayed_conversation_is_refused() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     let to = server.address.clone();
-    // Records what the client said, while it is served.
+    // Record the client's bytes while it is served.
     let recording = tokio::spawn(async move {
-        let (mut near, _) = listener.accept().await.expect("somebody comes");
+        let (mut near, _) = listener.accept().await.expect("a connection");
         let mut far = TcpStream::connect(&to).await.expect("listening");
-        let mut said = Vec::new();
+        let mut recorded = Vec::new();
         let (mut from_near, mut from_far) = ([0; 1 << 12], [0; 1 << 12]);
         loop {
             tokio::select! {
                 read = near.read(&mut from_near) => match read {
                     Ok(read @ 1..) => {
-                        said.extend_from_slice(&from_near[..read]);
+                        recorded.extend_from_slice(&from_near[..read]);
                         far.write_all(&from_near[..read]).await.expect("passed on");
                     }
-                    _ => return said,
+                    _ => return recorded,
                 },
                 read = far.read(&mut from_far) => {
                     let read = read.expect("readable");
@@ -331,25 +336,25 @@ async fn a_replayed_conversation_is_refused() {
         }
     });
     let credentials = signer("K", "secret", NAME, CLIENT_SERVICE);
-    let connection = connect(&address, Some(credentials)).await.expect("let in");
+    let connection = connect(&address, Some(credentials)).await.expect("accepted");
     is_served(&connection).await;
     drop(connection);
-    let said = soon(recording).await.expect("ran");
+    let recorded = soon(recording).await.expect("ran");
     let mut again = TcpStream::connect(&server.address).await.expect("listening");
-    again.write_all(&said).await.expect("sent");
+    again.write_all(&recorded).await.expect("sent");
     server.counts.reaches("client signature_does_not_match", 1).await;
     assert_eq!(server.counts.of("write ok"), 1, "done once");
 }
 
 #[tokio::test]
-async fn a_frame_put_into_a_signed_connection_ends_it_and_is_told() {
+async fn an_injected_frame_closes_the_connection_and_is_audited() {
     let server = store().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound").to_string();
     let to = server.address.clone();
     let (inject, injected) = tokio::sync::oneshot::channel::<()>();
     tokio::spawn(async move {
-        let (near, _) = listener.accept().await.expect("somebody comes");
+        let (near, _) = listener.accept().await.expect("a connection");
         let far = TcpStream::connect(to).await.expect("listening");
         let ((mut near_in, mut near_out), (mut far_in, mut far_out)) =
             (near.into_split(), far.into_split());
@@ -363,7 +368,7 @@ async fn a_frame_put_into_a_signed_connection_ends_it_and_is_told() {
         }
     });
     let credentials = signer("K", "secret", NAME, CLIENT_SERVICE);
-    let connection = connect(&address, Some(credentials)).await.expect("let in");
+    let connection = connect(&address, Some(credentials)).await.expect("accepted");
     is_served(&connection).await;
     inject.send(()).expect("it waits");
     server.counts.reaches("K: frame_does_not_verify", 1).await;

@@ -1,4 +1,4 @@
-//! The end of a listener.
+//! Listener shutdown.
 
 #![expect(clippy::disallowed_methods, reason = "tests start their own tasks")]
 
@@ -39,7 +39,7 @@ async fn requests_in_flight_are_answered_and_then_everything_is_closed() {
 }
 
 #[tokio::test]
-async fn the_grace_period_is_an_end() {
+async fn connections_are_closed_after_the_grace_period() {
     let server = EchoServer::start().await;
     let busy = server.connect().await;
     is_served(&busy).await;
