@@ -67,9 +67,10 @@ fn query_error(reason: &'static str) -> AuthError {
     AuthError::AuthorizationQueryParametersError { reason }
 }
 
-const TWO_MODES: &str = "sign by the header or by the query, not by both";
-const NO_TOKENS: AuthError =
-    AuthError::AccessDenied { reason: "session tokens are not accepted; sign with a key alone" };
+const TWO_MODES: &str = "sign with either the Authorization header or query parameters, not both";
+const NO_TOKENS: AuthError = AuthError::AccessDenied {
+    reason: "session tokens are not accepted; sign with an access key only",
+};
 
 impl<'a> Claim<'a> {
     /// Reads the claim from a request.
@@ -110,10 +111,10 @@ impl<'a> Claim<'a> {
             } else if field.is_empty() {
                 continue;
             } else {
-                return Err(header_error("it has a field that is not known"));
+                return Err(header_error("it has an unknown field"));
             };
             if slot.replace(value).is_some() {
-                return Err(header_error("it has a field twice"));
+                return Err(header_error("it has a duplicate field"));
             }
         }
         let missing = |missing| AuthError::IncompleteSignature { missing };
@@ -146,7 +147,7 @@ impl<'a> Claim<'a> {
                 | b"X-Amz-Signature"
                 | b"X-Amz-Content-Sha256" => {}
                 b"X-Amz-Security-Token" => return Err(NO_TOKENS),
-                _ => return Err(query_error("it has an X-Amz-* parameter that is not known")),
+                _ => return Err(query_error("it has an unknown X-Amz-* parameter")),
             }
         }
         let text = |name: &'static str| -> Result<&'a str, AuthError> {
@@ -208,7 +209,7 @@ fn read_credential(
         parts().ok_or_else(|| error("Credential must be KEY/DAY/CLUSTER/SERVICE/aws4_request"))?;
     let id = credential.access_key_id;
     if id.is_empty() || id.len() > ACCESS_KEY_ID_BYTES_MAX {
-        return Err(error("the access key id is empty or too long"));
+        return Err(error("the access key ID is empty or too long"));
     }
     if terminator != TERMINATOR {
         return Err(error("the credential's scope must end in aws4_request"));

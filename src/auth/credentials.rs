@@ -63,7 +63,7 @@ pub enum CredentialsError {
     #[error("set both {ACCESS_KEY_ID_VARIABLE} and {SECRET_VARIABLE}, or neither")]
     HalfSet,
     /// A variable is not valid UTF-8.
-    #[error("{variable} is not text")]
+    #[error("{variable} is not valid UTF-8")]
     NotText {
         /// The name of the variable.
         variable: &'static str,

@@ -40,8 +40,8 @@ pub enum KeyFileError {
     },
     /// The file is readable by other users.
     #[error(
-        "{} can be read by others (mode {mode:04o}): replace its keys if somebody did, then \
-         chmod 600 it", path.display()
+        "{} can be read by others (mode {mode:04o}); run chmod 600 on it, and rotate its keys if \
+         they may have been read", path.display()
     )]
     ReadableByOthers {
         /// The file.
@@ -50,7 +50,7 @@ pub enum KeyFileError {
         mode: u32,
     },
     /// The file already exists.
-    #[error("{} exists; keys are never written over: move it away first", path.display())]
+    #[error("{} exists, and key files are never overwritten; move it away first", path.display())]
     Exists {
         /// The file.
         path: PathBuf,

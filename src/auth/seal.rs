@@ -53,7 +53,8 @@ pub enum UnsealError {
     Format,
     /// The secret is corrupt, belongs to another key ID, or was sealed under another master key.
     #[error(
-        "a secret does not open: the cluster key file is another cluster's, or the secret was changed"
+        "cannot decrypt a secret: the cluster key file belongs to another cluster, or the secret \
+         is corrupt"
     )]
     DoesNotOpen,
 }

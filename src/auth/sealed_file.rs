@@ -28,13 +28,14 @@ pub const SALT_BYTES: usize = 19;
 pub enum OpenSealedError {
     /// The file does not have the header of a sealed file.
     #[error(
-        "the file is not sealed by this release; give one that a node's [backup] section sealed"
+        "the file is not a sealed backup that this release can read; specify one that a node's \
+         [backup] section sealed"
     )]
     Format,
     /// The file was sealed with another key, or is corrupt.
     #[error(
-        "the file does not open: it is truncated or damaged, or it was sealed by another cluster or with a \
-         key that this cluster key file no longer has"
+        "cannot decrypt the file: it is truncated or corrupt, or it was sealed by another \
+         cluster or with a key that this cluster key file no longer has"
     )]
     DoesNotOpen,
     /// Reading the file or writing its contents failed.

@@ -194,7 +194,7 @@ impl CheckedHead {
     pub fn with_body(mut self, body: Bytes) -> Result<Verified, AuthError> {
         match self.payload {
             Payload::Declared(hash) if sha256(&body) != hash => {
-                return Err(mismatch("the body has another hash"));
+                return Err(mismatch("the body does not match the declared hash"));
             }
             Payload::NoneSent if !body.is_empty() => {
                 return Err(mismatch("a presigned request has no body"));
@@ -321,7 +321,9 @@ fn check_scope(claim: &Claim<'_>, rules: &VerifyRules) -> Result<(), AuthError> 
         return Err(claim.mode.malformed("the region must be the name of this cluster"));
     }
     if scope.service != rules.service {
-        return Err(claim.mode.malformed("the service must be the one that is asked"));
+        return Err(claim.mode.malformed(
+            "the service in the credential scope is not the one that this listener serves",
+        ));
     }
     if scope.day.as_bytes() != &claim.date_text[..8] {
         return Err(claim.mode.malformed("the day of the scope must be that of the date"));
@@ -356,7 +358,7 @@ fn check_date(claim: &Claim<'_>, method: &str, now: AmzDate) -> Result<(), AuthE
             Err(AuthError::AccessDenied { reason: "the presigned URL has expired" })
         }
         Mode::Query { .. } if method != "GET" => {
-            Err(AuthError::AccessDenied { reason: "a presigned URL is for GET alone" })
+            Err(AuthError::AccessDenied { reason: "a presigned URL is only valid for GET" })
         }
         Mode::Header | Mode::Query { .. } => Ok(()),
     }

@@ -72,6 +72,6 @@ impl<R: Request> IntoFuture for Call<R> {
 
 /// Returns the error for a response whose type does not match the request.
 pub(super) fn unexpected(response: &impl Debug) -> Error {
-    let reason = format!("the node answered {response:?}, which is not what was asked");
+    let reason = format!("unexpected response from the node: {response:?}");
     Error::Unknown { reason }
 }

@@ -172,7 +172,7 @@ pub(super) fn attempt_error(address: &str, error: &RpcError) -> AttemptError {
                 retry_after_ms: THROTTLED_RETRY_MS,
             }),
             io::ErrorKind::FileTooLarge => AttemptError::Unanswerable {
-                reason: format!("{address}: the answer does not fit a frame"),
+                reason: format!("{address}: the response exceeds the maximum frame size"),
             },
             io::ErrorKind::Unsupported => AttemptError::Refused(RequestError::Refused {
                 reason: format!("{address}: {}", error.detail),
@@ -183,11 +183,11 @@ pub(super) fn attempt_error(address: &str, error: &RpcError) -> AttemptError {
             _ => AttemptError::Lost { reason: format!("{address}: {}", error.detail) },
         },
         RpcError::DeadlineExceeded => {
-            AttemptError::Lost { reason: format!("{address}: no answer in time") }
+            AttemptError::Lost { reason: format!("{address}: the request timed out") }
         }
         // It is unknown whether the call was sent before the connection closed.
         RpcError::Shutdown | RpcError::Channel(_) => {
-            AttemptError::Lost { reason: format!("{address}: the connection was cut") }
+            AttemptError::Lost { reason: format!("{address}: the connection was closed") }
         }
     }
 }

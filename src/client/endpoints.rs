@@ -25,7 +25,7 @@ impl Client {
         let deadline = Instant::now() + self.inner.timeout;
         for endpoint in 0..pool.len() {
             let connected = timeout_at(deadline, pool.connection(endpoint)).await;
-            let out_of_time = |_| Err(format!("{}: no time left", pool.address(endpoint)));
+            let out_of_time = |_| Err(format!("{}: timed out", pool.address(endpoint)));
             match connected.unwrap_or_else(out_of_time) {
                 Ok(_) => {
                     pool.prefer(endpoint);

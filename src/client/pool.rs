@@ -280,7 +280,8 @@ impl Pool {
         let expected = *self.cluster_id.get_or_init(|| found);
         if found != expected {
             let reason = format!(
-                "{} belongs to cluster {found}, the other endpoints to {expected}; name the endpoints of one cluster",
+                "{} belongs to cluster {found}, the other endpoints to {expected}; specify \
+                 endpoints of a single cluster",
                 endpoint.address
             );
             return Err(NotOpened { reason, refusal: None });
@@ -313,7 +314,7 @@ impl Opening {
         self.failures = 0;
         self.not_before = None;
         // A waiter reads this if the connection closes again before the waiter gets it.
-        self.last_error = format!("{address}: the connection was cut");
+        self.last_error = format!("{address}: the connection was closed");
     }
 
     fn failed(&mut self, reason: String) {

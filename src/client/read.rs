@@ -256,7 +256,7 @@ impl Pages {
         let last = match page.kvs.last() {
             Some(last) if page.more && self.left != Some(0) => &last.key,
             None if page.more && !request.count_only => {
-                let reason = "a node answered an empty page and said that there is more".into();
+                let reason = "a node returned an empty page with `more` set".into();
                 return Err(Failure::Invalid { reason }.into());
             }
             _ => {
@@ -275,7 +275,7 @@ fn in_key_order(request: &RangeRequest) -> Result<(), Error> {
     match request.sort {
         None | Some(Sort { target: SortTarget::Key, order: SortOrder::Ascending }) => Ok(()),
         Some(_) => {
-            let reason = "pages come in key order; leave the sort out".into();
+            let reason = "pagination requires key order; remove the sort option".into();
             Err(Failure::Invalid { reason }.into())
         }
     }

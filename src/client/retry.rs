@@ -173,7 +173,7 @@ impl Attempts {
 
     /// Returns the error for a deadline that passed before an attempt could be made.
     pub(super) fn out_of_time(&self, waiting_for: &str) -> Error {
-        let reason = format!("no time left while waiting for {waiting_for}");
+        let reason = format!("timed out waiting for {waiting_for}");
         self.final_error(AttemptError::NotSent { reason })
     }
 
@@ -216,7 +216,7 @@ impl Attempts {
         }
         if let AttemptError::Refused(under_way @ RequestError::DeleteUnderWay { .. }) = &last {
             return Error::Unknown {
-                reason: format!("{under_way}; how many it deletes is not known yet"),
+                reason: format!("{under_way}; the number of deleted keys is not known yet"),
             };
         }
         if let Some(doubt) = &self.doubt {
@@ -260,7 +260,7 @@ fn failure(last: AttemptError) -> Failure {
             // errors would suggest otherwise.
             RequestError::Operation(OperationError::SessionExpired { .. }) => {
                 Failure::Unavailable {
-                    reason: "the cluster forgot this client's session several times".into(),
+                    reason: "this client's session expired several times in a row".into(),
                 }
             }
             RequestError::Operation(OperationError::TooManyInFlight { .. }) => Failure::Overloaded,
@@ -272,9 +272,9 @@ fn failure(last: AttemptError) -> Failure {
                 unreachable!("`final_error` reports it as an unknown outcome")
             }
             RequestError::Overloaded { .. } => Failure::Overloaded,
-            RequestError::DeadlinePassed => {
-                Failure::Unavailable { reason: "the node had no time to start the request".into() }
-            }
+            RequestError::DeadlinePassed => Failure::Unavailable {
+                reason: "the deadline expired before the node started the request".into(),
+            },
             RequestError::Invalid { reason } => Failure::Invalid { reason },
             RequestError::PermissionDenied { reason } => Failure::PermissionDenied { reason },
             RequestError::Refused { reason } => Failure::Refused { reason },

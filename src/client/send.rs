@@ -154,7 +154,7 @@ impl Inner {
             Err(error) => match Attempts::new(false, 1).next(error, Duration::ZERO, 0.0) {
                 Next::GiveUp(error) => Err(error),
                 Next::Retry { .. } | Next::Renew => {
-                    let reason = format!("{} gave no answer", self.pool.address(endpoint));
+                    let reason = format!("{} did not respond", self.pool.address(endpoint));
                     Err(Failure::Unavailable { reason }.into())
                 }
             },
@@ -221,14 +221,14 @@ impl Inner {
         })?;
         if !connection.is_open() {
             // The connection closed while this request waited for a permit.
-            let reason = format!("{address}: the connection was cut");
+            let reason = format!("{address}: the connection was closed");
             return Err(AttemptError::NotSent { reason });
         }
         let sent_at = Instant::now();
         let left = deadline.saturating_duration_since(sent_at).min(attempt_timeout);
         if left.is_zero() {
             // Do not send a request with no time left. That keeps its outcome certain.
-            let reason = format!("{address}: the time was up before it could be asked");
+            let reason = format!("{address}: the deadline expired before the request was sent");
             return Err(AttemptError::NotSent { reason });
         }
         // Pinned, because the future is large and would be copied into each enclosing future.
@@ -247,7 +247,7 @@ impl Inner {
             Err(_) => {
                 connection.retire_if_silent_since(sent_at);
                 Err(AttemptError::Lost {
-                    reason: format!("{address}: no answer within {attempt_timeout:?}"),
+                    reason: format!("{address}: no response within {attempt_timeout:?}"),
                 })
             }
         }

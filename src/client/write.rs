@@ -133,12 +133,14 @@ pub(super) fn unexpected_write(response: &OperationResponse) -> Error {
         OperationResponse::Access(_) => "a change of users",
         OperationResponse::Cluster(_) => "a step of a join",
         OperationResponse::GrantLease(_) => "a new lease",
-        OperationResponse::RevokeLease { .. } => "the end of a lease",
+        OperationResponse::RevokeLease { .. } => "a lease revocation",
         OperationResponse::RenewLeases(_) => "a renewal of leases",
-        OperationResponse::Again(_) => "an answer it gave before",
+        OperationResponse::Again(_) => "an earlier request",
         OperationResponse::DeleteStaged { .. } | OperationResponse::DeleteContinued { .. } => {
             "a step of a delete"
         }
     };
-    Error::Unknown { reason: format!("the node answered {kind}, which is not what was asked") }
+    Error::Unknown {
+        reason: format!("unexpected response from the node: it is the response to {kind}"),
+    }
 }

@@ -12,7 +12,7 @@ pub enum TlsError {
     )]
     NotTls,
     /// The host of the address is not a valid name for a certificate.
-    #[error("{host} is no name that a certificate can be for; use a DNS name or an IP address")]
+    #[error("{host} is not a valid name for a certificate; use a DNS name or an IP address")]
     NoName {
         /// The host.
         host: String,
@@ -44,7 +44,7 @@ pub enum TlsError {
     )]
     CertificateWanted,
     /// The other end offered no certificate.
-    #[error("no client certificate was offered, and this listener wants one")]
+    #[error("no client certificate was offered, and this listener requires one")]
     CertificateMissing,
     /// The other end rejected our certificate.
     #[error(
@@ -62,6 +62,6 @@ pub enum TlsError {
         reason: String,
     },
     /// The socket failed.
-    #[error("the connection broke while TLS was set up: {0}")]
+    #[error("the connection failed during the TLS handshake: {0}")]
     Socket(#[from] io::Error),
 }

@@ -41,7 +41,7 @@ pub struct Method {
 impl Method {
     /// Returns the error for a call that did not finish by its deadline.
     pub fn overdue(&self) -> RequestError {
-        let reason = "the deadline passed while the request was under way".to_owned();
+        let reason = "the deadline expired while the request was in progress".to_owned();
         match self.effect {
             Effect::Reads | Effect::Waits => RequestError::Unavailable { reason },
             Effect::Changes | Effect::Sustains => RequestError::OutcomeUnknown { reason },

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Distrust {
     /// A record of the state failed its integrity check, or is in the wrong place.
-    #[error("its state is damaged: {detail}")]
+    #[error("its state is corrupt: {detail}")]
     StateDamaged {
         /// Which record, and what is wrong with it.
         detail: String,
@@ -25,10 +25,10 @@ pub enum Distrust {
         until: Option<u64>,
     },
     /// The cluster has not yet confirmed the node's identity since it started.
-    #[error("its claim to its identity is not applied yet")]
+    #[error("the cluster has not confirmed its identity yet")]
     Unclaimed,
     /// The node is checking its data after a crash that may have damaged it.
-    #[error("it verifies what it holds")]
+    #[error("it is verifying its data")]
     Verifying,
 }
 

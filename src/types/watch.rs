@@ -77,8 +77,8 @@ pub enum WatchUpdate {
 pub enum WatchEnd {
     /// The revisions that the watch needs were compacted.
     #[error(
-        "what happened before revision {compact_revision} was compacted; read the keys anew and watch \
-         from there"
+        "the history before revision {compact_revision} was compacted; read the keys again and \
+         watch from there"
     )]
     Compacted {
         /// The oldest readable revision.
@@ -91,16 +91,16 @@ pub enum WatchEnd {
         reason: String,
     },
     /// The caller or the node has the maximum number of watches.
-    #[error("at most {max} such watches are allowed")]
+    #[error("too many watches (at most {max})")]
     TooMany {
         /// The limit.
         max: u64,
     },
     /// The caller already has a watch with this ID.
-    #[error("there is a watch of this name")]
+    #[error("a watch with this ID already exists")]
     DuplicateId,
     /// The range is empty: no key can be in it.
-    #[error("no key can lie in the range")]
+    #[error("the key range is empty")]
     EmptyRange,
     /// The bounds of the range are not valid keys.
     #[error("{reason}")]

@@ -81,7 +81,7 @@ impl<T: Send + 'static> Request for One<T> {
         let name = self.0.of.clone().unwrap_or_default();
         let mut records = self.0.send(client, timeout).await?.into_iter();
         let missing =
-            || Error::Unknown { reason: format!("the node answered nothing about {name}") };
+            || Error::Unknown { reason: format!("the node's response has no record for {name}") };
         records.next().ok_or_else(missing)
     }
 }

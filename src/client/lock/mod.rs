@@ -135,7 +135,9 @@ impl Request for TurnAtLock {
 
     async fn send(self, client: &Client, request_timeout: Duration) -> Result<Lock, Error> {
         let still_held = |wait| {
-            let reason = format!("somebody else held the lock for all of {wait:?}");
+            let reason = format!(
+                "timed out after {wait:?} waiting for the lock, which another client holds"
+            );
             Error::from(Failure::Unavailable { reason })
         };
         self.take(client, request_timeout, pending(), still_held).await

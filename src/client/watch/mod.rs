@@ -119,7 +119,7 @@ impl Watch {
             None => match &self.end {
                 Some(end) => Err(end.clone().into()),
                 None => {
-                    let reason = "the runtime that the watch began in has ended".to_owned();
+                    let reason = "the runtime that started the watch has shut down".to_owned();
                     Err(Failure::Unavailable { reason }.into())
                 }
             },
@@ -156,7 +156,7 @@ impl Request for WatchKeys {
     async fn send(mut self, client: &Client, timeout: Duration) -> Result<Watch, Error> {
         client.scope.enter_range(&mut self.create.range);
         let deadline = Instant::now() + timeout;
-        let mut last_error = "no node took the watch in time".to_owned();
+        let mut last_error = "no node accepted the watch before the timeout".to_owned();
         loop {
             let (writer, changes) = queue();
             let mut watch = Watch { client: client.clone(), changes, end: None, revision: 0 };

@@ -439,7 +439,7 @@ fn call(connection: &Connection, request: WatchRequest, call_timeout: Duration) 
                 Ok(Ok(Ok(response))) => return Ok(response),
                 Ok(Ok(Err(refusal))) => refusal.to_string(),
                 Ok(Err(error)) => error.to_string(),
-                Err(_elapsed) => format!("no answer within {call_timeout:?}"),
+                Err(_elapsed) => format!("no response within {call_timeout:?}"),
             };
         Err(CallFailure { reason, timed_out: sent.elapsed() >= call_timeout })
     })

@@ -56,7 +56,10 @@ const BURST_BACKLOG: i32 = 16_384;
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
     /// Another process, or another listener of this one, is using the port.
-    #[error("cannot listen on {address}: the port is in use; stop who has it or choose another")]
+    #[error(
+        "cannot listen on {address}: the port is in use; stop the process that uses it, or choose \
+         another port"
+    )]
     InUse {
         /// `HOST:PORT`.
         address: String,

@@ -39,7 +39,7 @@ pub struct PlainConnection {
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     /// The connection was still unauthenticated, and newer connections evicted it.
-    #[error("it gave way to newer connections of unknown callers")]
+    #[error("it was evicted by newer connections before it authenticated")]
     Crowded,
     /// The socket failed.
     #[error("the socket failed: {0}")]
@@ -48,7 +48,7 @@ pub enum SetupError {
     #[error(transparent)]
     Tls(TlsError),
     /// The TLS handshake took too long.
-    #[error("TLS was not set up in time")]
+    #[error("the TLS handshake timed out")]
     Timeout,
 }
 

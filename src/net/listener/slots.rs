@@ -90,7 +90,7 @@ pub struct Place {
 
 /// The caller has reached its connection limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the caller has {held} connections already")]
+#[error("the caller has reached its limit of {held} connections")]
 pub struct CallerLimitReached {
     /// The number of connections that it has.
     pub held: usize,

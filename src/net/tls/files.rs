@@ -91,7 +91,7 @@ pub enum TlsFileError {
         certificate: PathBuf,
     },
     /// The contents of the file are invalid or unsupported.
-    #[error("{} cannot be used: {reason}; make it again", path.display())]
+    #[error("{} cannot be used: {reason}; generate it again", path.display())]
     Unfit {
         /// The file.
         path: PathBuf,

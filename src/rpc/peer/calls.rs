@@ -47,7 +47,7 @@ pub enum PeerCallError {
         reason: String,
     },
     /// The call was sent, and it is unknown whether it was executed.
-    #[error("the peer did not answer: {reason}")]
+    #[error("the peer did not respond: {reason}")]
     Lost {
         /// The cause.
         reason: String,

@@ -247,7 +247,7 @@ impl PeerDialer {
         match self.incarnations.recognise(&remote) {
             Ok(()) => Ok(remote),
             Err(Refusal::StaleStart { .. }) => Err(format!(
-                "what runs there as node {target} is a copy of its data directory, or one that was put back older; stop it"
+                "node {target} is running on a copied or restored data directory; stop it"
             )),
             Err(_) => Err(format!(
                 "node {target} came back with another data directory; remove it and add it as a new node"

@@ -103,7 +103,7 @@ impl PeerConnection {
         let result = self.response(&link, call, deadline).await?.map(|result| {
             link.liveness().note_response();
             result.map_err(|_panic| PeerCallError::Lost {
-                reason: "the peer answered something else".into(),
+                reason: "the peer sent an unexpected response".into(),
             })
         });
         match result {
@@ -117,7 +117,7 @@ impl PeerConnection {
                 Err(PeerCallError::Request(RequestError::Refused { reason: error.detail }))
             }
             Ok(Ok(Err(error))) => Err(PeerCallError::Lost { reason: reason_of(&error) }),
-            Err(_elapsed) => Err(PeerCallError::Lost { reason: "no answer in time".into() }),
+            Err(_elapsed) => Err(PeerCallError::Lost { reason: "the request timed out".into() }),
         }
     }
 }
@@ -129,7 +129,7 @@ async fn responds_to_probe(link: &Link, limit: Duration) -> bool {
 
 /// Returns the error for a call on a retired connection.
 fn connection_dead() -> PeerCallError {
-    PeerCallError::Lost { reason: "nothing is heard on its connection any more".into() }
+    PeerCallError::Lost { reason: "its connection is unresponsive".into() }
 }
 
 /// Formats an error and its causes in one line.

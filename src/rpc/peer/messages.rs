@@ -236,7 +236,7 @@ pub enum PeerRefusal {
         reason: String,
     },
     /// Another step of the same kind is in progress.
-    #[error("another step of a transfer is under way; try again")]
+    #[error("another step of a transfer is in progress; try again")]
     Busy,
     /// The caller's vote is older than what the node has seen.
     #[error("the snapshot comes from a leader that was since replaced")]
@@ -245,7 +245,7 @@ pub enum PeerRefusal {
         known: Vote,
     },
     /// The node does not trust its own data, so it neither votes nor sends its state to others.
-    #[error("the node does not trust what it holds: {reason}")]
+    #[error("the node does not trust its own data: {reason}")]
     Untrusted {
         /// The cause.
         reason: String,

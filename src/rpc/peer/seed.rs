@@ -123,7 +123,7 @@ pub enum SeedFailure {
         reason: String,
     },
     /// The source is stopping or could not be reached.
-    #[error("the source cannot go on: {reason}")]
+    #[error("the source cannot continue: {reason}")]
     Source {
         /// The cause.
         reason: String,

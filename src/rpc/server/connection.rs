@@ -294,7 +294,7 @@ async fn handle<S: Service>(
         match timeout(left, AssertUnwindSafe(response).catch_unwind()).await {
             Ok(Ok(message)) => message,
             Ok(Err(_panic)) => {
-                tracing::error!(method = method.name, "a request made its handler panic");
+                tracing::error!(method = method.name, "a request handler panicked");
                 Err(ServerError::new(std::io::ErrorKind::Other, "the handler failed".into()))
             }
             Err(_elapsed) => refusal(method.overdue()),

@@ -81,7 +81,7 @@ impl Service for PeerService {
         request: PeerRequest,
     ) -> Result<PeerResponse, ServerError> {
         let Some(connected) = &self.caller else {
-            let reason = "nobody is connected".to_owned();
+            let reason = "no peer is connected".to_owned();
             return Err(ServerError::new(std::io::ErrorKind::NotConnected, reason));
         };
         let caller = CallingPeer { node_id: connected.caller.node_id, remote: connected.remote };

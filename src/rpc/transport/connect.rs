@@ -38,7 +38,7 @@ pub enum ConnectError {
         source: std::io::Error,
     },
     /// The attempt timed out.
-    #[error("cannot reach {address}: no answer in time")]
+    #[error("cannot reach {address}: the connection timed out")]
     Timeout {
         /// `HOST:PORT`.
         address: String,

@@ -36,16 +36,16 @@ const CALL_HEAD_BYTES: usize = 8 + 8 + TAG_BYTES;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameAuthError {
     /// All sequence numbers are used up. A new connection is needed.
-    #[error("the connection has carried as many frames as it may; connect again")]
+    #[error("the connection has exhausted its sequence numbers; connect again")]
     SequenceExhausted,
     /// The frame is too short to contain a signature or MAC.
-    #[error("a frame of {bytes} bytes has no seal")]
+    #[error("a frame of {bytes} bytes is too short to be signed")]
     TooShort {
         /// The frame's length.
         bytes: usize,
     },
     /// A frame was replayed, dropped or reordered.
-    #[error("frame {found} came in place of frame {expected}")]
+    #[error("received frame {found}, expected frame {expected}")]
     Sequence {
         /// The expected sequence number.
         expected: u64,

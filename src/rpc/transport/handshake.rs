@@ -226,7 +226,7 @@ pub enum HandshakeError {
     NotChainfire,
     /// The other end uses TLS, and this end does not.
     #[error(
-        "the other end speaks TLS and this end does not; set both up for it, or neither \
+        "the other end uses TLS and this end does not; enable it on both or on neither \
          (docs/operations/secure.md, TLS)"
     )]
     TlsUnexpected,
@@ -254,11 +254,12 @@ pub enum HandshakeError {
     #[error(transparent)]
     Refused(Refusal),
     /// The other end sent a message that is not expected at this point.
-    #[error("the other end answered out of turn")]
+    #[error("the other end sent an unexpected handshake message")]
     OutOfTurn,
     /// The other end accepted the connection without proving that it has the secret.
     #[error(
-        "the other end could not prove that it knows the key's secret; it is no node of this cluster, or somebody is in between"
+        "the other end could not prove that it knows the key's secret; it is not a node of this \
+         cluster, or the connection is being intercepted"
     )]
     Unproven,
 }

@@ -35,7 +35,9 @@ pub enum Refusal {
     },
     /// The connecting node has another data directory than the one known under its ID.
     #[error(
-        "node {node_id} is known with another data directory; a node that lost its data is a new one: if a healthy majority has the data, remove it with 'chainfire member remove {node_id}', move its directory aside and start it with --join"
+        "node {node_id} is known with another data directory; a node that lost its data must join \
+         as a new one: if a healthy majority has the data, remove it with 'chainfire member \
+         remove {node_id}', move its directory aside and start it with --join"
     )]
     OtherIncarnation {
         /// The node ID.
@@ -49,7 +51,8 @@ pub enum Refusal {
     ClientsOnly,
     /// The caller has reached its share of the node's connections.
     #[error(
-        "this caller has {held} connections to the node, and as many as it takes; close some or use another node"
+        "this caller has reached its limit of {held} connections to the node; close some or use \
+         another node"
     )]
     Full {
         /// The number of connections that it has.
@@ -96,7 +99,9 @@ pub enum Refusal {
     )]
     TlsRequired,
     /// The node knows no user yet.
-    #[error("the node is not ready yet: it joins, or its cluster is being founded; try again")]
+    #[error(
+        "the node is not ready yet: it is joining, or its cluster is being bootstrapped; try again"
+    )]
     NotReady,
     /// The cluster accepted another start of the node's data directory, which this start does not
     /// continue.
@@ -109,7 +114,8 @@ pub enum Refusal {
     },
     /// The caller's certificate is not valid for the node that it claims to be.
     #[error(
-        "node {node_id} is known at {address}, and the certificate that was shown is not for that host; give the node a certificate that names it (subjectAltName)"
+        "node {node_id} is known at {address}, and its certificate is not valid for that host; \
+         give the node a certificate with that subjectAltName"
     )]
     OtherCertificate {
         /// The node ID.

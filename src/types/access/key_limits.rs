@@ -60,7 +60,10 @@ pub struct Network {
 
 /// An error from parsing a network.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is no network; write for example 10.1.0.0/16, 2001:db8::/32 or one address")]
+#[error(
+    "invalid network {text:?}; specify a CIDR block such as 10.1.0.0/16 or 2001:db8::/32, or a \
+     single address"
+)]
 pub struct NotANetwork {
     text: String,
 }

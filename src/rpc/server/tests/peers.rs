@@ -274,7 +274,7 @@ async fn a_response_of_the_wrong_type_fails_the_call_without_a_panic() {
         stream
     });
     let error = connections().peer(1, &address, Lane::Control).read_index(LONG).await;
-    let reason = "the peer answered something else".to_owned();
+    let reason = "the peer sent an unexpected response".to_owned();
     assert_eq!(error, Err(PeerCallError::Lost { reason }));
     soon(responding).await.expect("ran");
 }

@@ -147,7 +147,8 @@ async fn a_port_in_use_is_named() {
     assert_eq!(
         error.to_string(),
         format!(
-            "cannot listen on {address}: the port is in use; stop who has it or choose another"
+            "cannot listen on {address}: the port is in use; stop the process that uses it, or \
+             choose another port"
         )
     );
     let error = Listener::bind("256.0.0.1:1").await.expect_err("no address");
