@@ -1,7 +1,7 @@
 //! Sockets, TLS and listeners: the layer under every protocol.
 //!
 //! ```text
-//!   listener  a port: accepts, limits, shuts down         (listener; nodes only)
+//!   listener  a port: accepts, limits, shuts down        (listener; nodes only)
 //!   Stream    a socket, or TLS over one                  (stream, tls)
 //!   socket    TCP: no delay, keepalive, user timeout     (socket)
 //!   gather    waits for concurrent work to batch it      (gather)

@@ -210,8 +210,8 @@ impl Place {
     /// that is already known keeps its first holder.
     ///
     /// # Errors
-    /// Fails with [`CallerLimitReached`] if the caller has reached its limit. The connection then stays
-    /// unknown.
+    /// Fails with [`CallerLimitReached`] if the caller has too many connections. This one then
+    /// stays unknown.
     pub fn admit(&self, holder: &str) -> Result<(), CallerLimitReached> {
         let mut table = lock(&self.table);
         if table.known.contains_key(&self.number) {
