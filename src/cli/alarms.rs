@@ -1,27 +1,26 @@
-//! `alarm list`: what an operator must act on, of every endpoint.
+//! `alarm list`: the conditions on each endpoint that need an operator.
 
 use clap::Subcommand;
 
 use super::failure::CommandError;
 use super::global::Global;
 use super::json::AlarmJson;
-use super::status::all_answered;
+use super::status::require_all_responded;
 use super::terminal::Terminal;
 use crate::types::NodeStatus;
 
-/// What to do about alarms.
+/// The subcommands of `alarm`.
 #[derive(Debug, Subcommand)]
 pub(super) enum AlarmCommand {
     /// List the active alarms of each endpoint
     List,
 }
 
-/// Lists the alarms of every node that answers; nothing when there are none. A node that does not
-/// answer is a failure.
+/// Lists the alarms of every node that responds. Fails afterwards if any node did not respond.
 pub(super) async fn list(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
-    let each = global.client_for_one()?.build()?.cluster().status_of_each().await;
-    let answered = each.iter().filter_map(|(_, status)| status.as_ref().ok());
-    let alarms: Vec<_> = answered.flat_map(alarms).collect();
+    let each = global.one_shot_client()?.build()?.cluster().status_of_each().await;
+    let statuses = each.iter().filter_map(|(_, status)| status.as_ref().ok());
+    let alarms: Vec<_> = statuses.flat_map(alarms).collect();
     if global.json() {
         terminal.json(&alarms)?;
     } else {
@@ -31,10 +30,9 @@ pub(super) async fn list(global: &Global, terminal: &mut Terminal) -> Result<(),
         }
     }
     terminal.flush()?;
-    all_answered(each)
+    require_all_responded(each)
 }
 
-/// The alarms of one node.
 fn alarms(status: &NodeStatus) -> Vec<AlarmJson<'_>> {
     let alarm =
         |alarm, detail| AlarmJson { alarm, node_id: status.node_id, name: &status.name, detail };
@@ -54,7 +52,7 @@ mod tests {
     use crate::types::{ClusterId, Distrust, NodeRole, SpaceUse};
 
     #[test]
-    fn a_full_node_and_one_that_trusts_itself_no_more_have_alarms() {
+    fn a_full_node_and_an_untrusted_node_have_alarms() {
         let mut status = NodeStatus {
             node_id: 3,
             name: "c".into(),

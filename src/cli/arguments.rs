@@ -1,4 +1,4 @@
-//! The commands. Each takes its arguments from the file that carries it out.
+//! The command tree. Each command's arguments are defined in the module that implements it.
 
 use std::path::PathBuf;
 
@@ -48,7 +48,7 @@ pub(super) struct Arguments {
     pub(super) command: Command,
 }
 
-/// What to do.
+/// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Run a node
@@ -86,12 +86,12 @@ pub(super) enum Command {
     },
     /// Print the version
     Version,
-    /// What needs the nodes of a cluster
+    /// The commands that connect to a cluster
     #[command(flatten)]
     Cluster(ClusterCommand),
 }
 
-/// What to do with a cluster.
+/// The commands that connect to a cluster.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
     /// Set the value of a key

@@ -13,12 +13,12 @@ fn parse(line: &[&str]) -> Result<Arguments, clap::Error> {
 fn get(line: &[&str]) -> GetArguments {
     match parse(line).expect("valid").command {
         Command::Cluster(ClusterCommand::Get(get)) => get,
-        other => panic!("{other:?} is no get"),
+        other => panic!("{other:?} is not a get"),
     }
 }
 
 #[test]
-fn the_definition_is_sound() {
+fn the_clap_definition_is_valid() {
     Arguments::command().debug_assert();
 }
 
@@ -34,7 +34,7 @@ fn durations_are_a_number_and_a_unit() {
 }
 
 #[test]
-fn global_options_stand_before_and_after_the_command() {
+fn global_options_are_accepted_before_and_after_the_command() {
     for line in [
         &["--endpoints", "a:1,b:2", "-o", "json", "--timeout", "3s", "status"][..],
         &["status", "--endpoints", "a:1,b:2", "--output", "json", "--timeout", "3s"],
@@ -63,7 +63,7 @@ fn keys_become_ranges_as_in_etcdctl() {
 }
 
 #[test]
-fn orders_are_named_as_in_etcdctl() {
+fn sort_options_match_etcdctl() {
     let table = [
         (&["get", "k"][..], None),
         (&["get", "k", "--order", "ASCEND"], None),
@@ -89,7 +89,7 @@ fn a_value_may_begin_with_a_dash_after_two_dashes() {
 }
 
 #[test]
-fn wrong_usage_is_one_line_that_names_what_is_wrong() {
+fn a_usage_error_is_one_line_that_names_the_cause() {
     use crate::cli::failure::CommandError;
     let table = [
         (&["get"][..], "<KEY>", " get"),
@@ -116,7 +116,7 @@ fn wrong_usage_is_one_line_that_names_what_is_wrong() {
     }
 }
 
-/// The commands in the code blocks of a page, without what belongs to the shell.
+/// Extracts the commands from the code blocks of a page, without prompts, pipes and redirections.
 fn commands_of(page: &str) -> Vec<String> {
     let mut is_code = false;
     let mut commands = Vec::new();
@@ -128,7 +128,7 @@ fn commands_of(page: &str) -> Vec<String> {
         }
         let line =
             line.trim_start_matches("$ ").trim_start_matches("# ").trim_start_matches("sudo ");
-        // What another command would print is the number 1.
+        // Replace a command substitution by the number 1.
         let (start, end) = (line.find("$("), line.rfind(')'));
         let line = match (start, end) {
             (Some(start), Some(end)) => format!("{}1{}", &line[..start], &line[end + 1..]),
@@ -143,7 +143,7 @@ fn commands_of(page: &str) -> Vec<String> {
     commands
 }
 
-/// Words as a shell splits them.
+/// Splits a command into words as a shell does.
 fn words(command: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
     for letter in command.chars() {
@@ -156,14 +156,15 @@ fn words(command: &str) -> Vec<String> {
         }
     }
     words.extend((!word.is_empty()).then_some(word));
-    // The README's variables: a file, and the list of the first members.
+    // The README's variables hold a file name or the list of initial members. This value parses as
+    // both.
     let variables = words.iter_mut().filter(|word| word.starts_with('$'));
     variables.for_each(|word| *word = "a=127.0.0.1:4602".to_owned());
     words
 }
 
 #[test]
-fn every_command_of_the_documentation_is_understood() {
+fn every_command_in_the_documentation_parses() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut pages = vec![root.join("README.md")];
     for directory in ["docs", "docs/operations", "docs/tutorials"] {

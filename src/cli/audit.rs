@@ -1,4 +1,4 @@
-//! `audit verify`: whether the lines of an audit log follow from each other.
+//! `audit verify`: verifies the hash chain of an audit log.
 
 use std::fs::File;
 use std::io::BufReader;
@@ -10,7 +10,7 @@ use super::failure::CommandError;
 use super::terminal::Terminal;
 use crate::service::audit::chain::Follower;
 
-/// `audit`.
+/// The subcommands of `audit`.
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {
     /// Verify the hash chain: detect modified or removed records
@@ -21,7 +21,7 @@ pub(super) enum AuditCommand {
     },
 }
 
-/// Checks the files, and prints how many lines they have and the value of the last one.
+/// Verifies the files, and prints the number of lines and the last hash.
 pub(super) fn run(command: &AuditCommand, terminal: &mut Terminal) -> Result<(), CommandError> {
     let AuditCommand::Verify { files } = command;
     let mut follower = Follower::default();

@@ -1,15 +1,15 @@
-//! Keys and values as arguments.
+//! Conversion between command-line arguments and the bytes of keys and values.
 
 use std::ffi::OsString;
 
 use bytes::Bytes;
 
-/// The bytes of an argument, as they were typed.
+/// Returns the raw bytes of an argument.
 pub(super) fn from_argument(argument: OsString) -> Bytes {
     argument.into_encoded_bytes().into()
 }
 
-/// An argument of these bytes. On systems whose arguments are text, bytes that are not text fail.
+/// Converts bytes to an argument. Except on Unix, this fails if they are not UTF-8.
 pub(super) fn to_argument(bytes: Vec<u8>) -> Result<OsString, String> {
     #[cfg(unix)]
     return Ok(std::os::unix::ffi::OsStringExt::from_vec(bytes));

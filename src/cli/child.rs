@@ -1,4 +1,4 @@
-//! Commands that run for a change, or under a lock.
+//! The child processes that `watch` runs for each event and `lock` runs under a lock.
 
 use std::ffi::{OsStr, OsString};
 use std::process::ExitStatus;
@@ -7,7 +7,7 @@ use tokio::process::{Child, Command};
 
 use super::failure::CommandError;
 
-/// Starts a command with these variables in its environment. It is killed when it is dropped.
+/// Starts a command with additional environment variables. Dropping the handle kills it.
 pub(super) fn start(
     command: &[OsString],
     environment: impl IntoIterator<Item = (&'static str, OsString)>,
@@ -15,7 +15,7 @@ pub(super) fn start(
     spawn(prepared(command).envs(environment).kill_on_drop(true))
 }
 
-/// A program with its arguments.
+/// Builds a command from a program name and its arguments.
 pub(super) fn prepared(command: &[OsString]) -> Command {
     let (program, arguments) = command.split_first().expect("a command has a name");
     let mut command = Command::new(program);
@@ -31,12 +31,12 @@ pub(super) fn spawn(command: &mut Command) -> Result<Child, CommandError> {
     })
 }
 
-/// A command's end as this one's: nothing when it succeeded.
-pub(super) fn ended(status: ExitStatus) -> Result<(), CommandError> {
+/// Converts a child's exit status to the result of this program.
+pub(super) fn exit_result(status: ExitStatus) -> Result<(), CommandError> {
     if status.success() {
         return Ok(());
     }
-    // One that a signal ended has no code.
+    // A process that was killed by a signal has no exit code.
     let code = status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1);
     Err(CommandError::Child { code })
 }

@@ -1,4 +1,4 @@
-//! `compact`, and what the answers about a cluster have in common.
+//! `compact`, `read-only`, and the table style of the cluster commands.
 
 use clap::Args;
 use comfy_table::{Table, presets};
@@ -8,20 +8,20 @@ use super::global::Global;
 use super::json::CompactJson;
 use super::terminal::Terminal;
 
-/// `compact`.
+/// The arguments of `compact`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct CompactArguments {
     /// The oldest revision to keep
     pub(super) revision: u64,
 }
 
-/// Forgets history.
+/// Discards the history before a revision.
 pub(super) async fn compact(
     global: &Global,
     arguments: CompactArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let client = global.client_for_one()?.connect().await?;
+    let client = global.one_shot_client()?.connect().await?;
     let response = client.compact(arguments.revision).await?;
     if global.json() {
         terminal.json(&CompactJson::from(&response))?;

@@ -1,4 +1,4 @@
-//! `completion` and `manual`: what a package installs beside the program.
+//! `completion`, `manual` and `version`, which describe the program itself.
 
 use std::fs;
 use std::path::Path;
@@ -10,13 +10,13 @@ use super::arguments::Arguments;
 use super::failure::CommandError;
 use super::terminal::Terminal;
 
-/// `version`: what `--version` writes.
+/// Prints the same text as `--version`.
 pub(super) fn version(terminal: &mut Terminal) -> Result<(), CommandError> {
     terminal.line(format!("chainfire {}", super::version::text()))?;
     Ok(terminal.flush()?)
 }
 
-/// `manual`: a page for the program and one for each command.
+/// Writes a man page for the program and for each command.
 pub(super) fn manual(directory: &Path) -> Result<(), CommandError> {
     let written = fs::create_dir_all(directory)
         .and_then(|()| clap_mangen::generate_to(Arguments::command(), directory));
@@ -24,7 +24,7 @@ pub(super) fn manual(directory: &Path) -> Result<(), CommandError> {
 }
 
 pub(super) fn run(shell: Shell, terminal: &mut Terminal) -> Result<(), CommandError> {
-    // The generator panics where its writer fails.
+    // The generator panics on a write error, so it writes to a buffer.
     let mut script = Vec::new();
     generate(shell, &mut Arguments::command(), "chainfire", &mut script);
     terminal.raw(&script)?;

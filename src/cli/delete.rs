@@ -1,4 +1,4 @@
-//! `del`.
+//! `del`: deletes a key or a range of keys.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +13,7 @@ use super::rollback::undo_advice;
 use super::terminal::{Progress, Terminal, confirm};
 use crate::types::KeyRange;
 
-/// `del`.
+/// The arguments of `del`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct DeleteArguments {
     #[command(flatten)]
@@ -31,7 +31,7 @@ pub(super) async fn run(
     arguments: DeleteArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let client = global.client_for_one()?.connect().await?;
+    let client = global.one_shot_client()?.connect().await?;
     let range = arguments.keys.range();
     if range == KeyRange::all() && !arguments.yes && confirm("Delete every key?")? == Some(false) {
         return Err(CommandError::Declined);
@@ -40,21 +40,21 @@ pub(super) async fn run(
     if arguments.prev_kv {
         delete = delete.prev_kv();
     }
-    // Shown only for a delete of so many keys that the node says how far it is.
+    // Progress appears only if the delete is large enough for the node to report it.
     let shown: Arc<Mutex<Option<Progress>>> = Arc::default();
     let progress = Arc::clone(&shown);
     let delete = delete.progress(move |deleted| {
         let mut progress = progress.lock().unwrap_or_else(PoisonError::into_inner);
         progress.get_or_insert_with(|| Progress::start("keys deleted", None)).set(deleted);
     });
-    let answered = delete.await;
+    let result = delete.await;
     if let Some(mut progress) = shown.lock().unwrap_or_else(PoisonError::into_inner).take() {
-        if let Ok(response) = &answered {
+        if let Ok(response) = &result {
             progress.set(response.deleted);
         }
         progress.finish();
     }
-    let response = answered?;
+    let response = result?;
     if global.json() {
         terminal.json(&DeleteJson::from(&response))?;
     } else {
@@ -66,7 +66,7 @@ pub(super) async fn run(
     terminal.flush()?;
     if response.deleted > 0 {
         let before = response.revision - 1;
-        // The delete succeeded, whether or not this is read.
+        // The delete has succeeded, so a failure to print the advice is ignored.
         let _ = writeln!(io::stderr(), "{}", undo_advice(global, &range, before));
     }
     Ok(())

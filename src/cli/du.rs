@@ -1,7 +1,7 @@
 //! `du`: the size and the number of keys by prefix.
 //!
-//! Keys come in order, so a prefix is complete when the first key outside it arrives. Only the prefixes
-//! of the last key are in memory, and with `--top` the largest ones so far.
+//! Keys arrive in order, so a prefix is complete when the first key outside it arrives. Memory
+//! holds only the prefixes of the last key, and with `--top` the largest ones so far.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -22,7 +22,7 @@ use super::scan::Scan;
 use super::terminal::Terminal;
 use crate::json::Base64;
 
-/// `du`.
+/// The arguments of `du`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct DuArguments {
     /// Only keys with this prefix [default: all keys]
@@ -44,10 +44,10 @@ pub(super) struct DuArguments {
     rev: u64,
 }
 
-/// What the keys of a prefix take. Sorts the largest first.
+/// The space that the keys of a prefix use. The largest sorts first.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Usage {
-    /// Of keys and values together.
+    /// The size of the keys and values together.
     bytes: Reverse<u64>,
     prefix: Vec<u8>,
     keys: u64,
@@ -86,7 +86,7 @@ pub(super) async fn run(
         Some(value) => one_prefix(arguments.prefix, value)?,
         None => arguments.prefix.unwrap_or_default(),
     });
-    let client = global.client_for_one()?.connect().await?;
+    let client = global.one_shot_client()?.connect().await?;
     let mut scan = Scan::open(client, prefix.clone(), arguments.rev, false).await?;
     if !global.json() {
         terminal.line(line("size", "keys", "prefix"))?;
@@ -125,7 +125,8 @@ pub(super) async fn run(
     Ok(terminal.flush()?)
 }
 
-/// Returns the prefix of `key` that is one level below `above`. A level has a name, so `/registry/` is one.
+/// Returns the prefix of `key` that is one level below `above`. A level's name is never empty, so
+/// `/registry/` is a single level.
 fn next_level<'a>(key: &'a [u8], above: &Usage, separator: &[u8]) -> Option<&'a [u8]> {
     let start = above.prefix.len() + 1;
     let at = key.get(start..)?.windows(separator.len()).position(|part| part == separator)?;
@@ -150,7 +151,7 @@ fn print(
     terminal.line(line(&BinaryBytes(bytes).to_string(), &HumanCount(keys).to_string(), &name))
 }
 
-/// The prefix is last, so that a long one moves no number.
+/// Formats a row. The prefix is last, so that a long one does not misalign the numbers.
 fn line(size: &str, keys: &str, prefix: &str) -> String {
     format!("{size:>11}  {keys:>13}  {prefix}")
 }

@@ -1,4 +1,4 @@
-//! `endpoint ...`, for people who come from etcdctl.
+//! `endpoint ...`, for users who know etcdctl.
 
 use std::collections::HashSet;
 
@@ -7,14 +7,14 @@ use clap::Subcommand;
 use super::failure::CommandError;
 use super::global::Global;
 use super::json::HashJson;
-use super::status::{self, StatusArguments, all_answered};
+use super::status::{self, StatusArguments, require_all_responded};
 use super::terminal::Terminal;
 use crate::auth::hex;
 use crate::client::{Client, Error, Failure};
 use crate::sha256::Sha256;
 use crate::types::KeyValue;
 
-/// What to ask the endpoints.
+/// The subcommands of `endpoint`.
 #[derive(Debug, Subcommand)]
 pub(super) enum EndpointCommand {
     /// Check that each endpoint serves a linearizable read
@@ -25,7 +25,7 @@ pub(super) enum EndpointCommand {
     Hashkv,
 }
 
-/// Asks each endpoint.
+/// Runs an `endpoint` subcommand.
 pub(super) async fn run(
     global: &Global,
     command: EndpointCommand,
@@ -38,12 +38,12 @@ pub(super) async fn run(
     }
 }
 
-/// Hashes what each node reads, from its first to its last pair.
+/// Hashes all key-value pairs of each endpoint at one revision, and fails if the hashes differ.
 async fn hashes(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
-    let revision = global.client_for_one()?.connect().await?.prefix("").limit(1).await?.revision;
+    let revision = global.one_shot_client()?.connect().await?.prefix("").limit(1).await?.revision;
     let mut known = HashSet::new();
     for endpoint in &global.endpoints {
-        let client = global.at(vec![endpoint.clone()]).client_for_one()?.connect().await?;
+        let client = global.at(vec![endpoint.clone()]).one_shot_client()?.connect().await?;
         let hash = hash_of(&client, revision).await?;
         if global.json() {
             terminal.json(&HashJson { endpoint, revision, hash: &hash })?;
@@ -56,7 +56,7 @@ async fn hashes(global: &Global, terminal: &mut Terminal) -> Result<(), CommandE
     if known.len() > 1 { Err(CommandError::Differ { revision }) } else { Ok(()) }
 }
 
-/// The SHA-256 of every pair at a revision, in hexadecimal digits.
+/// Returns the SHA-256 of all key-value pairs at a revision, in hexadecimal.
 async fn hash_of(client: &Client, revision: u64) -> Result<String, Error> {
     let mut pages = client.prefix("").revision(revision).pages();
     let mut hash = Sha256::new();
@@ -76,17 +76,17 @@ async fn hash_of(client: &Client, revision: u64) -> Result<String, Error> {
 }
 
 async fn health(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
-    let each = global.client_for_one()?.build()?.cluster().status_of_each().await;
+    let each = global.one_shot_client()?.build()?.cluster().status_of_each().await;
     let mut failed = 0;
     for (endpoint, status) in &each {
         let served = match status {
             Ok(_) => {
-                global.at(vec![endpoint.clone()]).client_for_one()?.build()?.get("health").await
+                global.at(vec![endpoint.clone()]).one_shot_client()?.build()?.get("health").await
             }
             Err(error) => Err(error.clone()),
         };
         match served {
-            // Whoever is refused was served.
+            // A node that denies the permission has still served the request.
             Ok(_) | Err(Error::Failed(Failure::PermissionDenied { .. })) => {
                 terminal.line(format!("{endpoint} is healthy"))?;
             }
@@ -97,6 +97,6 @@ async fn health(global: &Global, terminal: &mut Terminal) -> Result<(), CommandE
         }
     }
     terminal.flush()?;
-    all_answered(each)?;
+    require_all_responded(each)?;
     if failed == 0 { Ok(()) } else { Err(CommandError::Unhealthy { failed }) }
 }

@@ -1,9 +1,10 @@
-//! Users' bytes on a terminal: on one line, without effect on it, and different when they differ.
+//! Escapes user data for a terminal. The result is one line without control characters, and
+//! different inputs look different.
 
 use std::fmt::Write;
 
-/// Returns the text with `\x0a` or `\u{200b}` for what is no text or cannot be seen, `\x20` for a space at
-/// either end, and `\\` for a backslash.
+/// Escapes invalid and invisible characters as `\x0a` or `\u{200b}`, leading and trailing spaces as
+/// `\x20`, and a backslash as `\\`.
 pub(super) fn escaped(bytes: &[u8]) -> String {
     let text = escaped_part(bytes);
     let inner = text.trim_matches(' ');
@@ -12,7 +13,7 @@ pub(super) fn escaped(bytes: &[u8]) -> String {
     format!("{}{inner}{}", r"\x20".repeat(before), r"\x20".repeat(after))
 }
 
-/// The same for a part of a text, whose spaces all stay.
+/// Like [`escaped`] for a fragment of a text: it keeps leading and trailing spaces.
 pub(super) fn escaped_part(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -24,24 +25,24 @@ pub(super) fn escaped_part(bytes: &[u8]) -> String {
                 _ if is_invisible(character) => write!(text, r"\u{{{code:x}}}"),
                 _ => text.write_char(character),
             }
-            .expect("a string takes everything");
+            .expect("writing to a String cannot fail");
         }
         text.extend(chunk.invalid().escape_ascii().map(char::from));
     }
     text
 }
 
-/// Returns how many columns of a terminal a text takes.
+/// Returns the width of a text in terminal columns.
 pub(super) fn columns(text: &str) -> usize {
     ratatui::text::Span::raw(text).width()
 }
 
 fn is_invisible(character: char) -> bool {
-    // Letters and marks by their category, with nothing to see.
+    // Unicode classifies these as letters, marks or symbols, but they render as blank.
     let is_blank = matches!(u32::from(character),
         0x34f | 0x115f | 0x1160 | 0x17b4 | 0x17b5 | 0x180b..=0x180f | 0x2800 | 0x3164
         | 0xfe00..=0xfe0f | 0xffa0 | 0xe0100..=0xe01ef);
-    // Behind a letter, `escape_debug` leaves accents as they are.
+    // `escape_debug` keeps a combining mark only if it follows another character.
     is_blank || !character.is_ascii() && format!("a{character}").escape_debug().count() > 2
 }
 
@@ -50,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_seen_is_spelled_out() {
+    fn invisible_characters_are_escaped() {
         for (text, expected) in [
             ("a b/é\"/हिन्दी/日本", "a b/é\"/हिन्दी/日本"),
             (" a ", r"\x20a\x20"),

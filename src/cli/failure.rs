@@ -1,4 +1,4 @@
-//! How commands fail, what that says, and the exit code.
+//! The errors of commands, their messages and their exit codes.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,98 +14,87 @@ use crate::types::OperationError;
 use crate::types::conditions::READ_ONLY;
 use crate::types::legacy::replies::means_no_quorum;
 
-/// Why a command did not do what it was asked. Its text is one line that says what to do next.
+/// Why a command failed. The message is one line that says what to do next.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CommandError {
-    /// The command line makes no sense.
+    /// The command line is invalid.
     #[error("{0}")]
     Usage(String),
-    /// The cluster did not do it.
+    /// A request to the cluster failed, or its outcome is unknown.
     #[error("{}", describe(.0))]
     Client(#[from] Error),
     /// A node was reached, and the credentials or the TLS settings were wrong.
     #[error("{}: {reason}", rejection_label(*rejection))]
     Rejected {
-        /// Which of them.
+        /// Whether the credentials or the TLS settings were rejected.
         rejection: Rejection,
-        /// What the client met. It has its own advice.
+        /// The client's error message, which contains its own advice.
         reason: String,
     },
-    /// There is nothing to sign with.
+    /// The credentials could not be loaded.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// There is nothing to speak TLS with.
+    /// The TLS settings could not be loaded.
     #[error(transparent)]
     Tls(#[from] TlsArgumentsError),
-    /// A file of keys could not be made or used.
+    /// A cluster key or credentials file could not be created or read.
     #[error(transparent)]
     KeyFile(#[from] KeyFileError),
     /// Standard input or output, or the runtime, failed.
     #[error("I/O error: {0}; check the command's input and output")]
     Stream(#[from] io::Error),
-    /// A file failed.
+    /// An operation on a file failed.
     #[error("{}: {source}; check the path and its permissions", path.display())]
-    File {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// There is a file already, and nobody said that it may be replaced.
+    File { path: PathBuf, source: io::Error },
+    /// The output file exists, and `--force` was not given.
     #[error(
         "{} already exists; choose another name, or use --force to overwrite it",
         path.display()
     )]
-    Exists {
-        /// Which.
-        path: PathBuf,
-    },
-    /// What was given on standard input or in a file cannot be used.
+    Exists { path: PathBuf },
+    /// A line of the input is invalid.
     #[error("line {line}: {reason}")]
     Line {
-        /// Counted from 1.
+        /// The line number, from 1.
         line: u64,
         /// What is wrong, and what to do.
         reason: String,
     },
-    /// The same, in a file.
+    /// A line of a named file is invalid.
     #[error("{}, {source}", path.display())]
     InFile {
-        /// The file.
         path: PathBuf,
         /// The line, and what is wrong with it.
         source: Box<Self>,
     },
-    /// A pair of an import was not acknowledged.
+    /// The write of an imported key was not acknowledged.
     #[error("line {line}: {source}")]
     Pair {
-        /// Counted from 1.
+        /// The line number, from 1.
         line: u64,
-        /// Why.
         source: Error,
     },
-    /// An import stopped on the way.
+    /// An import stopped before it was complete.
     #[error("{source}; {written} keys were imported; fix the cause and repeat the import")]
     Import {
-        /// Pairs acknowledged.
+        /// The number of acknowledged keys.
         written: u64,
-        /// Why.
         source: Box<CommandError>,
     },
     /// An etcd cluster or its snapshot could not be imported.
     #[cfg(feature = "etcd")]
     #[error("etcd: {0}")]
     Etcd(String),
-    /// Some endpoints said nothing.
+    /// Some endpoints did not respond.
     #[error("{missing} of {all} endpoints failed: {first}")]
     Unreachable {
-        /// How many.
+        /// The number of endpoints that failed.
         missing: usize,
-        /// Of how many.
+        /// The number of endpoints.
         all: usize,
-        /// The first of them.
+        /// The first endpoint that failed.
         endpoint: String,
-        /// Why it did not answer.
+        /// That endpoint's error.
         first: Box<Self>,
     },
     /// The endpoints are nodes of several clusters. Lists each with its cluster.
@@ -119,56 +108,52 @@ pub(super) enum CommandError {
         "the lock was not acquired within {wait:?}: another client holds it; try again, or increase --wait"
     )]
     LockNotAcquired {
-        /// How long was waited.
+        /// The value of `--wait`.
         wait: Duration,
     },
-    /// No node that answers knows a leader.
-    #[error("{}", no_quorum(*answering, *all))]
+    /// No reachable node knows a leader.
+    #[error("{}", no_quorum(*reachable, *all))]
     NoQuorum {
-        /// How many voters answer.
-        answering: usize,
-        /// How many there are.
+        /// The number of reachable voters.
+        reachable: usize,
+        /// The number of voters.
         all: usize,
     },
-    /// The user answered a question with no.
+    /// The user declined a confirmation prompt.
     #[error("cancelled; nothing was changed")]
     Declined,
     /// A check before the first write failed.
     #[error("{0}")]
     Refused(String),
-    /// A rollback would overwrite a write that came after its start.
+    /// A rollback would overwrite a key that was written after the rollback started.
     #[error("{0} was changed by another client; run the command again to review the rest")]
     Changed(String),
-    /// A rollback stopped before its end.
+    /// A rollback stopped before it was complete.
     #[error("stopped after {done} of {total} keys: {source}")]
     Rollback {
         /// How many keys are known to be rolled back.
         done: u64,
-        /// How many were to be.
+        /// How many keys were to be rolled back.
         total: u64,
-        /// Why.
         source: Box<Self>,
     },
-    /// Nodes hold different pairs.
+    /// The endpoints returned different keys or values.
     #[error(
         "the endpoints differ at revision {revision}; see 'Members whose states differ' in \
          docs/operations/repair.md"
     )]
     Differ {
-        /// Where they were compared.
+        /// The revision at which they were compared.
         revision: u64,
     },
-    /// Something is wrong, and was shown.
+    /// Some checks failed. Their details have already been printed.
     #[error("{failed} of these checks failed")]
-    Unhealthy {
-        /// How many.
-        failed: usize,
-    },
+    Unhealthy { failed: usize },
     /// A received snapshot cannot be used.
     #[cfg(feature = "server")]
     #[error("the snapshot cannot be used: {0}")]
     Snapshot(String),
-    /// An audit log is not as it was written.
+    /// The hash chain of an audit log is broken.
     #[cfg(feature = "server")]
     #[error(transparent)]
     Audit(#[from] crate::service::audit::chain::Broken),
@@ -176,39 +161,38 @@ pub(super) enum CommandError {
     #[cfg(feature = "server")]
     #[error(transparent)]
     Storage(#[from] crate::storage::StorageError),
-    /// A data directory was not made.
+    /// A snapshot could not be restored into a data directory.
     #[cfg(feature = "server")]
     #[error(transparent)]
     Restore(#[from] crate::node::RestoreError),
-    /// A sorted range that does not fit one answer.
+    /// A sorted range does not fit in one response.
     #[error(
         "the sorted range does not fit in one response; use --limit, or omit --sort-by and --order"
     )]
     TooLongToSort,
-    /// A command that ran under a lock or for a change failed itself.
+    /// The child process of `lock` or `watch` failed.
     #[error("the command exited with status {code}")]
     Child {
         /// Its exit code.
         code: u8,
     },
-    /// A command could not be run.
+    /// A child process could not be started.
     #[error("cannot run {command}: {source}; check its name and arguments")]
     Spawn {
-        /// Its name.
+        /// The name of the program.
         command: String,
-        /// Why.
         source: io::Error,
     },
-    /// A benchmark without one success.
+    /// No operation of a benchmark succeeded.
     #[error("no operation succeeded: {reason}; check the cluster with 'chainfire status'")]
     NothingMeasured {
-        /// What most of them met.
+        /// The most frequent error.
         reason: String,
     },
 }
 
 impl CommandError {
-    /// What clap found, in one line that refers to the help of `command`.
+    /// Converts an error of clap to one line that refers to the help of `command`.
     pub(super) fn usage_of(error: &clap::Error, command: &str) -> Self {
         if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
             return Self::Usage(format!("a command is missing; see '{command} --help'"));
@@ -219,7 +203,7 @@ impl CommandError {
             if line.starts_with("Usage:") || line.starts_with("For more information") {
                 break;
             }
-            // clap names the first letter of such a value alone.
+            // clap's own tip quotes only the first letter of such a value.
             if line.starts_with("tip: to pass '-") {
                 words
                     .push("(a value that begins with '-' follows '--', as in 'put -- KEY -VALUE')");
@@ -234,7 +218,8 @@ impl CommandError {
         Self::Usage(format!("{}{tips}; see '{command} --help'", words.join(" ")))
     }
 
-    /// Adds the cause to an error of the client that says only "unavailable".
+    /// Replaces an "unavailable" error by its cause, if the node rejected the credentials or the
+    /// TLS settings.
     pub(super) fn explained(self, rejections: &Rejections) -> Self {
         let explained = |source: Box<Self>| Box::new(source.explained(rejections));
         match self {
@@ -282,11 +267,12 @@ impl CommandError {
         }
     }
 
-    /// Whether there is nothing to tell, or nobody: the reader of standard output went away.
+    /// Returns whether to print nothing, because the reader of standard output is gone or the error
+    /// is already reported.
     pub(super) fn is_silent(&self) -> bool {
         match self {
             Self::Stream(error) => error.kind() == io::ErrorKind::BrokenPipe,
-            // It has told its user itself.
+            // The child has printed its own error.
             Self::Child { .. } => true,
             _ => false,
         }
@@ -298,20 +284,20 @@ impl CommandError {
     }
 }
 
-fn no_quorum(answering: usize, all: usize) -> String {
-    if answering > all / 2 {
+fn no_quorum(reachable: usize, all: usize) -> String {
+    if reachable > all / 2 {
         return format!(
-            "no leader: {answering} of {all} voters reachable, election in progress; try again"
+            "no leader: {reachable} of {all} voters reachable, election in progress; try again"
         );
     }
     format!(
-        "no quorum: {answering} of {all} voters reachable, {} required; start the other voters \
+        "no quorum: {reachable} of {all} voters reachable, {} required; start the other voters \
          (docs/operations/repair.md)",
         all / 2 + 1
     )
 }
 
-/// Whether nothing was applied, so that the command may be given again.
+/// Returns whether the request was certainly not applied, so that it is safe to repeat.
 fn is_failed(error: &Error) -> bool {
     match error {
         Error::Failed(_) => true,
@@ -326,7 +312,7 @@ fn rejection_label(rejection: Rejection) -> &'static str {
     }
 }
 
-/// An error of the client in the terms of the command line, with what to do next.
+/// Formats a client error for the command line, with advice.
 fn describe(error: &Error) -> String {
     let text = match error {
         Error::Failed(Failure::Operation(OperationError::LeaseNotFound { lease })) => {
@@ -337,7 +323,7 @@ fn describe(error: &Error) -> String {
     text + next_step(error)
 }
 
-/// What to do about an error of the client, where its own text does not say.
+/// Returns advice for a client error whose own message has none.
 fn next_step(error: &Error) -> &'static str {
     let failure = match error {
         Error::Unknown { .. } => {
@@ -383,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exit_codes_tell_failed_from_wrong_and_unknown() {
+    fn exit_codes_distinguish_failure_usage_error_and_unknown_outcome() {
         let unknown = || Error::Unknown { reason: "cut".into() };
         let table = [
             (CommandError::Usage("x".into()), 2),
@@ -416,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_rejection_is_not_blamed_on_stopped_nodes() {
+    fn only_a_rejection_omits_the_advice_about_stopped_nodes() {
         let line = |rejection| {
             let error = CommandError::of_client(unavailable("certificates:1 said no"), rejection);
             assert_eq!(error.code(), 1);

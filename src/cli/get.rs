@@ -1,7 +1,7 @@
-//! `get`.
+//! `get`: reads a key or a range of keys.
 //!
-//! A range in key order is read in pages at one revision, so that its length does not matter; as
-//! text it is written page by page. Any other order must fit one answer.
+//! A range in key order is read in pages at one revision, so it can have any length. Text output is
+//! written page by page. A range in any other order must fit in one response.
 
 use clap::{Args, ValueEnum};
 
@@ -13,7 +13,7 @@ use super::terminal::Terminal;
 use crate::client::{Client, Error, Range};
 use crate::types::{KeyValue, OperationError, RangeResponse, SortOrder, SortTarget};
 
-/// `get`.
+/// The arguments of `get`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct GetArguments {
     #[command(flatten)]
@@ -62,7 +62,7 @@ pub(super) struct GetArguments {
     pub(super) max_create_rev: u64,
 }
 
-/// How fresh an answer must be, as etcdctl has it.
+/// The values of etcdctl's `--consistency`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Consistency {
     /// Linearizable
@@ -71,7 +71,7 @@ pub(super) enum Consistency {
     S,
 }
 
-/// The fields of an order.
+/// The values of `--sort-by`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum SortBy {
     /// The key
@@ -87,7 +87,7 @@ pub(super) enum SortBy {
     Value,
 }
 
-/// The directions of an order.
+/// The values of `--order`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Order {
     /// Ascending
@@ -99,7 +99,7 @@ pub(super) enum Order {
 }
 
 impl GetArguments {
-    /// The order asked for; none = by key, ascending.
+    /// Returns the requested sort order, or `None` for ascending by key.
     pub(super) fn sort(&self) -> Option<(SortTarget, SortOrder)> {
         if self.sort_by.is_none() && self.order.is_none() {
             return None;
@@ -124,7 +124,7 @@ pub(super) async fn run(
     arguments: GetArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let client = global.client_for_one()?.connect().await?;
+    let client = global.one_shot_client()?.connect().await?;
     let sort = arguments.sort();
     let style = Style::of(&arguments);
     let hex = arguments.hex && !global.json();
@@ -136,26 +136,26 @@ pub(super) async fn run(
         if response.more && (limit == 0 || (response.kvs.len() as u64) < limit) {
             return Err(CommandError::TooLongToSort);
         }
-        print(global, style, terminal, &in_digits(hex, response))?;
+        print(global, style, terminal, &hex_encoded(hex, response))?;
         return Ok(terminal.flush()?);
     }
     let mut pages = range.pages();
     if global.json() {
-        let mut whole = RangeResponse::default();
+        let mut merged = RangeResponse::default();
         while let Some(page) = pages.next().await? {
-            whole = joined(whole, page);
+            merged = append_page(merged, page);
         }
-        print(global, style, terminal, &whole)?;
+        print(global, style, terminal, &merged)?;
     } else {
         while let Some(page) = pages.next().await? {
-            print(global, style, terminal, &in_digits(hex, page))?;
+            print(global, style, terminal, &hex_encoded(hex, page))?;
         }
     }
     Ok(terminal.flush()?)
 }
 
-/// Keys and values as `\\x` and two digits for each byte, as etcdctl writes them, when asked for.
-fn in_digits(hex: bool, mut response: RangeResponse) -> RangeResponse {
+/// If `hex` is set, rewrites each byte of the keys and values as `\xNN`, as etcdctl does.
+fn hex_encoded(hex: bool, mut response: RangeResponse) -> RangeResponse {
     let digits =
         |bytes: &[u8]| bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect::<String>();
     if hex {
@@ -166,7 +166,7 @@ fn in_digits(hex: bool, mut response: RangeResponse) -> RangeResponse {
     response
 }
 
-/// What of a pair is written as text.
+/// Which parts of the result the text output shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Style {
     Pairs,
@@ -186,7 +186,7 @@ impl Style {
     }
 }
 
-/// The request, without its order.
+/// Builds the request, except for its sort order.
 pub(super) fn range_of(client: &Client, arguments: GetArguments) -> Range {
     let GetArguments { limit, rev, keys_only, count_only, .. } = arguments;
     let serializable = arguments.serializable || arguments.consistency == Some(Consistency::S);
@@ -218,14 +218,14 @@ fn too_long_to_sort(error: Error) -> CommandError {
     }
 }
 
-/// The first page's revision and count hold for the whole; whether there is more, the last one's.
-fn joined(mut whole: RangeResponse, page: RangeResponse) -> RangeResponse {
-    if whole.revision == 0 {
+/// Appends a page. The revision and count come from the first page, and `more` from the last.
+fn append_page(mut merged: RangeResponse, page: RangeResponse) -> RangeResponse {
+    if merged.revision == 0 {
         return page;
     }
-    whole.kvs.extend(page.kvs);
-    whole.more = page.more;
-    whole
+    merged.kvs.extend(page.kvs);
+    merged.more = page.more;
+    merged
 }
 
 fn print(
@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_join_to_one_answer() {
+    fn pages_merge_into_one_response() {
         let pair = |key: &'static str| KeyValue {
             key: key.into(),
             value: "v".into(),
@@ -275,9 +275,9 @@ mod tests {
             more,
             count,
         };
-        let whole = joined(RangeResponse::default(), page(5, 2, true, "a"));
-        let whole = joined(whole, page(6, 0, false, "b"));
-        assert_eq!((whole.revision, whole.count, whole.more), (5, 2, false));
-        assert_eq!(whole.kvs, [pair("a"), pair("b")]);
+        let merged = append_page(RangeResponse::default(), page(5, 2, true, "a"));
+        let merged = append_page(merged, page(6, 0, false, "b"));
+        assert_eq!((merged.revision, merged.count, merged.more), (5, 2, false));
+        assert_eq!(merged.kvs, [pair("a"), pair("b")]);
     }
 }

@@ -1,4 +1,4 @@
-//! What every command takes: where the nodes are, how to sign, and how to write the response.
+//! The options of every command: endpoints, credentials, TLS, timeout and output format.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::client::{Client, ClientBuilder, DEFAULT_ENDPOINT};
 use crate::input;
 use crate::rpc::transport::rejection::Rejections;
 
-/// In place of a file of credentials: requests are not signed.
+/// The value of `--credentials` that disables signing.
 const NO_CREDENTIALS: &str = "none";
 
-/// What every command takes.
+/// The global options.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(super) struct Global {
@@ -58,12 +58,12 @@ pub(super) struct Global {
         alias = "write-out"
     )]
     pub(super) output: OutputFormat,
-    /// What every client of this command reports.
+    /// The rejections of credentials or TLS settings, collected from all clients of this command.
     #[arg(skip)]
     pub(super) rejections: Rejections,
 }
 
-/// How to write an answer.
+/// The values of `--output`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum OutputFormat {
     /// Human-readable; keys and values as raw bytes
@@ -77,7 +77,7 @@ pub(super) enum OutputFormat {
 }
 
 impl Global {
-    /// A client as the arguments say.
+    /// Returns a client builder that is configured by these options.
     pub(super) fn client(&self) -> Result<ClientBuilder, CommandError> {
         let tls = self.tls.client()?;
         let secure = |endpoint| input::without_scheme(endpoint, "https://");
@@ -100,8 +100,8 @@ impl Global {
         })
     }
 
-    /// What to sign with; none when there is nothing, or nothing is wanted: then only a node that
-    /// runs without authentication lets us in, and every other says what it wants.
+    /// Loads the credentials. Returns `None` if there are none or signing is disabled. Only a node
+    /// without authentication then accepts the connection, and any other reports what it requires.
     pub(super) fn find_credentials(&self) -> Result<Option<Credentials>, CredentialsError> {
         if self.credentials.as_deref() == Some(Path::new(NO_CREDENTIALS)) {
             return Ok(None);
@@ -112,8 +112,9 @@ impl Global {
         }
     }
 
-    /// A client for one request: whoever answers first will do.
-    pub(super) fn client_for_one(&self) -> Result<ClientBuilder, CommandError> {
+    /// Returns a builder for a client that sends few requests. It uses the first endpoint that
+    /// responds, and does not look for the leader.
+    pub(super) fn one_shot_client(&self) -> Result<ClientBuilder, CommandError> {
         Ok(self.client()?.follow_leader(false))
     }
 
@@ -134,18 +135,18 @@ impl Global {
         line
     }
 
-    /// The same for other nodes.
+    /// Returns the same options with other endpoints.
     pub(super) fn at(&self, endpoints: Vec<String>) -> Self {
         Self { endpoints, ..self.clone() }
     }
 
-    /// Whether to answer in JSON, or with its fields.
+    /// Returns whether the output is structured: `json` or `fields`.
     pub(super) fn json(&self) -> bool {
         self.output != OutputFormat::Text
     }
 }
 
-/// Reads a duration, or a bare number of seconds. At least a millisecond.
+/// Parses a duration or a plain number of seconds. The minimum is one millisecond.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let duration = text.parse().map(Duration::from_secs).or_else(|_| input::duration(text))?;
     match u64::try_from(duration.as_millis()) {

@@ -7,7 +7,7 @@ use crate::client::{Client, Error, Failure};
 use crate::types::AccessTables;
 use crate::types::access::ROOT;
 
-/// Returns what the client's user may do; none on a node without authentication.
+/// Returns the permissions of the client's user, or `None` on a node without authentication.
 pub(super) async fn of_caller(client: &Client) -> Result<Option<Grants>, Error> {
     let access = client.access();
     let roles = match access.who_am_i().await {

@@ -1,4 +1,4 @@
-//! The help of `chainfire` itself: its commands in sections.
+//! The top-level help, which groups the commands into sections.
 
 use std::ffi::OsString;
 use std::fmt::Write;
@@ -40,11 +40,11 @@ const SECTIONS: [(&str, &[&str]); 6] = [
     ("Tools", &["bench", "completion", "manual", "version"]),
 ];
 
-/// What stands around the sections.
+/// The parts of the help template before and after the sections.
 const TEMPLATE_HEAD: &str = "{about-with-newline}\n{usage-heading} {usage}\n";
 const TEMPLATE_TAIL: &str = "{options}{after-help}";
 
-/// Reads the arguments of a process.
+/// Parses the command line.
 pub(super) fn parse(
     arguments: impl IntoIterator<Item = OsString>,
 ) -> Result<Arguments, clap::Error> {
@@ -61,18 +61,19 @@ pub(super) fn command_path(arguments: &[OsString]) -> String {
     Vec::from_iter(commands.map(|(name, _)| name)).join(" ")
 }
 
-/// The command line with its commands in sections, which clap does not have for commands.
+/// Builds the clap command with a template that lists the subcommands in sections. clap supports
+/// headings only for arguments.
 fn command() -> clap::Command {
     let command = Arguments::command().version(super::version::text());
     let heading = *command.get_styles().get_header();
     let literal = *command.get_styles().get_literal();
     let mut template = TEMPLATE_HEAD.to_owned();
     let mut line = |text: std::fmt::Arguments<'_>| {
-        writeln!(template, "{text}").expect("a string takes everything");
+        writeln!(template, "{text}").expect("writing to a String cannot fail");
     };
     for (title, names) in SECTIONS {
         line(format_args!("\n{heading}{title}:{heading:#}"));
-        // Some commands are in builds with the server only.
+        // Some commands exist only in builds with the server.
         for command in names.iter().filter_map(|name| command.find_subcommand(name)) {
             let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
             line(format_args!("  {literal}{name:<12}{literal:#}  {about}"));

@@ -31,7 +31,7 @@ fn reference() -> String {
     page
 }
 
-/// A command and its subcommands, under a heading of this level.
+/// Renders a command and its subcommands under a heading of this level.
 fn section(command: &Command, level: usize) -> String {
     let name = command.get_bin_name().expect("the command is built");
     let usage = command.clone().render_usage().to_string();

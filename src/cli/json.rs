@@ -1,4 +1,5 @@
-//! The shapes of JSON answers, which are a contract, and the text of a pair.
+//! The JSON output of commands, which is a stable interface, and the text output of a key-value
+//! pair.
 
 use std::io;
 
@@ -11,13 +12,13 @@ use crate::types::{
     TxnOperationResponse, TxnResponse,
 };
 
-/// A pair as text: the key on a line, the value on the next, as the bytes they are.
+/// Prints the raw bytes of the key on one line and of the value on the next.
 pub(super) fn print_pair(terminal: &mut Terminal, pair: &KeyValue) -> io::Result<()> {
     terminal.line(&pair.key)?;
     terminal.line(&pair.value)
 }
 
-/// A pair.
+/// A key-value pair.
 #[derive(Debug, Serialize)]
 pub(super) struct PairJson {
     key: Base64,
@@ -45,7 +46,7 @@ fn pairs(pairs: &[KeyValue]) -> Vec<PairJson> {
     pairs.iter().map(PairJson::from).collect()
 }
 
-/// The answer to `get`.
+/// The output of `get`.
 #[derive(Debug, Serialize)]
 pub(super) struct RangeJson {
     revision: u64,
@@ -61,7 +62,7 @@ impl From<&RangeResponse> for RangeJson {
     }
 }
 
-/// The answer to `put`.
+/// The output of `put`.
 #[derive(Debug, Serialize)]
 pub(super) struct PutJson {
     revision: u64,
@@ -75,7 +76,7 @@ impl From<&PutResponse> for PutJson {
     }
 }
 
-/// The answer to `del`.
+/// The output of `del`.
 #[derive(Debug, Serialize)]
 pub(super) struct DeleteJson {
     revision: u64,
@@ -90,7 +91,7 @@ impl From<&DeleteRangeResponse> for DeleteJson {
     }
 }
 
-/// The answer to `compact`.
+/// The output of `compact`.
 #[derive(Debug, Serialize)]
 pub(super) struct CompactJson {
     revision: u64,
@@ -102,7 +103,7 @@ impl From<&CompactResponse> for CompactJson {
     }
 }
 
-/// The answer to `txn`.
+/// The output of `txn`.
 #[derive(Debug, Serialize)]
 pub(super) struct TxnJson {
     revision: u64,
@@ -110,7 +111,7 @@ pub(super) struct TxnJson {
     responses: Vec<ResponseJson>,
 }
 
-/// The answer to one operation of a transaction, under the operation's name.
+/// The response to one operation of a transaction, tagged with the operation's name.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum ResponseJson {
@@ -136,7 +137,7 @@ impl From<&TxnResponse> for TxnJson {
     }
 }
 
-/// What became of the file of a node's state.
+/// The size of a node's database file before and after `defragment`.
 #[derive(Debug, Serialize)]
 pub(super) struct DefragmentedJson<'a> {
     pub(super) endpoint: &'a str,
@@ -145,7 +146,7 @@ pub(super) struct DefragmentedJson<'a> {
     pub(super) after_bytes: u64,
 }
 
-/// A hash of what a node reads.
+/// The output of `endpoint hashkv` for one endpoint.
 #[derive(Debug, Serialize)]
 pub(super) struct HashJson<'a> {
     pub(super) endpoint: &'a str,
@@ -153,7 +154,7 @@ pub(super) struct HashJson<'a> {
     pub(super) hash: &'a str,
 }
 
-/// What an operator must act on.
+/// An alarm of `alarm list`.
 #[derive(Debug, Serialize)]
 pub(super) struct AlarmJson<'a> {
     pub(super) alarm: &'static str,
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_txn_answers_each_operation_under_its_name() {
+    fn each_txn_response_is_tagged_with_its_operation() {
         let nested = TxnResponse { revision: 6, succeeded: false, responses: vec![] };
         let txn = TxnResponse {
             revision: 6,

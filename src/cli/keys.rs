@@ -1,4 +1,4 @@
-//! Which keys a command is about.
+//! The arguments that select a key or a range of keys.
 
 use std::ffi::OsString;
 
@@ -8,7 +8,7 @@ use super::bytes::from_argument;
 use super::failure::CommandError;
 use crate::types::KeyRange;
 
-/// Which keys, for `get` and `del`.
+/// A key or a range of keys, as `get` and `del` take it.
 #[derive(Clone, Debug, Args)]
 pub(super) struct KeyArguments {
     /// The key
@@ -25,7 +25,7 @@ pub(super) struct KeyArguments {
 }
 
 impl KeyArguments {
-    /// The range they name.
+    /// Returns the selected range.
     pub(super) fn range(self) -> KeyRange {
         let key = from_argument(self.key);
         match self.range_end {

@@ -1,4 +1,5 @@
-//! `lease`: grant, revoke, timetolive, list, keep-alive. Leases are named in hexadecimal, as by etcdctl.
+//! `lease`: grant, revoke, timetolive, list and keep-alive. Lease IDs are hexadecimal, as in
+//! etcdctl.
 
 use std::time::Duration;
 
@@ -13,10 +14,10 @@ use crate::client::{Client, Failure};
 use crate::json::Base64;
 use crate::types::{LeaseId, LeaseStatus};
 
-/// How often a lease is renewed in its time to live.
-const RENEWALS: u32 = 3;
+/// The number of renewals per TTL.
+const RENEWALS_PER_TTL: u32 = 3;
 
-/// `lease`.
+/// The subcommands of `lease`.
 #[derive(Clone, Debug, Subcommand)]
 pub(super) enum LeaseCommand {
     /// Grant a lease
@@ -54,7 +55,7 @@ pub(super) enum LeaseCommand {
     },
 }
 
-/// Reads a lease's name.
+/// Parses a hexadecimal lease ID.
 pub(super) fn lease_id(text: &str) -> Result<LeaseId, String> {
     // A negative ID, which etcd's clients may choose, is printed as its two's complement.
     match u64::from_str_radix(text, 16) {
@@ -68,7 +69,7 @@ pub(super) async fn run(
     command: LeaseCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let client = global.client_for_one()?.connect().await?;
+    let client = global.one_shot_client()?.connect().await?;
     let leases = client.leases();
     let (line, json) = match command {
         LeaseCommand::Grant { ttl } => {
@@ -82,8 +83,8 @@ pub(super) async fn run(
             (format!("lease {lease:016x} revoked"), json!({ "revision": revision }))
         }
         LeaseCommand::TimeToLive { lease, keys } => {
-            let ask = leases.time_to_live(lease);
-            let status = if keys { ask.keys().await? } else { ask.await? };
+            let call = leases.time_to_live(lease);
+            let status = if keys { call.keys().await? } else { call.await? };
             (status_line(lease, status.as_ref(), keys), status_json(status.as_ref()))
         }
         LeaseCommand::List => {
@@ -148,6 +149,6 @@ async fn keep_alive(
         if once {
             return Ok(());
         }
-        sleep(Duration::from_secs(ttl) / RENEWALS).await;
+        sleep(Duration::from_secs(ttl) / RENEWALS_PER_TTL).await;
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Whether the output ends within a line. Accessed under the lock of standard error.
 static IS_LINE_OPEN: AtomicBool = AtomicBool::new(false);
 
-/// See the module. Each write is one log line.
+/// The writer for log lines. Each call of `write` is one line.
 pub(super) struct LogOutput;
 
 impl Write for LogOutput {

@@ -1,7 +1,6 @@
-//! Where the binary's logs go: standard error, one line each, as text or as JSON.
+//! Sets up the program's log: one line per event on standard error, as text or as JSON.
 //!
-//! Standard output belongs to the answers of commands and to the `ready` line of `serve`, so
-//! nothing is logged there.
+//! Standard output is reserved for the results of commands and the `ready` line of `serve`.
 
 use std::fmt;
 use std::io::IsTerminal;
@@ -23,8 +22,8 @@ pub const FILTER_VARIABLE: &str = "CHAINFIRE_LOG";
 pub const DEFAULT_FILTER: &str =
     "info,openraft=error,openraft::raft::raft_inner=off,ractor=error,tarpc=off,hyper=warn";
 
-/// Added to a filter that does not name it. tarpc tells of each call whose time is up as of an
-/// error, and of nothing else: the caller knows, and the metrics count it.
+/// Turned off unless the filter names it. tarpc logs only expired deadlines, and logs them as
+/// errors, although the caller gets the error and the metrics count it.
 const TARPC: &str = "tarpc";
 
 /// Crates of this program that a filter may name without a level.
@@ -45,7 +44,7 @@ const CRATES: [&str; 14] = [
     "tower",
 ];
 
-/// Longest filter that is looked at, in bytes.
+/// The maximum length of a filter, in bytes.
 const FILTER_BYTES_MAX: usize = 4_096;
 
 /// How a log line is written.
@@ -61,7 +60,7 @@ pub enum LogFormat {
 /// Why logging could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum LoggingError {
-    /// The filter is not one.
+    /// The filter is invalid.
     #[error(
         "invalid log filter in {FILTER_VARIABLE} or the log setting: {reason}; use for example \
          info,openraft=warn"
@@ -70,7 +69,7 @@ pub enum LoggingError {
         /// What is wrong.
         reason: String,
     },
-    /// Somebody set up logging before.
+    /// Logging was already initialized.
     #[error("logging was initialized twice in one process")]
     Twice(#[from] TryInitError),
 }
@@ -86,8 +85,8 @@ impl LogFilter {
     }
 }
 
-/// Sets up logging for the whole process; once. `filter` is what [`FILTER_VARIABLE`] or the
-/// configuration says.
+/// Initializes logging for the whole process. Call it only once. `filter` comes from
+/// [`FILTER_VARIABLE`] or the configuration.
 pub fn init(filter: Option<&str>, format: LogFormat) -> Result<LogFilter, LoggingError> {
     let filter = parse_filter(filter)?;
     let is_terminal = std::io::stderr().is_terminal();
@@ -111,8 +110,8 @@ pub fn init(filter: Option<&str>, format: LogFormat) -> Result<LogFilter, Loggin
     }
 }
 
-/// Writes the message and the fields of a text line with control characters escaped. They may hold
-/// what a caller sent, which must neither begin a line nor steer a terminal.
+/// Writes the message and the fields of a text line with control characters escaped. They may
+/// contain a caller's input, which must not be able to forge a line or control a terminal.
 struct EscapedFields;
 
 impl<'w> FormatFields<'w> for EscapedFields {
@@ -171,14 +170,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_filter_is_one_and_nothing_said_is_the_default() {
+    fn a_missing_or_blank_filter_selects_the_default() {
         let default = parse_filter(None).expect("valid").to_string();
         assert!(default.contains("openraft=error"), "{default}");
         assert_eq!(parse_filter(Some(" ")).expect("valid").to_string(), default);
     }
 
     #[test]
-    fn a_call_whose_time_is_up_is_no_error_unless_asked_for() {
+    fn tarpc_is_off_unless_the_filter_names_it() {
         for (filter, expected) in [("debug", "tarpc=off"), ("info,tarpc=error", "tarpc=error")] {
             let parsed = parse_filter(Some(filter)).expect("valid").to_string();
             assert!(parsed.contains(expected), "{parsed}");
@@ -187,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_that_is_none_is_refused_in_one_line() {
+    fn an_invalid_filter_is_rejected_with_a_one_line_error() {
         for filter in ["info,x=[", "a=b=c", &"x".repeat(FILTER_BYTES_MAX + 1)] {
             let error = parse_filter(Some(filter)).expect_err("no filter").to_string();
             assert!(!error.contains('\n'), "{error}");

@@ -1,4 +1,4 @@
-//! `member ...`, `join status` and `move-leader`.
+//! `member ...`, `join status`, `move-leader` and `upgrade finish`.
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -11,7 +11,7 @@ use crate::client::{ChangeMember, Cluster, Error, Failure};
 use crate::json::{JoinJson, MemberJson, member_role};
 use crate::types::{JoinStatus, JoinTarget, Member, NodeId};
 
-/// What to do with members.
+/// The subcommands of `member`.
 #[derive(Debug, Subcommand)]
 pub(super) enum MemberCommand {
     /// List the members and the joining nodes
@@ -67,7 +67,7 @@ pub(super) enum MemberCommand {
     },
 }
 
-/// A change of one member's part.
+/// The arguments of `member promote`, `demote` and `remove`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct MemberChange {
     /// The member's ID or name; id:2 or name:2 where it could be both
@@ -77,21 +77,21 @@ pub(super) struct MemberChange {
     pub(super) force: bool,
 }
 
-/// What to do about joins.
+/// The subcommands of `join`.
 #[derive(Debug, Subcommand)]
 pub(super) enum JoinCommand {
     /// Show the progress of each join
     Status,
 }
 
-/// Does what is asked about members.
+/// Runs a `member` subcommand.
 pub(super) async fn run(
     global: &Global,
     command: MemberCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let cluster = global.client_for_one()?.connect().await?.cluster();
-    let (call, done) = match command {
+    let cluster = global.one_shot_client()?.connect().await?.cluster();
+    let (call, confirmation) = match command {
         MemberCommand::List => return member_list(global, &cluster, terminal).await,
         MemberCommand::Add { node, learner } => {
             (cluster.add(node, role(learner)), "is being added")
@@ -110,15 +110,15 @@ pub(super) async fn run(
             (cluster.remove(node).force(force), "was removed")
         }
         MemberCommand::Replace { old, new, force } => {
-            let done = replaced(&old, &new);
+            let confirmation = replaced(&old, &new);
             let call = cluster.replace(old, new).force(force);
-            return report(global, call.await?, done, terminal);
+            return report(global, call.await?, confirmation, terminal);
         }
         MemberCommand::Update { node, peer_addr, client_addr } => {
             (cluster.update(node, peer_addr, client_addr), "was updated")
         }
     };
-    change(global, call, done, terminal).await
+    change(global, call, confirmation, terminal).await
 }
 
 fn replaced(old: &str, new: &str) -> String {
@@ -129,7 +129,7 @@ fn role(learner: bool) -> JoinTarget {
     if learner { JoinTarget::Learner } else { JoinTarget::Voter }
 }
 
-/// What to do about an upgrade.
+/// The subcommands of `upgrade`.
 #[derive(Debug, Subcommand)]
 pub(super) enum UpgradeCommand {
     /// Switch the cluster to the new data format; no member can be rolled back afterwards
@@ -141,12 +141,13 @@ pub(super) async fn finish_upgrade(
     global: &Global,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let cluster = global.client_for_one()?.connect().await?.cluster();
+    let cluster = global.one_shot_client()?.connect().await?.cluster();
     // A leader of the old release knows no newer format, and would report success.
     let published = cluster.members().await?.into_iter().map(|member| member.client_addr);
     let mut endpoints = global.endpoints.clone();
     endpoints.extend(published.filter(|it| !it.is_empty() && !global.endpoints.contains(it)));
-    let statuses = global.at(endpoints).client_for_one()?.build()?.cluster().status_of_each().await;
+    let statuses =
+        global.at(endpoints).one_shot_client()?.build()?.cluster().status_of_each().await;
     let statuses = || statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
     let newest = statuses().map(|status| status.reads_format).max();
     if let Some(old) = statuses().find(|status| Some(status.reads_format) < newest) {
@@ -158,24 +159,24 @@ pub(super) async fn finish_upgrade(
         .await
 }
 
-/// Gives leadership to another voter.
+/// Transfers leadership to another voter.
 pub(super) async fn move_leader(
     global: &Global,
     to: Option<String>,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let cluster = global.client_for_one()?.connect().await?.cluster();
+    let cluster = global.one_shot_client()?.connect().await?.cluster();
     change(global, cluster.move_leader(to), "is the leader", terminal).await
 }
 
 async fn change(
     global: &Global,
     call: ChangeMember,
-    done: &str,
+    confirmation: &str,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let node_id = call.await?;
-    report(global, node_id, format!("node {node_id} {done}"), terminal)
+    report(global, node_id, format!("node {node_id} {confirmation}"), terminal)
 }
 
 fn report(
@@ -185,7 +186,7 @@ fn report(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     if global.json() {
-        terminal.json(&DoneJson { node_id })?;
+        terminal.json(&ChangeJson { node_id })?;
     } else {
         terminal.line(line)?;
     }
@@ -211,12 +212,12 @@ async fn member_list(
     Ok(terminal.flush()?)
 }
 
-/// Shows how far each join is, as the leader sees it.
+/// Shows the progress of each join, as the leader reports it.
 pub(super) async fn join_status(
     global: &Global,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let joins = global.client_for_one()?.connect().await?.cluster().joins().await?;
+    let joins = global.one_shot_client()?.connect().await?.cluster().joins().await?;
     if global.json() {
         terminal.json(&joins.iter().map(JoinJson::from).collect::<Vec<_>>())?;
     } else {
@@ -271,9 +272,9 @@ fn member_row(member: &Member) -> Vec<String> {
     ]
 }
 
-/// The answer to a change.
+/// The JSON output of a change.
 #[derive(Debug, Serialize)]
-struct DoneJson {
+struct ChangeJson {
     node_id: NodeId,
 }
 

@@ -1,13 +1,15 @@
-//! The command line: arguments in, exit code out.
+//! The command line: parses the arguments, runs a command and returns its exit code.
 //!
-//! Exit codes: 0 done, 1 failed, 2 wrong usage, 3 outcome unknown. Answers go to standard output,
-//! everything else to standard error; an error is one line there that says what to do next.
+//! The exit codes are 0 for success, 1 for failure, 2 for a usage error and 3 for an unknown
+//! outcome. Results go to standard output, and everything else to standard error. An error is one
+//! line that says what to do next.
 //!
-//! Each command is a file: it defines its arguments, takes them and a `Terminal`, and returns a
-//! `CommandError` at worst. `arguments` lists the commands. Only [`main`] knows the process.
+//! Each command has a module that defines its arguments and a function that takes them and a
+//! `Terminal`. It reports failure as a `CommandError`. `arguments` lists the commands. Only
+//! [`main`] reads the arguments of the process.
 //!
-//! Commands other than `serve` run on one thread: they wait for the network most of the time, and
-//! a load generator that takes no more than one core leaves the others to the nodes it measures.
+//! Commands other than `serve` run on one thread. They mostly wait for the network, and a load
+//! generator that uses at most one core leaves the others to the nodes that it measures.
 
 mod access;
 mod alarms;
@@ -35,7 +37,7 @@ mod get;
 mod global;
 mod grants;
 mod help;
-mod http_place;
+mod http_endpoint;
 mod json;
 #[cfg(feature = "server")]
 mod keygen;
@@ -45,10 +47,10 @@ mod lock;
 mod log_output;
 pub mod logging;
 mod members;
-mod moment;
 mod output;
 #[cfg(feature = "server")]
 mod peer_url;
+mod point_in_time;
 mod presign;
 mod put;
 mod rollback;
@@ -106,7 +108,7 @@ fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Err(error)
             if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) =>
         {
-            // With standard output gone there is nobody to help.
+            // A failure to write to standard output is ignored.
             let _ = error.print();
             return ExitCode::SUCCESS;
         }
@@ -126,18 +128,18 @@ fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Completion { shell } => completion::run(shell, &mut Terminal::standard()),
         Command::Manual { directory } => completion::manual(&directory),
         Command::Version => completion::version(&mut Terminal::standard()),
-        Command::Cluster(command) => run_on_the_network(&global, command),
+        Command::Cluster(command) => run_cluster_command(&global, command),
     };
     outcome.map_or_else(|error| report(&error), |()| ExitCode::SUCCESS)
 }
 
-fn run_on_the_network(global: &Global, command: ClusterCommand) -> Result<(), CommandError> {
+fn run_cluster_command(global: &Global, command: ClusterCommand) -> Result<(), CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let done = runtime.block_on(dispatch(global, command, &mut Terminal::of(global)));
-    let done = runtime.block_on(status::diagnose(global, done));
-    // A thread may still wait for a line of standard input: it must not hold the process.
+    let result = runtime.block_on(dispatch(global, command, &mut Terminal::of(global)));
+    let result = runtime.block_on(status::diagnose(global, result));
+    // A thread may still be blocked on standard input, and must not keep the process alive.
     runtime.shutdown_background();
-    done
+    result
 }
 
 /// Each command is boxed. As one future they are inlined into one function, which is slow to optimize.
@@ -192,10 +194,10 @@ fn dispatch<'a>(
     }
 }
 
-/// One line on standard error, and the exit code.
+/// Prints the error as one line on standard error, and returns its exit code.
 fn report(error: &CommandError) -> ExitCode {
     if !error.is_silent() {
-        // With standard error gone there is nobody left to tell.
+        // If standard error fails, there is nowhere left to report that.
         let _ = writeln!(std::io::stderr().lock(), "chainfire: {}", error.line());
     }
     ExitCode::from(error.code())

@@ -1,9 +1,9 @@
-//! The file that a command writes because its user named it.
+//! The output file of a command.
 //!
-//! What is written are keys, values and secrets of users. So a new file can be read by its owner alone,
-//! it appears only when it is complete, and it replaces nothing unless the user says so. A file that is
-//! replaced keeps its mode, and a link goes on pointing to it. What is no plain file, such as a pipe or
-//! a device, is written to.
+//! The output contains users' keys, values and secrets. A new file is therefore readable only by
+//! its owner. It appears only when it is complete, and overwrites nothing without `--force`. An
+//! overwritten file keeps its mode, and symbolic links to it stay valid. A pipe or a device is
+//! written to, not replaced.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, Permissions};
@@ -17,77 +17,80 @@ use tempfile::{Builder, TempDir};
 
 use super::failure::CommandError;
 
-/// In place of a file name.
+/// The file name that selects standard output.
 const STANDARD_OUTPUT: &str = "-";
 
-/// For its owner alone.
+/// The mode of a new file: only its owner has access.
 const MODE: u32 = 0o600;
 
-/// See the module.
+/// The destination of a command's output.
 #[derive(Debug)]
 pub(super) struct Output {
-    /// Where links lead to.
+    /// The path, with symbolic links resolved if it is a regular file.
     path: PathBuf,
-    place: Place,
-    /// Where the contents of a stream are collected: other commands and users have no access.
+    destination: Destination,
+    /// The private directory in which the output for a stream is staged. Other commands and users
+    /// have no access to it.
     private: OnceLock<io::Result<TempDir>>,
 }
 
 #[derive(Debug)]
-enum Place {
-    Free,
-    /// A file with these permissions, which may be replaced.
-    Taken(Permissions),
-    /// A pipe, a device, or the like.
+enum Destination {
+    NewFile,
+    /// A file with these permissions, which may be overwritten.
+    ExistingFile(Permissions),
+    /// A pipe, a device or another special file.
     Stream,
 }
 
 impl Output {
-    /// Looks at what is there. Nothing is written yet.
+    /// Inspects the path without writing anything.
     ///
     /// # Errors
-    /// When there is a file that may not be replaced, a directory, or a link to nothing.
+    /// Fails if the path is a directory, a dangling link, or an existing file and `force` is not
+    /// set.
     pub(super) fn new(path: &Path, force: bool) -> Result<Self, CommandError> {
         let failed = |source| CommandError::File { path: path.to_owned(), source };
         if path == STANDARD_OUTPUT {
-            return Ok(Self::at(path, Place::Stream));
+            return Ok(Self::at(path, Destination::Stream));
         }
         if path.file_name().is_none() {
             return Err(CommandError::Usage("the output path has no file name".to_owned()));
         }
         match fs::symlink_metadata(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Self::at(path, Place::Free));
+                return Ok(Self::at(path, Destination::NewFile));
             }
-            seen => seen.map_err(failed)?,
+            result => result.map_err(failed)?,
         };
-        let found = fs::metadata(path).map_err(failed)?;
-        if found.is_dir() {
+        let metadata = fs::metadata(path).map_err(failed)?;
+        if metadata.is_dir() {
             return Err(failed(io::ErrorKind::IsADirectory.into()));
-        } else if !found.is_file() {
-            // As it was given: `/dev/stdout` may lead to a pipe, which has no path of its own.
-            return Ok(Self::at(path, Place::Stream));
+        } else if !metadata.is_file() {
+            // Do not resolve the path: `/dev/stdout` may lead to a pipe, which has no path of its
+            // own.
+            return Ok(Self::at(path, Destination::Stream));
         }
         let path = fs::canonicalize(path).map_err(failed)?;
-        let place = if force {
-            Place::Taken(found.permissions())
+        let destination = if force {
+            Destination::ExistingFile(metadata.permissions())
         } else {
             return Err(CommandError::Exists { path });
         };
-        Ok(Self::at(&path, place))
+        Ok(Self::at(&path, destination))
     }
 
-    fn at(path: &Path, place: Place) -> Self {
-        Self { path: path.to_owned(), place, private: OnceLock::new() }
+    fn at(path: &Path, destination: Destination) -> Self {
+        Self { path: path.to_owned(), destination, private: OnceLock::new() }
     }
 
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Opens what is no plain file; none for one.
+    /// Opens the destination if it is a stream. Returns `None` for a regular file.
     pub(super) fn stream(&self) -> Result<Option<File>, CommandError> {
-        if !matches!(self.place, Place::Stream) {
+        if !matches!(self.destination, Destination::Stream) {
             return Ok(None);
         }
         let opened = if self.path.as_os_str() == STANDARD_OUTPUT {
@@ -98,18 +101,19 @@ impl Output {
         opened.map(Some).map_err(|error| self.failed(error))
     }
 
-    /// Returns where the file is collected until it is complete: beside it, with `suffix`. What goes
-    /// to a stream is collected in a temporary directory.
-    pub(super) fn collected(&self, suffix: &str) -> PathBuf {
+    /// Returns the path at which the output is staged until it is complete: the destination's name
+    /// with `suffix`, in [`Self::directory`].
+    pub(super) fn staging_path(&self, suffix: &str) -> PathBuf {
         let mut name = self.path.file_name().map(OsString::from).unwrap_or_default();
         name.push(suffix);
         self.directory().join(name)
     }
 
-    /// The directory in which it is collected.
+    /// Returns the staging directory. It is the destination's directory, or a temporary one for a
+    /// stream.
     pub(super) fn directory(&self) -> PathBuf {
         match self.path.parent() {
-            _ if matches!(self.place, Place::Stream) => {
+            _ if matches!(self.destination, Destination::Stream) => {
                 let create = || Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
                 // If it cannot be created, neither can a file, and that error is reported.
                 let private = self.private.get_or_init(create).as_ref();
@@ -120,12 +124,13 @@ impl Output {
         }
     }
 
-    /// Puts a complete file, which is on the disk, where its user wants it.
-    pub(super) fn place(&self, complete: &Path) -> Result<(), CommandError> {
+    /// Moves a complete, synced file to the destination.
+    pub(super) fn publish(&self, complete: &Path) -> Result<(), CommandError> {
         let failed = |error| self.failed(error);
-        match &self.place {
-            Place::Free => {
-                // Unlike a rename, a link replaces nothing that has appeared meanwhile.
+        match &self.destination {
+            Destination::NewFile => {
+                // Unlike a rename, a hard link does not overwrite a file that has appeared since
+                // the check.
                 match fs::hard_link(complete, &self.path) {
                     Ok(()) => fs::remove_file(complete).map_err(failed)?,
                     Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -135,11 +140,11 @@ impl Output {
                     Err(_) => fs::rename(complete, &self.path).map_err(failed)?,
                 }
             }
-            Place::Taken(permissions) => {
+            Destination::ExistingFile(permissions) => {
                 fs::set_permissions(complete, permissions.clone()).map_err(failed)?;
                 fs::rename(complete, &self.path).map_err(failed)?;
             }
-            Place::Stream => {
+            Destination::Stream => {
                 if let Some(mut stream) = self.stream()? {
                     let copied =
                         File::open(complete).and_then(|mut from| io::copy(&mut from, &mut stream));
@@ -151,10 +156,10 @@ impl Output {
         File::open(self.directory()).and_then(|directory| directory.sync_all()).map_err(failed)
     }
 
-    /// Whether it is no plain file.
+    /// Returns whether the destination is a pipe, a device or standard output.
     #[cfg(any(test, feature = "server"))]
     pub(super) fn is_stream(&self) -> bool {
-        matches!(self.place, Place::Stream)
+        matches!(self.destination, Destination::Stream)
     }
 
     fn failed(&self, source: io::Error) -> CommandError {
@@ -162,8 +167,8 @@ impl Output {
     }
 }
 
-/// Opens a file that is being collected, at its end. A link that somebody has put there is not followed.
-pub(super) fn open_collected(path: &Path) -> io::Result<File> {
+/// Opens a staging file for appending. A symbolic link at that path is not followed.
+pub(super) fn open_staged(path: &Path) -> io::Result<File> {
     match OpenOptions::new().append(true).create_new(true).mode(MODE).open(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         opened => return opened,
@@ -181,9 +186,9 @@ mod tests {
     use super::*;
 
     fn write(output: &Output, text: &str) -> Result<(), CommandError> {
-        let complete = output.collected(".partial");
-        io::Write::write_all(&mut open_collected(&complete).unwrap(), text.as_bytes()).unwrap();
-        output.place(&complete)
+        let complete = output.staging_path(".partial");
+        io::Write::write_all(&mut open_staged(&complete).unwrap(), text.as_bytes()).unwrap();
+        output.publish(&complete)
     }
 
     fn mode(path: &Path) -> u32 {
@@ -191,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_file_is_its_owners_and_replaces_nothing() {
+    fn a_new_file_is_private_and_overwrites_nothing() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("out");
         let output = Output::new(&path, false).unwrap();
@@ -204,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn by_force_a_file_is_replaced_where_its_link_leads_and_keeps_its_mode() {
+    fn force_overwrites_the_target_of_a_link_and_keeps_its_mode() {
         let directory = tempfile::tempdir().unwrap();
         let (path, link) = (directory.path().join("out"), directory.path().join("link"));
         fs::write(&path, "old").unwrap();
@@ -219,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_plain_file_is_written_to() {
+    fn a_device_is_written_to_and_not_replaced() {
         let output = Output::new(Path::new("/dev/null"), false).unwrap();
         assert!(output.is_stream() && output.stream().unwrap().is_some());
         write(&output, "x").unwrap();
@@ -227,11 +232,11 @@ mod tests {
     }
 
     #[test]
-    fn a_planted_link_is_not_followed() {
+    fn a_link_at_the_staging_path_is_not_followed() {
         let directory = tempfile::tempdir().unwrap();
         let (victim, planted) = (directory.path().join("victim"), directory.path().join("planted"));
         fs::write(&victim, "safe").unwrap();
         symlink(&victim, &planted).unwrap();
-        assert!(open_collected(&planted).is_err());
+        assert!(open_staged(&planted).is_err());
     }
 }

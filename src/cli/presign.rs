@@ -8,15 +8,15 @@ use clap::Args;
 use super::bytes::from_argument;
 use super::failure::CommandError;
 use super::global::{Global, duration};
-use super::http_place::HttpPlace;
+use super::http_endpoint::HttpEndpoint;
 use super::terminal::Terminal;
 use crate::auth::{AmzDate, CLIENT_SERVICE, Credentials, Presign};
 use crate::clock;
 
-/// The longest that a link is good for.
+/// The maximum validity of a link.
 const EXPIRES_MAX: Duration = Duration::from_secs(604_800);
 
-/// `presign`.
+/// The arguments of `presign`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct PresignArguments {
     /// The key
@@ -25,16 +25,16 @@ pub(super) struct PresignArguments {
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
     expires: Duration,
     #[command(flatten)]
-    place: HttpPlace,
+    http: HttpEndpoint,
 }
 
-/// Returns whether a key can be in a path and comes back from it as it was.
+/// Returns whether a key survives unchanged as part of a URL path.
 fn is_path(key: &[u8]) -> bool {
-    let is_lost = |part: &[u8]| matches!(part, b"" | b"." | b"..");
-    !key.contains(&0) && !key.split(|byte| *byte == b'/').any(is_lost)
+    let is_normalized_away = |part: &[u8]| matches!(part, b"" | b"." | b"..");
+    !key.contains(&0) && !key.split(|byte| *byte == b'/').any(is_normalized_away)
 }
 
-/// Writes the link; asks no node.
+/// Prints the link. No node is contacted.
 pub(super) fn run(
     global: &Global,
     arguments: PresignArguments,
@@ -55,9 +55,9 @@ pub(super) fn run(
     let (path, query): (&[u8], &[_]) =
         if is_path(&key) { (&path, &[]) } else { (b"/v1/keys", &[as_parameter]) };
     let url =
-        Presign { authority: arguments.place.authority(), path, query, expires_seconds: seconds };
+        Presign { authority: arguments.http.authority(), path, query, expires_seconds: seconds };
     let target =
         credentials.signer(CLIENT_SERVICE).presign(&url, AmzDate::from_unix(clock::wall()));
-    terminal.line(arguments.place.link(&target))?;
+    terminal.line(arguments.http.link(&target))?;
     Ok(terminal.flush()?)
 }

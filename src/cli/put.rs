@@ -1,4 +1,4 @@
-//! `put`.
+//! `put`: sets the value of a key.
 
 use std::ffi::OsString;
 use std::io::{Read, stdin};
@@ -16,7 +16,7 @@ use crate::bounded::{Bounded, is_too_long};
 use crate::types::limits::REQUEST_BYTES_MAX;
 use crate::types::{LeaseId, OperationError};
 
-/// `put`.
+/// The arguments of `put`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct PutArguments {
     /// The key
@@ -49,7 +49,7 @@ pub(super) async fn run(
         None if arguments.ignore_value => Bytes::new(),
         None => value_from(stdin().lock())?,
     };
-    let client = global.client_for_one()?.connect().await?;
+    let client = global.one_shot_client()?.connect().await?;
     let mut put = client.put(key, value);
     if let Some(lease) = arguments.lease {
         put = put.lease(lease);
@@ -75,7 +75,7 @@ pub(super) async fn run(
     Ok(terminal.flush()?)
 }
 
-/// The whole input, which must be no longer than a value can be.
+/// Reads the whole input as a value. Fails if it is empty or exceeds the request limit.
 fn value_from(input: impl Read) -> Result<Bytes, CommandError> {
     let mut value = Vec::new();
     let max = REQUEST_BYTES_MAX as u64;
@@ -85,7 +85,7 @@ fn value_from(input: impl Read) -> Result<Bytes, CommandError> {
         return Err(CommandError::Client(error.into()));
     }
     read?;
-    // Whatever should have written the value has failed, or there is nobody who writes.
+    // Empty input usually means that the producer of the value failed, or that there is none.
     if value.is_empty() {
         let advice =
             "standard input is empty, so nothing was stored; to store an empty value, give ''";
@@ -103,6 +103,6 @@ mod tests {
         assert_eq!(value_from(&b"a\nb\0"[..]).expect("short"), &b"a\nb\0"[..]);
         let error = value_from(std::io::repeat(b'x')).expect_err("endless");
         assert_eq!(error.code(), 1);
-        assert_eq!(value_from(std::io::empty()).expect_err("nobody wrote").code(), 2);
+        assert_eq!(value_from(std::io::empty()).expect_err("empty input").code(), 2);
     }
 }

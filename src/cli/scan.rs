@@ -9,7 +9,7 @@ use super::failure::CommandError;
 use crate::client::{Client, Error, Failure, Pages};
 use crate::types::{KeyRange, KeyValue};
 
-/// See the module.
+/// A paged read of the readable keys of a prefix.
 pub(super) struct Scan {
     client: Client,
     keys_only: bool,
@@ -23,7 +23,7 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    /// Begins at a revision; 0 = the current one.
+    /// Starts a scan at a revision. 0 selects the current one.
     pub(super) async fn open(
         client: Client,
         prefix: Bytes,
@@ -48,7 +48,7 @@ impl Scan {
         Ok(Self { client, keys_only, revision, is_partial, ranges, pages: None, page })
     }
 
-    /// Returns the next pair; none after the last.
+    /// Returns the next pair, or `None` after the last.
     pub(super) async fn next(&mut self) -> Result<Option<KeyValue>, Error> {
         loop {
             if let Some(pair) = self.page.next() {
@@ -71,7 +71,7 @@ impl Scan {
 async fn granted(client: &Client) -> Result<Vec<KeyRange>, Error> {
     let access = client.access();
     let who = access.who_am_i().await?;
-    // An access key that is limited to a range is not told its user's roles.
+    // For an access key that is limited to a range, the response lists no roles.
     let mut ranges = Vec::from_iter(who.only_reads);
     for name in who.roles {
         let permissions = access.role(name).await?.permissions.into_iter();
@@ -80,9 +80,9 @@ async fn granted(client: &Client) -> Result<Vec<KeyRange>, Error> {
     Ok(ranges)
 }
 
-/// Returns what `granted` covers of `whole`, sorted and without overlap.
+/// Returns the parts of `whole` that `granted` covers, sorted and without overlap.
 fn parts_within(whole: &KeyRange, mut granted: Vec<KeyRange>) -> Vec<KeyRange> {
-    // The first key behind a range, if there is one.
+    // The exclusive end of a range, if it is bounded.
     let end = |range: &KeyRange| match &range.range_end[..] {
         [] => Some(range.after(&range.key).key),
         [0] => None,

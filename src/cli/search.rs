@@ -16,12 +16,12 @@ use crate::json::Base64;
 
 /// The width of the line that shows a match in a value.
 const EXCERPT_COLUMNS: usize = 80;
-/// How much of it may be what precedes the match.
+/// The part of that width that the text before the match may use.
 const BEFORE_COLUMNS: usize = 24;
 /// No line shows more bytes than this.
 const EXCERPT_BYTES_MAX: usize = 4 * EXCERPT_COLUMNS;
 
-/// `search`.
+/// The arguments of `search`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct SearchArguments {
     /// The text to find, taken literally
@@ -52,7 +52,7 @@ enum Part {
 #[derive(Serialize)]
 struct MatchJson {
     key: Base64,
-    /// Where the first match begins, in bytes; null when there is none.
+    /// The byte offset of the first match, or null if there is none.
     key_offset: Option<usize>,
     value_offset: Option<usize>,
     mod_revision: u64,
@@ -75,7 +75,7 @@ pub(super) async fn run(
         let is_searched = part.is_none_or(|part| part == of);
         is_searched.then(|| bytes.windows(text.len()).position(is_match)).flatten()
     };
-    let client = global.client_for_one()?.connect().await?;
+    let client = global.one_shot_client()?.connect().await?;
     let mut scan = Scan::open(client, prefix, rev, part == Some(Part::Keys)).await?;
     let (revision, mut read, mut found, mut stopped) = (scan.revision, 0_u64, 0_u64, "");
     while let Some(pair) = scan.next().await? {
@@ -104,7 +104,7 @@ pub(super) async fn run(
     Ok(writeln!(io::stderr(), "{found} of {read} keys match at revision {revision}{stopped}")?)
 }
 
-/// Returns the line of a value in which a match begins, with its number, cut to fit.
+/// Returns the line of a value in which a match begins, with its line number, truncated to fit.
 fn excerpt(value: &[u8], offset: usize) -> String {
     let (before, after) = value.split_at(offset);
     let mut lines = before.rsplit(|byte| *byte == b'\n');

@@ -5,8 +5,8 @@ use std::io::{self, Seek as _};
 use std::os::fd::AsFd as _;
 use std::path::Path;
 
-/// Opens `path`, or standard input for `-`. A stream is first copied to a file in `scratch` that has
-/// no name.
+/// Opens `path`, or standard input for `-`. A stream is first copied to an anonymous file in
+/// `scratch`.
 pub(super) fn open_seekable(path: &Path, scratch: &Path) -> io::Result<File> {
     let mut input = match path == "-" {
         true => File::from(io::stdin().as_fd().try_clone_to_owned()?),

@@ -1,4 +1,4 @@
-//! Writes the arguments of a command that the user is told to run.
+//! Quotes the arguments of a command that a message suggests to the user.
 
 /// Quotes an argument for a POSIX shell, if it needs that.
 pub(super) fn quoted(argument: &str) -> String {
@@ -16,11 +16,11 @@ pub(super) fn quoted_bytes(argument: &[u8]) -> String {
     {
         return quoted(text);
     }
-    let spelled = |byte: &u8| match byte.is_ascii_alphanumeric() || b"-_./".contains(byte) {
+    let escape = |byte: &u8| match byte.is_ascii_alphanumeric() || b"-_./".contains(byte) {
         true => char::from(*byte).to_string(),
         false => format!("\\{byte:03o}"),
     };
-    format!("$'{}'", String::from_iter(argument.iter().map(spelled)))
+    format!("$'{}'", String::from_iter(argument.iter().map(escape)))
 }
 
 #[cfg(test)]
@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_argument_is_quoted_only_where_a_shell_would_read_it_otherwise() {
+    fn an_argument_is_quoted_only_if_a_shell_would_misread_it() {
         assert_eq!(quoted("/data/n-2.d"), "/data/n-2.d");
         assert_eq!(quoted("[::1]:4601,h:2"), "'[::1]:4601,h:2'");
         assert_eq!(quoted("it's here"), r"'it'\''s here'");

@@ -1,4 +1,4 @@
-//! How a command is asked to end.
+//! The termination signals of a command.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use signal_hook::consts::SIGINT;
 #[cfg(unix)]
 use signal_hook::consts::{SIGHUP, SIGTERM};
 
-/// The signals that ask a process to exit: SIGINT, SIGTERM and SIGHUP. None is missed once this exists.
+/// A listener for SIGINT, SIGTERM and SIGHUP. No signal is missed after it has been created.
 pub(super) struct Signals {
     #[cfg(unix)]
     streams: Vec<(i32, tokio::signal::unix::Signal)>,
@@ -48,8 +48,9 @@ impl Signals {
     }
 }
 
-/// Ends this process as the signal would have without a handler, which is what its shell looks for.
-pub(super) fn die_of(signal: i32) {
+/// Terminates this process by the signal's default action, so that the shell sees which signal
+/// killed it.
+pub(super) fn terminate_by(signal: i32) {
     // It fails only for an unknown signal; the caller then exits with an error.
     let _ = signal_hook::low_level::emulate_default_handler(signal);
 }

@@ -1,4 +1,4 @@
-//! `status`: how each node is, and whether there is a quorum.
+//! `status`: the status of each node, and whether the cluster has a quorum.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::client::{Error, Failure};
 use crate::json::{StatusJson, node_role};
 use crate::types::{MemberRole, NodeRole, NodeStatus};
 
-/// How often it is asked while somebody watches.
-const WATCH_EVERY: Duration = Duration::from_secs(2);
+/// The refresh interval of `--watch`.
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout of each request that looks for the cause of a failed command.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(1);
-/// Takes the cursor to the first line and clears the screen.
+/// Moves the cursor to the first line and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
 
-/// `status`.
+/// The arguments of `status`.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct StatusArguments {
     /// Refresh every two seconds until interrupted
@@ -30,10 +30,10 @@ pub(super) struct StatusArguments {
     watch: bool,
 }
 
-/// What each endpoint said of its node.
-pub(super) type Answers = Vec<(String, Result<NodeStatus, Error>)>;
+/// Each endpoint with its status or error.
+pub(super) type EndpointStatuses = Vec<(String, Result<NodeStatus, Error>)>;
 
-/// Asks every endpoint, once or again and again.
+/// Shows the status of every endpoint, once or with `--watch` repeatedly.
 pub(super) async fn run(
     global: &Global,
     arguments: StatusArguments,
@@ -53,13 +53,13 @@ pub(super) async fn run(
             }
             shown => shown?,
         }
-        tokio::time::sleep(WATCH_EVERY).await;
+        tokio::time::sleep(WATCH_INTERVAL).await;
     }
 }
 
-/// Shows all that answer. One that does not is a failure, and a lost quorum is.
+/// Prints the statuses, and then fails if the quorum is lost or an endpoint did not respond.
 async fn show(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
-    let each = global.client_for_one()?.build()?.cluster().status_of_each().await;
+    let each = global.one_shot_client()?.build()?.cluster().status_of_each().await;
     if global.json() {
         let rows =
             each.iter().map(|(endpoint, status)| StatusJson::new(endpoint, status.as_ref().ok()));
@@ -69,11 +69,12 @@ async fn show(global: &Global, terminal: &mut Terminal) -> Result<(), CommandErr
     }
     terminal.flush()?;
     check_quorum(global, &each).await?;
-    all_answered(each)
+    require_all_responded(each)
 }
 
-/// Reports a lost quorum, or endpoints of several clusters, as such. The client knows only what its
-/// last attempt met, which is often one of the stopped nodes.
+/// Replaces a command's error by its real cause, if that is a lost quorum or endpoints of several
+/// clusters. The client reports only the error of its last attempt, which often went to a stopped
+/// node.
 pub(super) async fn diagnose(
     global: &Global,
     outcome: Result<(), CommandError>,
@@ -102,24 +103,24 @@ pub(super) async fn diagnose(
 
 /// Returns the error for a lost quorum, if there is no leader and no majority of voters responds.
 async fn lost_quorum(global: &Global) -> Option<CommandError> {
-    let each = global.client_for_one().ok()?.build().ok()?.cluster().status_of_each().await;
+    let each = global.one_shot_client().ok()?.build().ok()?.cluster().status_of_each().await;
     check_quorum(global, &each).await.err().filter(
-        |error| matches!(error, CommandError::NoQuorum { answering, all } if *answering <= all / 2),
+        |error| matches!(error, CommandError::NoQuorum { reachable, all } if *reachable <= all / 2),
     )
 }
 
-/// An error when the endpoints belong to several clusters. Each gets its own client, because a
-/// client keeps to the cluster that answers first, and blames the nodes of any other.
+/// Fails if the endpoints belong to several clusters. Each gets its own client, because a client
+/// binds to the first cluster that responds and rejects the nodes of any other.
 async fn check_one_cluster(global: &Global) -> Result<(), CommandError> {
     if global.endpoints.len() < 2 {
         return Ok(());
     }
-    let asked = global.endpoints.iter().map(|endpoint| async move {
-        let client = global.at(vec![endpoint.clone()]).client_for_one().ok()?.build().ok()?;
+    let queried = global.endpoints.iter().map(|endpoint| async move {
+        let client = global.at(vec![endpoint.clone()]).one_shot_client().ok()?.build().ok()?;
         let (address, status) = client.cluster().status_of_each().await.pop()?;
         Some((address, status.ok()?.cluster_id))
     });
-    let found: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+    let found: Vec<_> = join_all(queried).await.into_iter().flatten().collect();
     if found.windows(2).all(|pair| pair[0].1 == pair[1].1) {
         return Ok(());
     }
@@ -127,30 +128,31 @@ async fn check_one_cluster(global: &Global) -> Result<(), CommandError> {
     Err(CommandError::MixedClusters(each.join(", ")))
 }
 
-/// An error when no node that answers knows a leader.
-async fn check_quorum(global: &Global, each: &Answers) -> Result<(), CommandError> {
-    let mut answered = each.iter().filter_map(|(_, status)| status.as_ref().ok()).peekable();
-    if answered.peek().is_none() || answered.any(|status| status.leader_id.is_some()) {
+/// Fails if no responding node knows a leader.
+async fn check_quorum(global: &Global, each: &EndpointStatuses) -> Result<(), CommandError> {
+    let mut responding = each.iter().filter_map(|(_, status)| status.as_ref().ok()).peekable();
+    if responding.peek().is_none() || responding.any(|status| status.leader_id.is_some()) {
         return Ok(());
     }
-    let members = global.client_for_one()?.connect().await?.cluster().members().await?;
+    let members = global.one_shot_client()?.connect().await?.cluster().members().await?;
     let voters = members.into_iter().filter(|member| member.role == MemberRole::Voter);
     let voters: Vec<_> = voters.map(|member| member.client_addr).collect();
     let all = voters.len();
-    // A member registers its address through the first leader.
+    // A member publishes its client address through the first leader. Until then, only the
+    // endpoints can be counted.
     if voters.iter().any(String::is_empty) {
         return Err(CommandError::NoQuorum {
-            answering: each.iter().filter(|it| it.1.is_ok()).count(),
+            reachable: each.iter().filter(|it| it.1.is_ok()).count(),
             all,
         });
     }
-    let asked = global.at(voters).client_for_one()?.build()?.cluster().status_of_each().await;
-    let answering = asked.iter().filter(|(_, status)| status.is_ok()).count();
-    Err(CommandError::NoQuorum { answering, all })
+    let queried = global.at(voters).one_shot_client()?.build()?.cluster().status_of_each().await;
+    let reachable = queried.iter().filter(|(_, status)| status.is_ok()).count();
+    Err(CommandError::NoQuorum { reachable, all })
 }
 
-/// An error when an endpoint said nothing.
-pub(super) fn all_answered(each: Answers) -> Result<(), CommandError> {
+/// Fails if any endpoint did not respond.
+pub(super) fn require_all_responded(each: EndpointStatuses) -> Result<(), CommandError> {
     let all = each.len();
     let mut failed = each.into_iter().filter_map(|(at, status)| Some((at, status.err()?)));
     let Some((endpoint, first)) = failed.next() else { return Ok(()) };
@@ -158,8 +160,8 @@ pub(super) fn all_answered(each: Answers) -> Result<(), CommandError> {
     Err(CommandError::Unreachable { missing, all, endpoint, first })
 }
 
-/// Two tables, so that each fits 80 columns, then a line for each unusual condition.
-fn text(each: &Answers) -> String {
+/// Formats two tables, so that each fits 80 columns, and then a line for each unusual condition.
+fn text(each: &EndpointStatuses) -> String {
     let mut nodes = table(&["endpoint", "id", "name", "role", "version"]);
     let mut progress =
         table(&["id", "leader", "term", "log", "applied", "revision", "db size", "used"]);
@@ -195,7 +197,7 @@ fn progress_row(status: &NodeStatus) -> [String; 8] {
     ]
 }
 
-/// A leader without a quorum, a full node, untrusted data, and large deletes in progress.
+/// Describes a leader without a quorum, a full node, untrusted data, and large deletes in progress.
 fn conditions(status: &NodeStatus) -> impl Iterator<Item = String> {
     let full = status.space.is_full.then(|| "FULL: writes that add data are refused".to_owned());
     let untrusted = status.untrusted.iter().map(|reason| format!("untrusted: {}", reason.name()));

@@ -1,4 +1,5 @@
-//! Where answers go: standard output, buffered, and progress on standard error.
+//! The output of commands: results on buffered standard output, and warnings and progress on
+//! standard error.
 
 use std::io::{self, BufRead as _, IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -10,10 +11,10 @@ use super::global::{Global, OutputFormat};
 use crate::bounded::Bounded;
 use crate::clock;
 
-/// How often progress is told where there is no terminal.
-const PLAIN_EVERY: Duration = Duration::from_secs(5);
+/// The interval between progress lines if standard error is not a terminal.
+const PLAIN_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Where a command's answer goes.
+/// The destination of a command's result.
 pub(super) struct Terminal {
     out: Box<dyn Write>,
     /// Whether JSON is written as lines of its fields.
@@ -21,17 +22,17 @@ pub(super) struct Terminal {
 }
 
 impl Terminal {
-    /// Standard output.
+    /// Writes to standard output.
     pub(super) fn standard() -> Self {
         Self { out: Box::new(io::BufWriter::new(io::stdout())), in_fields: false }
     }
 
-    /// Standard output, for a command that writes what its user wants.
+    /// Writes to standard output in the format that `--output` selects.
     pub(super) fn of(global: &Global) -> Self {
         Self { in_fields: global.output == OutputFormat::Fields, ..Self::standard() }
     }
 
-    /// Writes bytes as they are.
+    /// Writes raw bytes.
     pub(super) fn raw(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.out.write_all(bytes)
     }
@@ -42,7 +43,7 @@ impl Terminal {
         self.out.write_all(b"\n")
     }
 
-    /// Writes a value as one line of JSON, or its fields when its user wants them.
+    /// Writes a value as one line of JSON, or one field per line with `--output fields`.
     pub(super) fn json(&mut self, value: &impl serde::Serialize) -> io::Result<()> {
         if self.in_fields {
             return write_fields(&serde_json::to_value(value)?, &mut self.out);
@@ -51,27 +52,27 @@ impl Terminal {
         self.out.write_all(b"\n")
     }
 
-    /// Writes a line that nobody should miss to standard error.
+    /// Writes a warning to standard error.
     pub(super) fn warn(&self, message: &str) {
         self.note(&format!("WARNING: {message}"));
     }
 
     /// Writes a line to standard error, which scripts do not parse.
     pub(super) fn note(&self, message: &str) {
-        // With standard error gone there is nobody left to warn.
+        // If standard error fails, there is nowhere left to report that.
         let _ = writeln!(io::stderr().lock(), "chainfire: {message}");
     }
 
-    /// Everything reaches the reader now. Each command ends with this.
+    /// Flushes the buffered output. Every command must call this before it returns.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         self.out.flush()
     }
 }
 
-/// The longest answer to a question.
+/// The maximum length of the reply to a prompt.
 const ANSWER_BYTES_MAX: u64 = 4_096;
 
-/// Asks a question that is answered with yes or no. Returns none unless the user is at a terminal.
+/// Prompts for yes or no. Returns `None` unless the user is at a terminal.
 pub(super) fn confirm(question: &str) -> io::Result<Option<bool>> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(None);
@@ -82,23 +83,24 @@ pub(super) fn confirm(question: &str) -> io::Result<Option<bool>> {
     Ok(Some(["y", "yes"].contains(&answer.trim().to_lowercase().as_str())))
 }
 
-/// Progress of long work: a bar on a terminal, a plain line every few seconds elsewhere.
+/// Reports the progress of a long operation: a bar on a terminal, and otherwise a plain line every
+/// few seconds.
 pub(super) struct Progress {
     what: &'static str,
     done: u64,
     total: Option<u64>,
     bar: Option<ProgressBar>,
-    told: Instant,
+    last_printed: Instant,
 }
 
 impl Progress {
-    /// `what` was done, in the past tense with its unit: `pairs imported`.
+    /// Starts reporting. `what` names the unit and the action in the past tense, such as `keys
+    /// imported`.
     pub(super) fn start(what: &'static str, total: Option<u64>) -> Self {
         let bar = io::stderr().is_terminal().then(|| bar(what, total));
-        Self { what, done: 0, total, bar, told: clock::monotonic() }
+        Self { what, done: 0, total, bar, last_printed: clock::monotonic() }
     }
 
-    /// The total became known.
     pub(super) fn set_total(&mut self, total: u64) {
         self.total = Some(total);
         if let Some(bar) = &self.bar {
@@ -107,39 +109,39 @@ impl Progress {
         }
     }
 
-    /// So much more was done.
+    /// Adds to the amount that is done.
     pub(super) fn advance(&mut self, more: u64) {
         self.set(self.done + more);
     }
 
-    /// So much was done in all.
+    /// Sets the amount that is done.
     pub(super) fn set(&mut self, done: u64) {
         self.done = done;
         match &self.bar {
             Some(bar) => bar.set_position(done),
-            None if self.told.elapsed() >= PLAIN_EVERY => {
-                self.told = clock::monotonic();
-                self.tell();
+            None if self.last_printed.elapsed() >= PLAIN_INTERVAL => {
+                self.last_printed = clock::monotonic();
+                self.print_line();
             }
             None => {}
         }
     }
 
-    /// The end: a last plain line, or the bar taken away.
+    /// Removes the bar, or prints a last plain line.
     pub(super) fn finish(self) {
         match &self.bar {
             Some(bar) => bar.finish_and_clear(),
-            None => self.tell(),
+            None => self.print_line(),
         }
     }
 
-    fn tell(&self) {
+    fn print_line(&self) {
         // The test harness does not capture this output.
         if cfg!(test) {
             return;
         }
         let of = self.total.map(|total| format!(" of {total}")).unwrap_or_default();
-        // Progress that cannot be told is no reason to stop.
+        // A failure to print progress must not stop the operation.
         let _ = writeln!(io::stderr().lock(), "{}{of} {}", self.done, self.what);
     }
 }

@@ -1,4 +1,4 @@
-//! The options that decide how nodes are reached: TLS or not.
+//! The TLS options of the commands that connect to nodes.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::client::{IdentityFiles, TlsClient, TlsClientFiles, TlsFileError};
 
-/// TLS, for every command that talks to nodes.
+/// The `--tls-*` options.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct TlsArguments {
     /// Connect with TLS, and verify server certificates against this CA bundle
@@ -20,19 +20,19 @@ pub(super) struct TlsArguments {
     pub(super) tls_key: Option<PathBuf>,
 }
 
-/// Why the options cannot be used.
+/// Why the TLS options are invalid.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TlsArgumentsError {
-    /// One without the others.
+    /// Only some of the options for a client certificate were given.
     #[error("a client certificate requires all of --tls-cert, --tls-key and --tls-ca")]
     Incomplete,
-    /// A file that cannot be used.
+    /// A certificate or key file cannot be used.
     #[error(transparent)]
     File(#[from] TlsFileError),
 }
 
 impl TlsArguments {
-    /// What to speak TLS with; none = it is not spoken.
+    /// Loads the TLS configuration. Returns `None` if TLS is not used.
     pub(super) fn client(&self) -> Result<Option<TlsClient>, TlsArgumentsError> {
         let identity = match (&self.tls_cert, &self.tls_key) {
             (None, None) => None,

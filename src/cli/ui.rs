@@ -1,10 +1,12 @@
 //! `ui`: opens the console in the browser, signed in.
 //!
-//! The page never gets the user's secret. An administrator creates a temporary access key for it. Other users
-//! may not create keys, so the page gets the signing keys of their own for the days of the session.
+//! The page never gets the user's secret. For an administrator, the command creates a temporary
+//! access key. Other users may not create access keys, so the page gets signing keys that are
+//! derived from theirs and valid only on the days of the session.
 //!
-//! Either travels in the fragment of the link, which no browser sends anywhere. The link is not an argument of
-//! the browser, because everybody on a machine can read those: it is in a file that only its owner can read.
+//! These credentials are in the fragment of the link, which browsers do not send. The link is not
+//! passed to the browser as an argument, because every user of a machine can read those. It is
+//! written to a file that only its owner can read.
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -21,7 +23,7 @@ use serde::Serialize;
 use super::child;
 use super::failure::CommandError;
 use super::global::{Global, duration};
-use super::http_place::{HttpPlace, reached_through};
+use super::http_endpoint::{HttpEndpoint, reached_through};
 use super::terminal::Terminal;
 use crate::auth::signing_key::derive_bytes;
 use crate::auth::{AmzDate, CLIENT_SERVICE, Credentials, Scope, hex};
@@ -29,15 +31,16 @@ use crate::client::Client;
 use crate::clock;
 use crate::types::access::{KeyLimits, ROOT};
 
-/// The longest session.
-const LASTS_MAX: Duration = Duration::from_secs(24 * 3_600);
-/// What opens a file in the browser.
+/// The maximum session lifetime.
+const LIFETIME_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// The program that opens a file in the browser.
 const OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
-/// The directory that only its user can read: the system makes it when somebody logs in to a desktop.
+/// The environment variable that names the user's private directory, which the system creates at a
+/// desktop login.
 const PRIVATE_DIRECTORY: &str =
     if cfg!(target_os = "macos") { "TMPDIR" } else { "XDG_RUNTIME_DIR" };
 
-/// `ui`.
+/// The arguments of `ui`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct UiArguments {
     /// Session lifetime: 5m, 1h, at most 24h
@@ -47,20 +50,20 @@ pub(super) struct UiArguments {
     #[arg(long)]
     print: bool,
     #[command(flatten)]
-    place: HttpPlace,
+    http: HttpEndpoint,
 }
 
-/// What the page signs with.
+/// The credentials with which the page signs requests.
 #[derive(Serialize)]
 struct SessionJson<'a> {
     id: &'a str,
-    /// Of a temporary access key.
+    /// The secret of a temporary access key.
     #[serde(skip_serializing_if = "Option::is_none")]
     secret: Option<&'a str>,
     /// Otherwise signing keys in hexadecimal, by their day in UTC, `YYYYMMDD`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     days: BTreeMap<String, String>,
-    /// In seconds since 1970.
+    /// The expiry, as a Unix time in seconds.
     ends: u64,
 }
 
@@ -69,23 +72,23 @@ struct LinkJson<'a> {
     url: &'a str,
 }
 
-/// Makes a key for the page, and opens it.
+/// Creates the credentials of a session, and opens the console with them.
 pub(super) async fn run(
     global: &Global,
     arguments: UiArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let UiArguments { lasts, print, place } = arguments;
-    if lasts > LASTS_MAX {
+    let UiArguments { lasts, print, http } = arguments;
+    if lasts > LIFETIME_MAX {
         return Err(CommandError::Usage("--for must be at most 24h".to_owned()));
     }
-    let client = global.client_for_one()?.build()?;
-    // A node without authentication wants no key.
+    let client = global.one_shot_client()?.build()?;
+    // A node without authentication needs no credentials.
     let fragment = match global.find_credentials()? {
         Some(credentials) => format!("#key={}", session(&client, &credentials, lasts).await?),
         None => String::new(),
     };
-    let (origin, is_reachable) = locate(&client, &place).await?;
+    let (origin, is_reachable) = locate(&client, &http).await?;
     let link = format!("{origin}/ui/{fragment}");
     if global.json() {
         terminal.json(&LinkJson { url: &link })?;
@@ -98,13 +101,13 @@ pub(super) async fn run(
 }
 
 /// Returns the console's address, and whether a browser on this machine can be expected to reach it.
-async fn locate(client: &Client, place: &HttpPlace) -> Result<(String, bool), CommandError> {
-    if place.is_given() {
-        return Ok((place.link(""), true));
+async fn locate(client: &Client, http: &HttpEndpoint) -> Result<(String, bool), CommandError> {
+    if http.is_given() {
+        return Ok((http.link(""), true));
     }
     let note = match client.cluster().console().await {
         Ok(Some((endpoint, origin))) => match reached_through(&origin, &endpoint) {
-            Some(origin) => return Ok((place.secured(origin), true)),
+            Some(origin) => return Ok((http.secured(origin), true)),
             None => {
                 let note = "the console listens on the node's loopback address only; forward \
                             its port, and name the local end with --http-endpoint";
@@ -121,10 +124,10 @@ async fn locate(client: &Client, place: &HttpPlace) -> Result<(String, bool), Co
         }
     };
     writeln!(io::stderr(), "chainfire: {note}")?;
-    Ok((place.link(""), true))
+    Ok((http.link(""), true))
 }
 
-/// Returns what the page finds in its link.
+/// Returns the encoded session for the fragment of the link.
 async fn session(
     client: &Client,
     credentials: &Credentials,
@@ -139,7 +142,7 @@ async fn session(
         let (id, secret) = (&key.access_key_id[..], Some(&key.secret_access_key[..]));
         serde_json::to_vec(&SessionJson { id, secret, days: BTreeMap::new(), ends })
     } else {
-        // A session is no longer than a day, so it touches at most two.
+        // A session lasts at most 24 hours, so it spans at most two dates.
         let days = [now, now + lasts].map(|time| signing_key(credentials, time)).into();
         serde_json::to_vec(&SessionJson { id: &who.access_key_id, secret: None, days, ends })
     };
@@ -168,7 +171,8 @@ async fn open(link: &str) -> bool {
     }
 }
 
-/// Writes a page that leads to the link. It replaces the last one, whose key has ended or will soon.
+/// Writes a page that redirects to the link. It replaces the previous page, whose session has
+/// expired or soon will.
 fn write_page(path: &Path, link: &str) -> io::Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -190,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_owner_can_read_the_link_and_it_stays_a_link() {
+    fn the_redirect_page_is_private_and_escapes_the_link() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("page.html");
         for link in ["http://h:1/ui/#key=abc", "http://h\"><b>:1/ui/"] {

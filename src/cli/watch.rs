@@ -1,4 +1,4 @@
-//! `watch`: every change as it happens, until interrupted.
+//! `watch`: prints every change as it happens, until interrupted.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -19,7 +19,7 @@ use crate::types::WatchEvent;
 /// Linux limits a variable to 128 KiB, including its name, `=` and a final NUL.
 const VARIABLE_BYTES_MAX: usize = 128 * 1_024 - "CHAINFIRE_WATCH_VALUE=".len() - 1;
 
-/// `watch`.
+/// The arguments of `watch`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct WatchArguments {
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub(super) async fn run(
     arguments: WatchArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let client = global.client_for_one()?.connect().await?;
+    let client = global.one_shot_client()?.connect().await?;
     let mut watch = client.watch(arguments.keys.range()).from_revision(arguments.rev);
     if arguments.prev_kv {
         watch = watch.prev_kv();
@@ -68,7 +68,7 @@ pub(super) async fn run(
             if !arguments.command.is_empty() {
                 terminal.flush()?;
                 let mut child = child::start(&arguments.command, environment(event))?;
-                child::ended(child.wait().await?)?;
+                child::exit_result(child.wait().await?)?;
             }
         }
         terminal.flush()?;
@@ -79,7 +79,7 @@ fn kind(event: &WatchEvent) -> &'static str {
     if event.is_delete { "DELETE" } else { "PUT" }
 }
 
-/// As etcdctl writes it: the kind, the previous pair if it is wanted, the pair.
+/// Prints an event as etcdctl does: its type, the previous pair if requested, and the pair.
 fn print(terminal: &mut Terminal, event: &WatchEvent) -> std::io::Result<()> {
     terminal.line(kind(event))?;
     if let Some(before) = &event.prev_kv {
@@ -101,7 +101,7 @@ fn environment(event: &WatchEvent) -> [(&'static str, OsString); 5] {
     let (key, value) = (text("KEY", &event.kv.key), text("VALUE", &event.kv.value));
     let (revision, omitted) = (event.kv.mod_revision, omitted.join(" "));
     if !omitted.is_empty() {
-        // The command is told as well.
+        // The command learns of it through its environment, even if this write fails.
         let _ = writeln!(
             std::io::stderr(),
             "chainfire: revision {revision}: {omitted} has a NUL byte or is too long for a \
@@ -120,7 +120,7 @@ fn environment(event: &WatchEvent) -> [(&'static str, OsString); 5] {
 /// One line of JSON.
 #[derive(Debug, Serialize)]
 struct ChangesJson {
-    /// Up to where everything was told.
+    /// The revision up to which all events have been delivered.
     revision: u64,
     events: Vec<EventJson>,
 }

@@ -1,4 +1,4 @@
-//! `user`, `role` and `key`, as they are typed.
+//! The arguments of `user`, `role` and `key`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use crate::cli::keys::KeyArguments;
 use crate::types::PermissionKind;
 use crate::types::access::{KeyLimits, Network};
 
-const SECONDS_A_DAY: u64 = 86_400;
+const SECONDS_PER_DAY: u64 = 86_400;
 
-/// What to do with users.
+/// The subcommands of `user`.
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum UserCommand {
     /// Add a user with no roles or access keys
@@ -59,7 +59,7 @@ pub(in crate::cli) enum UserCommand {
     },
 }
 
-/// What to do with roles.
+/// The subcommands of `role`.
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum RoleCommand {
     /// Add a role without permissions
@@ -102,7 +102,7 @@ pub(in crate::cli) enum RoleCommand {
     },
 }
 
-/// What a permission is for.
+/// The permission type of `role grant`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(in crate::cli) enum PermissionArgument {
     /// Read keys
@@ -124,7 +124,7 @@ impl From<PermissionArgument> for PermissionKind {
     }
 }
 
-/// What to do with access keys.
+/// The subcommands of `key`.
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum KeyCommand {
     /// Create an access key for a user; its secret is shown only once
@@ -163,7 +163,7 @@ pub(in crate::cli) enum KeyCommand {
     },
 }
 
-/// `key create` and `key rotate`.
+/// The arguments of `key create` and `key rotate`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct KeyCreateArguments {
     /// The user
@@ -180,10 +180,10 @@ pub(in crate::cli) struct KeyCreateArguments {
 }
 
 impl KeyCreateArguments {
-    /// Returns until when and from where the key is to be accepted, made at `now`.
+    /// Returns the expiry and the allowed networks of an access key that is created at `now`.
     pub(super) fn limits(&self, now: Duration) -> KeyLimits {
         let days = self.days.map(u64::from);
-        let ends_seconds = days.map_or(0, |days| now.as_secs() + days * SECONDS_A_DAY);
+        let ends_seconds = days.map_or(0, |days| now.as_secs() + days * SECONDS_PER_DAY);
         KeyLimits { ends_seconds, networks: self.from.clone(), ..KeyLimits::default() }
     }
 }

@@ -21,20 +21,20 @@ use crate::clock;
 use crate::types::access::ROOT;
 use crate::types::{CreatedKey, Permission};
 
-/// The answer to a change.
+/// The JSON output of a change.
 #[derive(Debug, Serialize)]
-struct DoneJson {
+struct ChangeJson {
     auth_revision: u64,
 }
 
-/// Does what is asked about users.
+/// Runs a `user` subcommand.
 pub(super) async fn user(
     global: &Global,
     command: UserCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let access = connect(global).await?;
-    let (call, done) = match command {
+    let (call, confirmation) = match command {
         UserCommand::List => {
             let users = access.users().await?;
             show::users(&users, global.json(), terminal)?;
@@ -47,41 +47,42 @@ pub(super) async fn user(
             return Ok(terminal.flush()?);
         }
         UserCommand::Add { name } => {
-            let done = format!("user {name} was added; grant it a role and create an access key");
-            (access.add_user(name), done)
+            let confirmation =
+                format!("user {name} was added; grant it a role and create an access key");
+            (access.add_user(name), confirmation)
         }
         UserCommand::Remove { name } => {
-            let done = format!("user {name} was removed with its access keys");
-            (access.remove_user(name), done)
+            let confirmation = format!("user {name} was removed with its access keys");
+            (access.remove_user(name), confirmation)
         }
         UserCommand::Enable { name } => {
-            let done = format!("user {name} was enabled");
-            (access.set_user_active(name, true), done)
+            let confirmation = format!("user {name} was enabled");
+            (access.set_user_active(name, true), confirmation)
         }
         UserCommand::Disable { name } => {
-            let done = format!("user {name} was disabled");
-            (access.set_user_active(name, false), done)
+            let confirmation = format!("user {name} was disabled");
+            (access.set_user_active(name, false), confirmation)
         }
         UserCommand::GrantRole { user, role } => {
-            let done = format!("role {role} was granted to user {user}");
-            (access.grant_role(user, role), done)
+            let confirmation = format!("role {role} was granted to user {user}");
+            (access.grant_role(user, role), confirmation)
         }
         UserCommand::RevokeRole { user, role } => {
-            let done = format!("role {role} was revoked from user {user}");
-            (access.revoke_role(user, role), done)
+            let confirmation = format!("role {role} was revoked from user {user}");
+            (access.revoke_role(user, role), confirmation)
         }
     };
-    change(global, call, &done, terminal).await
+    change(global, call, &confirmation, terminal).await
 }
 
-/// Does what is asked about roles.
+/// Runs a `role` subcommand.
 pub(super) async fn role(
     global: &Global,
     command: RoleCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let access = connect(global).await?;
-    let (call, done) = match command {
+    let (call, confirmation) = match command {
         RoleCommand::List => {
             let roles = access.roles().await?;
             show::role_list(&roles, global.json(), terminal)?;
@@ -93,33 +94,33 @@ pub(super) async fn role(
             return Ok(terminal.flush()?);
         }
         RoleCommand::Add { name } => {
-            let done = format!("role {name} was added; grant it permissions");
-            (access.add_role(name), done)
+            let confirmation = format!("role {name} was added; grant it permissions");
+            (access.add_role(name), confirmation)
         }
         RoleCommand::Remove { name } => {
-            let done = format!("role {name} was removed");
-            (access.remove_role(name), done)
+            let confirmation = format!("role {name} was removed");
+            (access.remove_role(name), confirmation)
         }
         RoleCommand::Grant { role, permission, keys } => {
             let permission = Permission { kind: permission.into(), range: keys.range() };
-            let done = format!("role {role} was granted {}", permission.kind.name());
-            (access.grant_permission(role, permission), done)
+            let confirmation = format!("role {role} was granted {}", permission.kind.name());
+            (access.grant_permission(role, permission), confirmation)
         }
         RoleCommand::Revoke { role, keys } => {
-            let done = format!("the permission of role {role} was revoked");
-            (access.revoke_permission(role, keys.range()), done)
+            let confirmation = format!("the permission of role {role} was revoked");
+            (access.revoke_permission(role, keys.range()), confirmation)
         }
     };
-    change(global, call, &done, terminal).await
+    change(global, call, &confirmation, terminal).await
 }
 
-/// Does what is asked about keys.
+/// Runs a `key` subcommand.
 pub(super) async fn key(
     global: &Global,
     command: KeyCommand,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let (call, done) = match command {
+    let (call, confirmation) = match command {
         KeyCommand::Create(arguments) => return create(global, arguments, false, terminal).await,
         KeyCommand::Rotate(arguments) => return create(global, arguments, true, terminal).await,
         #[cfg(feature = "server")]
@@ -136,27 +137,27 @@ pub(super) async fn key(
             return Ok(terminal.flush()?);
         }
         KeyCommand::Deactivate { id } => {
-            let done = format!("access key {id} was deactivated");
-            (connect(global).await?.set_key_active(id, false), done)
+            let confirmation = format!("access key {id} was deactivated");
+            (connect(global).await?.set_key_active(id, false), confirmation)
         }
         KeyCommand::Activate { id } => {
-            let done = format!("access key {id} was activated");
-            (connect(global).await?.set_key_active(id, true), done)
+            let confirmation = format!("access key {id} was activated");
+            (connect(global).await?.set_key_active(id, true), confirmation)
         }
         KeyCommand::Remove { id } => {
-            let done = format!("access key {id} was removed");
-            (connect(global).await?.remove_key(id), done)
+            let confirmation = format!("access key {id} was removed");
+            (connect(global).await?.remove_key(id), confirmation)
         }
     };
-    change(global, call, &done, terminal).await
+    change(global, call, &confirmation, terminal).await
 }
 
-/// Says who signs, and what that user may do.
+/// Prints the authenticated user and its permissions.
 pub(super) async fn whoami(global: &Global, terminal: &mut Terminal) -> Result<(), CommandError> {
     let access = connect(global).await?;
     let who = access.who_am_i().await?;
     let mut roles = Vec::new();
-    // The role root grants everything, and is no record.
+    // The root role is built in. It grants everything and has no record to fetch.
     for name in who.roles.iter().filter(|name| *name != ROOT) {
         roles.push(access.role(name).await?);
     }
@@ -165,25 +166,25 @@ pub(super) async fn whoami(global: &Global, terminal: &mut Terminal) -> Result<(
 }
 
 async fn connect(global: &Global) -> Result<Access, CommandError> {
-    Ok(global.client_for_one()?.connect().await?.access())
+    Ok(global.one_shot_client()?.connect().await?.access())
 }
 
 async fn change(
     global: &Global,
     call: ChangeAccess,
-    done: &str,
+    confirmation: &str,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let response = call.await?;
     if global.json() {
-        terminal.json(&DoneJson { auth_revision: response.auth_revision })?;
+        terminal.json(&ChangeJson { auth_revision: response.auth_revision })?;
     } else {
-        terminal.line(done)?;
+        terminal.line(confirmation)?;
     }
     Ok(terminal.flush()?)
 }
 
-/// Makes a key, beside the one there is when keys are rotated.
+/// Creates an access key. With `rotate`, the user must already have one, which stays valid.
 async fn create(
     global: &Global,
     arguments: KeyCreateArguments,
@@ -192,7 +193,7 @@ async fn create(
 ) -> Result<(), CommandError> {
     let limits = arguments.limits(clock::wall());
     let KeyCreateArguments { user, out, .. } = arguments;
-    out.as_deref().map_or(Ok(()), refuse_existing)?;
+    out.as_deref().map_or(Ok(()), reject_existing_file)?;
     let access = connect(global).await?;
     let older = if rotate { Some(access.keys_of(&user).await?) } else { None };
     if older.as_ref().is_some_and(Vec::is_empty) {
@@ -208,8 +209,9 @@ async fn create(
     Ok(terminal.flush()?)
 }
 
-/// Refuses before a key is made: a secret that could not be written would be lost.
-fn refuse_existing(out: &Path) -> Result<(), CommandError> {
+/// Fails if `out` exists. Call it before creating an access key, because a secret that cannot be
+/// written is lost.
+fn reject_existing_file(out: &Path) -> Result<(), CommandError> {
     if out.exists() {
         let reason = format!("{} already exists; choose another file for --out", out.display());
         return Err(CommandError::Usage(reason));

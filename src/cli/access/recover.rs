@@ -1,8 +1,8 @@
-//! `key recover-root`: a new access key of root for the holder of the cluster key.
+//! `key recover-root`: creates an access key for root, authenticated by the cluster key.
 
 use std::path::Path;
 
-use super::{credentials_of, refuse_existing, show};
+use super::{credentials_of, reject_existing_file, show};
 use crate::auth::{ClusterKey, Credentials};
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
@@ -12,14 +12,14 @@ use crate::rpc::transport::Refusal;
 use crate::rpc::transport::rejection::Rejection;
 use crate::types::access::ROOT;
 
-/// Has the cluster issue the key, and writes it to `out`.
+/// Requests the access key from the cluster and writes it to `out`.
 pub(super) async fn run(
     global: &Global,
     cluster_key: &Path,
     out: &Path,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    refuse_existing(out)?;
+    reject_existing_file(out)?;
     let directory = out.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let unwritable = |source| CommandError::File { path: out.to_owned(), source };
     tempfile::tempfile_in(directory).map_err(unwritable)?;
@@ -74,8 +74,8 @@ async fn connect_as_node(global: &Global, key: ClusterKey) -> Result<Access, Com
     }
 }
 
-/// Connects without looking for the usual credentials, which may be what is lost.
+/// Connects without loading the usual credentials, because those may be the ones that were lost.
 async fn connect(global: &Global, credentials: &Credentials) -> Result<Access, CommandError> {
     let global = Global { credentials: Some("none".into()), ..global.clone() };
-    Ok(global.client_for_one()?.credentials(credentials).connect().await?.access())
+    Ok(global.one_shot_client()?.credentials(credentials).connect().await?.access())
 }

@@ -1,4 +1,4 @@
-//! Users, roles and keys as they are written.
+//! Prints users, roles and access keys.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -11,7 +11,7 @@ use crate::json::{KeyJson, RoleJson, UserJson, WhoAmIJson, date};
 use crate::types::access::{Network, ROOT};
 use crate::types::{CreatedKey, KeyRecord, Permission, Role, User, WhoAmI};
 
-/// `user show`.
+/// The JSON output of `user show`.
 #[derive(Debug, Serialize)]
 struct UserWithKeysJson<'a> {
     #[serde(flatten)]
@@ -19,7 +19,7 @@ struct UserWithKeysJson<'a> {
     keys: Vec<KeyJson<'a>>,
 }
 
-/// A new key. Without the secret when that went into a file.
+/// The JSON output for a new access key. The secret is omitted if it was written to a file.
 #[derive(Debug, Serialize)]
 struct CreatedJson<'a> {
     access_key_id: &'a str,
@@ -27,7 +27,7 @@ struct CreatedJson<'a> {
     secret_access_key: Option<&'a str>,
     cluster_name: &'a str,
     user: &'a str,
-    /// The keys that the user had before.
+    /// The access keys that the user had before a rotation.
     #[serde(skip_serializing_if = "Option::is_none")]
     older_keys: Option<Vec<&'a str>>,
 }
@@ -40,7 +40,7 @@ fn roles(user: &User) -> String {
     user.roles.iter().map(String::as_str).collect::<Vec<_>>().join(" ")
 }
 
-/// `user list`.
+/// Prints the output of `user list`.
 pub(super) fn users(
     users: &[User],
     json: bool,
@@ -56,7 +56,7 @@ pub(super) fn users(
     Ok(terminal.line(table.to_string())?)
 }
 
-/// `user show`.
+/// Prints the output of `user show`.
 pub(super) fn user(
     user: &User,
     keys: &[KeyRecord],
@@ -75,7 +75,7 @@ pub(super) fn user(
     Ok(())
 }
 
-/// `role list`.
+/// Prints the output of `role list`.
 pub(super) fn role_list(
     roles: &[Role],
     json: bool,
@@ -91,7 +91,7 @@ pub(super) fn role_list(
     Ok(terminal.line(table.to_string())?)
 }
 
-/// `role show`.
+/// Prints the output of `role show`.
 pub(super) fn role(role: &Role, json: bool, terminal: &mut Terminal) -> Result<(), CommandError> {
     if json {
         return Ok(terminal.json(&RoleJson::from(role))?);
@@ -109,7 +109,7 @@ fn permissions(granted: &[Permission], terminal: &mut Terminal) -> Result<(), Co
     Ok(())
 }
 
-/// `key list`.
+/// Prints the output of `key list`.
 pub(super) fn keys(
     keys: &[KeyRecord],
     json: bool,
@@ -121,19 +121,20 @@ pub(super) fn keys(
     let mut table = table(&["id", "user", "state", "last used", "expires", "networks"]);
     for KeyRecord { id, user, active, limits, used_day } in keys {
         let used = if *used_day == 0 { "never".into() } else { date(*used_day) };
-        let ends = if limits.ends_seconds == 0 { "never".into() } else { day(limits.ends_seconds) };
+        let expires =
+            if limits.ends_seconds == 0 { "never".into() } else { day(limits.ends_seconds) };
         let from: Vec<String> = limits.networks.iter().map(Network::to_string).collect();
         let from = if from.is_empty() { "any".into() } else { from.join(" ") };
         let state = match limits.is_temporary {
             true => format!("{}, temporary", state(*active)),
             false => state(*active).to_owned(),
         };
-        table.add_row(vec![id.clone(), user.clone(), state, used, ends, from]);
+        table.add_row(vec![id.clone(), user.clone(), state, used, expires, from]);
     }
     Ok(terminal.line(table.to_string())?)
 }
 
-/// `whoami`.
+/// Prints the output of `whoami`.
 pub(super) fn who(
     who: &WhoAmI,
     granted: &[Role],
@@ -155,13 +156,13 @@ pub(super) fn who(
     granted.iter().try_for_each(|role| permissions(&role.permissions, terminal))
 }
 
-/// The day of a time in seconds since 1970, as `2026-11-25`.
+/// Formats a Unix time in seconds as a date, such as `2026-11-25`.
 fn day(seconds: u64) -> String {
     date(u32::try_from(seconds / 86_400).unwrap_or(u32::MAX))
 }
 
-/// `key create`, and with the keys there were before `key rotate`. The secret is shown unless it
-/// lies in `file`.
+/// Prints the output of `key create`, or of `key rotate` if `older` lists the previous access keys.
+/// The secret is printed unless it was written to `file`.
 pub(super) fn created(
     key: &CreatedKey,
     file: Option<&std::path::Path>,
@@ -187,7 +188,7 @@ pub(super) fn created(
             key.user
         ))?,
         None => {
-            // As a credentials file has it, so that it can be redirected into one.
+            // This is the format of a credentials file, so the output can be redirected into one.
             terminal.line(format!("access_key_id = {:?}", key.access_key_id))?;
             terminal.line(format!("secret_access_key = {:?}", key.secret_access_key))?;
             terminal.line(format!("cluster_name = {:?}", key.cluster_name))?;

@@ -18,8 +18,7 @@ use crate::cli::terminal::Progress;
 use crate::client::{Client, Condition, Error, Failure, Step, Txn, Watch};
 use crate::types::{KeyRange, LeaseId, limits};
 
-/// Watches made at the same time.
-const WATCHES_MADE_AT_ONCE: usize = 1_024;
+const WATCH_CREATIONS_IN_FLIGHT: usize = 1_024;
 
 const _: () = {
     assert!(plan::KEY_BYTES_MAX == limits::KEY_BYTES_MAX as u64);
@@ -31,27 +30,27 @@ const _: () = {
 #[derive(Debug)]
 pub(super) struct Native {
     client: Client,
-    /// One for each connection that the watches share.
-    watching: Vec<Client>,
+    /// One client per watch connection.
+    watch_clients: Vec<Client>,
 }
 
 impl Native {
     /// Opens the connections, finds the leader, and sends one request over each connection.
     pub(super) async fn connect(global: &Global, plan: &Plan) -> Result<Self, CommandError> {
         let client = global.client()?.connections_per_endpoint(plan.connections).connect().await?;
-        // Without a leader among the endpoints the measurement goes through a follower.
+        // If no endpoint is the leader, the requests go through a follower.
         client.find_leader().await;
         client.connect_all().await?;
         for _ in 0..plan.connections {
             client.get(plan.keys.key(0)).serializable().await?;
         }
-        let mut watching = Vec::new();
+        let mut watch_clients = Vec::new();
         for _ in 0..plan.watch_connections {
             let client = global.client()?.connect().await?;
             client.find_leader().await;
-            watching.push(client);
+            watch_clients.push(client);
         }
-        Ok(Self { client, watching })
+        Ok(Self { client, watch_clients })
     }
 }
 
@@ -126,7 +125,7 @@ impl Driver for Native {
         range.await.map(|_| ())
     }
 
-    /// The compare holds for every key of a benchmark: none has a lease.
+    /// The comparison holds for every benchmark key, because none has a lease.
     async fn txn(&self, key: Bytes, value: Bytes) -> Result<(), Error> {
         let txn = Txn::new()
             .when([Condition::lease(key.clone()).equals(0)])
@@ -160,12 +159,12 @@ impl Driver for Native {
         let mut progress = Progress::start("watches prepared", Some(plan.watches));
         let mut readers = JoinSet::new();
         let open = |number: u64| {
-            let client = &self.watching[number as usize % self.watching.len()];
+            let client = &self.watch_clients[number as usize % self.watch_clients.len()];
             client.watch(KeyRange::single(plan.watched_key(number))).into_future()
         };
-        let mut making =
-            stream::iter(0..plan.watches).map(open).buffer_unordered(WATCHES_MADE_AT_ONCE);
-        while let Some(watch) = making.next().await {
+        let mut opening =
+            stream::iter(0..plan.watches).map(open).buffer_unordered(WATCH_CREATIONS_IN_FLIGHT);
+        while let Some(watch) = opening.next().await {
             readers.spawn(read(watch?, observer.clone()));
             progress.advance(1);
         }

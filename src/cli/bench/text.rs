@@ -1,4 +1,4 @@
-//! What was measured, as text.
+//! Prints the results of a benchmark as text.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use super::generator::report::{BenchJson, EventsJson, to_json};
 use super::generator::tally::Tally;
 use crate::cli::terminal::Terminal;
 
-/// The figures of the JSON output, with the errors by kind.
+/// Prints the same figures as the JSON output, and the errors by kind.
 pub(super) fn print(terminal: &mut Terminal, plan: &Plan, tally: &Tally) -> io::Result<()> {
     let BenchJson { ops, errors, ops_per_second, p50_us, p99_us, p999_us, max_us, events } =
         to_json(tally);

@@ -1,4 +1,4 @@
-//! What is wrong with a cluster, by what its members say.
+//! Diagnoses a cluster from the survey of its members. Performs no I/O.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -9,47 +9,48 @@ use super::survey::Survey;
 use super::{health, members};
 use crate::types::{ActorFailure, ActorHealth, KeyRecord, Member, NodeId, NodeStatus};
 
-/// A member with more entries than this to apply is behind.
+/// A member that has more unapplied entries than this is lagging.
 const LAG_MAX: u64 = 2_000;
-/// Clocks that differ by more are worth a look; leases and signatures tolerate far more.
-const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(2);
-/// From here on signatures are refused.
-const CLOCK_DIFFERENCE_REFUSED: Duration = Duration::from_secs(15 * 60);
-/// A member that uses more of its space is nearly full, in percent.
+/// A larger clock skew causes a warning, although leases and signatures tolerate far more.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(2);
+/// Beyond this clock skew, signatures are rejected.
+const CLOCK_SKEW_REJECTED: Duration = Duration::from_secs(15 * 60);
+/// A member that uses more than this percentage of its space is nearly full.
 const SPACE_USED_MAX: u64 = 80;
-/// An actor that failed longer ago than this has recovered, in seconds.
+/// An actor whose last failure is older than this many seconds counts as recovered.
 const FAILURE_AGE_MAX: u64 = 3_600;
-/// A key that ends sooner should be replaced now.
-const KEY_ENDS_WITHIN: Duration = Duration::from_secs(14 * 86_400);
+/// An access key that expires within this time should be replaced now.
+const KEY_EXPIRY_WARNING: Duration = Duration::from_secs(14 * 86_400);
 
-/// Looks at everything that is known.
-pub(super) fn examine(asked: &Survey) -> Vec<Finding> {
-    let statuses: Vec<&NodeStatus> = asked.answers().map(|(_, status)| status).collect();
-    let mut findings = members::examine(asked);
-    findings.extend(asked.members.iter().filter_map(address));
-    // Of members that say nothing, nothing is known.
+/// Runs all checks on the survey.
+pub(super) fn examine(survey: &Survey) -> Vec<Finding> {
+    let statuses: Vec<&NodeStatus> = survey.member_statuses().map(|(_, status)| status).collect();
+    let mut findings = members::examine(survey);
+    findings.extend(survey.members.iter().filter_map(address));
+    // These checks need the status of at least one member.
     if !statuses.is_empty() {
-        findings.extend([versions(&statuses), lag(&statuses, &asked.lagging), space(&statuses)]);
-        findings.push(clocks(&statuses, asked.now, asked.took));
+        findings.extend([versions(&statuses), lag(&statuses, &survey.lagging), space(&statuses)]);
+        findings.push(clocks(&statuses, survey.now, survey.took));
     }
-    findings.extend(actors(&asked.actors));
-    match &asked.health {
-        Ok(members) => findings.extend(health::examine(members, asked.now)),
+    findings.extend(actors(&survey.actors));
+    match &survey.health {
+        Ok(members) => findings.extend(health::examine(members, survey.now)),
         Err(error) => {
             findings.push(Finding::warning("backup", format!("unknown: {error}"), "try again"));
         }
     }
-    findings.extend(keys(&asked.keys, asked.now));
+    findings.extend(keys(&survey.keys, survey.now));
     findings
 }
 
 /// Finds addresses that no other machine can connect to.
 fn address(member: &Member) -> Option<Finding> {
-    let is_nowhere = |address: &str| {
+    let is_unspecified = |address: &str| {
         let address = address.parse::<SocketAddr>().map(|address| address.ip());
         address.as_ref().is_ok_and(IpAddr::is_unspecified)
     };
-    let wrong = [&member.peer_addr, &member.client_addr].into_iter().find(|it| is_nowhere(it))?;
+    let wrong =
+        [&member.peer_addr, &member.client_addr].into_iter().find(|it| is_unspecified(it))?;
     let found = format!("{} advertises {wrong}, which is not routable", member.name);
     let advice = "start it with --advertise-peer and --advertise-client";
     Some(Finding::failed("address", found, advice))
@@ -59,7 +60,7 @@ fn actors(members: &[(String, Vec<ActorHealth>)]) -> Vec<Finding> {
     let all =
         || members.iter().flat_map(|(member, actors)| actors.iter().map(move |it| (member, it)));
     let advice = "look for 'actor failed' in the node's log, and report it as a bug";
-    let trouble = |(member, actor): (&String, &ActorHealth)| {
+    let problem = |(member, actor): (&String, &ActorHealth)| {
         let ActorHealth { name, failures, .. } = actor;
         let stopped = actor.tasks.iter().find(|task| task.is_permanent && task.running == 0);
         let recent = actor.last_failure.as_ref().filter(|it| it.ago_seconds <= FAILURE_AGE_MAX);
@@ -81,7 +82,7 @@ fn actors(members: &[(String, Vec<ActorHealth>)]) -> Vec<Finding> {
             (None, None) => return None,
         })
     };
-    let findings: Vec<_> = all().filter_map(trouble).collect();
+    let findings: Vec<_> = all().filter_map(problem).collect();
     if !findings.is_empty() || members.is_empty() {
         return findings;
     }
@@ -92,16 +93,16 @@ fn actors(members: &[(String, Vec<ActorHealth>)]) -> Vec<Finding> {
 fn versions(statuses: &[&NodeStatus]) -> Finding {
     let versions: BTreeSet<_> = statuses.iter().map(|status| &status.version[..]).collect();
     let found = Vec::from_iter(versions.iter().copied()).join(", ");
-    let all_read = statuses.iter().map(|status| status.reads_format).min().unwrap_or(0);
-    if statuses.iter().any(|status| status.reads_format > all_read) {
-        let old = statuses.iter().filter(|status| status.reads_format == all_read);
+    let common_format = statuses.iter().map(|status| status.reads_format).min().unwrap_or(0);
+    if statuses.iter().any(|status| status.reads_format > common_format) {
+        let old = statuses.iter().filter(|status| status.reads_format == common_format);
         let names = Vec::from_iter(old.map(|status| &status.name[..])).join(", ");
         let found = format!("{found}; members on an older release: {names}");
         return Finding::warning("version", found, "upgrade them, one at a time");
     }
     let written = statuses.iter().map(|status| status.written_format).max().unwrap_or(0);
     match versions.len() {
-        0 | 1 if all_read > written => {
+        0 | 1 if common_format > written => {
             let found = format!("{found}; the cluster still uses the previous data format");
             let advice = "run 'chainfire upgrade finish' once you no longer need to roll back";
             Finding::warning("version", found, advice)
@@ -146,12 +147,12 @@ fn space(statuses: &[&NodeStatus]) -> Finding {
     let Some(fullest) = statuses.iter().max_by_key(|status| used(status)) else {
         return Finding::ok("space", "unknown");
     };
-    let is_named = |status: &&&NodeStatus| {
-        let is_tight =
+    let is_reported = |status: &&&NodeStatus| {
+        let is_low =
             status.space.is_full || status.space.is_short() || used(status) > SPACE_USED_MAX;
-        is_tight || status.node_id == fullest.node_id
+        is_low || status.node_id == fullest.node_id
     };
-    let named = statuses.iter().filter(is_named);
+    let named = statuses.iter().filter(is_reported);
     let found = named.map(|status| format!("{} uses {}% of its space", status.name, used(status)));
     let found = Vec::from_iter(found).join("; ");
     let advice = "free disk space, delete keys and compact, or raise storage.quota_bytes (docs/operations/run.md)";
@@ -168,49 +169,48 @@ fn space(statuses: &[&NodeStatus]) -> Finding {
     }
 }
 
-/// Compares the members' clocks with this machine's. They were read at some moment between the
-/// question and the last answer.
+/// Compares the members' clocks with this machine's. Each was read at an unknown time between `now`
+/// and `now + took`, so only the distance from that interval counts.
 fn clocks(statuses: &[&NodeStatus], now: Duration, took: Duration) -> Finding {
-    let difference = |status: &NodeStatus| {
+    let skew = |status: &NodeStatus| {
         let clock = Duration::from_millis(status.clock_ms);
         now.saturating_sub(clock).max(clock.saturating_sub(now + took))
     };
-    let Some(worst) = statuses.iter().max_by_key(|status| difference(status)) else {
+    let Some(worst) = statuses.iter().max_by_key(|status| skew(status)) else {
         return Finding::ok("clock", "unknown");
     };
-    let off = statuses.iter().filter(|status| difference(status) > CLOCK_DIFFERENCE_MAX);
-    let off =
-        off.map(|it| format!("{} differs from this machine by {:.1?}", it.name, difference(it)));
-    let found = Vec::from_iter(off).join("; ");
+    let skewed = statuses.iter().filter(|status| skew(status) > CLOCK_SKEW_MAX);
+    let skewed =
+        skewed.map(|it| format!("{} differs from this machine by {:.1?}", it.name, skew(it)));
+    let found = Vec::from_iter(skewed).join("; ");
     let advice = "synchronize the clocks, for example with NTP";
-    match difference(worst) {
-        difference if difference > CLOCK_DIFFERENCE_REFUSED => {
-            Finding::failed("clock", found, advice)
-        }
-        difference if difference > CLOCK_DIFFERENCE_MAX => Finding::warning("clock", found, advice),
+    match skew(worst) {
+        skew if skew > CLOCK_SKEW_REJECTED => Finding::failed("clock", found, advice),
+        skew if skew > CLOCK_SKEW_MAX => Finding::warning("clock", found, advice),
         _ => Finding::ok("clock", "the clocks are synchronized"),
     }
 }
 
 fn keys(keys: &[KeyRecord], now: Duration) -> Vec<Finding> {
-    let ends_soon = |key: &&KeyRecord| {
-        let lasts = key.active && !key.limits.is_temporary;
-        lasts && key.limits.is_over((now + KEY_ENDS_WITHIN).as_secs())
+    let expires_soon = |key: &&KeyRecord| {
+        let is_long_lived = key.active && !key.limits.is_temporary;
+        is_long_lived && key.limits.is_over((now + KEY_EXPIRY_WARNING).as_secs())
     };
-    let ending = keys.iter().filter(ends_soon).map(|KeyRecord { id, user, limits, .. }| {
-        let days = limits.ends_seconds.saturating_sub(now.as_secs()) / 86_400;
-        let advice = "create a replacement with 'chainfire key rotate'";
-        match limits.is_over(now.as_secs()) {
-            true => {
-                Finding::failed("key", format!("access key {id} of {user} has expired"), advice)
+    let expiring =
+        keys.iter().filter(expires_soon).map(|KeyRecord { id, user, limits, .. }| {
+            let days = limits.ends_seconds.saturating_sub(now.as_secs()) / 86_400;
+            let advice = "create a replacement with 'chainfire key rotate'";
+            match limits.is_over(now.as_secs()) {
+                true => {
+                    Finding::failed("key", format!("access key {id} of {user} has expired"), advice)
+                }
+                false => {
+                    let found = format!("access key {id} of {user} expires in {days} days");
+                    Finding::warning("key", found, advice)
+                }
             }
-            false => {
-                let found = format!("access key {id} of {user} expires in {days} days");
-                Finding::warning("key", found, advice)
-            }
-        }
-    });
-    ending.collect()
+        });
+    expiring.collect()
 }
 
 #[cfg(test)]
@@ -272,24 +272,24 @@ mod tests {
         }
     }
 
-    /// What is not as it should be, after somebody has planted a trouble.
-    fn troubles(plant: impl FnOnce(&mut Survey)) -> Vec<(&'static str, Level)> {
-        let mut asked = healthy();
-        plant(&mut asked);
-        let findings = examine(&asked).into_iter().filter(|finding| finding.level != Level::Ok);
+    /// Returns the warnings and failures after a fault is injected into a healthy survey.
+    fn problems(inject: impl FnOnce(&mut Survey)) -> Vec<(&'static str, Level)> {
+        let mut survey = healthy();
+        inject(&mut survey);
+        let findings = examine(&survey).into_iter().filter(|finding| finding.level != Level::Ok);
         let findings = findings.inspect(|finding| assert!(!finding.advice.is_empty()));
         findings.map(|finding| (finding.check, finding.level)).collect()
     }
 
-    fn change(asked: &mut Survey, place: usize, change: impl FnOnce(&mut NodeStatus)) {
-        change(asked.each[place].1.as_mut().expect("it answers"));
+    fn change(survey: &mut Survey, index: usize, change: impl FnOnce(&mut NodeStatus)) {
+        change(survey.each[index].1.as_mut().expect("the member responds"));
     }
 
     #[test]
     fn each_state_of_a_member_is_reported_under_its_name() {
         use Level::{Failed, Warning};
-        type Plant = fn(&mut Survey);
-        let cases: [(Plant, Level, &str); 16] = [
+        type Inject = fn(&mut Survey);
+        let cases: [(Inject, Level, &str); 16] = [
             (
                 |it| it.each[2].1 = Err(Failure::NoEndpoint.into()),
                 Failed,
@@ -345,71 +345,71 @@ mod tests {
                 "node 3 (10.0.0.3:4602) was announced",
             ),
             (
-                |it| (1..3).for_each(|place| change(it, place, |it| it.applied_index = 0)),
+                |it| (1..3).for_each(|index| change(it, index, |it| it.applied_index = 0)),
                 Warning,
                 "n2 is 50000 entries behind; n3 is 50000",
             ),
             (
-                |it| (1..3).for_each(|place| change(it, place, |it| it.space.used_bytes = 90)),
+                |it| (1..3).for_each(|index| change(it, index, |it| it.space.used_bytes = 90)),
                 Warning,
                 "n2 uses 90% of its space; n3 uses",
             ),
         ];
-        for (plant, level, text) in cases {
+        for (inject, level, text) in cases {
             let mut survey = healthy();
-            plant(&mut survey);
+            inject(&mut survey);
             let findings = examine(&survey);
-            let is_it = |it: &Finding| it.level == level && it.found.starts_with(text);
-            assert!(findings.iter().any(is_it), "{text}: {findings:#?}");
+            let is_expected = |it: &Finding| it.level == level && it.found.starts_with(text);
+            assert!(findings.iter().any(is_expected), "{text}: {findings:#?}");
         }
     }
 
     #[test]
-    fn each_planted_trouble_is_found_and_nothing_else() {
+    fn each_injected_fault_causes_exactly_its_findings() {
         use Level::{Failed, Warning};
-        let silence = || Err(Failure::NoEndpoint.into());
-        assert_eq!(troubles(|_| {}), []);
-        let one_away = troubles(|asked| asked.each[2].1 = silence());
-        assert_eq!(one_away, [("quorum", Warning), ("member", Failed)]);
-        let two_away = troubles(|asked| {
-            asked.each[1].1 = silence();
-            asked.each[2].1 = silence();
+        let unreachable = || Err(Failure::NoEndpoint.into());
+        assert_eq!(problems(|_| {}), []);
+        let one_down = problems(|survey| survey.each[2].1 = unreachable());
+        assert_eq!(one_down, [("quorum", Warning), ("member", Failed)]);
+        let two_down = problems(|survey| {
+            survey.each[1].1 = unreachable();
+            survey.each[2].1 = unreachable();
         });
-        assert_eq!(two_away, [("quorum", Failed), ("member", Failed), ("member", Failed)]);
-        let leaderless = troubles(|asked| {
-            (0..3).for_each(|place| change(asked, place, |status| status.leader_id = None));
+        assert_eq!(two_down, [("quorum", Failed), ("member", Failed), ("member", Failed)]);
+        let leaderless = problems(|survey| {
+            (0..3).for_each(|index| change(survey, index, |status| status.leader_id = None));
         });
         assert_eq!(leaderless, ["quorum", "member", "member", "member"].map(|it| (it, Failed)));
-        let lagging = troubles(|asked| change(asked, 1, |status| status.applied_index = 1));
+        let lagging = problems(|survey| change(survey, 1, |status| status.applied_index = 1));
         assert_eq!(lagging, [("lag", Warning)]);
-        let stuck = troubles(|asked| _ = asked.lagging.insert(asked.members[1].id));
+        let stuck = problems(|survey| _ = survey.lagging.insert(survey.members[1].id));
         assert_eq!(stuck, [("quorum", Warning), ("lag", Warning)]);
-        let nearly_full = troubles(|asked| change(asked, 1, |it| it.space.used_bytes = 90));
+        let nearly_full = problems(|survey| change(survey, 1, |it| it.space.used_bytes = 90));
         assert_eq!(nearly_full, [("space", Warning)]);
-        let full = troubles(|asked| change(asked, 1, |status| status.space.is_full = true));
+        let full = problems(|survey| change(survey, 1, |status| status.space.is_full = true));
         assert_eq!(full, [("space", Failed)]);
-        let older = troubles(|asked| change(asked, 1, |it| it.version = "0.0.9".into()));
+        let older = problems(|survey| change(survey, 1, |it| it.version = "0.0.9".into()));
         assert_eq!(older, [("version", Warning)]);
-        let unfinished = troubles(|asked| {
-            (0..3).for_each(|place| change(asked, place, |status| status.reads_format = 2));
+        let unfinished = problems(|survey| {
+            (0..3).for_each(|index| change(survey, index, |status| status.reads_format = 2));
         });
         assert_eq!(unfinished, [("version", Warning)]);
-        let late = troubles(|asked| change(asked, 1, |status| status.clock_ms -= 10_000));
+        let late = problems(|survey| change(survey, 1, |status| status.clock_ms -= 10_000));
         assert_eq!(late, [("clock", Warning)]);
-        let early = troubles(|asked| change(asked, 1, |status| status.clock_ms += 1_000_000));
+        let early = problems(|survey| change(survey, 1, |status| status.clock_ms += 1_000_000));
         assert_eq!(early, [("clock", Failed)]);
-        let nowhere = troubles(|asked| asked.members[1].peer_addr = "0.0.0.0:4602".into());
-        assert_eq!(nowhere, [("address", Failed)]);
-        let damaged = troubles(|asked| {
-            change(asked, 1, |it| it.untrusted = vec![Distrust::StateDiffers { index: 1 }]);
+        let unroutable = problems(|survey| survey.members[1].peer_addr = "0.0.0.0:4602".into());
+        assert_eq!(unroutable, [("address", Failed)]);
+        let diverged = problems(|survey| {
+            change(survey, 1, |it| it.untrusted = vec![Distrust::StateDiffers { index: 1 }]);
         });
-        assert_eq!(damaged, [("quorum", Warning), ("data", Failed)]);
+        assert_eq!(diverged, [("quorum", Warning), ("data", Failed)]);
         let actor = |change: fn(&mut ActorHealth)| {
             let task = TaskHealth { is_permanent: true, running: 1, ..TaskHealth::default() };
             let mut actor =
                 ActorHealth { is_running: true, tasks: vec![task], ..Default::default() };
             change(&mut actor);
-            troubles(|asked| asked.actors = vec![("10.0.0.1:4601".into(), vec![actor])])
+            problems(|survey| survey.actors = vec![("10.0.0.1:4601".into(), vec![actor])])
         };
         assert_eq!(actor(|_| {}), []);
         assert_eq!(actor(|actor| actor.is_running = false), [("actors", Failed)]);
@@ -425,12 +425,12 @@ mod tests {
             limits: KeyLimits { ends_seconds, ..KeyLimits::default() },
             used_day: 0,
         };
-        let ending = troubles(|asked| {
+        let expiring = problems(|survey| {
             let day = 86_400;
-            asked.keys = [0, day, 30 * day]
+            survey.keys = [0, day, 30 * day]
                 .map(|it| key(if it == 0 { 1 } else { NOW.as_secs() + it }))
                 .into();
         });
-        assert_eq!(ending, [("key", Failed), ("key", Warning)]);
+        assert_eq!(expiring, [("key", Failed), ("key", Warning)]);
     }
 }

@@ -1,25 +1,25 @@
-//! What an examination found.
+//! The result of one check, and its text format.
 
 use serde::Serialize;
 
-/// Columns of the text output.
+/// The width of the text output, in columns.
 const WIDTH: usize = 80;
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Level {
-    /// As it should be.
+    /// Healthy.
     Ok,
-    /// It works, and may soon not.
+    /// Working, but at risk.
     Warning,
-    /// Something does not work, or is not safe.
+    /// Broken or unsafe.
     Failed,
 }
 
 impl Level {
-    /// As a line begins.
-    fn word(self) -> &'static str {
+    /// Returns the label at the start of a line.
+    fn label(self) -> &'static str {
         match self {
             Self::Ok => "ok",
             Self::Warning => "WARNING",
@@ -28,15 +28,15 @@ impl Level {
     }
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
-    /// What was looked at.
+    /// The name of the check.
     pub(super) check: &'static str,
     pub(super) level: Level,
-    /// How it is.
+    /// The observed state.
     pub(super) found: String,
-    /// What to do about it; empty when there is nothing to do.
+    /// The recommended action, or empty if none is needed.
     pub(super) advice: &'static str,
 }
 
@@ -61,10 +61,10 @@ impl Finding {
         Self { check, level: Level::Failed, found: found.into(), advice }
     }
 
-    /// The finding and its advice as lines for a terminal.
+    /// Formats the finding and its advice as lines for a terminal.
     pub(super) fn lines(&self) -> Vec<String> {
         let found = format!("{}: {}", self.check, self.found);
-        let mut lines = wrap(&format!("{:<8}", self.level.word()), &found);
+        let mut lines = wrap(&format!("{:<8}", self.level.label()), &found);
         if !self.advice.is_empty() {
             lines.extend(wrap(&format!("{:<8} ->", ""), self.advice));
         }
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_finding_is_wrapped_and_keeps_its_command_whole() {
+    fn a_long_finding_wraps_without_splitting_a_command() {
         let found =
             "chainfire-prod-1.eu-central.example.com is 123456789012 entries behind the leader";
         let advice =

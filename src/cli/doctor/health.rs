@@ -1,4 +1,4 @@
-//! What is wrong with the members' backups, certificates and cluster keys.
+//! Checks the members' backups, archive, certificates and cluster keys.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub(super) const NO_BACKUPS: &str = "set backup.archive (--archive under 'chainf
 /// `ChainfireCertificateExpires`.
 const CERTIFICATE_SECONDS_MIN: u64 = 7 * DAY_SECONDS;
 
-/// Examines the members that report. `now` counts from 1970.
+/// Checks the members that reported their health. `now` is the Unix time.
 pub(super) fn examine(members: &[MemberHealth], now: Duration) -> Vec<Finding> {
     let all = || members.iter().filter_map(|it| Some((&it.member.name, it.health.as_ref()?)));
     let backups = all().filter_map(|(name, health)| Some(backup(name, health.backup.as_ref()?)));
@@ -43,7 +43,7 @@ pub(super) fn archive(name: &str, status: &ArchiveStatus) -> Finding {
     let found = match status.ranges.last().map(|last| last.to) {
         Some(last) => format!(
             "the last restorable point is {last}, {} ago",
-            span(crate::clock::wall().as_secs().saturating_sub(last.time_ms / 1_000))
+            format_duration(crate::clock::wall().as_secs().saturating_sub(last.time_ms / 1_000))
         ),
         None => "nothing is restorable yet".to_owned(),
     };
@@ -59,7 +59,7 @@ pub(super) fn archive(name: &str, status: &ArchiveStatus) -> Finding {
                 "archive",
                 format!(
                     "{found}; {name} has writes of the last {} that are not archived",
-                    span(status.lag_seconds)
+                    format_duration(status.lag_seconds)
                 ),
                 advice,
             )
@@ -78,7 +78,7 @@ pub(super) fn archive(name: &str, status: &ArchiveStatus) -> Finding {
 
 fn backup(name: &str, backup: &BackupHealth) -> Finding {
     let found = match backup.age_seconds {
-        Some(age) => format!("{name} took its last backup {} ago", span(age)),
+        Some(age) => format!("{name} took its last backup {} ago", format_duration(age)),
         None => format!("{name} has no backup yet"),
     };
     match &backup.error {
@@ -91,7 +91,8 @@ fn backup(name: &str, backup: &BackupHealth) -> Finding {
             )
         }
         None if backup.is_overdue => {
-            let found = format!("{found}; one is due every {}", span(backup.every_seconds));
+            let found =
+                format!("{found}; one is due every {}", format_duration(backup.every_seconds));
             Finding::failed("backup", found, "check the node's log and the disk of its backups")
         }
         None if backup.age_seconds.is_none() => {
@@ -118,7 +119,7 @@ fn certificate(name: &str, certificate: &CertificateHealth, now_seconds: u64) ->
     let left = not_after_seconds.saturating_sub(now_seconds);
     let found = match left {
         0 => format!("the {listener} certificate of {name} has expired"),
-        _ => format!("the {listener} certificate of {name} expires in {}", span(left)),
+        _ => format!("the {listener} certificate of {name} expires in {}", format_duration(left)),
     };
     match left < CERTIFICATE_SECONDS_MIN {
         true => Finding::failed("certificate", found, "replace its files; the node reloads them"),
@@ -126,8 +127,8 @@ fn certificate(name: &str, certificate: &CertificateHealth, now_seconds: u64) ->
     }
 }
 
-/// Writes a time in the largest unit of which it has at least two.
-fn span(seconds: u64) -> String {
+/// Formats a duration in the largest unit that gives a value of at least two.
+fn format_duration(seconds: u64) -> String {
     let units = [(DAY_SECONDS, "days"), (3_600, "h"), (60, "min")];
     let (size, unit) = units.into_iter().find(|(size, _)| seconds >= 2 * size).unwrap_or((1, "s"));
     format!("{} {unit}", seconds / size)
@@ -161,8 +162,8 @@ mod tests {
         assert_eq!(backup("a", &BackupHealth::default()).level, Level::Warning);
         for (day, expected) in [(9, Level::Failed), (16, Level::Failed), (17, Level::Ok)] {
             let not_after_seconds = day * DAY_SECONDS;
-            let ending = CertificateHealth { listener: "peer".to_owned(), not_after_seconds };
-            assert_eq!(certificate("a", &ending, 10 * DAY_SECONDS).level, expected, "{day}");
+            let expiring = CertificateHealth { listener: "peer".to_owned(), not_after_seconds };
+            assert_eq!(certificate("a", &expiring, 10 * DAY_SECONDS).level, expected, "{day}");
         }
     }
 }

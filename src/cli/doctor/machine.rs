@@ -1,4 +1,4 @@
-//! What is wrong with a node's machine: its disk, its files and the limits of the system.
+//! Checks a node's machine: its disk, its files and its resource limits.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -14,19 +14,19 @@ use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::clock::monotonic;
 use crate::entropy;
 
-/// Less free space than this on a disk stops writes soon.
+/// With less free space than this, writes will soon be rejected.
 const FREE_BYTES_MIN: u64 = 1 << 30;
-/// A sync that usually takes longer makes every write slow.
+/// A median fsync latency of at least this makes every write slow.
 const SYNC_SLOW: Duration = Duration::from_millis(10);
-/// A sync that takes as long as this costs elections.
+/// A median fsync latency of at least this causes elections.
 const SYNC_TOO_SLOW: Duration = Duration::from_millis(200);
-/// How often the disk is tried, and with how much.
+/// The number of test writes, and the data of each.
 const SYNCS: usize = 15;
 const SYNC_BYTES: [u8; 4_096] = [0; 4_096];
 /// A node needs a descriptor for each connection.
 const OPEN_FILES_MIN: u64 = 8_192;
 
-/// Looks at the directory of a node, which may run.
+/// Checks the data directory of a node. The node may be running.
 pub(super) fn examine(data_dir: &Path) -> Vec<Finding> {
     let mut findings = vec![open_files(getrlimit(Resource::Nofile).maximum)];
     findings.push(match sync_time(data_dir) {
@@ -93,18 +93,18 @@ fn free(bytes: u64) -> Finding {
     }
 }
 
-/// Measures how long the disk usually takes to keep a few bytes.
+/// Measures the median latency of a small write and its fsync.
 fn sync_time(directory: &Path) -> io::Result<Duration> {
     let path = directory.join(format!("doctor-{:016x}.unfinished", entropy::draw::<u64>()));
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-    let times = (0..SYNCS).map(|_| time_of_one(&file)).collect::<io::Result<Vec<_>>>();
+    let times = (0..SYNCS).map(|_| time_one_sync(&file)).collect::<io::Result<Vec<_>>>();
     fs::remove_file(&path)?;
     let mut times = times?;
     times.sort();
     Ok(times[SYNCS / 2])
 }
 
-fn time_of_one(mut file: &File) -> io::Result<Duration> {
+fn time_one_sync(mut file: &File) -> io::Result<Duration> {
     let started = monotonic();
     file.write_all(&SYNC_BYTES)?;
     file.sync_data()?;
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_planted_trouble_of_a_machine_is_found() {
+    fn each_fault_of_a_machine_is_reported() {
         assert_eq!(open_files(Some(1_024)).level, Level::Warning);
         assert_eq!(open_files(None).level, Level::Ok);
         for (milliseconds, level) in [(1, Level::Ok), (10, Level::Warning), (200, Level::Failed)] {
@@ -152,6 +152,6 @@ mod tests {
                 .iter()
                 .any(|it| it.check == "disk" && it.level == Level::Failed)
         );
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1, "nothing stays behind");
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1, "the test file is removed");
     }
 }

@@ -1,9 +1,10 @@
-//! Names each member that is not well, and each endpoint that is no member. Pure.
+//! Reports the quorum, each unhealthy member, and each endpoint that is not a member. Performs no
+//! I/O.
 
 use std::collections::BTreeSet;
 
 use super::finding::Finding;
-use super::survey::{Answer, Survey, answered};
+use super::survey::{EndpointStatus, Survey, responding};
 use crate::client::Error;
 use crate::types::{Distrust, JoinPhase, Member, MemberRole, NodeStatus};
 
@@ -13,27 +14,27 @@ const CHECK_CREDENTIALS: &str =
 pub(super) fn examine(survey: &Survey) -> Vec<Finding> {
     let mut findings = vec![quorum(survey)];
     findings.extend(survey.members.iter().filter_map(|member| state(survey, member)));
-    findings.extend(survey.each.iter().filter_map(|answer| stranger(survey, answer)));
+    findings.extend(survey.each.iter().filter_map(|endpoint| non_member(survey, endpoint)));
     findings
 }
 
 fn has_leader(survey: &Survey) -> bool {
     let serves = |status: &NodeStatus| !survey.unserved.contains_key(&status.node_id);
-    survey.answers().any(|(_, status)| status.leader_id.is_some() && serves(status))
+    survey.member_statuses().any(|(_, status)| status.leader_id.is_some() && serves(status))
 }
 
 fn quorum(survey: &Survey) -> Finding {
     let voters = || survey.members.iter().filter(|member| member.role == MemberRole::Voter);
-    let leads = has_leader(survey);
+    let is_led = has_leader(survey);
     let counts = |member: &&Member| {
-        let is_trusted = survey.answer_of(member).is_some_and(|(_, it)| it.untrusted.is_empty());
-        is_trusted && !(leads && survey.unreached.contains(&member.id))
+        let is_trusted = survey.status_of(member).is_some_and(|(_, it)| it.untrusted.is_empty());
+        is_trusted && !(is_led && survey.unreached.contains(&member.id))
     };
-    let (answering, all) = (voters().filter(counts).count(), voters().count());
+    let (reachable, all) = (voters().filter(counts).count(), voters().count());
     let needed = all / 2 + 1;
-    let found = format!("{answering} of {all} voters reachable, {needed} required");
-    if answering < needed {
-        let advice = match survey.answers().count() {
+    let found = format!("{reachable} of {all} voters reachable, {needed} required");
+    if reachable < needed {
+        let advice = match survey.member_statuses().count() {
             1 => {
                 "start the other voters. If they have left, this node was removed without learning \
                  of it: add a current member to --endpoints. If they are permanently lost, see \
@@ -45,50 +46,52 @@ fn quorum(survey: &Survey) -> Finding {
         };
         return Finding::failed("quorum", found, advice);
     }
-    if !leads {
+    if !is_led {
         let advice = "check their logs, and that they reach each other's peer addresses";
         return Finding::failed("quorum", format!("{found}; no leader"), advice);
     }
     let lagging = voters().filter(counts).filter(|it| survey.lagging.contains(&it.id)).count();
-    match (answering - needed).saturating_sub(lagging) {
+    match (reachable - needed).saturating_sub(lagging) {
         0 if lagging > 0 => {
             let advice = "wait until all voters have caught up: a failure now can pause writes";
             Finding::warning("quorum", format!("{found}; {lagging} lagging"), advice)
         }
         0 if all > 1 => {
-            let advice = match answering == all {
+            let advice = match reachable == all {
                 true => "add a voter: one failure loses quorum",
                 false => "start the other voters, or add members: one more failure loses quorum",
             };
             Finding::warning("quorum", found, advice)
         }
-        spare => Finding::ok("quorum", format!("{found}; fault tolerance {spare}")),
+        tolerance => Finding::ok("quorum", format!("{found}; fault tolerance {tolerance}")),
     }
 }
 
-/// Returns the worst that there is to say of a member; nothing of a healthy voter.
+/// Returns the most severe finding about a member, or `None` for a healthy voter.
 fn state(survey: &Survey, member: &Member) -> Option<Finding> {
     let Member { id, name, peer_addr, .. } = member;
     if member.role == MemberRole::Joining {
         return Some(joining(survey, member));
     }
-    let Some((_, status)) = survey.answer_of(member) else { return Some(silent(survey, member)) };
+    let Some((_, status)) = survey.status_of(member) else {
+        return Some(unresponsive(survey, member));
+    };
     if !status.untrusted.is_empty() {
         let reasons = Vec::from_iter(status.untrusted.iter().map(Distrust::name)).join(", ");
         let advice =
             "it repairs itself from its peers; if this persists, see docs/operations/repair.md";
         return Some(Finding::failed("data", format!("{name} is untrusted: {reasons}"), advice));
     }
-    let cut_off = if survey.unreached.contains(id) {
+    let isolation = if survey.unreached.contains(id) {
         Some(format!("{name} is running, but the leader does not reach it at {peer_addr}"))
     } else if status.leader_id.is_none() {
         Some(format!("{name} knows no leader"))
     } else {
         survey.unserved.get(id).map(|error| format!("{name} cannot serve requests: {error}"))
     };
-    if let Some(found) = cut_off {
+    if let Some(found) = isolation {
         let voters = || survey.members.iter().filter(|it| it.role == MemberRole::Voter);
-        let running = voters().filter(|it| survey.answer_of(it).is_some()).count();
+        let running = voters().filter(|it| survey.status_of(it).is_some()).count();
         let advice = match 2 * running > voters().count() {
             true => "check the network between the members, their peer addresses and their logs",
             false => "it needs a quorum: start the unreachable voters, or reconnect them",
@@ -110,16 +113,17 @@ fn at_client_address<'a>(
     survey.each.iter().find(|(address, _)| *address == member.client_addr).map(|(_, it)| it)
 }
 
-fn silent(survey: &Survey, member: &Member) -> Finding {
+fn unresponsive(survey: &Survey, member: &Member) -> Finding {
     let Member { name, client_addr, peer_addr, .. } = member;
     let start = "start the node, or remove it with 'chainfire member remove' if the others have a \
                  quorum. If its process runs, it may be repairing its data: see its log or /readyz";
-    // A member that never reached the others has no client address to be found at.
+    // A member that never reached the others has not published a client address, so it may be at
+    // any endpoint.
     let is_foreign = |(address, it): &(&String, &NodeStatus)| {
         let may_be_there = client_addr.is_empty() || *address == client_addr;
         may_be_there && it.name == *name && it.cluster_id != survey.cluster_id
     };
-    if let Some((address, _)) = answered(&survey.each).find(is_foreign) {
+    if let Some((address, _)) = responding(&survey.each).find(is_foreign) {
         let found = format!("{name} is running at {address} with another cluster ID");
         let advice = "check that it was bootstrapped or restored like the others: with the same \
                       --initial-cluster, --initial-cluster-token and snapshot";
@@ -172,8 +176,9 @@ fn joining(survey: &Survey, member: &Member) -> Finding {
     Finding::warning("member", format!("{name} is joining{stage}"), advice)
 }
 
-/// Reports an address at which no member answers, unless it is that of a member.
-fn stranger(survey: &Survey, (address, status): &Answer) -> Option<Finding> {
+/// Reports an endpoint at which no member responds. An unreachable member's own address is reported
+/// by [`state`] instead.
+fn non_member(survey: &Survey, (address, status): &EndpointStatus) -> Option<Finding> {
     let status = match status {
         Ok(status) if survey.member_of(status).is_some() => return None,
         Ok(status) => status,
@@ -194,7 +199,7 @@ fn stranger(survey: &Survey, (address, status): &Answer) -> Option<Finding> {
         let advice = "it was probably removed and has not learned of it; stop it";
         return Some(Finding::failed("member", found, advice));
     }
-    let ours = answered(&survey.each).filter_map(|(_, status)| survey.member_of(status));
+    let ours = responding(&survey.each).filter_map(|(_, status)| survey.member_of(status));
     let ours = Vec::from_iter(BTreeSet::from_iter(ours.map(|it| &it.name[..]))).join(", ");
     let found = format!("{name} ({address}) belongs to another cluster than {ours}: {cluster_id}");
     let advice = "correct --endpoints. If these nodes should be one cluster, stop their clients, \

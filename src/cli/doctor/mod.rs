@@ -1,6 +1,7 @@
-//! `doctor`: looks for trouble in a cluster and on this machine, and says what to do.
+//! `doctor`: diagnoses problems in a cluster and on this machine, and recommends actions.
 //!
-//! What the nodes and the machine say is collected first; deciding what is wrong with it is pure.
+//! The state of the nodes and the machine is collected first. The diagnosis is then a pure function
+//! of it.
 
 mod cluster;
 mod finding;
@@ -25,7 +26,7 @@ use crate::types::NodeStatus;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::import::{IN_PROGRESS, ImportRequest};
 
-/// `doctor`.
+/// The arguments of `doctor`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct DoctorArguments {
     /// Also check this machine and the node's data directory
@@ -33,13 +34,13 @@ pub(super) struct DoctorArguments {
     data_dir: Option<PathBuf>,
 }
 
-/// Examines the cluster, and the machine when its node is named.
+/// Checks the cluster, and with `--data-dir` also this machine.
 pub(super) async fn run(
     global: &Global,
     arguments: DoctorArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    // Until the changeover there is no cluster to ask.
+    // During a takeover from etcd, there is no cluster to query until the changeover.
     #[cfg(feature = "server")]
     if let Some(step) =
         arguments.data_dir.as_deref().and_then(crate::storage::directory::takeover::progress)
@@ -51,10 +52,10 @@ pub(super) async fn run(
         );
     }
     let mut findings = match survey(global).await {
-        Ok(asked) => {
-            let import = unfinished_import(global, &asked).await;
-            let warnings = warnings::collect(global, &asked).await;
-            examine(&asked).into_iter().chain(import).chain(warnings).collect()
+        Ok(surveyed) => {
+            let import = unfinished_import(global, &surveyed).await;
+            let warnings = warnings::collect(global, &surveyed).await;
+            examine(&surveyed).into_iter().chain(import).chain(warnings).collect()
         }
         Err(error) => {
             let advice = match error.is_rejection() {
@@ -84,12 +85,13 @@ pub(super) async fn run(
     }
 }
 
-/// Only an administrator learns of one.
-async fn unfinished_import(global: &Global, asked: &Survey) -> Option<Finding> {
+/// Reports an unfinished import. Only an administrator may read its status.
+async fn unfinished_import(global: &Global, survey: &Survey) -> Option<Finding> {
     let serves =
-        |it: &NodeStatus| it.leader_id.is_some() && !asked.unserved.contains_key(&it.node_id);
-    let (address, node) =
-        asked.answers().find(|(_, it)| it.written_format > COMMAND_FORMAT_FIRST && serves(it))?;
+        |it: &NodeStatus| it.leader_id.is_some() && !survey.unserved.contains_key(&it.node_id);
+    let (address, node) = survey
+        .member_statuses()
+        .find(|(_, it)| it.written_format > COMMAND_FORMAT_FIRST && serves(it))?;
     let client = survey::client(global, address).ok()?;
     let status =
         client.import(&ImportRequest::Status, node.written_format, global.timeout).await.ok()?;

@@ -1,4 +1,4 @@
-//! Asks every endpoint and every member what it knows.
+//! Collects the state of every endpoint and every member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,76 +16,78 @@ use crate::types::{
     ActorHealth, ClusterId, JoinStatus, KeyRecord, Member, MemberRole, NodeId, NodeRole, NodeStatus,
 };
 
-/// How often the members in a list are asked for a newer list.
+/// The maximum number of times that the member list is fetched in search of a newer one.
 const ROUNDS_MAX: usize = 3;
-/// How long a member may take to get an answer from the leader and its quorum.
+/// The timeout for a call through a member to the leader and its quorum.
 const LEADER_CALL_MAX: Duration = Duration::from_secs(5);
 
-/// How long a member may take to catch up, and how often it is asked.
+/// How long a member may take to catch up, and how often it is polled.
 const CATCH_UP_MAX: Duration = Duration::from_secs(3);
 const CATCH_UP_POLL: Duration = Duration::from_millis(50);
 
 /// An address, and what the node there reports.
-pub(super) type Answer = (String, Result<NodeStatus, Error>);
+pub(super) type EndpointStatus = (String, Result<NodeStatus, Error>);
 
 /// What the nodes reported.
 pub(super) struct Survey {
     /// The cluster that most endpoints belong to.
     pub(super) cluster_id: ClusterId,
-    /// Its members, as the node that has applied the most knows them.
+    /// Its members, according to the node with the highest applied index.
     pub(super) members: Vec<Member>,
-    /// The endpoints, and the client addresses of the members.
-    pub(super) each: Vec<Answer>,
+    /// The status at each endpoint and at each member's client address.
+    pub(super) each: Vec<EndpointStatus>,
     /// The addresses among them that rejected the credentials or the TLS settings.
     pub(super) rejecting: BTreeSet<String>,
     /// The members that the leader does not reach.
     pub(super) unreached: BTreeSet<NodeId>,
     /// The members through which a call to the leader failed, and why.
     pub(super) unserved: BTreeMap<NodeId, String>,
-    /// The members that did not apply in time what another had already applied.
+    /// The members that did not reach the highest applied index in time.
     pub(super) lagging: BTreeSet<NodeId>,
     /// Empty without a leader.
     pub(super) joins: Vec<JoinStatus>,
-    /// By name, of the members that report them.
+    /// The health of the actors by member name, for the members that report it.
     pub(super) actors: Vec<(String, Vec<ActorHealth>)>,
-    /// Their backups, certificates and cluster keys.
+    /// The members' backups, certificates and cluster keys.
     pub(super) health: Result<Vec<MemberHealth>, Error>,
-    /// The access keys, as far as the caller may see them.
+    /// The access keys. Empty if the caller may not list them.
     pub(super) keys: Vec<KeyRecord>,
-    /// This machine's clock when the members were asked, since 1970.
+    /// This machine's Unix time when the statuses were requested.
     pub(super) now: Duration,
-    /// How long they took to answer.
+    /// The time until the last status arrived.
     pub(super) took: Duration,
 }
 
 impl Survey {
-    /// Returns the member that reports a status. Restored clusters may share an ID, but not the names.
+    /// Returns the member that reported `status`. The name is compared too, because restored
+    /// clusters may share an ID.
     pub(super) fn member_of(&self, status: &NodeStatus) -> Option<&Member> {
-        let is_it = |it: &&Member| it.id == status.node_id && it.name == status.name;
-        self.members.iter().find(is_it).filter(|_| status.cluster_id == self.cluster_id)
+        let is_same = |it: &&Member| it.id == status.node_id && it.name == status.name;
+        self.members.iter().find(is_same).filter(|_| status.cluster_id == self.cluster_id)
     }
 
-    /// Returns an address at which a member answers, and its status. Its own address is preferred,
+    /// Returns an address at which a member responds, and its status. Its own address is preferred,
     /// because an endpoint may be a load balancer.
-    pub(super) fn answer_of(&self, member: &Member) -> Option<(&String, &NodeStatus)> {
-        let answers = answered(&self.each).filter(|(_, it)| self.member_of(it) == Some(member));
-        answers.max_by_key(|(address, _)| **address == member.client_addr)
+    pub(super) fn status_of(&self, member: &Member) -> Option<(&String, &NodeStatus)> {
+        let member_statuses =
+            responding(&self.each).filter(|(_, it)| self.member_of(it) == Some(member));
+        member_statuses.max_by_key(|(address, _)| **address == member.client_addr)
     }
 
-    /// Returns one answer for each voter and learner that gave one.
-    pub(super) fn answers(&self) -> impl Iterator<Item = (&String, &NodeStatus)> {
+    /// Returns one status for each voter and learner that responded.
+    pub(super) fn member_statuses(&self) -> impl Iterator<Item = (&String, &NodeStatus)> {
         let members = self.members.iter().filter(|member| member.role != MemberRole::Joining);
-        members.filter_map(|member| self.answer_of(member))
+        members.filter_map(|member| self.status_of(member))
     }
 
     /// Returns the leader of the highest term.
     pub(super) fn leader(&self) -> Option<(&String, &NodeStatus)> {
-        let leaders = self.answers().filter(|(_, status)| status.role == NodeRole::Leader);
+        let leaders = self.member_statuses().filter(|(_, status)| status.role == NodeRole::Leader);
         leaders.max_by_key(|(_, status)| status.term)
     }
 }
 
-/// Fails only when no endpoint answers.
+/// Surveys the cluster. Fails only if no endpoint responds.
 pub(super) async fn survey(global: &Global) -> Result<Survey, CommandError> {
     let mut survey = find_members(global).await.map_err(|it| it.explained(&global.rejections))?;
     let (health, unreached, lagging, calls, actors, keys) = tokio::join!(
@@ -108,27 +110,28 @@ pub(super) async fn survey(global: &Global) -> Result<Survey, CommandError> {
     Ok(Survey { health, unreached, lagging, actors, keys, ..survey })
 }
 
-/// Returns the survey with the members and all statuses, which are taken together to be comparable.
+/// Returns a survey with only the members and their statuses. The statuses are requested
+/// concurrently, so that they are comparable.
 async fn find_members(global: &Global) -> Result<Survey, CommandError> {
     let mut each = statuses(global, global.endpoints.iter().filter(|it| !it.is_empty())).await?;
-    let ids: Vec<_> = answered(&each).map(|(_, status)| status.cluster_id).collect();
+    let ids: Vec<_> = responding(&each).map(|(_, status)| status.cluster_id).collect();
     let count = |id: &&ClusterId| ids.iter().filter(|other| other == id).count();
     let Some(&cluster_id) = ids.iter().rev().max_by_key(count) else {
-        // Its error names every endpoint.
-        global.client_for_one()?.connect().await?;
+        // Connect once more, because that error names every endpoint.
+        global.one_shot_client()?.connect().await?;
         let error = each.into_iter().find_map(|(_, status)| status.err());
         return Err(error.unwrap_or(Failure::NoEndpoint.into()).into());
     };
     let (mut members, mut now, mut took) = (Vec::new(), clock::wall(), Duration::ZERO);
     for _ in 0..ROUNDS_MAX {
-        let ours = answered(&each).filter(|(_, status)| status.cluster_id == cluster_id);
+        let ours = responding(&each).filter(|(_, status)| status.cluster_id == cluster_id);
         let Some((newest, _)) = ours.max_by_key(|(_, status)| status.applied_index) else { break };
         let listed = client(global, newest)?.cluster().members().await?;
         if listed == members {
             break;
         }
         members = listed;
-        let mut addresses: BTreeSet<_> = answered(&each).map(|(at, _)| at.clone()).collect();
+        let mut addresses: BTreeSet<_> = responding(&each).map(|(at, _)| at.clone()).collect();
         each.retain(|(_, status)| status.is_err());
         let published = members.iter().map(|member| member.client_addr.clone());
         let is_new = |at: &String| !at.is_empty() && each.iter().all(|(failed, _)| failed != at);
@@ -161,17 +164,17 @@ async fn find_members(global: &Global) -> Result<Survey, CommandError> {
 async fn statuses(
     global: &Global,
     addresses: impl IntoIterator<Item = &String>,
-) -> Result<Vec<Answer>, CommandError> {
+) -> Result<Vec<EndpointStatus>, CommandError> {
     let clusters = addresses.into_iter().map(|address| Ok(client(global, address)?.cluster()));
     let clusters = clusters.collect::<Result<Vec<_>, CommandError>>()?;
     Ok(join_all(clusters.iter().map(Cluster::status_of_each)).await.into_iter().flatten().collect())
 }
 
 pub(super) fn client(global: &Global, address: &str) -> Result<Client, CommandError> {
-    Ok(global.at(vec![address.to_owned()]).client_for_one()?.build()?)
+    Ok(global.at(vec![address.to_owned()]).one_shot_client()?.build()?)
 }
 
-pub(super) fn answered(each: &[Answer]) -> impl Iterator<Item = (&String, &NodeStatus)> {
+pub(super) fn responding(each: &[EndpointStatus]) -> impl Iterator<Item = (&String, &NodeStatus)> {
     each.iter().filter_map(|(address, status)| Some((address, status.as_ref().ok()?)))
 }
 
@@ -180,7 +183,7 @@ async fn call_leader(
     global: &Global,
     survey: &Survey,
 ) -> Vec<(NodeId, Result<Vec<JoinStatus>, Error>)> {
-    let members = survey.answers().filter(|(_, status)| status.leader_id.is_some());
+    let members = survey.member_statuses().filter(|(_, status)| status.leader_id.is_some());
     let calls = members.map(async |(address, status)| {
         let joins = client(global, address).ok()?.cluster().joins();
         Some((status.node_id, joins.timeout(global.timeout.min(LEADER_CALL_MAX)).await))
@@ -188,10 +191,12 @@ async fn call_leader(
     join_all(calls).await.into_iter().flatten().collect()
 }
 
-/// A count of entries does not show this: a few large ones may need a snapshot.
+/// Finds the members that do not catch up in time. The number of missing entries does not show
+/// this, because a few large ones may require a snapshot.
 async fn lagging(global: &Global, survey: &Survey) -> BTreeSet<NodeId> {
-    let newest = survey.answers().map(|(_, status)| status.applied_index).max().unwrap_or(0);
-    let behind = survey.answers().filter(|(_, status)| status.applied_index < newest);
+    let newest =
+        survey.member_statuses().map(|(_, status)| status.applied_index).max().unwrap_or(0);
+    let behind = survey.member_statuses().filter(|(_, status)| status.applied_index < newest);
     let waits = behind.map(async |(address, status)| {
         let cluster = client(global, address).ok()?.cluster();
         let caught_up = async {
@@ -215,26 +220,26 @@ async fn unreached(global: &Global, survey: &Survey) -> BTreeSet<NodeId> {
 }
 
 async fn health(global: &Global, survey: &Survey) -> Result<Vec<MemberHealth>, Error> {
-    let addresses = survey.answers().map(|(address, _)| address.clone()).collect();
-    match global.at(addresses).client_for_one().ok().and_then(|it| it.build().ok()) {
+    let addresses = survey.member_statuses().map(|(address, _)| address.clone()).collect();
+    match global.at(addresses).one_shot_client().ok().and_then(|it| it.build().ok()) {
         Some(client) => client.cluster().member_health().await,
         None => Ok(Vec::new()),
     }
 }
 
 async fn actors(global: &Global, survey: &Survey) -> Vec<(String, Vec<ActorHealth>)> {
-    // Release 0.2 closes the connection at a call that it does not know.
-    let current = survey.answers().filter(|(_, it)| it.reads_format > COMMAND_FORMAT_FIRST);
-    let asked = current.map(async |(address, status)| {
+    // Release 0.2 closes the connection when it receives an unknown call.
+    let current = survey.member_statuses().filter(|(_, it)| it.reads_format > COMMAND_FORMAT_FIRST);
+    let requests = current.map(async |(address, status)| {
         let (_, actors) = client(global, address).ok()?.cluster().actors_of_each().await.pop()?;
         Some((status.name.clone(), actors.ok()?))
     });
-    join_all(asked).await.into_iter().flatten().collect()
+    join_all(requests).await.into_iter().flatten().collect()
 }
 
-/// Only those who manage users may list the keys.
+/// Lists the access keys, which requires the permission to manage users.
 async fn keys(global: &Global, survey: &Survey) -> Vec<KeyRecord> {
-    let node = survey.leader().or(survey.answers().next());
+    let node = survey.leader().or(survey.member_statuses().next());
     match node.and_then(|(address, _)| client(global, address).ok()) {
         Some(client) => client.access().keys().await.unwrap_or_default(),
         None => Vec::new(),

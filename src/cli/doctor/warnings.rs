@@ -1,5 +1,8 @@
-//! What each member is asked directly: whether it has backups of another store, which may be all that
-//! is left of it, and whether it trusts the network. The leader is also asked for unfinished moves.
+//! Checks that query each member directly.
+//!
+//! Each member reports whether it trusts the network, and whether it holds backups of another
+//! store, which may be that store's only copy. The leader also reports unfinished changes of peer
+//! addresses.
 
 use futures_util::future::join_all;
 
@@ -14,16 +17,17 @@ use crate::types::conditions::Conditions;
 use crate::types::member_health::ForeignBackups;
 
 pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
-    let current = survey.answers().filter(|(_, it)| it.reads_format >= COMMAND_FORMAT_4);
-    let asked = current.map(async |(address, status)| {
+    let current = survey.member_statuses().filter(|(_, it)| it.reads_format >= COMMAND_FORMAT_4);
+    let checks = current.map(async |(address, status)| {
         let (client, name) = (client(global, address).ok()?, &status.name);
         let mut failure = None;
-        let backups =
-            noted(client.snapshot().foreign_backups().await, &mut failure).flatten().map(|files| {
+        let backups = record_error(client.snapshot().foreign_backups().await, &mut failure)
+            .flatten()
+            .map(|files| {
                 let found = format!("on {name}, {files}").replace(char::is_control, " ");
                 Finding::warning("backup", found, ForeignBackups::ADVICE)
             });
-        let trust = noted(client.cluster().trusts_network().await, &mut failure)
+        let trust = record_error(client.cluster().trusts_network().await, &mut failure)
             .unwrap_or(false)
             .then(|| {
                 let advice = "use client and peer certificates, and remove ETCD_TRUST_NETWORK";
@@ -34,9 +38,8 @@ pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
                 )
             });
         let moves = match status.role {
-            NodeRole::Leader => {
-                noted(client.cluster().pending_moves().await, &mut failure).unwrap_or_default()
-            }
+            NodeRole::Leader => record_error(client.cluster().pending_moves().await, &mut failure)
+                .unwrap_or_default(),
             _ => Vec::new(),
         };
         let moves = survey.members.iter().filter(move |it| moves.contains(&it.id)).map(|it| {
@@ -45,7 +48,7 @@ pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
             let advice = "restart it there, or correct the address with 'chainfire member update'";
             Finding::warning("address", found, advice)
         });
-        let conditions = noted(client.cluster().conditions().await, &mut failure);
+        let conditions = record_error(client.cluster().conditions().await, &mut failure);
         let is_leader = status.role == NodeRole::Leader;
         let archive = conditions
             .as_ref()
@@ -68,7 +71,7 @@ pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
         ))
     });
     let (archives, findings): (Vec<_>, Vec<_>) =
-        join_all(asked).await.into_iter().flatten().unzip();
+        join_all(checks).await.into_iter().flatten().unzip();
     findings
         .into_iter()
         .flatten()
@@ -76,15 +79,16 @@ pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
         .collect()
 }
 
-/// Keeps the error of a check that the caller is allowed to make.
-fn noted<T>(result: Result<T, Error>, failure: &mut Option<Error>) -> Option<T> {
+/// Returns the value, or stores the error in `failure`. A denied permission is not recorded.
+fn record_error<T>(result: Result<T, Error>, failure: &mut Option<Error>) -> Option<T> {
     match result {
         Err(Error::Failed(Failure::PermissionDenied { .. })) => None,
         other => other.map_err(|error| *failure = Some(error)).ok(),
     }
 }
 
-/// Each member has its name, whether it leads, and its archive.
+/// Checks the archive. Each item is a member's name, whether it is the leader, and its archive
+/// status.
 fn of_archives(members: &[(&String, bool, Option<ArchiveStatus>)]) -> Vec<Finding> {
     let is_set = members.iter().any(|(.., archive)| archive.is_some());
     let findings =

@@ -1,4 +1,5 @@
-//! The self-signed certificates of `--auto-tls` and `--peer-auto-tls`, where etcd keeps them.
+//! The self-signed certificates of `--auto-tls` and `--peer-auto-tls`, stored at the same paths as
+//! in etcd.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};

@@ -21,7 +21,7 @@ use crate::{clock, entropy};
 /// The part of the pause that does not depend on the size: starting, electing and reconnecting.
 const FIXED_PAUSE: Duration = Duration::from_millis(1_500);
 
-/// The assumed rate of the snapshot to the second member, in bytes a second.
+/// The assumed transfer rate of the snapshot to the second member, in bytes per second.
 const TRANSFER_RATE: f64 = 100e6;
 
 pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandError> {
@@ -120,7 +120,7 @@ fn describe(
     ))
 }
 
-/// The importer's advice names its own flags.
+/// Replaces the importer's flags in its advice by their equivalents for `chainfire etcd`.
 fn reword(error: CommandError) -> CommandError {
     let names = [
         ("--from-etcd", "--data-dir or --advertise-client-urls"),

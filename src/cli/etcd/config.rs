@@ -1,11 +1,11 @@
-//! Turns etcd's flags into the configuration of a node. It looks at files, and changes none.
+//! Converts etcd's flags to a node configuration. It inspects files but modifies none.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::auto_tls::SelfSigned;
-use super::sources::Given;
+use super::sources::FlagValues;
 use super::urls::{listeners, urls};
 use super::{FlagError, members, tls};
 use crate::config::{DEFAULT_NAME, ETCD_PORT, EtcdMode, ListenUrl, NodeConfig, OptionalListener};
@@ -16,7 +16,7 @@ use crate::types::limits::{REQUEST_BYTES_CEILING, TXN_OPERATIONS_CEILING};
 
 /// etcd's port for peers.
 const PEER_PORT: u16 = 2380;
-/// How to run the node.
+/// The configuration of the node, and what must be done before it starts.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) config: NodeConfig,
@@ -27,7 +27,7 @@ pub(super) struct Plan {
 }
 
 /// Returns a valid configuration.
-pub(super) fn plan(given: &Given) -> Result<Plan, FlagError> {
+pub(super) fn plan(given: &FlagValues) -> Result<Plan, FlagError> {
     let file = given.text("chainfire-config").map(|path| NodeConfig::from_file(Path::new(path)));
     let mut plan = Plan {
         config: file.transpose()?.unwrap_or_default(),
@@ -58,7 +58,7 @@ pub(super) fn plan(given: &Given) -> Result<Plan, FlagError> {
 }
 
 impl Plan {
-    fn set_listeners(&mut self, given: &Given) -> Result<(), FlagError> {
+    fn set_listeners(&mut self, given: &FlagValues) -> Result<(), FlagError> {
         let (config, defaults) = (&mut self.config, NodeConfig::default());
         let mut clients = listeners(given, "listen-client-urls", Some(ETCD_PORT))?;
         clients.extend(listeners(given, "listen-client-http-urls", None)?);
@@ -121,8 +121,9 @@ impl Plan {
         }
     }
 
-    /// JWT is chosen for tokens that every member accepts, as ours are.
-    fn set_tokens(&mut self, given: &Given) -> Result<(), FlagError> {
+    /// Accepts `jwt` without using its keys. Operators choose JWT so that every member accepts a
+    /// token, which is already true of Chainfire's tokens.
+    fn set_tokens(&mut self, given: &FlagValues) -> Result<(), FlagError> {
         let (flag, options) = ("auth-token", given.list("auth-token"));
         let option = |name| options.iter().find_map(|it| it.strip_prefix(name));
         match options.first().copied().unwrap_or("simple") {
@@ -146,7 +147,7 @@ impl Plan {
         Ok(())
     }
 
-    fn set_limits(&mut self, given: &Given) -> Result<(), FlagError> {
+    fn set_limits(&mut self, given: &FlagValues) -> Result<(), FlagError> {
         let (api, storage) = (&mut self.config.etcd_api, &mut self.config.storage);
         let mut streams_max = api.streams_max.into();
         for (flag, setting, max) in [
@@ -183,8 +184,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Like etcd, the node compacts only when it is told to.
-    fn set_history(&mut self, given: &Given) -> Result<(), FlagError> {
+    /// As in etcd, automatic compaction is off unless a retention is set.
+    fn set_history(&mut self, given: &FlagValues) -> Result<(), FlagError> {
         let (history, retention) = (&mut self.config.history, "auto-compaction-retention");
         let kept = match given.text("auto-compaction-mode").unwrap_or("periodic") {
             "periodic" => {
@@ -207,10 +208,12 @@ impl Plan {
     }
 }
 
-/// Returns the directory for the log, and refuses one that does not fit the data directory.
-fn wal_dir(given: &Given, config: &NodeConfig) -> Result<Option<PathBuf>, FlagError> {
+/// Returns the separate directory for the log, if any. Rejects one that is inconsistent with the
+/// data directory.
+fn wal_dir(given: &FlagValues, config: &NodeConfig) -> Result<Option<PathBuf>, FlagError> {
     let (data_dir, log) = (&config.data_dir, config.data_dir.join(LOG));
-    // In the data directory, only a mount point is worth a link, and `member/wal` cannot be created.
+    // Inside the data directory, only a mount point is worth a symbolic link, and `member/wal` must
+    // not be created.
     let is_separate = |it: &PathBuf| {
         !it.starts_with(data_dir)
             || it.is_dir() && !it.starts_with(&log) && !it.starts_with(data_dir.join("member"))

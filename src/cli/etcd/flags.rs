@@ -1,6 +1,6 @@
-//! The flags of etcd 3.4 to 3.7, and what becomes of each. The prefix `experimental-` is left out.
+//! The flags of etcd 3.4 to 3.7, and how each is treated. Names omit the prefix `experimental-`.
 
-/// What becomes of a flag.
+/// How a flag is treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Treatment {
     /// It takes effect, and needs a value.
@@ -11,7 +11,7 @@ pub(super) enum Treatment {
     Ignored,
 }
 
-/// Flags that take effect: the name, its value in the help, and what it does.
+/// The flags that take effect: name, value placeholder and help text.
 const HONOURED: &[(&str, &str, &str)] = &[
     ("config-file", "FILE", "Read etcd's YAML file in place of its other flags"),
     ("name", "NAME", "This member's name [default]"),
@@ -115,7 +115,7 @@ const FILE_KEYS: &str = "allowed-cn allowed-hostname peer-allowed-cn peer-allowe
 pub(super) const DISCOVERY: [&str; 4] =
     ["discovery", "discovery-srv", "discovery-token", "discovery-endpoints"];
 
-/// Returns what becomes of a flag; none when etcd has no such flag.
+/// Returns how a flag is treated, or `None` if it is unknown.
 pub(super) fn treatment(name: &str) -> Option<Treatment> {
     let has = |names: &str| names.split_whitespace().any(|known| known == name);
     if let Some((_, value, _)) = HONOURED.iter().find(|(known, ..)| *known == name) {

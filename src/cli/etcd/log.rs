@@ -1,4 +1,4 @@
-//! The log in etcd's formats, on etcd's outputs.
+//! Writes the process log in etcd's formats to etcd's `--log-outputs`.
 
 use std::fmt;
 use std::fs::File;
@@ -17,7 +17,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::FlagError;
 use super::advice::reword;
-use super::sources::Given;
+use super::sources::FlagValues;
 use crate::cli::log_output::LogOutput;
 use crate::cli::logging::parse_filter;
 use crate::telemetry::count_dropped_log_line;
@@ -26,10 +26,11 @@ use crate::telemetry::count_dropped_log_line;
 const KEYS: [&str; 4] = ["level", "ts", "caller", "msg"];
 
 /// Sets up logging for the whole process.
-pub(super) fn init(given: &Given, filter: Option<&str>) -> Result<(), FlagError> {
+pub(super) fn init(given: &FlagValues, filter: Option<&str>) -> Result<(), FlagError> {
     let filter = parse_filter(filter).map_err(|error| FlagError::invalid("log-level", error))?;
     let mut targets = given.list("log-outputs");
-    // A file is not rotated here, and must not fill its disk where the operator asked for rotation.
+    // Chainfire does not rotate files. If rotation was requested, use standard error rather than
+    // fill the disk.
     if targets.is_empty() || given.is_set("enable-log-rotation")? {
         targets = vec!["stderr"];
     }

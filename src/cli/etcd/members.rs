@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use super::FlagError;
 use super::flags::DISCOVERY;
-use super::sources::Given;
+use super::sources::FlagValues;
 use super::urls::{address, urls};
 use crate::auth::cluster_key::CLUSTER_KEY_FILE;
 use crate::cli::peer_url::{DEFAULT_TOKEN, is_among};
@@ -30,7 +30,7 @@ struct Listed<'a> {
     address: String,
 }
 
-pub(super) fn configure(given: &Given, config: &mut NodeConfig) -> Result<(), FlagError> {
+pub(super) fn configure(given: &FlagValues, config: &mut NodeConfig) -> Result<(), FlagError> {
     let has_data = is_made(&config.data_dir) || comes_from_etcd(&config.data_dir);
     if let Some(flag) = DISCOVERY.into_iter().find(|flag| given.text(flag).is_some() && !has_data) {
         let instead = "list the members in --initial-cluster";
@@ -92,7 +92,7 @@ pub(super) fn configure(given: &Given, config: &mut NodeConfig) -> Result<(), Fl
     Ok(())
 }
 
-fn listed(given: &Given) -> Result<Vec<Listed<'_>>, FlagError> {
+fn listed(given: &FlagValues) -> Result<Vec<Listed<'_>>, FlagError> {
     let items = given.list(LIST).into_iter().map(|item| {
         let malformed = || FlagError::invalid(LIST, format!("{item:?} is not NAME=URL"));
         let (name, url) = item.split_once('=').ok_or_else(malformed)?;
@@ -101,8 +101,8 @@ fn listed(given: &Given) -> Result<Vec<Listed<'_>>, FlagError> {
     items.collect()
 }
 
-/// Returns the key file that the operator gave outside the data directory.
-fn key_file(given: &Given, config: &NodeConfig) -> Option<PathBuf> {
+/// Returns the cluster key file outside the data directory, if the operator provided one.
+fn key_file(given: &FlagValues, config: &NodeConfig) -> Option<PathBuf> {
     let named = given.text("cluster-key").map(PathBuf::from).or(config.auth.cluster_key.clone());
     let beside = config.tls.peer.as_ref().map(|peer| peer.key.with_file_name(CLUSTER_KEY_FILE));
     named

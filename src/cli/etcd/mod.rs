@@ -73,7 +73,7 @@ pub(super) fn flags_of(mut arguments: Vec<OsString>) -> Option<Vec<OsString>> {
     Some(arguments.split_off(skipped))
 }
 
-/// Runs the node; its exit code says why it ended.
+/// Runs the node. The exit code gives the reason why it stopped.
 pub(super) fn run(arguments: &[OsString]) -> ExitCode {
     try_run(arguments)
         .unwrap_or_else(|error| super::report(&CommandError::Usage(error.to_string())))
@@ -90,7 +90,7 @@ fn try_run(arguments: &[OsString]) -> Result<ExitCode, FlagError> {
         _ => None,
     };
     if let Some(text) = text {
-        // Without standard output there is nobody to tell.
+        // A failure to write to standard output is ignored.
         let _ = writeln!(std::io::stdout().lock(), "{text}");
         return Ok(ExitCode::SUCCESS);
     }

@@ -16,8 +16,8 @@ use crate::bounded::Bounded;
 
 /// The largest configuration file, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Flags that also count beside a configuration file, which etcd's own do not.
-const BESIDE_FILE: [&str; 8] = [
+/// Flags that still apply when a configuration file is given. etcd's own flags do not.
+const APPLIED_WITH_FILE: [&str; 8] = [
     "trust-network",
     "cluster-key",
     "archive",
@@ -28,9 +28,9 @@ const BESIDE_FILE: [&str; 8] = [
     "h",
 ];
 
-/// The flags that were given.
+/// The values of the flags, merged from all sources.
 #[derive(Debug, Default)]
-pub(super) struct Given {
+pub(super) struct FlagValues {
     values: BTreeMap<String, String>,
     /// Flags without effect.
     pub(super) ignored: BTreeSet<String>,
@@ -42,8 +42,8 @@ pub(super) struct Given {
 pub(super) fn read(
     arguments: &[OsString],
     environment: impl Iterator<Item = (OsString, OsString)>,
-) -> Result<Given, FlagError> {
-    let mut given = Given::default();
+) -> Result<FlagValues, FlagError> {
+    let mut given = FlagValues::default();
     for (variable, value) in environment {
         let Some(name) = variable.to_str().and_then(|name| name.strip_prefix("ETCD_")) else {
             continue;
@@ -65,10 +65,10 @@ pub(super) fn read(
     given.read_arguments(arguments)?;
     if let Some(path) = given.text("config-file").map(str::to_owned) {
         let (beside, replaced) =
-            given.values.into_iter().partition(|(name, _)| BESIDE_FILE.contains(&&name[..]));
+            given.values.into_iter().partition(|(name, _)| APPLIED_WITH_FILE.contains(&&name[..]));
         let mut replaced: BTreeMap<_, _> = replaced;
         replaced.remove("config-file");
-        given = Given { values: beside, ignored: replaced.into_keys().collect(), ..given };
+        given = FlagValues { values: beside, ignored: replaced.into_keys().collect(), ..given };
         given
             .read_file(&path)
             .map_err(|reason| FlagError::invalid("config-file", format!("{path}: {reason}")))?;
@@ -80,10 +80,10 @@ pub(super) fn read(
 /// Reads a configuration file, and its values as URLs.
 #[cfg(fuzzing)]
 pub(in crate::cli) fn fuzz(text: &str) {
-    let mut given = Given::default();
+    let mut given = FlagValues::default();
     match given.read_yaml(text) {
         Ok(()) => {
-            // Any outcome is right; a panic is not.
+            // The fuzzer checks only that this does not panic.
             let _ = given.check();
             given.values.keys().for_each(|flag| drop(super::urls::urls(&given, flag)));
         }
@@ -104,17 +104,17 @@ fn has_archive_scheme(text: &str) -> bool {
 fn is_flag(argument: &str) -> bool {
     let name = argument.split_once('=').map_or(argument, |(name, _)| name);
     name.starts_with("--")
-        || name.strip_prefix('-').is_some_and(|it| treatment(plain(it)).is_some())
+        || name.strip_prefix('-').is_some_and(|it| treatment(without_experimental(it)).is_some())
 }
 
-fn plain(name: &str) -> &str {
+fn without_experimental(name: &str) -> &str {
     name.strip_prefix("experimental-").unwrap_or(name)
 }
 
-impl Given {
+impl FlagValues {
     fn set_if_known(&mut self, name: &str, value: String, source: &str) {
-        match treatment(plain(name)) {
-            Some(_) => drop(self.values.insert(plain(name).to_owned(), value)),
+        match treatment(without_experimental(name)) {
+            Some(_) => drop(self.values.insert(without_experimental(name).to_owned(), value)),
             None => {
                 self.unknown.push(format!("unknown {}; it has no effect", source.escape_debug()))
             }
@@ -133,9 +133,9 @@ impl Given {
             let flag = flag.ok_or_else(|| FlagError::Positional(argument.clone()))?;
             let (name, value) =
                 flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value)));
-            let treatment =
-                treatment(plain(name)).ok_or_else(|| FlagError::Unknown(name.to_owned()))?;
-            let is_strict = !LENIENT.contains(&plain(name));
+            let treatment = treatment(without_experimental(name))
+                .ok_or_else(|| FlagError::Unknown(name.to_owned()))?;
+            let is_strict = !LENIENT.contains(&without_experimental(name));
             let value = match (value, treatment) {
                 (Some(value), _) => Some(value.to_owned()),
                 (None, Treatment::Value) if is_strict => arguments.next(),
@@ -148,7 +148,7 @@ impl Given {
                     .or(Some("true".to_owned())),
             };
             let value = value.ok_or_else(|| FlagError::invalid(name, "a value is missing"))?;
-            self.values.insert(plain(name).to_owned(), value);
+            self.values.insert(without_experimental(name).to_owned(), value);
         }
         Ok(())
     }
@@ -174,8 +174,11 @@ impl Given {
             match key.as_str().ok_or("a key is not a string")? {
                 "client-transport-security" => self.read_mapping("", value)?,
                 "peer-transport-security" => self.read_mapping("peer-", value)?,
-                // It may be about security, or name the data directory.
-                key if key.contains('_') && treatment(plain(&key.replace('_', "-"))).is_some() => {
+                // Ignoring a misspelled key is unsafe: it may be a security setting or the data
+                // directory.
+                key if key.contains('_')
+                    && treatment(without_experimental(&key.replace('_', "-"))).is_some() =>
+                {
                     return Err(format!("unknown key {key}; write {}", key.replace('_', "-")));
                 }
                 key => {
@@ -214,12 +217,12 @@ impl Given {
         Ok(())
     }
 
-    /// Returns the value of a flag; none when it is missing or empty.
+    /// Returns the value of a flag, or `None` if it is missing or empty.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// Returns the items of a list that is separated by commas.
+    /// Returns the items of a comma-separated list.
     pub(super) fn list(&self, name: &str) -> Vec<&str> {
         let items = self.text(name).unwrap_or_default().split(',').map(str::trim);
         items.filter(|item| !item.is_empty()).collect()
@@ -242,7 +245,7 @@ impl Given {
         self.text(name).map(parse).transpose().map_err(|error| FlagError::invalid(name, error))
     }
 
-    /// Returns a number; none when it is missing or 0, which selects the default.
+    /// Returns a number, or `None` if it is missing or 0, which selects the default.
     pub(super) fn number(&self, name: &str) -> Result<Option<u64>, FlagError> {
         let Some(text) = self.text(name) else { return Ok(None) };
         let invalid =

@@ -1,4 +1,4 @@
-//! From etcd's flags to a configuration.
+//! Tests of the conversion from etcd's flags to a configuration.
 
 use std::ffi::OsString;
 use std::fs;
@@ -86,12 +86,13 @@ fn an_existing_cluster_is_joined_through_the_peer_urls_of_the_others() {
     let config =
         planned(&format!("{line} --initial-cluster-state existing"), &[]).expect("valid").config;
     assert_eq!(config.join, ["h1:1", "[::1]:2"]);
-    let founders = planned(line, &[]).expect("valid").config.initial_cluster.expect("listed");
-    assert_eq!(founders.to_string(), "a=h1:1,b=[::1]:2,c=h3:3");
+    let initial_members =
+        planned(line, &[]).expect("valid").config.initial_cluster.expect("listed");
+    assert_eq!(initial_members.to_string(), "a=h1:1,b=[::1]:2,c=h3:3");
 }
 
 #[test]
-fn what_cannot_be_honoured_is_an_error_that_names_the_flag() {
+fn an_unusable_flag_is_an_error_that_names_it() {
     for (line, named) in [
         ("--nmae a", "--nmae"),
         ("--name", "--name"),
@@ -122,7 +123,7 @@ fn what_cannot_be_honoured_is_an_error_that_names_the_flag() {
 }
 
 #[test]
-fn what_release_0_3_ignored_does_not_stop_the_start() {
+fn flags_that_release_0_3_ignored_do_not_prevent_startup() {
     for flag in super::flags::LENIENT {
         for value in ["", "=-1", " false", "=some"] {
             let config = planned(&format!("--{flag}{value} --name a"), &[]).expect(flag).config;

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use super::FlagError;
 use super::auto_tls::SelfSigned;
-use super::sources::Given;
+use super::sources::FlagValues;
 use crate::config::{EtcdMode, ListenUrl, NodeConfig, TlsSection};
 use crate::types::tls_policy::TlsPolicy;
 
 /// Returns the certificates that have to be generated.
 pub(super) fn configure(
-    given: &Given,
+    given: &FlagValues,
     config: &mut NodeConfig,
     mode: &mut EtcdMode,
 ) -> Result<Vec<SelfSigned>, FlagError> {
@@ -26,7 +26,8 @@ pub(super) fn configure(
     mode.peer_client_files = pair(given, "peer-client-")?;
     mode.peer_ca = file(given, "peer-trusted-ca");
     if !mode.peers.iter().any(|url| url.has_tls) {
-        // It needs them only for the members that have moved to https.
+        // With plain peer listeners, these files are needed only to reach members that already use
+        // https.
         let own = mode.peer_client_files.take().or(pair(given, "peer-").ok().flatten());
         mode.peer_client_files =
             own.filter(|(certificate, key)| certificate.exists() && key.exists());
@@ -50,12 +51,12 @@ pub(super) fn configure(
     Ok(generated)
 }
 
-fn file(given: &Given, name: &str) -> Option<PathBuf> {
+fn file(given: &FlagValues, name: &str) -> Option<PathBuf> {
     given.text(&format!("{name}-file")).map(PathBuf::from)
 }
 
 /// Returns a certificate and its private key.
-fn pair(given: &Given, prefix: &str) -> Result<Option<(PathBuf, PathBuf)>, FlagError> {
+fn pair(given: &FlagValues, prefix: &str) -> Result<Option<(PathBuf, PathBuf)>, FlagError> {
     let [certificate, key] = ["cert", "key"].map(|name| file(given, &format!("{prefix}{name}")));
     if certificate.is_some() != key.is_some() {
         return Err(FlagError::invalid(
@@ -66,8 +67,8 @@ fn pair(given: &Given, prefix: &str) -> Result<Option<(PathBuf, PathBuf)>, FlagE
     Ok(certificate.zip(key))
 }
 
-/// Refuses a restriction of certificates that no CA stands behind.
-fn require_ca(given: &Given, prefix: &str, names: &[&str]) -> Result<(), FlagError> {
+/// Rejects a restriction on certificates if no CA is configured to verify them.
+fn require_ca(given: &FlagValues, prefix: &str, names: &[&str]) -> Result<(), FlagError> {
     let switch = format!("{prefix}client-cert-auth");
     let named = names.iter().copied().find(|flag| given.text(flag).is_some());
     match given.is_set(&switch)?.then_some(&switch[..]).or(named) {
@@ -79,7 +80,7 @@ fn require_ca(given: &Given, prefix: &str, names: &[&str]) -> Result<(), FlagErr
 }
 
 fn section(
-    given: &Given,
+    given: &FlagValues,
     prefix: &str,
     data_dir: &Path,
     urls: &[ListenUrl],
@@ -101,8 +102,9 @@ fn section(
     Ok(TlsSection { certificate, key, ca: file(given, &format!("{prefix}trusted-ca")) })
 }
 
-/// `prefix` is that of the side's keys in a configuration file.
-fn policy(given: &Given, side: &str, prefix: &str) -> Result<TlsPolicy, FlagError> {
+/// Builds the TLS policy of one side. `prefix` is the prefix of that side's keys in a configuration
+/// file.
+fn policy(given: &FlagValues, side: &str, prefix: &str) -> Result<TlsPolicy, FlagError> {
     let allowed = |what| {
         let flags = [format!("{side}-cert-allowed-{what}"), format!("{prefix}allowed-{what}")];
         flags.iter().flat_map(|flag| given.list(flag)).map(str::to_owned).collect()
@@ -128,7 +130,7 @@ fn policy(given: &Given, side: &str, prefix: &str) -> Result<TlsPolicy, FlagErro
     })
 }
 
-fn tls12_suites(given: &Given) -> Result<Option<Vec<String>>, FlagError> {
+fn tls12_suites(given: &FlagValues) -> Result<Option<Vec<String>>, FlagError> {
     let suites: Vec<_> = given.list("cipher-suites").into_iter().map(str::to_owned).collect();
     if let Some(wrong) = suites.iter().find(|suite| !suite.starts_with("TLS_")) {
         return Err(FlagError::invalid("cipher-suites", format!("unknown cipher suite {wrong:?}")));

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use super::FlagError;
-use super::sources::Given;
+use super::sources::FlagValues;
 use crate::cli::peer_url;
 use crate::config::ListenUrl;
 use crate::types::etcd_records::{URLS_BYTES_MAX, address_of, fits};
@@ -14,14 +14,14 @@ pub(super) fn address(flag: &str, url: &str) -> Result<String, FlagError> {
     peer_url::address(url).map_err(|reason| FlagError::invalid(flag, reason))
 }
 
-/// Returns the file of a Unix socket. That of a peer must be named `NAME:PORT`.
+/// Returns the path of a Unix socket. A peer's socket must be named `NAME:PORT`.
 fn socket_path(flag: &str, url: &str) -> Option<PathBuf> {
     let path = url.strip_prefix("unix://").or(url.strip_prefix("unixs://"))?;
     (!path.is_empty() && (!flag.contains("peer") || address_of(url).is_some())).then(|| path.into())
 }
 
 /// Returns the URLs of a flag.
-pub(super) fn urls(given: &Given, flag: &str) -> Result<Vec<String>, FlagError> {
+pub(super) fn urls(given: &FlagValues, flag: &str) -> Result<Vec<String>, FlagError> {
     let urls: Vec<_> =
         given.list(flag).iter().map(|it| it.trim_end_matches('/').to_owned()).collect();
     for url in urls.iter().filter(|url| socket_path(flag, url).is_none()) {
@@ -32,10 +32,10 @@ pub(super) fn urls(given: &Given, flag: &str) -> Result<Vec<String>, FlagError> 
         .ok_or_else(|| FlagError::invalid(flag, format!("it exceeds {URLS_BYTES_MAX} bytes")))
 }
 
-/// Returns the listeners of a flag, each once. Without the flag there is one on loopback at
-/// `default_port`, if that is given.
+/// Returns the distinct listeners of a flag. Without the flag, the default is one loopback listener
+/// at `default_port`, if that is given.
 pub(super) fn listeners(
-    given: &Given,
+    given: &FlagValues,
     flag: &str,
     default_port: Option<u16>,
 ) -> Result<Vec<ListenUrl>, FlagError> {

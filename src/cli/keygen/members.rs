@@ -1,9 +1,9 @@
-//! Whether the members are ready for the next step of a rotation.
+//! Checks whether the members are ready for the next step of a cluster key rotation.
 //!
-//! A step is refused when a member is known to need what it changes, and when the cluster that was
-//! named cannot be asked. Without `--endpoints` the file may be on a machine far from its cluster, where
-//! earlier releases rotate it too; then there is only a warning. Skipped restarts lose nothing, because
-//! the file keeps every master key.
+//! A step is refused if a member is known to need the keys that it changes, or if the cluster at
+//! `--endpoints` is unreachable. Without `--endpoints`, an unreachable cluster causes only a
+//! warning: the file may be on a machine without access to it, which earlier releases allow too. A
+//! skipped restart loses no data, because the file keeps every master key.
 
 use crate::auth::cluster_key::RotationStep;
 use crate::cli::failure::CommandError;
@@ -11,29 +11,30 @@ use crate::cli::global::Global;
 use crate::client::{DEFAULT_ENDPOINT, Error, Failure};
 use crate::types::member_health::{KeyIds, MemberHealth};
 
-/// What is known of the members.
+/// The result of the check.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     /// All of them can take the step.
     Ready,
-    /// Nothing speaks against it, but for this reason not all were checked.
+    /// No member is known to object, but not all could be checked, for this reason.
     Unchecked(String),
     /// The step must not be taken, for this reason.
     Refused(String),
 }
 
-/// Checks the members against a file with `ids`, which is to take `step`. Returns a warning, if any.
+/// Checks whether the members allow `step` on a key file with `ids`. Returns a warning, if any.
 pub(super) fn check(
     global: &Global,
     ids: &KeyIds,
     step: RotationStep,
 ) -> Result<Option<String>, CommandError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let asked = runtime
-        .block_on(async { Ok(global.client_for_one()?.build()?.cluster().member_health().await?) });
-    let asked =
-        asked.map_err(|error: CommandError| error.explained(&global.rejections).to_string());
-    match judge(asked, global.endpoints != [DEFAULT_ENDPOINT], ids, step) {
+    let queried = runtime.block_on(async {
+        Ok(global.one_shot_client()?.build()?.cluster().member_health().await?)
+    });
+    let queried =
+        queried.map_err(|error: CommandError| error.explained(&global.rejections).to_string());
+    match decide(queried, global.endpoints != [DEFAULT_ENDPOINT], ids, step) {
         Verdict::Ready => Ok(None),
         Verdict::Unchecked(reason) => {
             Ok(Some(format!("not checked that every member has taken the previous step: {reason}")))
@@ -45,15 +46,15 @@ pub(super) fn check(
     }
 }
 
-/// `is_named`: the endpoints are not the default.
-fn judge(
-    asked: Result<Vec<MemberHealth>, String>,
-    is_named: bool,
+/// Decides from the members' health. `has_endpoints` means that `--endpoints` is not the default.
+fn decide(
+    queried: Result<Vec<MemberHealth>, String>,
+    has_endpoints: bool,
     ids: &KeyIds,
     step: RotationStep,
 ) -> Verdict {
-    let not_reached = if is_named { Verdict::Refused } else { Verdict::Unchecked };
-    let members = match asked {
+    let not_reached = if has_endpoints { Verdict::Refused } else { Verdict::Unchecked };
+    let members = match queried {
         Ok(members) => members,
         Err(error) => return not_reached(format!("the members cannot be asked: {error}")),
     };
@@ -64,8 +65,8 @@ fn judge(
             "the endpoints belong to a cluster with another cluster key".to_owned(),
         );
     }
-    let names = |is_meant: &dyn Fn(&MemberHealth) -> bool| {
-        let names = members.iter().filter(|it| is_meant(it)).map(|it| &it.member.name[..]);
+    let names = |is_selected: &dyn Fn(&MemberHealth) -> bool| {
+        let names = members.iter().filter(|it| is_selected(it)).map(|it| &it.member.name[..]);
         Some(Vec::from_iter(names).join(", ")).filter(|names| !names.is_empty())
     };
     let differs = |member: &MemberHealth| {
@@ -119,7 +120,7 @@ mod tests {
     #[test]
     fn without_endpoints_only_a_member_that_is_known_to_lag_stops_a_step() {
         let lagging = KeyIds { accepted: None, ..ids(1) };
-        for (asked, expected) in [
+        for (queried, expected) in [
             (Ok(vec![member(Some(ids(1)))]), ["ready", "ready"]),
             (Ok(vec![member(Some(lagging))]), ["refused", "refused"]),
             (Err("connection refused".to_owned()), ["warned", "refused"]),
@@ -127,13 +128,17 @@ mod tests {
             (Ok(vec![member(Some(ids(1))), member(None)]), ["warned", "warned"]),
             (Ok(Vec::new()), ["warned", "warned"]),
         ] {
-            let verdict =
-                |is_named| match judge(asked.clone(), is_named, &ids(1), RotationStep::Switched) {
-                    Verdict::Ready => "ready",
-                    Verdict::Unchecked(_) => "warned",
-                    Verdict::Refused(_) => "refused",
-                };
-            assert_eq!([false, true].map(verdict), expected, "{asked:?}");
+            let verdict = |has_endpoints| match decide(
+                queried.clone(),
+                has_endpoints,
+                &ids(1),
+                RotationStep::Switched,
+            ) {
+                Verdict::Ready => "ready",
+                Verdict::Unchecked(_) => "warned",
+                Verdict::Refused(_) => "refused",
+            };
+            assert_eq!([false, true].map(verdict), expected, "{queried:?}");
         }
     }
 }

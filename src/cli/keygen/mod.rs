@@ -1,4 +1,4 @@
-//! `keygen`: the keys of a new cluster, and new keys for a running one.
+//! `keygen`: generates the keys of a new cluster, or rotates those of a running one.
 
 mod members;
 
@@ -14,7 +14,7 @@ use crate::auth::cluster_key::{CLUSTER_KEY_FILE, RotationStep, is_cluster_name};
 use crate::auth::credentials::{DEFAULT_CLUSTER_NAME, ROOT_CREDENTIALS_FILE};
 use crate::entropy;
 
-/// `keygen`.
+/// The arguments of `keygen`.
 #[derive(Clone, Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(super) struct KeygenArguments {
@@ -42,7 +42,7 @@ enum KeygenCommand {
     },
 }
 
-/// Makes keys, or replaces them.
+/// Generates or rotates the keys.
 pub(super) fn run(
     global: &Global,
     arguments: &KeygenArguments,
@@ -50,13 +50,13 @@ pub(super) fn run(
 ) -> Result<(), CommandError> {
     match (&arguments.command, &arguments.out) {
         (Some(KeygenCommand::Rotate { file, force }), _) => rotate(global, file, *force, terminal),
-        (None, Some(out)) => make(out, &arguments.cluster_name, terminal),
+        (None, Some(out)) => generate(out, &arguments.cluster_name, terminal),
         (None, None) => Err(CommandError::Usage("--out DIR is required".to_owned())),
     }
 }
 
-/// Makes `cluster-key.toml` and `root-credentials.toml`.
-fn make(out: &Path, cluster_name: &str, terminal: &mut Terminal) -> Result<(), CommandError> {
+/// Creates `cluster-key.toml` and `root-credentials.toml`.
+fn generate(out: &Path, cluster_name: &str, terminal: &mut Terminal) -> Result<(), CommandError> {
     if !is_cluster_name(cluster_name) {
         return Err(CommandError::Usage(
             "invalid cluster name; use at most 64 lower-case letters, digits and dashes".to_owned(),
@@ -66,10 +66,11 @@ fn make(out: &Path, cluster_name: &str, terminal: &mut Terminal) -> Result<(), C
     std::fs::create_dir_all(out).map_err(file)?;
     let key = ClusterKey::generate(cluster_name, &mut entropy::source());
     let (cluster, root) = (out.join(CLUSTER_KEY_FILE), out.join(ROOT_CREDENTIALS_FILE));
-    // The credentials first: a cluster key without them would be a cluster nobody can enter.
+    // Write the credentials first: without them, nobody could log in to a cluster with this key.
     key.root_credentials().create(&root)?;
     key.create(&cluster).inspect_err(|_| {
-        // They fit no cluster. The first error says more than this one would.
+        // The credentials are useless without the key. A failure to remove them would only hide the
+        // first error.
         let _ = std::fs::remove_file(&root);
     })?;
     for (path, whose) in [(&cluster, "every node"), (&root, "clients")] {
@@ -78,7 +79,7 @@ fn make(out: &Path, cluster_name: &str, terminal: &mut Terminal) -> Result<(), C
     Ok(terminal.flush()?)
 }
 
-/// Takes the next step of replacing the keys, and says what to do before the one after it.
+/// Performs the next step of the rotation, and prints what to do before the following one.
 fn rotate(
     global: &Global,
     file: &Path,

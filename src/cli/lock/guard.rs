@@ -1,11 +1,11 @@
-//! The process between a lock's holder and its command, which acts when the holder cannot.
+//! The guard process, which kills a lock's command if the lock holder cannot do so itself.
 //!
 //! ```text
 //! holder --deadlines, through a pipe--> guard --starts--> command --> its descendants
 //! ```
 //!
-//! The guard is this program under another name, in a process group of its own: what stops or kills
-//! the holder's job does not reach it. It exits with the command's exit code.
+//! The guard is this program under another name. It has its own process group, so signals that stop
+//! or kill the holder's job do not reach it. It exits with the command's exit code.
 //!
 //! # What must stay true
 //! - The command's tree is killed when the pipe closes, or when the last deadline passes.
@@ -34,9 +34,9 @@ use crate::clock::since_boot;
 const NAME: &str = "lock-guard";
 
 /// How often the guard checks the deadline and the holder.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The holder's end of a guard.
+/// The holder's handle to its guard.
 pub(super) struct Guard {
     pub(super) process: Child,
     deadlines: pipe::Sender,
@@ -51,7 +51,8 @@ impl Guard {
         group: i32,
     ) -> Result<Self, CommandError> {
         let (reader, writer) = io::pipe()?;
-        // The standard streams are the command's, so the pipe is inherited beside them.
+        // The standard streams belong to the command, so the pipe is inherited as an additional
+        // descriptor.
         fcntl_setfd(&reader, FdFlags::empty()).map_err(io::Error::from)?;
         let mut guard = Command::new("/proc/self/exe");
         guard.arg0(NAME).args([reader.as_raw_fd().to_string(), group.to_string()]).args(command);
@@ -61,7 +62,7 @@ impl Guard {
 
     /// Lets the command run until `deadline`, which is a time since boot.
     pub(super) fn allow_until(&self, deadline: Duration) {
-        // If this fails, the previous deadline stands.
+        // If this fails, the previous deadline remains in effect.
         let _ =
             rustix::io::write(&self.deadlines, format!("{}\n", deadline.as_millis()).as_bytes());
     }
@@ -92,7 +93,7 @@ async fn guard(descriptor: i32, group: i32, command: &[OsString]) -> Result<(), 
     if has_passed(deadline) {
         return killed();
     }
-    // From here on, signals that ask to exit are for the command.
+    // From here on, the guard ignores termination signals, which are meant for the command.
     let _ignored = Signals::listen()?;
     let mut exits = signal(SignalKind::child())?;
     let command = child::spawn(child::prepared(command).process_group(group))?;
@@ -106,12 +107,12 @@ async fn guard(descriptor: i32, group: i32, command: &[OsString]) -> Result<(), 
             biased;
             line = deadlines.next_line() => deadline = parse(line),
             _ = exits.recv() => {}
-            () = sleep(LOOK_EVERY) => {}
+            () = sleep(POLL_INTERVAL) => {}
         }
         // Adopted orphans are reaped as well.
         while let Ok(Some((id, status))) = wait(WaitOptions::NOHANG) {
             if Some(id.as_raw_pid().cast_unsigned()) == command.id() && !has_passed(deadline) {
-                return child::ended(std::os::unix::process::ExitStatusExt::from_raw(
+                return child::exit_result(std::os::unix::process::ExitStatusExt::from_raw(
                     status.as_raw(),
                 ));
             }
@@ -121,12 +122,12 @@ async fn guard(descriptor: i32, group: i32, command: &[OsString]) -> Result<(), 
     killed()
 }
 
-/// None = the holder is gone.
+/// Parses a deadline. `None` means that the holder is gone.
 fn parse(line: io::Result<Option<String>>) -> Option<Duration> {
     line.ok()??.parse().ok().map(Duration::from_millis)
 }
 
-/// Where the time since boot is unknown, the holder alone keeps the time.
+/// If the time since boot is unavailable, only the holder enforces the deadline.
 fn has_passed(deadline: Option<Duration>) -> bool {
     deadline.is_none_or(|deadline| since_boot().is_some_and(|now| now >= deadline))
 }

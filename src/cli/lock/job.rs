@@ -1,11 +1,12 @@
-//! A command under a lock, as its holder sees it: started behind a guard, signalled, and killed.
+//! Runs a command under a lock: starts it through a guard, forwards signals, and kills it.
 //!
 //! At a terminal the command stays in the holder's process group, so prompts, pipelines and job control
 //! work as they do without a lock. Elsewhere it gets a group of its own.
 //!
 //! # What must stay true
-//! - After a loss or a signal, the command's tree is gone before the lock is released.
-//! - What a command leaves running when it exits by itself is meant to go on.
+//! - If the lock is lost or a signal arrives, the command's process tree is gone before the lock is
+//!   released.
+//! - If the command exits by itself, its background processes keep running.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -22,8 +23,8 @@ use crate::cli::signals::Signals;
 use crate::client::Lock;
 use crate::clock::since_boot;
 
-/// How often the guard gets the lease's deadline, and a signalled tree is checked.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How often the guard is sent the lease's deadline, and how often a signalled tree is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A running command.
 pub(super) struct Job<'a> {
@@ -32,7 +33,7 @@ pub(super) struct Job<'a> {
     tree: Tree,
 }
 
-/// What ended a wait for the command.
+/// The event that interrupts a wait for the command.
 enum Event {
     Exited,
     Lost,
@@ -66,11 +67,11 @@ impl<'a> Job<'a> {
                     self.forward(signal);
                 }
             };
-            // What is left then is killed below.
+            // Processes that outlive the grace period are killed below.
             let _ = timeout(grace, forward).await;
         }
         let is_held = self.lock.lease().is_held();
-        // The guard has no exit code if somebody killed it.
+        // The guard has no exit code if a signal killed it.
         let has_exited = self
             .guard
             .process
@@ -79,7 +80,7 @@ impl<'a> Job<'a> {
         if !(is_held && has_exited && matches!(event, Event::Exited)) {
             self.tree.kill().await;
         }
-        let outcome = child::ended(self.guard.process.wait().await?);
+        let outcome = child::exit_result(self.guard.process.wait().await?);
         outcome.map_err(|error| if is_held { error } else { lost() })
     }
 
@@ -94,7 +95,7 @@ impl<'a> Job<'a> {
                 () = self.lock.lost() => return Event::Lost,
                 signal = signals.next() => return Event::Signalled(signal),
                 _ = self.guard.process.wait(), if !whole_tree => return Event::Exited,
-                () = sleep(LOOK_EVERY) => {}
+                () = sleep(POLL_INTERVAL) => {}
             }
             if whole_tree && self.tree.is_empty() {
                 return Event::Exited;
@@ -104,8 +105,8 @@ impl<'a> Job<'a> {
 
     fn forward(&self, signal: i32) {
         let Some(signal) = Signal::from_named_raw(signal) else { return };
-        // The terminal has sent Ctrl-C to its foreground group, and many programs take a second one
-        // as the order to skip their cleanup.
+        // The terminal has already sent Ctrl-C to its foreground group, and many programs skip
+        // their cleanup on a second one.
         let own = Process::own().filter(|own| own.foreground == Some(own.group));
         self.tree.signal(signal, own.filter(|_| signal == Signal::INT).map(|own| own.group));
     }

@@ -1,7 +1,8 @@
 //! `lock` and `elect`.
 //!
-//! With a command, `lock` holds the lock while it runs, and kills it when the lock is lost: it would go
-//! on beside the next holder. Without one, both hold it until interrupted.
+//! With a command, `lock` holds the lock while the command runs. If the lock is lost, it kills the
+//! command, which would otherwise run concurrently with the next holder. Without a command, `lock`
+//! and `elect` hold the lock until they are interrupted.
 
 #[cfg(target_os = "linux")]
 pub(super) mod guard;
@@ -20,12 +21,12 @@ use super::bytes::{from_argument, to_argument};
 use super::child;
 use super::failure::CommandError;
 use super::global::{Global, duration};
-use super::signals::{Signals, die_of};
+use super::signals::{Signals, terminate_by};
 use super::terminal::Terminal;
 use crate::client::{Failure, Leader, Lock, TakeLock};
 use crate::json::Base64;
 
-/// `lock`.
+/// The arguments of `lock`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct LockArguments {
     /// The lock name
@@ -41,7 +42,7 @@ pub(super) struct LockArguments {
     command: Vec<OsString>,
 }
 
-/// `elect`.
+/// The arguments of `elect`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ElectArguments {
     /// The election name
@@ -56,7 +57,7 @@ pub(super) struct ElectArguments {
     hold: HoldArguments,
 }
 
-/// How a lock is held.
+/// The options that `lock` and `elect` share.
 #[derive(Clone, Copy, Debug, Args)]
 struct HoldArguments {
     /// Lease TTL: how long the lock outlives a holder that crashes
@@ -127,7 +128,7 @@ fn print_leader(
     Ok(terminal.flush()?)
 }
 
-/// Waits for a lock, does `work` under it, and releases it however that ends.
+/// Acquires a lock, runs `work` under it, and releases it whether or not `work` succeeds.
 async fn hold(
     call: TakeLock,
     HoldArguments { ttl, wait }: HoldArguments,
@@ -145,12 +146,12 @@ async fn hold(
     };
     let lock = call.unless(give_up, |wait| CommandError::LockNotAcquired { wait }).await;
     if let Some(signal) = interrupted {
-        die_of(signal);
+        terminate_by(signal);
     }
     let lock = lock?;
     let outcome = work(&lock, &mut signals).await;
     if !lock.lease().is_held() {
-        // The cluster may be out of reach, and the lease expires anyway.
+        // Skip the release: the cluster may be unreachable, and the lease expires anyway.
         return outcome;
     }
     lock.release().await?;
@@ -179,14 +180,14 @@ async fn run_under(
     if let Some(holder) = tree::Process::own() {
         return job::Job::start(lock, &holder, command, environment)?.run(grace, signals).await;
     }
-    // Without `/proc`, the command is the only process that is known.
+    // Without `/proc`, the command's descendants cannot be found, so only the command is killed.
     let mut child = child::start(command, environment)?;
     tokio::select! {
-        status = child.wait() => child::ended(status?),
+        status = child.wait() => child::exit_result(status?),
         interrupted = until_interrupted(lock, signals) => {
             child.kill().await?;
             interrupted?;
-            child::ended(child.wait().await?)
+            child::exit_result(child.wait().await?)
         }
     }
 }

@@ -11,11 +11,12 @@ use procfs::process::Stat;
 use rustix::process::{Pid, Signal, getpid, kill_process, set_child_subreaper};
 use tokio::time::{sleep, timeout};
 
-/// How long killed processes are waited for. One that hangs in the kernel runs no more of its code.
-const KILL_MAX: Duration = Duration::from_secs(2);
+/// How long to wait for killed processes. One that is stuck in the kernel runs no more of its own
+/// code.
+const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The wait between two rounds of killing.
-const KILL_AGAIN: Duration = Duration::from_millis(10);
+const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A process at one moment, from `/proc/PID/stat` (see proc(5)).
 #[derive(Debug, PartialEq, Eq)]
@@ -25,12 +26,12 @@ pub(super) struct Process {
     parent: i32,
     /// Its process group.
     pub(super) group: i32,
-    /// The foreground process group of its terminal; none without a terminal.
+    /// The foreground process group of its terminal, if it has a terminal.
     pub(super) foreground: Option<i32>,
 }
 
 impl Process {
-    /// This process; none if `/proc` is missing or belongs to another PID namespace.
+    /// Returns this process, or `None` if `/proc` is missing or belongs to another PID namespace.
     pub(super) fn own() -> Option<Self> {
         Self::read("self").filter(|own| own.id == getpid().as_raw_pid())
     }
@@ -49,9 +50,10 @@ impl Process {
         Some(Self { id: pid, state, parent: ppid, group: pgrp, foreground })
     }
 
-    /// Returns whether the process is alive and may be signalled.
+    /// Sends a signal. Returns whether it was delivered to a process that is not a zombie.
     fn signal(&self, signal: Signal) -> bool {
-        // A zombie is signalled too: only its first thread may have exited.
+        // A zombie is signalled too, because its main thread may have exited while others still
+        // run.
         Pid::from_raw(self.id).is_some_and(|id| kill_process(id, signal).is_ok())
             && self.state != 'Z'
     }
@@ -59,15 +61,15 @@ impl Process {
 
 /// The processes that this one starts from now on, and all that they start.
 pub(super) struct Tree {
-    /// Those that it had before, from a shell that ran `exec`.
-    strangers: Vec<i32>,
+    /// The descendants that existed before, inherited from a shell that ran `exec`.
+    preexisting: Vec<i32>,
 }
 
 impl Tree {
     pub(super) fn adopt() -> io::Result<Self> {
         set_child_subreaper(Some(getpid()))?;
-        let before = Self { strangers: Vec::new() }.processes();
-        Ok(Self { strangers: before.iter().map(|process| process.id).collect() })
+        let before = Self { preexisting: Vec::new() }.processes();
+        Ok(Self { preexisting: before.iter().map(|process| process.id).collect() })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -84,10 +86,10 @@ impl Tree {
     pub(super) async fn kill(&self) {
         let rounds = async {
             while self.signal(Signal::KILL, None) {
-                sleep(KILL_AGAIN).await;
+                sleep(KILL_INTERVAL).await;
             }
         };
-        let _ = timeout(KILL_MAX, rounds).await;
+        let _ = timeout(KILL_TIMEOUT, rounds).await;
     }
 
     /// Parents come first, so that a script is signalled before it sees its current command exit.
@@ -95,7 +97,7 @@ impl Tree {
         let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
         let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
         let mut others: Vec<_> =
-            ids.filter(|id| !self.strangers.contains(id)).filter_map(Process::read).collect();
+            ids.filter(|id| !self.preexisting.contains(id)).filter_map(Process::read).collect();
         let (mut found, mut parents) = (Vec::new(), vec![getpid().as_raw_pid()]);
         while let Some(parent) = parents.pop() {
             for child in others.extract_if(.., |process| process.parent == parent) {

@@ -1,9 +1,11 @@
 //! `rollback`: writes the values of an earlier revision back.
 //!
-//! The range is read twice, page by page: at the earlier revision and at the one current when the
-//! command starts. Each write is conditional on the key being unchanged since the latter.
-//! The first pass lists the changes and checks their size and permissions, so that a key which the
-//! cluster would refuse stops the command before it writes.
+//! The range is read twice, page by page: at the earlier revision, and at the revision that is
+//! current when the command starts. Each write is conditional on the key being unchanged since the
+//! latter.
+//!
+//! A first pass lists the changes and checks their size and permissions. A key that the cluster
+//! would reject therefore stops the command before it writes anything.
 
 mod source;
 
@@ -17,7 +19,7 @@ use futures_util::stream::Fuse;
 use futures_util::{StreamExt, TryStreamExt};
 use serde::Serialize;
 
-use self::source::{Pages, Source, SourceArguments};
+use self::source::{Pages, RangeAtRevision, SourceArguments};
 use super::failure::CommandError;
 use super::global::Global;
 use super::grants;
@@ -33,7 +35,7 @@ use crate::types::{KeyRange, KeyValue, Operation, PutRequest};
 /// The most bytes of keys and values in one transaction, unless it has a single key.
 const BATCH_BYTES_MAX: usize = 512 * 1_024;
 
-/// `rollback`.
+/// The arguments of `rollback`.
 #[derive(Clone, Debug, Args)]
 pub(super) struct RollbackArguments {
     /// The key
@@ -72,17 +74,17 @@ impl RollbackArguments {
     }
 }
 
-/// What happens to a key.
+/// What the rollback does to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Action {
-    /// It was deleted since.
+    /// The key was deleted since the earlier revision.
     Create,
-    /// Its value or lease was changed since.
+    /// Its value or lease has changed since.
     Update,
     /// It was created since.
     Delete,
-    /// The lease that it had has ended. Without the lease it would never expire.
+    /// Its earlier lease no longer exists. Restored without the lease, the key would never expire.
     Skip,
     /// Its earlier value does not fit in a request. etcd's API can be configured for larger ones.
     TooLarge,
@@ -105,7 +107,8 @@ struct Change {
 }
 
 impl Change {
-    /// Returns what it adds to a request. The key is also in the condition.
+    /// Returns the bytes that this change adds to a request. The key counts twice, because it is
+    /// also in the condition.
     fn bytes(&self) -> usize {
         let value = if self.action == Action::Delete { 0 } else { self.pair.value.len() };
         2 * self.pair.key.len() + value
@@ -127,7 +130,7 @@ impl Change {
     }
 }
 
-/// What the first pass found.
+/// The totals of the first pass.
 #[derive(Default)]
 struct Listed {
     writes: u64,
@@ -148,7 +151,7 @@ struct Pairs {
 }
 
 impl Pairs {
-    fn of(source: &Source) -> Self {
+    fn of(source: &RangeAtRevision) -> Self {
         Self { pages: (source.pages)().fuse(), page: Vec::new().into_iter() }
     }
 
@@ -168,7 +171,7 @@ struct Changes<'a> {
     grants: Option<&'a Grants>,
     earlier: Pairs,
     current: Pairs,
-    /// The lease last asked about, and whether it exists.
+    /// The most recently queried lease, and whether it exists.
     lease: (i64, bool),
 }
 
@@ -177,11 +180,11 @@ impl<'a> Changes<'a> {
         client: &'a Client,
         grants: Option<&'a Grants>,
         range: &KeyRange,
-        earlier: &Source,
+        earlier: &RangeAtRevision,
         current: u64,
     ) -> Self {
         let (earlier, current) =
-            (Pairs::of(earlier), Pairs::of(&Source::in_cluster(client, range, current)));
+            (Pairs::of(earlier), Pairs::of(&RangeAtRevision::in_cluster(client, range, current)));
         Self { client, grants, earlier, current, lease: (0, true) }
     }
 
@@ -248,8 +251,9 @@ pub(super) async fn run(
     }
     if !arguments.yes {
         let question = format!("Change {total} keys back to revision {}?", earlier.revision);
-        let unasked = || CommandError::Usage("nothing was changed; repeat with --yes".to_owned());
-        if !confirm(&question)?.ok_or_else(unasked)? {
+        let not_interactive =
+            || CommandError::Usage("nothing was changed; repeat with --yes".to_owned());
+        if !confirm(&question)?.ok_or_else(not_interactive)? {
             return Err(CommandError::Declined);
         }
     }
@@ -259,7 +263,7 @@ pub(super) async fn run(
     Ok(writeln!(io::stderr(), "{}", undo_advice(global, &range, current))?)
 }
 
-/// Returns a line that ends in the command which takes `range` back to `revision`.
+/// Returns a message that ends with the command that rolls `range` back to `revision`.
 pub(super) fn undo_advice(global: &Global, range: &KeyRange, revision: u64) -> String {
     let key = quoted_bytes(&range.key);
     let (keys, flag) = if *range == KeyRange::all() {

@@ -27,7 +27,7 @@ pub(super) struct SourceArguments {
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     rev: Option<u64>,
     /// The time to roll back to, such as '14:58' (local), '2026-03-01T13:58:30Z' or '10m ago'
-    #[arg(long, value_name = "TIME", value_parser = crate::cli::moment::parse, conflicts_with = "rev")]
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::point_in_time::parse, conflicts_with = "rev")]
     to_time: Option<u64>,
     /// Read the old values from this archive [default: the cluster's, if its history does not have them]
     #[arg(long, value_name = "URL")]
@@ -38,12 +38,12 @@ pub(super) struct SourceArguments {
 }
 
 /// The pairs of a range at a revision, which can be read several times.
-pub(super) struct Source {
+pub(super) struct RangeAtRevision {
     pub(super) revision: u64,
     pub(super) pages: Box<dyn Fn() -> Pages>,
 }
 
-impl Source {
+impl RangeAtRevision {
     pub(super) fn in_cluster(client: &Client, range: &KeyRange, revision: u64) -> Self {
         let (client, range) = (client.clone(), range.clone());
         let pages = move || {
@@ -66,7 +66,7 @@ impl SourceArguments {
         client: &Client,
         range: &KeyRange,
         terminal: &Terminal,
-    ) -> Result<Source, CommandError> {
+    ) -> Result<RangeAtRevision, CommandError> {
         if let Some(url) = &self.archive {
             return self.in_archive(url, self.rev, range, terminal).await;
         }
@@ -95,7 +95,9 @@ impl SourceArguments {
                 Err(
                     error @ Error::Failed(Failure::Operation(OperationError::Compacted { .. })),
                 ) => error.into(),
-                read => return Ok(read.map(|_| Source::in_cluster(client, range, revision))?),
+                read => {
+                    return Ok(read.map(|_| RangeAtRevision::in_cluster(client, range, revision))?);
+                }
             },
         };
         let archive = if is_recent().await { cluster.conditions().await?.archive } else { None };
@@ -109,7 +111,7 @@ impl SourceArguments {
         revision: Option<u64>,
         range: &KeyRange,
         terminal: &Terminal,
-    ) -> Result<Source, CommandError> {
+    ) -> Result<RangeAtRevision, CommandError> {
         use crate::storage::archive::Target;
         use crate::types::RangeRequest;
 
@@ -147,7 +149,7 @@ impl SourceArguments {
             };
             futures_util::stream::iter(std::iter::from_fn(move || next().transpose())).boxed_local()
         };
-        Ok(Source { revision, pages: Box::new(pages) })
+        Ok(RangeAtRevision { revision, pages: Box::new(pages) })
     }
 
     #[cfg(not(feature = "archive"))]
@@ -157,7 +159,7 @@ impl SourceArguments {
         _: Option<u64>,
         _: &KeyRange,
         _: &Terminal,
-    ) -> Result<Source, CommandError> {
+    ) -> Result<RangeAtRevision, CommandError> {
         Err(CommandError::Refused(
             "the values are in the archive, which this build cannot read".to_owned(),
         ))

@@ -1,4 +1,4 @@
-//! An archive in place of a snapshot file, and `snapshot list`.
+//! Reads an archive wherever a snapshot file is accepted, and implements `snapshot list`.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -41,7 +41,8 @@ async fn find_all(
     }
 }
 
-/// The newest of several may be that of a cluster which lost its data, so the operator chooses.
+/// Returns the only archive at `url`. If there are several, the operator must choose, because the
+/// newest may belong to a cluster that lost its data.
 async fn find(
     url: &ArchiveUrl,
     key: Option<&ClusterKey>,
@@ -62,7 +63,9 @@ pub(in crate::cli) async fn recover(
     let (archive, catalog) = find(url, key).await?;
     let mut progress = Progress::start("objects applied", None);
     let recovered = archive
-        .recover(&catalog, target, scratch, &mut |done, all| show(&mut progress, done, all))
+        .recover(&catalog, target, scratch, &mut |done, all| {
+            update_progress(&mut progress, done, all)
+        })
         .await?;
     progress.finish();
     if !recovered.is_sealed {
@@ -73,7 +76,7 @@ pub(in crate::cli) async fn recover(
     Ok(recovered)
 }
 
-/// Returns a snapshot of a point, in a file without a name.
+/// Returns a snapshot of a point in the archive, in an anonymous file.
 pub(super) async fn snapshot(
     url: &ArchiveUrl,
     point: &PointArguments,
@@ -86,8 +89,8 @@ pub(super) async fn snapshot(
     Ok(recovered.state.export(|_| false).await?)
 }
 
-/// Warns if a cluster beside the one at `url` has passed the revision of a restore. The bump is not
-/// raised instead, because members restore at different times and must agree on it.
+/// Warns if another cluster under the same parent URL has passed the restored revision. The bump is
+/// not raised automatically, because members restore at different times and must agree on it.
 pub(super) async fn warn_of_reused_revisions(
     url: &ArchiveUrl,
     revision: u64,
@@ -126,7 +129,7 @@ pub(super) async fn verify(
 ) -> Result<(), CommandError> {
     let (archive, catalog) = find(url, key).await?;
     let mut progress = Progress::start("objects verified", None);
-    archive.verify(&catalog, &mut |done, all| show(&mut progress, done, all)).await?;
+    archive.verify(&catalog, &mut |done, all| update_progress(&mut progress, done, all)).await?;
     progress.finish();
     for pair in catalog.chains().windows(2) {
         terminal.warn(&format!(
@@ -144,9 +147,9 @@ pub(super) async fn list(
 ) -> Result<(), CommandError> {
     for (archive, catalog) in find_all(url, None).await? {
         let (chains, mut lines, mut gaps) = (catalog.chains(), Vec::new(), Vec::new());
-        for (place, chain) in chains.iter().enumerate() {
+        for (index, chain) in chains.iter().enumerate() {
             lines.push(format!("  restorable  {} to {}", chain.range.from, chain.range.to));
-            let next = chains.get(place + 1).map(|next| next.range.from);
+            let next = chains.get(index + 1).map(|next| next.range.from);
             if let Some(to) = next.or(catalog.after(chain.last).last().map(|(log, _)| log.point)) {
                 lines.push(format!("  gap         until {to}"));
                 gaps.push(json!({ "from": chain.range.to, "to": to }));
@@ -168,7 +171,7 @@ pub(super) async fn list(
     Ok(terminal.flush()?)
 }
 
-fn show(progress: &mut Progress, done: u64, all: u64) {
+fn update_progress(progress: &mut Progress, done: u64, all: u64) {
     progress.set_total(all);
     progress.set(done);
 }

@@ -13,7 +13,7 @@ use crate::auth::SecretKey;
 use crate::bounded::Bounded;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
-use crate::cli::output::{Output, open_collected};
+use crate::cli::output::{Output, open_staged};
 use crate::cli::shell::quoted;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::etcd::database::{
@@ -27,7 +27,7 @@ const ETCD_QUOTA_BYTES: u64 = 2 << 30;
 const PASSWORD_BYTES_MAX: usize = 72;
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// How users get into the restored etcd.
+/// The options that decide how users authenticate to the restored etcd.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct AccessArguments {
     #[command(flatten)]
@@ -92,36 +92,36 @@ pub(super) fn write(
                 .to_owned(),
         ));
     }
-    let partial = output.collected(".etcd.part");
-    // What an earlier try left is of no use.
+    let partial = output.staging_path(".etcd.part");
+    // Remove the partial output of an earlier attempt.
     let _ = fs::remove_file(&partial);
-    let written = collect(&mut database, &partial).map_err(failed);
-    written.and_then(|()| output.place(&partial)).inspect_err(|_| {
+    let written = write_staged(&mut database, &partial).map_err(failed);
+    written.and_then(|()| output.publish(&partial)).inspect_err(|_| {
         let _ = fs::remove_file(&partial);
     })?;
     warnings(database.report()).iter().for_each(|warning| terminal.warn(warning));
     if output.is_stream() {
         Ok(())
     } else {
-        tell(global, database.report(), output.path(), terminal)
+        print_summary(global, database.report(), output.path(), terminal)
     }
 }
 
-fn collect(database: &mut Database, path: &Path) -> Result<(), DatabaseError> {
-    let file = open_collected(path)?;
+fn write_staged(database: &mut Database, path: &Path) -> Result<(), DatabaseError> {
+    let file = open_staged(path)?;
     let mut progress = Progress::start("bytes written", Some(database.report().size_bytes));
-    let counted = Counted { file: &file, progress: &mut progress };
+    let counted = ProgressWriter { file: &file, progress: &mut progress };
     database.write(BufWriter::with_capacity(BUFFER_BYTES, counted))?;
     progress.finish();
     Ok(file.sync_all()?)
 }
 
-struct Counted<'a> {
+struct ProgressWriter<'a> {
     file: &'a File,
     progress: &'a mut Progress,
 }
 
-impl Write for Counted<'_> {
+impl Write for ProgressWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.file.write(bytes).inspect(|written| self.progress.advance(*written as u64))
     }
@@ -131,7 +131,7 @@ impl Write for Counted<'_> {
     }
 }
 
-/// Lists what does not go along, with what to do about it.
+/// Returns warnings about what the conversion omits, with advice.
 fn warnings(report: &Report) -> Vec<String> {
     let Omitted { access_keys, argon2_passwords, sealed_passwords, disabled_users } =
         &report.access.omitted;
@@ -165,7 +165,7 @@ struct ConvertedJson<'a> {
     report: &'a Report,
 }
 
-fn tell(
+fn print_summary(
     global: &Global,
     report: &Report,
     path: &Path,

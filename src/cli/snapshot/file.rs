@@ -1,4 +1,4 @@
-//! Verifies a snapshot file, and says what it is.
+//! Verifies a snapshot file and prints its metadata.
 
 use std::path::Path;
 
@@ -9,13 +9,13 @@ use crate::cli::global::Global;
 use crate::cli::terminal::{Progress, Terminal};
 use crate::storage::SnapshotFile;
 
-/// Opens the file and reads every byte of it.
+/// Opens the file and verifies all of its contents.
 pub(super) fn verified(path: &Path) -> Result<SnapshotFile, CommandError> {
     let file = SnapshotFile::open(path)?;
     verify_during(&file, || ()).map(|()| file)
 }
 
-/// Reads every byte of the file while `load` runs.
+/// Verifies all contents of the file while `load` runs.
 pub(super) fn verify_during<T>(
     file: &SnapshotFile,
     load: impl FnOnce() -> T,
@@ -26,8 +26,8 @@ pub(super) fn verify_during<T>(
     Ok(loaded)
 }
 
-/// Writes what a verified file is, which lies at `path` by now.
-pub(super) fn tell(
+/// Prints the metadata of a verified file. `path` is its current location.
+pub(super) fn print_summary(
     global: &Global,
     file: &SnapshotFile,
     path: &Path,
@@ -68,7 +68,7 @@ struct SnapshotJson {
 }
 
 impl SnapshotJson {
-    /// Of a file that was read to its end.
+    /// Describes a file that has been fully verified.
     fn of(file: &SnapshotFile, path: &Path) -> Self {
         let header = file.header();
         Self {
@@ -86,7 +86,7 @@ impl SnapshotJson {
     }
 }
 
-/// A digest as text.
+/// Formats a digest in hexadecimal.
 pub(super) fn hex(digest: &[u8; 32]) -> String {
     crate::auth::hex::encode(digest)
 }

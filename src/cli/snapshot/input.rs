@@ -36,7 +36,7 @@ impl KeyArgument {
 pub(in crate::cli) struct PointArguments {
     /// With an archive URL: the last point at or before this time, such as '2026-03-01 14:58' (local),
     /// '2026-03-01T13:58:30Z' or '10m ago' [default: the end]
-    #[arg(long, value_name = "TIME", value_parser = crate::cli::moment::parse)]
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::point_in_time::parse)]
     pub(super) to_time: Option<u64>,
     /// With an archive URL: exactly this revision
     #[arg(long, value_name = "REVISION", conflicts_with = "to_time")]
@@ -61,7 +61,8 @@ pub(super) async fn open_at(
     verify_during(&file, key, terminal, || Ok(())).map(|()| file)
 }
 
-/// Checks `key` and runs `load` while the file is verified. Damage is reported before their errors.
+/// Checks `key` and runs `load` while the file is verified. Corruption of the file is reported in
+/// preference to their errors.
 pub(super) fn verify_during<T>(
     file: &SnapshotFile,
     key: Option<&ClusterKey>,
@@ -91,8 +92,8 @@ pub(super) async fn open_unverified(
     }
 }
 
-/// A sealed backup is decrypted into a file in `scratch` that has no name, so that nothing outlasts
-/// the process.
+/// Opens a snapshot file. A sealed backup is decrypted into an anonymous file in `scratch`, so that
+/// no plaintext outlasts the process.
 fn open(
     path: &Path,
     key: Option<&ClusterKey>,
@@ -153,7 +154,8 @@ fn unseal(
     }
 }
 
-/// Refuses a key that opens none of the secrets in the snapshot. Without secrets, any key fits.
+/// Rejects a key that decrypts none of the secrets in the snapshot. If there are no secrets, any
+/// key is accepted.
 pub(super) fn check_key(
     file: &SnapshotFile,
     key: &ClusterKey,
@@ -164,18 +166,20 @@ pub(super) fn check_key(
     let keys = keys.filter(|it| stored_secrets::access_key_secret(key, it).is_none());
     let passwords = tables.passwords.values();
     let passwords = passwords.filter(|it| stored_secrets::password_hash(key, it).is_none());
-    let closed: Vec<_> = keys
+    let undecryptable: Vec<_> = keys
         .map(|it| format!("access key {} of {}", it.id, it.user))
         .chain(passwords.map(|it| format!("the password of {}", it.user)))
         .collect();
-    if !closed.is_empty() && closed.len() == tables.keys.len() + tables.passwords.len() {
+    if !undecryptable.is_empty()
+        && undecryptable.len() == tables.keys.len() + tables.passwords.len()
+    {
         return Err(CommandError::Snapshot(
             "--cluster-key opens none of its secrets; give the key file that its cluster used \
              when it was saved"
                 .to_owned(),
         ));
     }
-    for secret in closed {
+    for secret in undecryptable {
         terminal.warn(&format!("--cluster-key does not open {secret}"));
     }
     Ok(())

@@ -1,6 +1,7 @@
-//! `snapshot`: backups of the whole store, and data directories made from them.
+//! `snapshot`: saves backups of the whole store, and restores data directories from them.
 //!
-//! `save` works online, from any member; the others read files and directories, and need no node.
+//! `save` works online, against any member. The other subcommands read files and directories, and
+//! need no running node.
 
 #[cfg(feature = "archive")]
 pub(super) mod archive;
@@ -28,7 +29,7 @@ use super::terminal::Terminal;
 use input::KeyArgument;
 use restore::{DetachArguments, RestoreArguments};
 
-/// What to do with snapshots.
+/// The subcommands of `snapshot`.
 #[derive(Debug, Subcommand)]
 pub(super) enum SnapshotCommand {
     /// Save a verified snapshot of a running cluster or a stopped node
@@ -89,7 +90,7 @@ pub(super) enum SnapshotCommand {
     Detach(DetachArguments),
 }
 
-/// `snapshot save`.
+/// The arguments of `snapshot save`.
 #[derive(Debug, Args)]
 pub(super) struct SaveArguments {
     /// The output file, created once it is complete; - for standard output. An interrupted save to
@@ -124,7 +125,7 @@ enum Format {
     Etcd,
 }
 
-/// Runs one of them.
+/// Runs a `snapshot` subcommand.
 pub(super) async fn run(
     global: &Global,
     command: SnapshotCommand,
@@ -148,7 +149,7 @@ pub(super) async fn run(
         SnapshotCommand::Status { file, point, key } => {
             let snapshot =
                 input::open_at(&file, &point, key.load()?.as_ref(), &temp_dir(), terminal).await?;
-            file::tell(global, &snapshot, &file, terminal)
+            file::print_summary(global, &snapshot, &file, terminal)
         }
         SnapshotCommand::Unseal { sealed, file, cluster_key } => {
             unseal::run(global, &sealed, &Output::new(&file, false)?, &cluster_key, terminal)
@@ -157,7 +158,7 @@ pub(super) async fn run(
             rehearse::run(global, &path, &key, terminal).await
         }
         SnapshotCommand::Restore(arguments) => {
-            // As a node does: the directory is for its owner alone.
+            // Like a node, give only the owner access to the directory.
             umask(Mode::RWXG | Mode::RWXO);
             restore::restore(global, &arguments, terminal).await
         }
@@ -165,7 +166,8 @@ pub(super) async fn run(
     }
 }
 
-/// A save that fails leaves the cluster as it was.
+/// Makes the cluster read-only and saves a snapshot. If the save fails, the previous mode is
+/// restored.
 async fn save_read_only(
     global: &Global,
     arguments: &SaveArguments,
@@ -203,10 +205,10 @@ async fn save(
     };
     #[cfg(feature = "etcd")]
     if let Some(options) = options {
-        // It stays open, and a failed conversion leaves nothing behind.
+        // The file stays open after it is unlinked, so a failed conversion leaves nothing behind.
         save::remove(file.path())?;
         options.cluster_key.iter().try_for_each(|key| input::check_key(&file, key, terminal))?;
         return convert::write(global, &file, &options, &output, terminal);
     }
-    save::place(global, &output, &file, terminal)
+    save::publish(global, &output, &file, terminal)
 }

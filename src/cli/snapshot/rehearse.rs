@@ -1,11 +1,12 @@
-//! `snapshot rehearse`: restores a backup beside it, and compares what came of it.
+//! `snapshot rehearse`: restores a backup into a temporary directory next to it, and compares the
+//! result with the backup.
 
 use std::fs;
 use std::io::BufReader;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use super::file::tell;
+use super::file::print_summary;
 use super::input::{self, KeyArgument};
 use crate::auth::sealed_file::is_sealed;
 use crate::auth::{AmzDate, ClusterKey};
@@ -19,11 +20,11 @@ use crate::storage::contents::read_revision;
 use crate::storage::migrate::converted_digest;
 
 const NAME: &str = "rehearsal";
-/// Those of scheduled backups, and the usual one of etcdctl's.
+/// The extensions of scheduled backups, and the usual one of etcdctl's snapshots.
 const EXTENSIONS: [&str; 3] = ["snap", "sealed", "db"];
 
-/// Restores the snapshot at `path`, or the newest one in that directory. What was restored is removed
-/// again.
+/// Restores the snapshot at `path`, or the newest one in that directory. The restored data is
+/// removed afterwards.
 pub(super) async fn run(
     global: &Global,
     path: &Path,
@@ -57,7 +58,7 @@ pub(super) async fn run(
         }
     }
     let file = rehearse(&path, key, terminal).await?;
-    tell(global, &file, &path, terminal)?;
+    print_summary(global, &file, &path, terminal)?;
     if !global.json() {
         terminal.line("restored    yes, with the same contents")?;
     }
@@ -91,7 +92,8 @@ async fn rehearse(
     Ok(file)
 }
 
-/// Makes a node's directory of a snapshot, and returns the digest of what that directory contains.
+/// Restores a snapshot into a data directory, and returns the digest of a snapshot of that
+/// directory.
 async fn restore(file: &SnapshotFile, directory: &Path) -> Result<[u8; 32], CommandError> {
     let data_dir = directory.join("data");
     new_member_from(file, &data_dir, NAME)?;
@@ -102,7 +104,7 @@ async fn restore(file: &SnapshotFile, directory: &Path) -> Result<[u8; 32], Comm
 /// The files of a directory that may be its newest backup.
 struct Newest {
     file: PathBuf,
-    /// The last of those that are dated in the future, whose age is unknown.
+    /// The latest of the files that are dated in the future. Their real age is unknown.
     postdated: Option<PathBuf>,
     /// Every backup in the directory.
     all: Vec<PathBuf>,

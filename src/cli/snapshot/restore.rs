@@ -19,7 +19,7 @@ use crate::config::{DEFAULT_NAME, InitialCluster, InitialClusterError};
 use crate::node::{REVISION_STEP, Restored, detach_copy, new_cluster_from, new_member_from};
 use crate::storage::directory::check_empty;
 
-/// `snapshot detach`.
+/// The arguments of `snapshot detach`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct DetachArguments {
     /// The copied data directory
@@ -36,7 +36,7 @@ pub(in crate::cli) struct DetachArguments {
     cluster_key: Option<PathBuf>,
 }
 
-/// `snapshot restore`.
+/// The arguments of `snapshot restore`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct RestoreArguments {
     /// The snapshot file, sealed backup or archive URL; - for standard input
@@ -145,18 +145,20 @@ pub(super) async fn restore(
     let members = arguments.members()?;
     let url = input::url_of(file)?;
     let is_archive = url.is_some();
-    // The old cluster's log does not continue a point of its archive.
+    // A point in an archive is always restored as a new cluster, because the old cluster's log does
+    // not continue from it.
     let new_cluster = *new_cluster || is_archive;
     if is_archive && data_dir.exists() {
         check_empty(data_dir)?;
     }
-    // The disk that is to hold the data has space for it.
+    // Put temporary files on the disk of the data directory, which must have space for the data
+    // anyway.
     let scratch = data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
     let cluster_key = key.load()?;
     let cluster_key = cluster_key.as_ref();
     let file =
         &input::open_unverified(file, &arguments.point, cluster_key, scratch, terminal).await?;
-    let made = input::verify_during(file, cluster_key, terminal, || {
+    let restored = input::verify_during(file, cluster_key, terminal, || {
         if !new_cluster {
             return Ok(new_member_from(file, data_dir, name)?);
         }
@@ -164,7 +166,8 @@ pub(super) async fn restore(
         Ok(new_cluster_from(file, data_dir, name, members.as_ref(), step)?)
     })?;
     let is_etcd = cluster_key.is_some_and(ClusterKey::is_shared);
-    // `chainfire etcd` would generate another key, and the saved one would not open the next archive.
+    // Otherwise `chainfire etcd` would generate a new key, and the operator's saved key could not
+    // decrypt the next archive.
     if is_archive
         && is_etcd
         && let Some(key) = cluster_key
@@ -172,7 +175,7 @@ pub(super) async fn restore(
         key.create(&data_dir.join(CLUSTER_KEY_FILE))?;
         key.root_credentials().create(&data_dir.join(ROOT_CREDENTIALS_FILE))?;
     }
-    let next = next_command(&made, data_dir, !new_cluster, key.cluster_key.as_deref());
+    let next = next_command(&restored, data_dir, !new_cluster, key.cluster_key.as_deref());
     let is_etcd = new_cluster && (is_etcd || arguments.has_etcd_flags());
     if !is_etcd && let Some(peer) = members.as_ref().and_then(|list| list.peer_addr(name)) {
         let flags = "add the --config or the flags that set its addresses and TLS. Under 'chainfire etcd', \
@@ -199,7 +202,7 @@ pub(super) async fn restore(
         let (revision, bump) = (file.header().revision, arguments.bump_revision);
         super::archive::warn_of_reused_revisions(&url, revision, bump, terminal).await;
     }
-    tell(global, &made, data_dir, &next, advice, terminal)
+    print_summary(global, &restored, data_dir, &next, advice, terminal)
 }
 
 pub(super) fn detach(
@@ -209,21 +212,21 @@ pub(super) fn detach(
 ) -> Result<(), CommandError> {
     let DetachArguments { directory, data_dir, name, cluster_key } = arguments;
     let data_dir = directory.as_ref().or(data_dir.as_ref()).expect("clap requires one of them");
-    let made = detach_copy(data_dir, name)?;
-    let next = next_command(&made, data_dir, true, cluster_key.as_deref());
-    tell(global, &made, data_dir, &next, &next, terminal)
+    let restored = detach_copy(data_dir, name)?;
+    let next = next_command(&restored, data_dir, true, cluster_key.as_deref());
+    print_summary(global, &restored, data_dir, &next, &next, terminal)
 }
 
-/// The command that starts a node on the directory, as it can be typed. Only what nobody told is
-/// left in capitals.
-fn next_command(made: &Restored, data_dir: &Path, joins: bool, key: Option<&Path>) -> String {
+/// Returns the command that starts a node on the directory. Unknown values appear as upper-case
+/// placeholders.
+fn next_command(restored: &Restored, data_dir: &Path, joins: bool, key: Option<&Path>) -> String {
     let mut command = format!(
         "chainfire serve --data-dir {} --name {}",
         quoted(&data_dir.display().to_string()),
-        quoted(&made.identity.name)
+        quoted(&restored.identity.name)
     );
     if joins {
-        let members = made.client_addrs.join(",");
+        let members = restored.client_addrs.join(",");
         let members = if members.is_empty() { "CLIENTADDR" } else { members.as_str() };
         command.push_str(&format!(" --join {}", quoted(members)));
     }
@@ -231,13 +234,13 @@ fn next_command(made: &Restored, data_dir: &Path, joins: bool, key: Option<&Path
         Some(key) => {
             command.push_str(&format!(" --cluster-key {}", quoted(&key.display().to_string())));
         }
-        None if made.has_cluster_key => {}
+        None if restored.has_cluster_key => {}
         None => command.push_str(" --cluster-key FILE"),
     }
     command
 }
 
-/// What was made, as JSON.
+/// The JSON output of `snapshot restore` and `snapshot detach`.
 #[derive(Debug, Serialize)]
 struct RestoredJson<'a> {
     data_dir: String,
@@ -249,16 +252,16 @@ struct RestoredJson<'a> {
     next: &'a str,
 }
 
-fn tell(
+fn print_summary(
     global: &Global,
-    made: &Restored,
+    restored: &Restored,
     data_dir: &Path,
     next: &str,
     advice: &str,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    let identity = &made.identity;
-    let last_log_index = made.last_log_id.map(|log_id| log_id.index);
+    let identity = &restored.identity;
+    let last_log_index = restored.last_log_id.map(|log_id| log_id.index);
     if global.json() {
         terminal.json(&RestoredJson {
             data_dir: data_dir.display().to_string(),

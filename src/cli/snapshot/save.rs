@@ -1,19 +1,20 @@
-//! `snapshot save`: pulls a snapshot from a member, piece by piece, and verifies all of it.
+//! `snapshot save`: downloads a snapshot from a member in chunks, and verifies all of it.
 //!
-//! The pieces are collected in `FILE.ID.part`, which is renamed when it is complete, verified and on the
-//! disk. The first attempt is a stream. After an interruption the node writes a file. Each run asks for
-//! every write acknowledged so far, so it resumes a download only if that file is still current.
+//! The chunks are staged in `FILE.ID.part`, which is renamed when it is complete, verified and
+//! synced. The first attempt streams the snapshot from the node's database. After an interruption,
+//! the node writes a snapshot file instead. Each run requires every write acknowledged so far, so
+//! it resumes a download only if that file is still current.
 
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::file::{hex, tell, verified};
+use super::file::{hex, print_summary, verified};
 use super::stream;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
-use crate::cli::output::{Output, open_collected};
+use crate::cli::output::{Output, open_staged};
 use crate::cli::terminal::{Progress, Terminal};
 use crate::client::{Client, SnapshotInfo, SnapshotOpened};
 use crate::node::save_from_data_dir;
@@ -21,10 +22,10 @@ use crate::storage::SnapshotFile;
 use crate::storage::writeback;
 
 const SUFFIX: &str = ".part";
-/// The pause before asking again for a snapshot that is being written.
-const WRITING_PAUSE: Duration = Duration::from_millis(100);
-/// Tries in a row at one piece that arrives damaged.
-const DAMAGED_MAX: u32 = 3;
+/// The interval at which a snapshot that the node is still writing is polled.
+const WRITING_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum number of consecutive attempts at a chunk that arrives corrupt.
+const CORRUPT_ATTEMPTS_MAX: u32 = 3;
 
 /// Returns the verified snapshot of a running cluster, under its temporary name.
 pub(super) async fn download(
@@ -32,9 +33,9 @@ pub(super) async fn download(
     output: &Output,
     terminal: &Terminal,
 ) -> Result<SnapshotFile, CommandError> {
-    let client = global.client_for_one()?.connect().await?;
-    let begun = begun(output)?;
-    if begun.is_none()
+    let client = global.one_shot_client()?.connect().await?;
+    let interrupted_save = interrupted_save(output)?;
+    if interrupted_save.is_none()
         && let Some(head) = stream::open(&client).await?
     {
         let part = part_of(output, &head.id);
@@ -49,12 +50,12 @@ pub(super) async fn download(
     }
     let info = open(&client).await?;
     let part = part_of(output, &info.digest);
-    if let Some((_, other)) = begun.filter(|(digest, _)| *digest != info.digest) {
+    if let Some((_, other)) = interrupted_save.filter(|(digest, _)| *digest != info.digest) {
         remove(&other)?;
     }
     receive(&client, &info, &part).await?;
     let file = verified(&part).inspect_err(|_| {
-        // Of no use; one that stays is begun anew, for it is complete and wrong.
+        // The file is complete but corrupt, so the next run must download it from the start.
         let _ = fs::remove_file(&part);
     })?;
     if file.digest() != info.digest {
@@ -66,25 +67,25 @@ pub(super) async fn download(
     Ok(file)
 }
 
-/// Puts the verified file in its place, and says what it is unless it went to a stream, which may be
-/// where that would be said.
-pub(super) fn place(
+/// Moves the verified file to its destination and prints its metadata. Nothing is printed for a
+/// stream, which may be standard output.
+pub(super) fn publish(
     global: &Global,
     output: &Output,
     file: &SnapshotFile,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    output.place(file.path())?;
-    if output.is_stream() { Ok(()) } else { tell(global, file, output.path(), terminal) }
+    output.publish(file.path())?;
+    if output.is_stream() { Ok(()) } else { print_summary(global, file, output.path(), terminal) }
 }
 
-/// Returns a snapshot of what a stopped node holds, under its temporary name.
+/// Returns a snapshot of a stopped node's data, under its temporary name.
 pub(super) async fn from_data_dir(
     data_dir: &Path,
     output: &Output,
     terminal: &Terminal,
 ) -> Result<SnapshotFile, CommandError> {
-    let complete = output.collected(SUFFIX);
+    let complete = output.staging_path(SUFFIX);
     let saved = save_from_data_dir(data_dir, &complete).await?;
     terminal.warn(&format!(
         "this snapshot has one node's data, including {} unapplied log entries; writes that \
@@ -122,38 +123,38 @@ async fn open(client: &Client) -> Result<SnapshotInfo, CommandError> {
             SnapshotOpened::Writing { least_index } => {
                 call = snapshot.open().holding(least_index);
                 progress.set(0);
-                tokio::time::sleep(WRITING_PAUSE).await;
+                tokio::time::sleep(WRITING_POLL_INTERVAL).await;
             }
         }
     }
 }
 
-/// Receives what `part` lacks.
+/// Downloads the bytes that `part` still lacks.
 async fn receive(client: &Client, info: &SnapshotInfo, part: &Path) -> Result<(), CommandError> {
     let failed = |source| CommandError::File { path: part.to_owned(), source };
-    let mut file = open_collected(part).map_err(failed)?;
+    let mut file = open_staged(part).map_err(failed)?;
     let mut offset_bytes = file.metadata().map_err(failed)?.len();
     if offset_bytes > info.size_bytes {
         file.set_len(0).map_err(failed)?;
         offset_bytes = 0;
     }
     let mut progress = Progress::start("bytes received", Some(info.size_bytes));
-    let mut damaged = 0;
+    let mut corrupt = 0;
     while offset_bytes < info.size_bytes {
-        let piece = client.snapshot().read(info.digest, offset_bytes).await?;
-        let fits = offset_bytes.saturating_add(piece.bytes.len() as u64) <= info.size_bytes;
-        if piece.bytes.is_empty() || !fits || crc32fast::hash(&piece.bytes) != piece.checksum {
-            damaged += 1;
-            if damaged == DAMAGED_MAX {
+        let chunk = client.snapshot().read(info.digest, offset_bytes).await?;
+        let fits = offset_bytes.saturating_add(chunk.bytes.len() as u64) <= info.size_bytes;
+        if chunk.bytes.is_empty() || !fits || crc32fast::hash(&chunk.bytes) != chunk.checksum {
+            corrupt += 1;
+            if corrupt == CORRUPT_ATTEMPTS_MAX {
                 let reason = format!("the chunk at byte {offset_bytes} is corrupt; save again");
                 return Err(CommandError::Snapshot(reason));
             }
             continue;
         }
-        damaged = 0;
-        file.write_all(&piece.bytes).map_err(failed)?;
-        writeback::after_append(&file, offset_bytes, piece.bytes.len());
-        offset_bytes += piece.bytes.len() as u64;
+        corrupt = 0;
+        file.write_all(&chunk.bytes).map_err(failed)?;
+        writeback::after_append(&file, offset_bytes, chunk.bytes.len());
+        offset_bytes += chunk.bytes.len() as u64;
         progress.set(offset_bytes);
     }
     progress.finish();
@@ -165,11 +166,11 @@ pub(super) fn remove(path: &Path) -> Result<(), CommandError> {
 }
 
 fn part_of(output: &Output, digest: &[u8; 32]) -> PathBuf {
-    output.collected(&format!(".{}{SUFFIX}", hex(digest)))
+    output.staging_path(&format!(".{}{SUFFIX}", hex(digest)))
 }
 
-/// A save to the same place that was cut: its digest and its file.
-fn begun(output: &Output) -> Result<Option<([u8; 32], PathBuf)>, CommandError> {
+/// Finds an interrupted save to the same destination, and returns its digest and its partial file.
+fn interrupted_save(output: &Output) -> Result<Option<([u8; 32], PathBuf)>, CommandError> {
     let directory = output.directory();
     let failed = |source| CommandError::File { path: directory.clone(), source };
     let Some(stem) = output.path().file_name().and_then(|name| name.to_str()) else {
@@ -198,15 +199,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_save_that_was_cut_is_found_by_its_name() {
+    fn an_interrupted_save_is_found_by_its_file_name() {
         let directory = tempfile::tempdir().unwrap();
         let output = |name| Output::new(&directory.path().join(name), false).unwrap();
         let backup = output("backup.snap");
-        assert!(begun(&backup).unwrap().is_none());
+        assert!(interrupted_save(&backup).unwrap().is_none());
         let part = part_of(&backup, &[0xab; 32]);
         fs::write(&part, b"some").unwrap();
         fs::write(directory.path().join("backup.snap.0g.part"), b"other").unwrap();
-        assert_eq!(begun(&backup).unwrap(), Some(([0xab; 32], part)));
-        assert!(begun(&output("other.snap")).unwrap().is_none());
+        assert_eq!(interrupted_save(&backup).unwrap(), Some(([0xab; 32], part)));
+        assert!(interrupted_save(&output("other.snap")).unwrap().is_none());
     }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use tokio::sync::mpsc;
 
 use crate::cli::failure::CommandError;
-use crate::cli::output::open_collected;
+use crate::cli::output::open_staged;
 use crate::cli::terminal::Progress;
 use crate::client::Client;
 use crate::runtime::start_blocking;
@@ -16,11 +16,11 @@ use crate::storage::{SnapshotFile, writeback};
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamRead};
 
-/// Pieces that wait to be written.
+/// The maximum number of pieces that wait to be written.
 const QUEUED_PIECES: usize = 4;
 const WRITE_BYTES: usize = 1 << 20;
 
-/// Returns none if the cluster offers no stream.
+/// Opens a snapshot stream. Returns `None` if the cluster does not support streams.
 pub(super) async fn open(client: &Client) -> Result<Option<StreamHead>, CommandError> {
     match client.cluster().status().await {
         Ok(status) if status.written_format >= COMMAND_FORMAT_4 => {
@@ -66,14 +66,14 @@ pub(super) async fn save(
     let failed = |source| CommandError::File { path: path.to_owned(), source };
     let (output, digest) = written.map_err(failed)?;
     let file = SnapshotFile::open(path)?;
-    // The disk is still writing meanwhile.
+    // Verify before the sync, so that verification overlaps with writeback.
     file.verify_written(digest)?;
     output.sync_all().map_err(failed)?;
     Ok(file)
 }
 
 fn write(bytes: &mut impl Read, path: &Path) -> io::Result<File> {
-    let (mut file, mut buffer, mut offset) = (open_collected(path)?, vec![0; WRITE_BYTES], 0);
+    let (mut file, mut buffer, mut offset) = (open_staged(path)?, vec![0; WRITE_BYTES], 0);
     while let length @ 1.. = bytes.read(&mut buffer)? {
         file.write_all(&buffer[..length])?;
         writeback::after_append(&file, offset, length);

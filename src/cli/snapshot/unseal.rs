@@ -1,4 +1,4 @@
-//! `snapshot unseal`: makes a snapshot file of a backup that a node has sealed.
+//! `snapshot unseal`: decrypts a sealed backup into a snapshot file.
 
 use std::env::temp_dir;
 use std::fs;
@@ -6,16 +6,16 @@ use std::io::BufReader;
 use std::path::Path;
 
 use super::file::verified;
-use super::save::place;
+use super::save::publish;
 use crate::auth::ClusterKey;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
-use crate::cli::output::{Output, open_collected};
+use crate::cli::output::{Output, open_staged};
 use crate::cli::seekable::open_seekable;
 use crate::cli::terminal::Terminal;
 use crate::storage::SnapshotFile;
 
-/// Opens `sealed`. The output appears when it is complete and verified.
+/// Decrypts `sealed`. The output appears when it is complete and verified.
 pub(super) fn run(
     global: &Global,
     sealed: &Path,
@@ -24,19 +24,19 @@ pub(super) fn run(
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
     let key = ClusterKey::load(cluster_key)?;
-    let partial = output.collected(".unsealed.part");
-    // What an earlier try left is of no use.
+    let partial = output.staging_path(".unsealed.part");
+    // Remove the partial output of an earlier attempt.
     let _ = fs::remove_file(&partial);
     let file = unseal(&key, sealed, &partial).inspect_err(|_| {
         let _ = fs::remove_file(&partial);
     })?;
-    place(global, output, &file, terminal)
+    publish(global, output, &file, terminal)
 }
 
 fn unseal(key: &ClusterKey, sealed: &Path, partial: &Path) -> Result<SnapshotFile, CommandError> {
     let failed = |path: &Path, source| CommandError::File { path: path.to_owned(), source };
     let from = open_seekable(sealed, &temp_dir()).map_err(|source| failed(sealed, source))?;
-    let to = open_collected(partial).map_err(|source| failed(partial, source))?;
+    let to = open_staged(partial).map_err(|source| failed(partial, source))?;
     let opened = key.open_file(BufReader::new(from), &to);
     opened.map_err(|error| CommandError::Snapshot(format!("{}: {error}", sealed.display())))?;
     to.sync_all().map_err(|source| failed(partial, source))?;

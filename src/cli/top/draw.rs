@@ -1,4 +1,4 @@
-//! Drawing a picture of the cluster. Pure but for the frame.
+//! Renders the screen of `top`. It only writes to the frame.
 
 use indicatif::{BinaryBytes, HumanCount};
 use ratatui::Frame;
@@ -7,7 +7,7 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Line;
 use ratatui::widgets::{Block, Row, Sparkline, Table};
 
-use super::picture::{NodePicture, Picture};
+use super::view::{ClusterView, NodeView};
 use crate::cli::escape::columns;
 use crate::json::{member_role, node_role};
 use crate::types::{Distrust, RateSample};
@@ -17,45 +17,49 @@ const COLUMNS: [&str; 11] = [
     "name", "role", "term", "revision", "lag", "db size", "used", "writes/s", "reads/s", "p99 ms",
     "sync ms",
 ];
-/// The columns that a narrow terminal goes without, in that order. No number is ever cut.
-const DISPENSABLE: [&str; 9] =
+/// The columns that are dropped on a narrow terminal, in this order. A number is never truncated.
+const OPTIONAL_COLUMNS: [&str; 9] =
     ["term", "sync ms", "revision", "db size", "p99 ms", "reads/s", "writes/s", "used", "lag"];
-/// Longer names lose their middle unless everything fits: those of a cluster differ at an end.
+/// If the table does not fit, longer names are shortened in the middle, because the names in a
+/// cluster differ at one end.
 const NAME_CHARS_MAX: usize = 17;
 
-const TROUBLE: Style = Style::new().fg(Color::Red).add_modifier(Modifier::BOLD);
+const ALERT: Style = Style::new().fg(Color::Red).add_modifier(Modifier::BOLD);
 
-/// Draws the cluster: whether it can lose a node, what needs attention, every node, and the last hour.
-pub(super) fn draw(frame: &mut Frame<'_>, picture: &Picture) {
-    let troubles = troubles(picture, usize::from(frame.area().width));
+/// Draws the fault tolerance, the alerts, the table of nodes, and the request rate of the last
+/// hour.
+pub(super) fn draw(frame: &mut Frame<'_>, view: &ClusterView) {
+    let alerts = alerts(view, usize::from(frame.area().width));
     let [head, alarms, nodes, requests, foot] = Layout::vertical([
         Constraint::Length(1),
-        length(troubles.len()),
-        length(picture.nodes.len() + 3),
+        length(alerts.len()),
+        length(view.nodes.len() + 3),
         Constraint::Fill(1),
         Constraint::Length(1),
     ])
     .areas(frame.area());
-    frame.render_widget(quorum(picture), head);
-    frame.render_widget(ratatui::text::Text::from(troubles).style(TROUBLE), alarms);
-    draw_nodes(frame, picture, nodes);
-    draw_requests(frame, picture, requests);
+    frame.render_widget(quorum(view), head);
+    frame.render_widget(ratatui::text::Text::from(alerts).style(ALERT), alarms);
+    draw_nodes(frame, view, nodes);
+    draw_requests(frame, view, requests);
     frame.render_widget(Line::from("q: quit").style(Modifier::DIM), foot);
 }
 
-fn quorum(picture: &Picture) -> Line<'static> {
-    let quorum = picture.quorum();
-    let said = format!("{} of {} voters reachable", quorum.alive, quorum.voters);
-    match quorum.may_fail() {
-        None => Line::from(format!("{said}: NO QUORUM, writes fail")).style(TROUBLE),
-        Some(0) => Line::from(format!("{said}: fault tolerance 0")).style(Color::Yellow),
-        Some(count) => Line::from(format!("{said}: fault tolerance {count}")).style(Color::Green),
+fn quorum(view: &ClusterView) -> Line<'static> {
+    let quorum = view.quorum();
+    let summary = format!("{} of {} voters reachable", quorum.reachable, quorum.voters);
+    match quorum.fault_tolerance() {
+        None => Line::from(format!("{summary}: NO QUORUM, writes fail")).style(ALERT),
+        Some(0) => Line::from(format!("{summary}: fault tolerance 0")).style(Color::Yellow),
+        Some(count) => {
+            Line::from(format!("{summary}: fault tolerance {count}")).style(Color::Green)
+        }
     }
 }
 
-/// What an operator must act on, a line for each.
-fn troubles(picture: &Picture, width: usize) -> Vec<Line<'static>> {
-    let of_node = |node: &NodePicture| {
+/// Returns the conditions that need an operator, wrapped to `width`.
+fn alerts(view: &ClusterView, width: usize) -> Vec<Line<'static>> {
+    let of_node = |node: &NodeView| {
         let name = node.member.name.clone();
         let Some(status) = &node.status else { return vec![format!("{name} is unreachable")] };
         let full =
@@ -64,16 +68,16 @@ fn troubles(picture: &Picture, width: usize) -> Vec<Line<'static>> {
         let untrusted = untrusted.map(|why| format!("{name} is untrusted: {why}"));
         full.into_iter().chain(untrusted).collect()
     };
-    let nodes = picture.nodes.iter().flat_map(of_node);
-    let troubles = picture.trouble.iter().cloned().chain(nodes);
-    troubles.flat_map(|trouble| wrapped(&trouble, width)).map(Line::from).collect()
+    let nodes = view.nodes.iter().flat_map(of_node);
+    let alerts = view.error.iter().cloned().chain(nodes);
+    alerts.flat_map(|error| wrapped(&error, width)).map(Line::from).collect()
 }
 
-fn draw_nodes(frame: &mut Frame<'_>, picture: &Picture, area: Rect) {
-    let applied = picture.nodes.iter().filter_map(|node| node.status.as_ref());
+fn draw_nodes(frame: &mut Frame<'_>, view: &ClusterView, area: Rect) {
+    let applied = view.nodes.iter().filter_map(|node| node.status.as_ref());
     let newest = applied.map(|status| status.applied_index).max().unwrap_or(0);
     let mut rows = vec![COLUMNS.map(str::to_owned).to_vec()];
-    rows.extend(picture.nodes.iter().map(|node| row(node, newest)));
+    rows.extend(view.nodes.iter().map(|node| row(node, newest)));
     let widths = fit(&mut rows, usize::from(area.width.saturating_sub(2)));
     let mut rows = rows.into_iter().map(|cells| match cells.last() {
         Some(last) if last.is_empty() => Row::new(cells).style(Modifier::DIM),
@@ -90,8 +94,8 @@ fn length(cells: usize) -> Constraint {
     Constraint::Length(u16::try_from(cells).unwrap_or(u16::MAX))
 }
 
-/// Shortens names and removes columns until the rows fit, the header first among them. Returns the
-/// widths of the columns that are left.
+/// Shortens names and removes columns until the rows fit. The first row is the header. Returns the
+/// widths of the remaining columns.
 fn fit(rows: &mut [Vec<String>], width: usize) -> Vec<usize> {
     let widths = |rows: &[Vec<String>]| -> Vec<usize> {
         let widest = |at: usize| rows.iter().map(|row| columns(&row[at])).max().unwrap_or(0);
@@ -109,7 +113,7 @@ fn fit(rows: &mut [Vec<String>], width: usize) -> Vec<usize> {
             }
         }
     }
-    for name in DISPENSABLE {
+    for name in OPTIONAL_COLUMNS {
         if let Some(at) = rows[0].iter().position(|it| it == name).filter(|_| !fits(rows)) {
             for row in rows.iter_mut() {
                 row.remove(at);
@@ -119,7 +123,7 @@ fn fit(rows: &mut [Vec<String>], width: usize) -> Vec<usize> {
     widths(rows)
 }
 
-/// Breaks a text into lines between its words.
+/// Wraps a text at spaces.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split(' ') {
@@ -131,7 +135,7 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-fn row(node: &NodePicture, newest: u64) -> Vec<String> {
+fn row(node: &NodeView, newest: u64) -> Vec<String> {
     let name = node.member.name.clone();
     let Some(status) = &node.status else {
         let mut cells = vec![name, member_role(node.member.role).to_owned()];
@@ -141,7 +145,7 @@ fn row(node: &NodePicture, newest: u64) -> Vec<String> {
     let space = status.space;
     let used = space.used_bytes.saturating_mul(100).checked_div(space.limit_bytes);
     let last = node.rates.last().copied().unwrap_or_default();
-    let a_second = |count: u64| HumanCount(count * 1_000 / last.length_ms.max(1)).to_string();
+    let per_second = |count: u64| HumanCount(count * 1_000 / last.length_ms.max(1)).to_string();
     vec![
         name,
         node_role(status.role).to_owned(),
@@ -150,8 +154,8 @@ fn row(node: &NodePicture, newest: u64) -> Vec<String> {
         newest.saturating_sub(status.applied_index).to_string(),
         BinaryBytes(status.db_size_bytes).to_string(),
         used.map_or_else(|| "-".to_owned(), |used| format!("{used}%")),
-        a_second(last.writes),
-        a_second(last.reads),
+        per_second(last.writes),
+        per_second(last.reads),
         milliseconds(slowest(&last)),
         milliseconds(last.sync_p99_us),
     ]
@@ -165,8 +169,8 @@ fn milliseconds(micros: u32) -> String {
     if micros == 0 { "-".to_owned() } else { format!("{:.1}", f64::from(micros) / 1_000.0) }
 }
 
-fn draw_requests(frame: &mut Frame<'_>, picture: &Picture, area: Rect) {
-    let requests = picture.requests();
+fn draw_requests(frame: &mut Frame<'_>, view: &ClusterView, area: Rect) {
+    let requests = view.requests();
     let title = format!(" requests per second, last hour; now {} ", requests.first().unwrap_or(&0));
     let chart = Sparkline::default()
         .data(&requests)
@@ -183,7 +187,7 @@ mod tests {
     use super::*;
     use crate::types::{ClusterId, Member, MemberRole, NodeRole, NodeStatus, SpaceUse};
 
-    fn node(id: u64, name: &str, role: Option<NodeRole>) -> NodePicture {
+    fn node(id: u64, name: &str, role: Option<NodeRole>) -> NodeView {
         let member = Member {
             id,
             name: name.to_owned(),
@@ -219,30 +223,30 @@ mod tests {
             write_p99_us: 1_500,
             ..RateSample::default()
         };
-        NodePicture { member, status, rates: vec![sample] }
+        NodeView { member, status, rates: vec![sample] }
     }
 
     /// The screen as text, with one space between words.
-    fn drawn(picture: &Picture) -> String {
-        let mut terminal = Terminal::new(TestBackend::new(80, 24)).expect("a screen of memory");
-        terminal.draw(|frame| draw(frame, picture)).expect("drawn");
+    fn drawn(view: &ClusterView) -> String {
+        let mut terminal = Terminal::new(TestBackend::new(80, 24)).expect("an in-memory terminal");
+        terminal.draw(|frame| draw(frame, view)).expect("drawn");
         let text = terminal.backend().to_string();
         text.split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
     #[test]
-    fn long_names_and_large_numbers_are_right_in_80_columns() {
+    fn long_names_and_large_numbers_fit_in_80_columns() {
         let large = |id| {
             let name = format!("control-plane-eu-central-1-{id}");
             let mut node = node(id, &name, Some(NodeRole::Follower));
-            let status = node.status.as_mut().expect("it answers");
+            let status = node.status.as_mut().expect("the node responds");
             (status.term, status.revision) = (123_456, 98_765_432_101);
             (status.applied_index, status.db_size_bytes) = (id * 1_234_567, 123 << 30);
             (node.rates[0].writes, node.rates[0].reads) = (30 * 123_456, 30 * 1_234_567);
             node
         };
-        let trouble = "a long reason ".repeat(8) + "and its advice";
-        let text = drawn(&Picture { nodes: vec![large(1), large(3)], trouble: Some(trouble) });
+        let error = "a long reason ".repeat(8) + "and its advice";
+        let text = drawn(&ClusterView { nodes: vec![large(1), large(3)], error: Some(error) });
         for expected in [
             "name role lag db size used writes/s reads/s p99 ms",
             "control-…tral-1-1 follower 2469134 123.00 GiB 25% 123,456 1,234,567 1.5",
@@ -260,7 +264,7 @@ mod tests {
             node(2, "b", Some(NodeRole::Follower)),
             node(3, "c", None),
         ];
-        let text = drawn(&Picture { nodes: nodes.clone(), trouble: None });
+        let text = drawn(&ClusterView { nodes: nodes.clone(), error: None });
         for expected in [
             "2 of 3 voters reachable: fault tolerance 0",
             "c is unreachable",
@@ -270,7 +274,7 @@ mod tests {
         ] {
             assert!(text.contains(expected), "{expected:?} is not in\n{text}");
         }
-        let alone = Picture { nodes: nodes[1..].to_vec(), trouble: Some("no answer".to_owned()) };
+        let alone = ClusterView { nodes: nodes[1..].to_vec(), error: Some("no answer".to_owned()) };
         let text = drawn(&alone);
         assert!(text.contains("NO QUORUM") && text.contains("no answer"), "{text}");
     }

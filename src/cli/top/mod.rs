@@ -1,7 +1,7 @@
-//! `top`: how the cluster is, on the whole terminal, until somebody presses `q`.
+//! `top`: a full-screen view of the cluster that refreshes until the user presses `q`.
 
 mod draw;
-mod picture;
+mod view;
 
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
@@ -12,32 +12,33 @@ use tokio::time::sleep;
 
 use super::failure::CommandError;
 use super::global::Global;
-use picture::{Picture, Watcher};
+use view::{ClusterView, Poller};
 
-/// The pause between two questions.
-const ASK_EVERY: Duration = Duration::from_secs(2);
-/// Keys that may wait.
+/// The interval between two polls.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The maximum number of queued input events.
 const KEYS_MAX: usize = 16;
 
-/// What somebody did at the terminal.
+/// An input event from the terminal.
 enum Input {
     Quit,
-    /// The size changed.
+    /// The terminal was resized.
     Redraw,
 }
 
-/// Shows the cluster until it is told to end.
+/// Shows the cluster until the user quits.
 pub(super) async fn run(global: &Global) -> Result<(), CommandError> {
     if !io::stdout().is_terminal() {
         let reason = "top requires a terminal; use 'chainfire status' instead";
         return Err(CommandError::Usage(reason.to_owned()));
     }
-    let mut watcher = Watcher::connect(global).await?;
-    // The first answer comes before the screen is taken: an error is then a line like any other.
-    let mut shown = watcher.look().await?;
+    let mut poller = Poller::connect(global).await?;
+    // Poll once before switching to the full screen, so that an error is printed as an ordinary
+    // line.
+    let mut shown = poller.poll().await?;
     let mut screen = ratatui::try_init()?;
     let mut inputs = read_inputs();
-    let ended = loop {
+    let outcome = loop {
         if let Err(error) = screen.draw(|frame| draw::draw(frame, &shown)) {
             break Err(error.into());
         }
@@ -46,22 +47,22 @@ pub(super) async fn run(global: &Global) -> Result<(), CommandError> {
                 Some(Input::Redraw) => {}
                 Some(Input::Quit) | None => break Ok(()),
             },
-            next = next(&mut watcher) => shown = match next {
+            next = next(&mut poller) => shown = match next {
                 Ok(next) => next,
-                Err(error) => Picture { trouble: Some(error.explained(&global.rejections).line()), ..shown },
+                Err(error) => ClusterView { error: Some(error.explained(&global.rejections).line()), ..shown },
             },
         }
     };
     ratatui::try_restore()?;
-    ended
+    outcome
 }
 
-async fn next(watcher: &mut Watcher<'_>) -> Result<Picture, CommandError> {
-    sleep(ASK_EVERY).await;
-    watcher.look().await
+async fn next(poller: &mut Poller<'_>) -> Result<ClusterView, CommandError> {
+    sleep(POLL_INTERVAL).await;
+    poller.poll().await
 }
 
-/// Reads keys on a thread of its own: there is no other way to wait for them. It ends with the process.
+/// Reads input on a dedicated thread, because the call blocks. The thread ends with the process.
 #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
 fn read_inputs() -> mpsc::Receiver<Input> {
     let (send, receive) = mpsc::channel(KEYS_MAX);

@@ -59,7 +59,7 @@ impl From<ConsulEntry> for ImportedPair {
     }
 }
 
-/// Takes a pair and the line on which it ends. Returns whether to go on.
+/// Receives a pair and the line on which it ends. Returns whether to continue.
 type Sink<'a> = &'a mut dyn FnMut(u64, ImportedPair) -> bool;
 
 impl Document {
@@ -77,7 +77,7 @@ impl Document {
         }
     }
 
-    /// Passes each pair to `sink`. The error has its line.
+    /// Passes each pair to `sink`. An error consists of the line number and the reason.
     pub(in crate::cli) fn read(
         self,
         input: impl BufRead,
@@ -85,7 +85,7 @@ impl Document {
     ) -> Result<(), (u64, String)> {
         let position = Position::default();
         let mut json =
-            serde_json::Deserializer::from_reader(Counted { input, position: &position });
+            serde_json::Deserializer::from_reader(CountingReader { input, position: &position });
         let read = match self {
             Self::Consul => Pairs::<ConsulEntry> { sink, position: &position, entry: PhantomData }
                 .deserialize(&mut json),
@@ -93,7 +93,7 @@ impl Document {
         };
         let is_complete = read.is_ok();
         read.and_then(|()| json.end()).map_err(|error| {
-            // It may quote the input.
+            // The message may quote the input.
             let text = error.to_string().replace(char::is_control, " ");
             let what = text.split(" at line ").next().unwrap_or(&text);
             let is_other_format = self == Self::Consul && what.starts_with("unknown field");
@@ -112,7 +112,7 @@ impl Document {
 #[derive(Default)]
 struct Position {
     line_feeds: Cell<u64>,
-    /// Read since the end of the last pair.
+    /// The bytes read since the end of the last pair.
     bytes: Cell<usize>,
 }
 
@@ -123,12 +123,12 @@ impl Position {
 }
 
 /// Counts lines, and bounds the size of one pair.
-struct Counted<'a, R> {
+struct CountingReader<'a, R> {
     input: R,
     position: &'a Position,
 }
 
-impl<R: Read> Read for Counted<'_, R> {
+impl<R: Read> Read for CountingReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (read, Position { line_feeds, bytes }) = (self.input.read(buffer)?, self.position);
         line_feeds

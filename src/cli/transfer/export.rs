@@ -1,4 +1,4 @@
-//! `export`.
+//! `export`: writes keys and values as JSON lines.
 
 use std::ffi::OsString;
 use std::fs;
@@ -11,11 +11,11 @@ use super::line::{ExportedPair, check_size};
 use crate::cli::bytes::from_argument;
 use crate::cli::failure::CommandError;
 use crate::cli::global::Global;
-use crate::cli::output::{Output, open_collected};
+use crate::cli::output::{Output, open_staged};
 use crate::cli::terminal::{Progress, Terminal};
 use crate::client::Pages;
 
-/// `export`.
+/// The arguments of `export`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct ExportArguments {
     /// The output file, created once it is complete [default: standard output]
@@ -54,25 +54,26 @@ pub(in crate::cli) async fn run(
     }
 }
 
-/// Writes beside the file, and puts it in place when it is complete and on the disk.
+/// Writes to a staging file, and moves it to the destination once it is complete and synced.
 async fn export_to(pages: Pages, output: &Output, terminal: &Terminal) -> Result<(), CommandError> {
-    let partial = output.collected(".partial");
+    let partial = output.staging_path(".partial");
     let failed = |source| CommandError::File { path: output.path().to_owned(), source };
-    let file = open_collected(&partial).map_err(failed)?;
-    // Of an export that was cut off.
+    let file = open_staged(&partial).map_err(failed)?;
+    // Discard the contents of an interrupted export.
     file.set_len(0).map_err(failed)?;
     let exported = match file.try_clone() {
         Ok(handle) => export(pages, BufWriter::new(handle), terminal).await,
         Err(source) => Err(failed(source)),
     };
-    let placed = exported
+    let published = exported
         .and_then(|()| file.sync_all().map_err(failed))
-        .and_then(|()| output.place(&partial));
-    if placed.is_err() {
-        // What failed is told already; a file that stays behind is named so that it is known.
+        .and_then(|()| output.publish(&partial));
+    if published.is_err() {
+        // The first error is returned. If the file cannot be removed, its name shows that it is
+        // partial.
         let _ = fs::remove_file(&partial);
     }
-    placed
+    published
 }
 
 async fn export(

@@ -1,8 +1,8 @@
-//! `import`.
+//! `import`: writes the keys and values of an export file.
 //!
-//! Many writes are in flight at one time. Two lines with one key are never in flight together:
-//! the later one waits, so that the last line wins as it would one by one. The first error stops
-//! the import once everything in flight is answered; what was acknowledged is counted.
+//! Many writes are in flight at once, but never two with the same key. The later line waits, so the
+//! last line wins, as in a sequential import. The first error stops the import once all writes in
+//! flight have completed, and the acknowledged ones are counted.
 //!
 //! A regular file is read twice, so that an invalid or oversized pair is found before the first write.
 
@@ -26,18 +26,18 @@ use crate::cli::terminal::{Progress, Terminal};
 use crate::client::{Client, Error};
 use crate::types::limits::REQUEST_BYTES_MAX;
 
-/// Lines read ahead of the writes.
+/// The number of lines that are read ahead of the writes.
 const LINES_AHEAD: usize = 256;
 
 /// How many bytes other than white space identify the format: a byte order mark and `{"header"`.
 const FORMAT_BYTES: usize = 12;
-/// How far they are looked for.
+/// The maximum number of bytes that are read to find them.
 const START_BYTES_MAX: usize = 4_096;
 
-/// A pair and the line it stands on.
+/// A pair and its line number.
 type Numbered = (u64, ImportedPair);
 
-/// `import`.
+/// The arguments of `import`.
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct ImportArguments {
     /// The input file: the output of 'chainfire export', 'consul kv export' or 'etcdctl get -w json'
@@ -63,7 +63,7 @@ pub(in crate::cli) async fn run(
         return super::etcd::run(global, arguments.etcd, terminal).await;
     }
     let name = arguments.file.clone().filter(|path| path != "-");
-    // The input first: a wrong path needs no cluster to be found out.
+    // Open the input first, so that a wrong path is reported without a connection to the cluster.
     let input = Input::open(arguments.file)?;
     let named = |error| match (&name, error) {
         (Some(path), error @ CommandError::Line { .. }) => {
@@ -105,7 +105,7 @@ pub(in crate::cli) async fn run(
     Ok(terminal.flush()?)
 }
 
-/// Where lines come from.
+/// The input file or standard input.
 struct Input {
     /// None for standard input.
     path: Option<PathBuf>,
@@ -122,7 +122,8 @@ impl Input {
         Ok(Self { file: file.map_err(|source| failed(path.clone(), source))?, path })
     }
 
-    /// Reads a regular file to its end, and goes back to where it was. A pipe can be read only once.
+    /// Validates a regular file to its end, and seeks back. A pipe is skipped, because it can be
+    /// read only once.
     async fn check(&self) -> Result<(), CommandError> {
         let failed = |source| failed(self.path.clone(), source);
         let mut file = &self.file;
@@ -143,11 +144,11 @@ impl Input {
     #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     fn pairs(self) -> mpsc::Receiver<Result<Numbered, CommandError>> {
         let (sender, pairs) = mpsc::channel(LINES_AHEAD);
-        // A thread of its own, because standard input may stay silent for ever; it ends when nobody
-        // takes its lines, or with the process.
+        // A dedicated thread, because a read of standard input may block indefinitely. It ends when
+        // the receiver is dropped, or with the process.
         std::thread::spawn(move || {
             if let Err(source) = read(self.file, &sender) {
-                // When nobody listens any more, an earlier error was reported.
+                // If the receiver is gone, an earlier error was reported.
                 let _ = sender.blocking_send(Err(failed(self.path, source)));
             }
         });
@@ -163,7 +164,7 @@ fn failed(path: Option<PathBuf>, source: io::Error) -> CommandError {
 }
 
 fn read(mut input: impl Read, to: &mpsc::Sender<Result<Numbered, CommandError>>) -> io::Result<()> {
-    // No more is awaited than tells the formats apart: a pipe may deliver a line at a time.
+    // Read only enough to identify the format, because a pipe may deliver one line at a time.
     let mut start = Vec::new();
     let significant = |start: &[u8]| start.iter().filter(|it| !it.is_ascii_whitespace()).count();
     while start.len() < START_BYTES_MAX && significant(&start) < FORMAT_BYTES {
@@ -176,7 +177,7 @@ fn read(mut input: impl Read, to: &mpsc::Sender<Result<Numbered, CommandError>>)
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'[' | b'{', 0, ..] | [0, b'[' | b'{', ..]
     ) {
         let reason = "the input is UTF-16; convert it with: iconv -f UTF-16 -t UTF-8".to_owned();
-        // When nobody listens any more, an earlier error was reported.
+        // If the receiver is gone, an earlier error was reported.
         let _ = to.blocking_send(Err(CommandError::Line { line: 1, reason }));
         return Ok(());
     }
@@ -185,7 +186,7 @@ fn read(mut input: impl Read, to: &mpsc::Sender<Result<Numbered, CommandError>>)
     let Some(document) = Document::of(start) else { return read_lines(input, to) };
     let read = document.read(input, &mut |line, pair| to.blocking_send(Ok((line, pair))).is_ok());
     if let Err((line, reason)) = read {
-        // When nobody listens any more, an earlier error was told.
+        // If the receiver is gone, an earlier error was reported.
         let _ = to.blocking_send(Err(CommandError::Line { line, reason }));
     }
     Ok(())
@@ -207,12 +208,12 @@ fn read_lines(
             )),
             _ => parse(&bytes),
         };
-        let (message, go_on) = match parsed {
+        let (message, continues) = match parsed {
             Ok(None) => continue,
             Ok(Some(pair)) => (Ok((line, pair)), true),
             Err(reason) => (Err(CommandError::Line { line, reason }), false),
         };
-        if to.blocking_send(message).is_err() || !go_on {
+        if to.blocking_send(message).is_err() || !continues {
             break;
         }
     }
@@ -300,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_counted_with_the_blank_ones_and_end_at_the_first_that_is_wrong() {
+    fn line_numbers_include_blank_lines_and_reading_stops_at_the_first_error() {
         let pair = "{\"key\":\"aw==\",\"value\":\"\"}";
         let read = lines_of(format!("{pair}\n\n{pair}\nnonsense\n{pair}").as_bytes());
         assert_eq!(read[..2], [Ok(1), Ok(3)]);

@@ -6,8 +6,8 @@ use crate::json::Base64;
 use crate::types::KeyValue;
 use crate::types::limits::{KEY_BYTES_MAX, REQUEST_BYTES_MAX};
 
-/// The longest line that can hold a pair, in bytes: base64 makes four of three, and there is room
-/// for numbers and spaces.
+/// The maximum length of a line, in bytes. Base64 expands three bytes to four, and the remainder
+/// allows for numbers and spaces.
 pub(super) const LINE_BYTES_MAX: usize = (REQUEST_BYTES_MAX + KEY_BYTES_MAX) / 3 * 4 + 4_096;
 
 /// A pair as it is exported.
@@ -28,7 +28,7 @@ impl From<KeyValue> for ExportedPair {
     }
 }
 
-/// A pair as it is imported. What `get -o json` says of a pair is allowed and not needed.
+/// A pair as it is imported. The other fields of `get -o json` are accepted and ignored.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(in crate::cli) struct ImportedPair {
@@ -73,7 +73,7 @@ pub(super) fn check_size(key: &[u8], value: &[u8]) -> Result<(), String> {
     }
 }
 
-/// Reads a line; none when it is blank.
+/// Parses a line. Returns `None` if it is blank.
 pub(in crate::cli) fn parse(line: &[u8]) -> Result<Option<ImportedPair>, String> {
     const EXAMPLE: &str = "write {\"key\": BASE64, \"value\": BASE64} on one line";
     match line.iter().find(|byte| !byte.is_ascii_whitespace()) {
@@ -83,9 +83,9 @@ pub(in crate::cli) fn parse(line: &[u8]) -> Result<Option<ImportedPair>, String>
         Some(_) => return Err(format!("invalid record: expected a JSON object; {EXAMPLE}")),
     }
     let pair: ImportedPair = serde_json::from_slice(line).map_err(|error| {
-        // It quotes the input; an error is one line, whatever the input holds.
+        // The message may quote the input, and an error must be one line.
         let text = error.to_string().replace(char::is_control, " ");
-        // The line is counted by us; serde_json always says "line 1".
+        // The caller counts the lines. serde_json would always report "line 1".
         let what = text.split(" at line ").next().unwrap_or(&text);
         format!("invalid record: {what}; {EXAMPLE}")
     })?;
@@ -113,14 +113,14 @@ mod tests {
     }
 
     #[test]
-    fn a_pair_of_a_json_answer_is_a_line_too() {
+    fn a_pair_from_the_json_output_of_get_is_a_valid_line() {
         let line = br#" {"value":"","key":"aw==","create_revision":1,"mod_revision":2} "#;
         assert!(parse(line).expect("a pair").expect("not blank").value.0.is_empty());
         assert!(parse(b" \r\n").expect("nothing").is_none());
     }
 
     #[test]
-    fn what_is_no_pair_says_why() {
+    fn an_invalid_line_is_rejected_with_its_reason() {
         let long = format!(r#"{{"key":"{}","value":""}}"#, "AAAA".repeat(700));
         let table = [
             ("{", "EOF"),

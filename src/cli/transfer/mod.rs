@@ -1,8 +1,9 @@
 //! `export` and `import`: every pair as a line of JSON.
 //!
-//! A line is `{"key": BASE64, "value": BASE64, "lease": N, "version": N}`, in key order, all read
-//! at one revision. An import stores key and value; leases belong to the cluster they were
-//! granted in, and versions start anew. So the export of an import has the same keys and values.
+//! A line is `{"key": BASE64, "value": BASE64, "lease": N, "version": N}`. The lines are in key
+//! order, and all are read at one revision. An import stores only the key and the value: leases
+//! belong to the cluster that granted them, and versions restart. An export after an import
+//! therefore has the same keys and values.
 
 mod document;
 #[cfg(feature = "etcd")]

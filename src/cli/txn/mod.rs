@@ -16,15 +16,15 @@ use crate::types::{TxnOperationResponse, TxnRequest, TxnResponse};
 
 /// The longest input. Every byte of a request may be written as `\xHH`.
 const INPUT_BYTES_MAX: u64 = 4 * REQUEST_BYTES_MAX as u64 + (1 << 20);
-/// What a line counts at least, because it takes more memory once it is parsed.
+/// The minimum size that a line is charged, because it takes more memory once it is parsed.
 const LINE_BYTES_MIN: u64 = 128;
 
-/// The three lists, as they are asked for.
+/// The prompts for the three lists.
 const COMPARES: &str = "compares:";
 const SUCCESS: &str = "success requests (get, put, del):";
 const FAILURE: &str = "failure requests (get, put, del):";
 
-/// What `txn --help` says beside the options.
+/// The text that `txn --help` prints after the options.
 const TXN_HELP: &str = r#"The input has three lists, each ended by an empty line: comparisons, requests to run if all
 are true, and requests to run otherwise.
 
@@ -34,7 +34,7 @@ are true, and requests to run otherwise.
 
     get key"#;
 
-/// `txn`: read from standard input, in etcdctl's syntax.
+/// The arguments of `txn`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = TXN_HELP)]
 pub(super) struct TxnArguments {
@@ -58,7 +58,7 @@ pub(super) async fn run(
         failure: lines.list(FAILURE, syntax::request)?,
     };
     lines.expect_end()?;
-    let client = global.client_for_one()?.connect().await?;
+    let client = global.one_shot_client()?.connect().await?;
     let response = client.txn(request.into()).await?;
     if global.json() {
         terminal.json(&TxnJson::from(&response))?;
@@ -78,8 +78,8 @@ struct Lines<R> {
 }
 
 impl<R: BufRead> Lines<R> {
-    /// Reads lines up to an empty one or the end. What is malformed ends the command; somebody
-    /// at a terminal is asked again.
+    /// Reads lines up to an empty one or the end of the input. A malformed line fails the command,
+    /// except in interactive mode, where the user can try again.
     fn list<T>(
         &mut self,
         prompt: &str,
@@ -99,7 +99,7 @@ impl<R: BufRead> Lines<R> {
         Ok(list)
     }
 
-    /// The next line; none when it is empty or there is none.
+    /// Returns the next line, or `None` at an empty line or the end of the input.
     fn next(&mut self) -> Result<Option<String>, CommandError> {
         let mut line = Vec::new();
         self.line += 1;
@@ -122,8 +122,8 @@ impl<R: BufRead> Lines<R> {
 }
 
 impl Lines<BufReader<Stdin>> {
-    /// Refuses input after the third list. A terminal has no end to wait for, and a program may keep
-    /// its pipe open until it has the response.
+    /// Rejects input after the third list. It does not wait for the end of the input: a terminal
+    /// has none, and a program may keep its pipe open until it has the response.
     fn expect_end(mut self) -> Result<(), CommandError> {
         if self.interactive || stdin().is_terminal() {
             return Ok(());

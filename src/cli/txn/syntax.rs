@@ -1,10 +1,11 @@
-//! The lines of a transaction, in etcdctl's syntax.
+//! Parses the lines of a transaction in etcdctl's syntax. Performs no I/O.
 //!
-//! A compare is `FIELD("KEY") OPERATOR "VALUE"`: the field one of `version` (`ver`), `create`
-//! (`c`), `mod` (`m`), `value` (`val`) and `lease`, the operator one of `=`, `!=`, `<` and `>`,
-//! key and value quoted with Go's escapes or between backquotes. A request is a command line of
-//! `put`, `get` or `del`: words with the options of those commands, quoted where they hold a
-//! space. Pure: text in, request out.
+//! A comparison is `FIELD("KEY") OPERATOR "VALUE"`. The field is `version` (`ver`), `create` (`c`),
+//! `mod` (`m`), `value` (`val`) or `lease`. The operator is `=`, `!=`, `<` or `>`. The key and the
+//! value are in double quotes with Go's escapes, or in backquotes.
+//!
+//! A request is a command line of `put`, `get` or `del`, with the options of those commands. Words
+//! that contain a space are quoted.
 
 use std::ffi::OsString;
 
@@ -29,7 +30,7 @@ enum RequestLine {
     Del(DeleteArguments),
 }
 
-/// Reads a compare.
+/// Parses a comparison.
 pub(in crate::cli) fn compare(line: &str) -> Result<Compare, String> {
     let example = "write for example mod(\"key\") > \"0\"";
     let malformed = |what: &str| format!("malformed compare: {what}; {example}");
@@ -51,7 +52,7 @@ pub(in crate::cli) fn compare(line: &str) -> Result<Compare, String> {
     Ok(Compare { range: KeyRange::single(key), target, operator })
 }
 
-/// Reads a request.
+/// Parses a request.
 pub(in crate::cli) fn request(line: &str) -> Result<TxnOperation, String> {
     let words = words(line)?;
     let parsed = RequestLine::try_parse_from(words).map_err(|error| {
@@ -127,7 +128,7 @@ fn target(field: &str, given: Bytes) -> Result<CompareTarget, String> {
     }
 }
 
-/// Splits a line into words, quotes taken off.
+/// Splits a line into words and removes their quotes.
 fn words(line: &str) -> Result<Vec<OsString>, String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -152,7 +153,7 @@ fn words(line: &str) -> Result<Vec<OsString>, String> {
     Ok(words)
 }
 
-/// Reads a quoted string at the start of `text`: its bytes, and what follows.
+/// Parses the quoted string at the start of `text`. Returns its bytes and the remaining text.
 fn quoted(text: &str) -> Result<(Bytes, &str), String> {
     if let Some(raw) = text.strip_prefix('`') {
         let (inside, rest) = raw.split_once('`').ok_or("a ` is not closed; close it")?;
@@ -175,7 +176,7 @@ fn quoted(text: &str) -> Result<(Bytes, &str), String> {
     }
 }
 
-/// Reads what follows a backslash, as in Go: appends its bytes and answers the rest.
+/// Parses what follows a backslash, as in Go. Appends its bytes and returns the remaining text.
 fn escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, String> {
     let kind = text.chars().next().ok_or("nothing follows a backslash")?;
     let after = &text[kind.len_utf8()..];
@@ -202,7 +203,7 @@ fn escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, String> {
                 Some(())
             });
         }
-        // Escaped itself: an error is one line, whatever follows the backslash.
+        // Escape the character, because an error must be one line.
         _ => {
             let kind = kind.escape_debug();
             return Err(format!("invalid escape \\{kind}; write \\\\ for a backslash"));
@@ -212,7 +213,7 @@ fn escape<'a>(text: &'a str, bytes: &mut Vec<u8>) -> Result<&'a str, String> {
     Ok(after)
 }
 
-/// Reads `count` digits and hands their value on.
+/// Parses `count` digits, passes their value to `take`, and returns the remaining text.
 fn digits(
     text: &str,
     count: usize,
@@ -233,7 +234,7 @@ mod tests {
     use crate::types::{SortOrder, SortTarget};
 
     #[test]
-    fn compares_are_read_by_table() {
+    fn valid_compares_are_parsed() {
         use CompareOperator::{Equal, Greater, Less, NotEqual};
         let table: [(&str, &[u8], CompareTarget, CompareOperator); 9] = [
             (r#"mod("key1") > "0""#, b"key1", CompareTarget::ModRevision(0), Greater),
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_compares_say_what_is_wrong() {
+    fn a_malformed_compare_is_rejected_with_its_reason() {
         let table = [
             ("mod", "no '('"),
             ("mod(\"key\") == \"0\"", "the operator must be"),
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_requests_say_what_is_wrong() {
+    fn a_malformed_request_is_rejected_with_its_reason() {
         let table = [
             ("put", "required"),
             ("put k", "needs a value"),

@@ -1,18 +1,18 @@
-//! The keys of a benchmark: `bench/` and a number, zero-padded to the length asked for.
+//! The keys of a benchmark: `bench/` and a number, zero-padded to the requested length.
 //!
-//! The same number is the same key in every workload, so what `load` stored is what `get` reads.
+//! A number maps to the same key in every workload, so `get` reads the keys that `load` stored.
 
 use std::io::Write;
 
 use bytes::Bytes;
 
-/// What every key begins with.
+/// The prefix of every key.
 pub(crate) const PREFIX: &str = "bench/";
 
-/// The length of a key, in bytes, unless told.
+/// The default key length, in bytes.
 pub(crate) const KEY_BYTES_DEFAULT: usize = 24;
 
-/// A number of keys, all of one length.
+/// A set of numbered keys of equal length.
 #[derive(Clone, Debug)]
 pub(crate) struct KeySpace {
     /// [`PREFIX`], unless a store needs another. The number of digits does not depend on it.
@@ -22,7 +22,8 @@ pub(crate) struct KeySpace {
 }
 
 impl KeySpace {
-    /// `count` keys of `key_bytes` bytes each, if they can be told apart.
+    /// Returns `count` keys of `key_bytes` bytes each. Fails if that length is too short for
+    /// distinct keys.
     pub(crate) fn new(count: u64, key_bytes: usize) -> Result<Self, String> {
         let needed = PREFIX.len() + (count - 1).to_string().len();
         if key_bytes < needed {
@@ -33,20 +34,18 @@ impl KeySpace {
         Ok(Self { prefix: PREFIX, count, digits: key_bytes - PREFIX.len() })
     }
 
-    /// How many keys there are.
     pub(crate) fn count(&self) -> u64 {
         self.count
     }
 
-    /// The key of a number below the count.
+    /// Returns the key of `number`, which must be less than the count.
     pub(crate) fn key(&self, number: u64) -> Bytes {
         let Self { prefix, digits, .. } = *self;
         let mut key = Vec::with_capacity(prefix.len() + digits);
-        write!(key, "{prefix}{number:0digits$}").expect("a vector takes every byte");
+        write!(key, "{prefix}{number:0digits$}").expect("writing to a Vec cannot fail");
         key.into()
     }
 
-    /// Any key.
     pub(crate) fn random(&self) -> Bytes {
         self.key(rand::random_range(0..self.count))
     }
@@ -57,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_have_the_length_asked_for_and_are_in_order() {
+    fn keys_have_the_requested_length_and_sort_by_number() {
         let keys = KeySpace::new(1_000, 24).expect("long enough");
         assert_eq!(keys.key(7), "bench/000000000000000007");
         assert!(keys.key(9) < keys.key(10));
@@ -65,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_would_coincide_are_refused() {
+    fn a_length_too_short_for_distinct_keys_is_rejected() {
         assert_eq!(KeySpace::new(10, 7).expect("just enough").key(9), "bench/9");
         let error = KeySpace::new(11, 7).expect_err("two digits");
         assert!(error.contains("--key-size 8"), "{error}");

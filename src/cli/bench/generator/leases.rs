@@ -1,4 +1,5 @@
-//! The leases of a benchmark. Every client has as many, and keeps all of its own alive at once.
+//! The leases of a benchmark. Every client has the same number, and renews all of its own in one
+//! operation.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -9,28 +10,28 @@ use futures_util::{StreamExt, stream};
 use super::driver::{Driver, Fault, Progress};
 use super::plan::Plan;
 
-/// Leases granted at the same time.
-const GRANTED_AT_ONCE: usize = 1_024;
+const GRANTS_IN_FLIGHT: usize = 1_024;
 
-/// Leases by client. What waits longest is renewed next, so that an open loop renews each in time.
+/// The leases, grouped by client. The least recently renewed group is next, so that an open loop
+/// renews each one in time.
 pub(super) struct Leases<D: Driver> {
     by_client: Mutex<VecDeque<D::Holder>>,
 }
 
 impl<D: Driver> Leases<D> {
-    /// Grants all leases, and attaches a key to each if that is planned.
+    /// Grants all leases, and attaches a key to each if the plan has `attach`.
     pub(super) async fn grant(driver: &D, plan: &Plan, value: &Bytes) -> Result<Self, D::Error> {
         let count = plan.clients * plan.leases;
         let mut progress = D::Progress::start("leases prepared", Some(count));
         let pair = |number| (plan.keys.key(number % plan.keys.count()), value.clone());
         let mut granting = stream::iter(0..count)
             .map(|number| driver.grant(plan.ttl, plan.attach.then(|| pair(number))))
-            .buffer_unordered(GRANTED_AT_ONCE);
-        let (mut by_client, mut of_one) = (VecDeque::new(), Vec::new());
+            .buffer_unordered(GRANTS_IN_FLIGHT);
+        let (mut by_client, mut client_ids) = (VecDeque::new(), Vec::new());
         while let Some(id) = granting.next().await {
-            of_one.push(id?);
-            if of_one.len() as u64 == plan.leases {
-                by_client.push_back(driver.hold(std::mem::take(&mut of_one)).await?);
+            client_ids.push(id?);
+            if client_ids.len() as u64 == plan.leases {
+                by_client.push_back(driver.hold(std::mem::take(&mut client_ids)).await?);
             }
             progress.advance(1);
         }
@@ -39,7 +40,7 @@ impl<D: Driver> Leases<D> {
         Ok(Self { by_client: Mutex::new(by_client) })
     }
 
-    /// Renews the leases of the client whose turn it is.
+    /// Renews the leases of the next client in the queue.
     pub(super) async fn keep_alive(&self, driver: &D) -> Result<(), D::Error> {
         let lock = || self.by_client.lock().unwrap_or_else(PoisonError::into_inner);
         let taken = lock().pop_front();

@@ -1,12 +1,12 @@
 //! The load generator, for any store that has a [`Driver`](driver::Driver).
 //!
-//! Closed loop by default: each of `--clients` tasks sends its next operation when the last one
-//! was answered. With `--rate` the load is open: operations are due at fixed times, and each is
-//! measured from when it was due, so that a store that stalls cannot hide the operations that
-//! would have come meanwhile (no coordinated omission).
+//! The default is a closed loop: each of the `--clients` tasks sends its next operation when it has
+//! the previous response. `--rate` selects an open loop, in which operations are due at fixed
+//! times. Latency is then measured from the due time, so a store that stalls cannot hide the
+//! operations that it delays (no coordinated omission).
 //!
-//! Only acknowledged operations are counted: a counted write is one revision. Connections are
-//! opened, the leader is found, and watches and leases are made before the clock starts.
+//! Only acknowledged operations are counted, so each counted write is one revision. Connecting,
+//! finding the leader, and creating watches and leases all precede the measurement.
 //!
 //! The tools in `benches/compare` compile this directory with their drivers for etcd and
 //! `ZooKeeper`, so it imports nothing from the rest of the crate.

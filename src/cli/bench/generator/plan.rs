@@ -1,4 +1,4 @@
-//! What to measure, from the arguments.
+//! The arguments of `bench`, and the plan that is derived from them.
 
 use std::time::Duration;
 
@@ -14,20 +14,18 @@ pub(crate) const VALUE_BYTES_MAX: u64 = 1_536 * 1_024;
 pub(crate) const LEASES_PER_CLIENT_MAX: u64 = 16_384;
 pub(crate) const LEASE_TTL_SECONDS_MIN: i64 = 2;
 
-/// How long to measure when nothing is said.
+/// The default duration of a measurement.
 const SECONDS_DEFAULT: u64 = 10;
 
-/// Most tasks and connections; more would measure the load generator.
+/// The maximum numbers of tasks and connections. With more, the generator would be the bottleneck.
 const CLIENTS_MAX: u64 = 100_000;
 const CONNECTIONS_MAX: u64 = 1_024;
 
-/// Most watches of a benchmark.
 const WATCHES_MAX: u64 = 1_000_000;
 
-/// For how long the leases of a benchmark live unless told, in seconds.
 const LEASE_TTL_SECONDS_DEFAULT: i64 = 60;
 
-/// `bench`.
+/// The arguments of `bench`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BenchArguments {
     /// The workload
@@ -90,7 +88,7 @@ pub(crate) struct BenchArguments {
     back: u64,
 }
 
-/// What to measure.
+/// The operation to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Workload {
     /// Put a value under a random key
@@ -116,13 +114,13 @@ pub(crate) enum Workload {
 /// When to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Until {
-    /// No operation is begun after this long.
+    /// No operation starts after this duration.
     Time(Duration),
-    /// So many operations were begun.
+    /// This many operations have started.
     Operations(u64),
 }
 
-/// What to measure, checked.
+/// The validated parameters of a benchmark.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) workload: Workload,
@@ -131,11 +129,11 @@ pub(crate) struct Plan {
     pub(crate) until: Until,
     pub(crate) keys: KeySpace,
     pub(crate) value_bytes: usize,
-    /// Operations due each second; none = a closed loop.
+    /// Operations due per second, or `None` for a closed loop.
     pub(crate) rate: Option<u64>,
     pub(crate) serializable: bool,
     pub(crate) watches: u64,
-    /// None where nothing is watched.
+    /// Zero unless the workload is `watch`.
     pub(crate) watch_connections: u64,
     pub(crate) leases: u64,
     pub(crate) ttl: Duration,
@@ -146,7 +144,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Checks what clap cannot.
+    /// Builds the plan, with the validation that clap cannot do.
     pub(crate) fn from_arguments(arguments: BenchArguments) -> Result<Self, String> {
         let until = match (arguments.total, arguments.seconds) {
             (Some(total), _) => Until::Operations(total),
@@ -162,15 +160,15 @@ impl Plan {
             (Workload::Load, Until::Operations(total)) => total,
             _ => arguments.key_space,
         };
-        let in_memory = |size: u64| usize::try_from(size).map_err(|error| error.to_string());
-        let keys = KeySpace::new(count, in_memory(arguments.key_size)?)?;
+        let to_usize = |size: u64| usize::try_from(size).map_err(|error| error.to_string());
+        let keys = KeySpace::new(count, to_usize(arguments.key_size)?)?;
         Ok(Self {
             workload: arguments.workload,
             clients: arguments.clients,
-            connections: in_memory(arguments.conns)?,
+            connections: to_usize(arguments.conns)?,
             until,
             keys,
-            value_bytes: in_memory(arguments.value_size)?,
+            value_bytes: to_usize(arguments.value_size)?,
             rate: arguments.rate,
             serializable: arguments.serializable,
             watches: arguments.watches.unwrap_or(arguments.clients),
@@ -185,7 +183,7 @@ impl Plan {
         })
     }
 
-    /// How many keys have watches: the first ones.
+    /// Returns the number of watched keys. They are the first keys of the key space.
     pub(crate) fn watched_keys(&self) -> u64 {
         self.keys.count().min(self.watches)
     }
@@ -203,19 +201,19 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Line {
+    struct CommandLine {
         #[command(flatten)]
         bench: BenchArguments,
     }
 
     fn plan(line: &str) -> Result<Plan, String> {
         let words = std::iter::once("bench").chain(line.split_whitespace());
-        let line = Line::try_parse_from(words).map_err(|error| error.to_string())?;
+        let line = CommandLine::try_parse_from(words).map_err(|error| error.to_string())?;
         Plan::from_arguments(line.bench)
     }
 
     #[test]
-    fn a_plan_ends_after_some_time_or_some_operations() {
+    fn a_plan_is_limited_by_time_or_by_operations() {
         let ten = Until::Time(Duration::from_secs(10));
         assert_eq!(plan("put").expect("valid").until, ten);
         assert_eq!(plan("get --total 5").expect("valid").until, Until::Operations(5));
@@ -225,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn plans_that_make_no_sense_are_refused() {
+    fn invalid_plans_are_rejected() {
         let lines = [
             "load",
             "load --seconds 3",

@@ -1,12 +1,12 @@
-//! Reading history: one watch that starts far back and catches up.
+//! The `replay` workload: one watch that starts at an old revision and catches up.
 
 use tokio::time::Instant;
 
 use super::plan::{Plan, Until};
 use super::tally::Tally;
 
-/// A replay under way. An operation is a change, and its latency the time from the beginning
-/// until it was read.
+/// A replay in progress. Each event counts as an operation, and its latency is the time from the
+/// start of the replay until it was read.
 #[derive(Debug)]
 pub(crate) struct Replay {
     /// The revision at which the watch starts.
@@ -24,7 +24,7 @@ impl Replay {
         Self { first, last, until: plan.until, tally: Tally::new(), started: Instant::now() }
     }
 
-    /// Whether a watch that has reached `revision` is to be read further.
+    /// Returns whether to keep reading a watch that has reached `revision`.
     pub(crate) fn continues_after(&self, revision: u64) -> bool {
         revision < self.last
             && match self.until {
@@ -33,7 +33,7 @@ impl Replay {
             }
     }
 
-    /// So many changes were read just now.
+    /// Records that `changes` events have just been read.
     pub(crate) fn record(&mut self, changes: usize) {
         self.tally.elapsed = self.started.elapsed();
         for _ in 0..changes {

@@ -1,10 +1,10 @@
-//! What was measured, in the shape of the JSON output.
+//! The results of a benchmark as JSON.
 
 use serde::Serialize;
 
 use super::tally::Tally;
 
-/// The answer in JSON. Times in microseconds.
+/// The JSON output. Latencies are in microseconds.
 #[derive(Debug, Serialize)]
 pub(crate) struct BenchJson {
     pub(crate) ops: u64,
@@ -28,7 +28,7 @@ pub(crate) struct EventsJson {
     pub(crate) event_max_us: u64,
 }
 
-/// The documented shape.
+/// Converts a tally to the documented JSON output.
 pub(crate) fn to_json(tally: &Tally) -> BenchJson {
     BenchJson {
         ops: tally.operations(),
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn events_follow_where_there_are_watches() {
+    fn event_figures_are_appended_if_there_are_watches() {
         let mut events = Tally::new();
         events.succeeded(Duration::from_micros(40));
         events.elapsed = Duration::from_millis(500);

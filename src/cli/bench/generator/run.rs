@@ -1,4 +1,4 @@
-//! The loops of a benchmark.
+//! Runs the client tasks of a benchmark in a closed or an open loop.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,21 +13,21 @@ use super::driver::{Driver, Progress};
 use super::plan::{Plan, Until, Workload};
 use super::replay::Replay;
 use super::tally::Tally;
-use super::workload::Performer;
+use super::workload::Executor;
 
-/// Puts in flight while missing keys are stored before reading.
+/// The number of concurrent puts while missing keys are preloaded.
 const FILL_IN_FLIGHT: usize = 256;
 
-/// How late a timer may fire for its own reasons. An operation that was begun no later than this
-/// after it was due, by a task that waited for it, is measured from its beginning.
+/// The delay that is attributed to the timer and not to the store. If a task slept until an
+/// operation was due and woke within this delay, latency is measured from the actual start.
 const TIMER_SLACK: Duration = Duration::from_millis(2);
 
-/// How often progress is looked at.
+/// The interval between progress updates.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
 /// Stores every key when the first or the last is missing.
-async fn fill<D: Driver>(performer: &Performer<D>) -> Result<(), D::Error> {
-    let Performer { driver, plan, .. } = performer;
+async fn fill<D: Driver>(executor: &Executor<D>) -> Result<(), D::Error> {
+    let Executor { driver, plan, .. } = executor;
     let count = plan.keys.count();
     let first = driver.contains(plan.keys.key(0)).await?;
     let last = driver.contains(plan.keys.key(count - 1)).await?;
@@ -36,7 +36,7 @@ async fn fill<D: Driver>(performer: &Performer<D>) -> Result<(), D::Error> {
     }
     let mut progress = D::Progress::start("keys preloaded", Some(count));
     let mut filling = stream::iter(0..count)
-        .map(|number| performer.create(number))
+        .map(|number| executor.create(number))
         .buffer_unordered(FILL_IN_FLIGHT);
     while let Some(stored) = filling.next().await {
         stored?;
@@ -47,16 +47,17 @@ async fn fill<D: Driver>(performer: &Performer<D>) -> Result<(), D::Error> {
     Ok(())
 }
 
-/// What the tasks of a measurement share.
-struct Shared<D: Driver> {
-    performer: Performer<D>,
+/// The state that the client tasks share.
+struct Measurement<D: Driver> {
+    executor: Executor<D>,
     schedule: Schedule,
     started: Instant,
     begun: AtomicU64,
     tally: Mutex<Tally>,
 }
 
-/// Prepares and measures. Ends early only when an error says that every operation will end in it.
+/// Prepares and runs the measurement. It stops early only at an error that every further operation
+/// would also return.
 pub(crate) async fn measure<D: Driver>(driver: D, plan: &Plan) -> Result<Tally, D::Error> {
     if plan.workload == Workload::Replay {
         let last = driver.revision().await?;
@@ -64,14 +65,14 @@ pub(crate) async fn measure<D: Driver>(driver: D, plan: &Plan) -> Result<Tally, 
         driver.replay(&mut replay).await?;
         return Ok(replay.into_tally());
     }
-    let mut performer = Performer::new(driver, plan);
+    let mut executor = Executor::new(driver, plan);
     let reads = matches!(plan.workload, Workload::Get | Workload::Range | Workload::Mixed);
     if reads || (plan.workload == Workload::Put && !D::PUT_CREATES) {
-        fill(&performer).await?;
+        fill(&executor).await?;
     }
-    performer.prepare().await?;
-    let shared = Arc::new(Shared {
-        performer,
+    executor.prepare().await?;
+    let measurement = Arc::new(Measurement {
+        executor,
         schedule: Schedule { until: plan.until, rate: plan.rate },
         started: Instant::now(),
         begun: AtomicU64::new(0),
@@ -79,7 +80,7 @@ pub(crate) async fn measure<D: Driver>(driver: D, plan: &Plan) -> Result<Tally, 
     });
     let mut tasks = JoinSet::new();
     for _ in 0..plan.clients {
-        tasks.spawn(Arc::clone(&shared).work());
+        tasks.spawn(Arc::clone(&measurement).run_client());
     }
     let mut progress = D::Progress::start("operations measured", total(plan));
     let mut ticks = interval(PROGRESS_EVERY);
@@ -89,16 +90,16 @@ pub(crate) async fn measure<D: Driver>(driver: D, plan: &Plan) -> Result<Tally, 
                 Some(done) => done.expect("a task neither panics nor is aborted")?,
                 None => break,
             },
-            _ = ticks.tick() => progress.set(shared.operations()),
+            _ = ticks.tick() => progress.set(measurement.operations()),
         }
     }
-    let elapsed = shared.started.elapsed();
-    progress.set(shared.operations());
+    let elapsed = measurement.started.elapsed();
+    progress.set(measurement.operations());
     progress.finish();
-    let shared = Arc::into_inner(shared).expect("every task has ended");
-    let mut tally = shared.tally.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let measurement = Arc::into_inner(measurement).expect("every task has ended");
+    let mut tally = measurement.tally.into_inner().unwrap_or_else(PoisonError::into_inner);
     tally.elapsed = elapsed;
-    tally.events = shared.performer.into_events().map(|mut events| {
+    tally.events = measurement.executor.into_events().map(|mut events| {
         events.elapsed = elapsed;
         Box::new(events)
     });
@@ -113,9 +114,9 @@ fn total(plan: &Plan) -> Option<u64> {
     }
 }
 
-impl<D: Driver> Shared<D> {
-    /// One client: operation after operation.
-    async fn work(self: Arc<Self>) -> Result<(), D::Error> {
+impl<D: Driver> Measurement<D> {
+    /// Runs one client's operations in sequence.
+    async fn run_client(self: Arc<Self>) -> Result<(), D::Error> {
         loop {
             let number = self.begun.fetch_add(1, Ordering::Relaxed);
             let Some(due) = self.schedule.due(number, self.started, Instant::now()) else {
@@ -126,10 +127,10 @@ impl<D: Driver> Shared<D> {
                 sleep_until(due).await;
             }
             let begun = measured_from(due, Instant::now(), waited);
-            let performed = self.performer.perform(number).await;
+            let result = self.executor.execute(number).await;
             let latency = begun.elapsed();
             let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
-            match performed {
+            match result {
                 Ok(()) => tally.succeeded(latency),
                 Err(error) if D::is_hopeless(&error) => return Err(error),
                 Err(error) => tally.failed(D::kind(&error)),
@@ -142,7 +143,7 @@ impl<D: Driver> Shared<D> {
     }
 }
 
-/// When operations are due, and when there are no more.
+/// Decides when each operation is due and when the run ends.
 #[derive(Clone, Copy, Debug)]
 struct Schedule {
     until: Until,
@@ -150,18 +151,19 @@ struct Schedule {
 }
 
 impl Schedule {
-    /// When the `number`th operation (from 0) is due; none when it is no longer part of this.
+    /// Returns when the `number`th operation (from 0) is due, or `None` if it is beyond the end of
+    /// the run.
     fn due(&self, number: u64, started: Instant, now: Instant) -> Option<Instant> {
         let due = match self.rate {
             // In nanoseconds, so that the schedule does not drift.
             Some(rate) => started + Duration::from_nanos(nanoseconds(number, rate)),
             None => now,
         };
-        let is_part = match self.until {
+        let is_in_run = match self.until {
             Until::Operations(total) => number < total,
             Until::Time(time) => due < started + time,
         };
-        is_part.then_some(due)
+        is_in_run.then_some(due)
     }
 }
 
@@ -170,7 +172,8 @@ fn nanoseconds(number: u64, rate: u64) -> u64 {
     u64::try_from(exact).unwrap_or(u64::MAX)
 }
 
-/// From when an operation counts: from when it was due, but for the timer's own lateness.
+/// Returns the start of an operation's latency. That is its due time, unless only the timer delayed
+/// it.
 fn measured_from(due: Instant, now: Instant, waited: bool) -> Instant {
     if waited && now.saturating_duration_since(due) <= TIMER_SLACK { now } else { due }
 }
@@ -180,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_open_loop_is_due_at_fixed_times_and_ends_in_time() {
+    fn an_open_loop_schedules_at_fixed_times_until_its_limit() {
         let started = Instant::now();
         let second = Duration::from_secs(1);
         let schedule = Schedule { until: Until::Time(second), rate: Some(4) };
@@ -194,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_loop_is_due_when_it_comes_and_ends_in_time() {
+    fn a_closed_loop_schedules_immediately_until_its_limit() {
         let started = Instant::now();
         let second = Duration::from_secs(1);
         let schedule = Schedule { until: Until::Time(second), rate: None };
@@ -204,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_begun_late_counts_from_when_it_was_due() {
+    fn a_delayed_operation_is_measured_from_its_due_time() {
         let due = Instant::now();
         let slightly = due + TIMER_SLACK;
         assert_eq!(measured_from(due, slightly, true), slightly);

@@ -1,4 +1,4 @@
-//! What was measured.
+//! The latencies and error counts of a benchmark.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-/// The longest latency told apart, in microseconds: an hour.
+/// The histogram's upper bound, in microseconds: one hour.
 const LATENCY_MAX_US: u64 = 3_600_000_000;
 
-/// Latencies of what succeeded, counts of what did not.
+/// A latency histogram of the successful operations, and counts of the failed ones.
 #[derive(Debug)]
 pub(crate) struct Tally {
     latencies_us: Histogram<u64>,
     errors: BTreeMap<Cow<'static, str>, u64>,
-    /// From the first operation begun to the last one answered.
+    /// The time from the start of the first operation to the last response.
     pub(crate) elapsed: Duration,
-    /// What watches told of meanwhile; none where there are no watches.
+    /// The events that the watches delivered during the run, if there were watches.
     pub(crate) events: Option<Box<Self>>,
 }
 
@@ -27,39 +27,36 @@ impl Tally {
         Self { latencies_us, errors: BTreeMap::new(), elapsed: Duration::ZERO, events: None }
     }
 
-    /// One operation succeeded.
     pub(crate) fn succeeded(&mut self, latency: Duration) {
         let latency_us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         self.latencies_us.saturating_record(latency_us.max(1));
     }
 
-    /// One operation did not.
     pub(crate) fn failed(&mut self, kind: Cow<'static, str>) {
         *self.errors.entry(kind).or_default() += 1;
     }
 
-    /// How many succeeded.
+    /// Returns the number of successful operations.
     pub(crate) fn operations(&self) -> u64 {
         self.latencies_us.len()
     }
 
-    /// How many did not, by kind.
+    /// Returns the number of failed operations by kind of error.
     pub(crate) fn errors(&self) -> &BTreeMap<Cow<'static, str>, u64> {
         &self.errors
     }
 
-    /// The kind of error seen most.
     pub(crate) fn most_frequent_error(&self) -> Option<&str> {
         self.errors.iter().max_by_key(|(_, count)| **count).map(|(kind, _)| kind.as_ref())
     }
 
-    /// Successes a second.
+    /// Returns the successful operations per second.
     pub(crate) fn rate(&self) -> f64 {
         let seconds = self.elapsed.as_secs_f64();
         if seconds > 0.0 { self.operations() as f64 / seconds } else { 0.0 }
     }
 
-    /// The latency that this share of the operations did not exceed, in microseconds.
+    /// Returns the latency at the quantile `share`, in microseconds.
     pub(crate) fn quantile_us(&self, share: f64) -> u64 {
         self.latencies_us.value_at_quantile(share)
     }
@@ -75,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tally_counts_successes_and_errors_apart() {
+    fn successes_and_errors_are_counted_separately() {
         let mut tally = Tally::new();
         for latency_us in 1..=1_000 {
             tally.succeeded(Duration::from_micros(latency_us));
@@ -92,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_latency_beyond_all_bounds_is_still_counted() {
+    fn a_latency_outside_the_histogram_bounds_is_counted() {
         let mut tally = Tally::new();
         tally.succeeded(Duration::ZERO);
         tally.succeeded(Duration::MAX);

@@ -1,8 +1,8 @@
 //! The watches of a benchmark.
 //!
-//! Tasks of their own read them, as programs do that wait for changes. An operation puts a value
-//! under a watched key and ends when every watch of that key has told of it. The latency of an
-//! event is the time from the put's acknowledgement: nothing, if the event was faster.
+//! Each watch is read by its own task, as in an application. An operation puts a watched key, and
+//! completes when every watch of that key has delivered the event. An event's latency is measured
+//! from the acknowledgement of the put, and is zero if the event arrives first.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,7 +19,7 @@ use super::tally::Tally;
 /// How long an operation waits for the events of its put.
 pub(super) const EVENTS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Watches that are read. Dropping them ends the watches.
+/// The open watches and their readers. Dropping this cancels the watches.
 #[derive(Debug)]
 pub(super) struct Watches {
     count: u64,
@@ -36,18 +36,18 @@ pub(crate) struct Observer {
     value: Bytes,
 }
 
-/// What the readers saw.
+/// The events that the readers have received.
 #[derive(Debug)]
 struct Seen {
-    /// By revision: the puts whose events have not all come, or which are not acknowledged yet.
-    puts: HashMap<u64, Told>,
+    /// The puts that still lack events or their acknowledgement, by revision.
+    puts: HashMap<u64, Deliveries>,
     events: Tally,
 }
 
-/// What was told of one put.
+/// The deliveries of one put's event.
 #[derive(Debug, Default)]
-struct Told {
-    times: u64,
+struct Deliveries {
+    watchers: u64,
     /// Known once the put is acknowledged.
     awaited: Option<Awaited>,
 }
@@ -55,7 +55,7 @@ struct Told {
 #[derive(Debug)]
 struct Awaited {
     since: Instant,
-    times: u64,
+    watchers: u64,
     complete: oneshot::Sender<()>,
 }
 
@@ -64,18 +64,18 @@ impl Watches {
         Self { count: plan.watches, keys: plan.watched_keys(), observer, _readers: readers }
     }
 
-    /// The put of the `number`th operation was acknowledged: waits until all its events were read.
-    /// False if they do not come within [`EVENTS_TIMEOUT`].
+    /// Waits for all events of the `number`th operation, whose put was acknowledged at `revision`.
+    /// Returns false if they do not arrive within [`EVENTS_TIMEOUT`].
     pub(super) async fn wait(&self, number: u64, revision: u64) -> bool {
-        let is_longer = number % self.keys < self.count % self.keys;
-        let times = self.count / self.keys + u64::from(is_longer);
+        let has_extra_watch = number % self.keys < self.count % self.keys;
+        let watchers = self.count / self.keys + u64::from(has_extra_watch);
         let (complete, completed) = oneshot::channel();
-        let awaited = Awaited { since: Instant::now(), times, complete };
+        let awaited = Awaited { since: Instant::now(), watchers, complete };
         self.observer.seen().acknowledged(revision, awaited);
         matches!(timeout(EVENTS_TIMEOUT, completed).await, Ok(Ok(())))
     }
 
-    /// The events that were read.
+    /// Returns the tally of the delivered events.
     pub(super) fn into_events(self) -> Tally {
         std::mem::replace(&mut self.observer.seen().events, Tally::new())
     }
@@ -87,12 +87,12 @@ impl Observer {
         Self { seen: Arc::new(Mutex::new(seen)), value }
     }
 
-    /// A watch delivered these events just now: the revision and the value of each.
+    /// Records the events that a watch has just delivered, each as its revision and value.
     pub(crate) fn observe<'a>(&self, events: impl Iterator<Item = (u64, &'a Bytes)>) {
         let now = Instant::now();
         let mut seen = self.seen();
         for (revision, _) in events.filter(|(_, value)| **value == self.value) {
-            seen.told(revision, now);
+            seen.delivered(revision, now);
         }
     }
 
@@ -107,21 +107,25 @@ impl Seen {
         self.complete(revision);
     }
 
-    fn told(&mut self, revision: u64, now: Instant) {
-        let told = self.puts.entry(revision).or_default();
-        told.times += 1;
-        let since = told.awaited.as_ref().map_or(now, |awaited| awaited.since);
+    fn delivered(&mut self, revision: u64, now: Instant) {
+        let deliveries = self.puts.entry(revision).or_default();
+        deliveries.watchers += 1;
+        let since = deliveries.awaited.as_ref().map_or(now, |awaited| awaited.since);
         self.events.succeeded(now.saturating_duration_since(since));
         self.complete(revision);
     }
 
     fn complete(&mut self, revision: u64) {
-        let is_complete =
-            |told: &Told| told.awaited.as_ref().is_some_and(|awaited| told.times >= awaited.times);
+        let is_complete = |deliveries: &Deliveries| {
+            deliveries
+                .awaited
+                .as_ref()
+                .is_some_and(|awaited| deliveries.watchers >= awaited.watchers)
+        };
         if self.puts.get(&revision).is_some_and(is_complete)
-            && let Some(Told { awaited: Some(awaited), .. }) = self.puts.remove(&revision)
+            && let Some(Deliveries { awaited: Some(awaited), .. }) = self.puts.remove(&revision)
         {
-            // An operation that has given up needs no word.
+            // The receiver is gone if the operation has timed out.
             let _ = awaited.complete.send(());
         }
     }
@@ -132,14 +136,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_put_is_complete_when_it_is_acknowledged_and_every_watch_told_of_it() {
+    fn a_put_completes_once_acknowledged_and_delivered_to_every_watch() {
         let mut seen = Seen { puts: HashMap::new(), events: Tally::new() };
         let (complete, mut completed) = oneshot::channel();
         let since = Instant::now();
-        seen.told(7, since);
-        seen.acknowledged(7, Awaited { since, times: 2, complete });
+        seen.delivered(7, since);
+        seen.acknowledged(7, Awaited { since, watchers: 2, complete });
         completed.try_recv().expect_err("one event is missing");
-        seen.told(7, since + Duration::from_millis(3));
+        seen.delivered(7, since + Duration::from_millis(3));
         completed.try_recv().expect("both came");
         assert!(seen.puts.is_empty());
         assert_eq!((seen.events.operations(), seen.events.quantile_us(0.5)), (2, 1));

@@ -1,4 +1,4 @@
-//! One operation of a benchmark.
+//! Executes the individual operations of a benchmark.
 
 use bytes::Bytes;
 
@@ -8,36 +8,37 @@ use super::plan::{Plan, Workload};
 use super::tally::Tally;
 use super::watches::{Observer, Watches};
 
-/// Pairs that one range reads.
+/// The number of key-value pairs that one range request reads.
 const RANGE_PAIRS: u64 = 100;
 
-/// One put to so many operations of the mixed load.
+/// On average, one in this many operations of the mixed workload is a put.
 const MIXED_PUT_EVERY: u32 = 5;
 
-/// Far more than a compressor looks back, so that values do not compress against each other.
+/// The size of the random buffer. It far exceeds a compressor's window, so that values do not
+/// compress against each other.
 const NOISE_BYTES: usize = 8 << 20;
 
-/// Performs operations by the plan.
-pub(super) struct Performer<D: Driver> {
+/// Executes the operations of the plan's workload.
+pub(super) struct Executor<D: Driver> {
     pub(super) driver: D,
     pub(super) plan: Plan,
-    /// Random bytes, of which each value is a part.
+    /// Random bytes. Each value is a slice of them.
     noise: Bytes,
-    companions: Companions<D>,
+    fixtures: Fixtures<D>,
 }
 
-/// What the operations need beside the driver, made before the clock starts.
-enum Companions<D: Driver> {
+/// The watches or leases that a workload needs. They are created before the measurement starts.
+enum Fixtures<D: Driver> {
     None,
     Watches(Watches),
     Leases(Leases<D>),
 }
 
-impl<D: Driver> Performer<D> {
+impl<D: Driver> Executor<D> {
     pub(super) fn new(driver: D, plan: &Plan) -> Self {
         let mut noise = vec![0_u8; NOISE_BYTES + plan.value_bytes];
         rand::fill(&mut noise[..]);
-        Self { driver, plan: plan.clone(), noise: noise.into(), companions: Companions::None }
+        Self { driver, plan: plan.clone(), noise: noise.into(), fixtures: Fixtures::None }
     }
 
     fn random_value(&self) -> Bytes {
@@ -50,41 +51,41 @@ impl<D: Driver> Performer<D> {
         self.noise.slice(..self.plan.value_bytes)
     }
 
-    /// Makes what the operations need.
+    /// Creates the workload's watches or leases.
     pub(super) async fn prepare(&mut self) -> Result<(), D::Error> {
         let value = &self.watched_value();
-        let Self { driver, plan, companions, .. } = self;
-        *companions = match plan.workload {
+        let Self { driver, plan, fixtures, .. } = self;
+        *fixtures = match plan.workload {
             Workload::Watch => {
                 let observer = Observer::new(value.clone());
                 let readers = driver.watch(plan, &observer).await?;
-                Companions::Watches(Watches::new(plan, observer, readers))
+                Fixtures::Watches(Watches::new(plan, observer, readers))
             }
-            Workload::Lease => Companions::Leases(Leases::grant(driver, plan, value).await?),
-            _ => Companions::None,
+            Workload::Lease => Fixtures::Leases(Leases::grant(driver, plan, value).await?),
+            _ => Fixtures::None,
         };
         Ok(())
     }
 
-    /// The events that watches told of, if there were any watches.
+    /// Returns the tally of the delivered events, if the workload has watches.
     pub(super) fn into_events(self) -> Option<Tally> {
-        match self.companions {
-            Companions::Watches(watches) => Some(watches.into_events()),
-            Companions::None | Companions::Leases(_) => None,
+        match self.fixtures {
+            Fixtures::Watches(watches) => Some(watches.into_events()),
+            Fixtures::None | Fixtures::Leases(_) => None,
         }
     }
 
-    /// The `number`th operation.
-    pub(super) async fn perform(&self, number: u64) -> Result<(), D::Error> {
-        let Self { driver, plan, companions, .. } = self;
+    /// Executes the `number`th operation.
+    pub(super) async fn execute(&self, number: u64) -> Result<(), D::Error> {
+        let Self { driver, plan, fixtures, .. } = self;
         let keys = &plan.keys;
-        match (plan.workload, companions) {
-            (_, Companions::Watches(watches)) => {
+        match (plan.workload, fixtures) {
+            (_, Fixtures::Watches(watches)) => {
                 let revision = driver.put(plan.watched_key(number), self.watched_value()).await?;
-                let came = watches.wait(number, revision).await;
-                if came { Ok(()) } else { Err(D::error(Fault::NoEvent)) }
+                let arrived = watches.wait(number, revision).await;
+                if arrived { Ok(()) } else { Err(D::error(Fault::NoEvent)) }
             }
-            (_, Companions::Leases(leases)) => leases.keep_alive(driver).await,
+            (_, Fixtures::Leases(leases)) => leases.keep_alive(driver).await,
             (Workload::Mixed, _) if !rand::random_ratio(1, MIXED_PUT_EVERY) => {
                 driver.get(keys.random(), plan.serializable).await
             }
@@ -97,7 +98,7 @@ impl<D: Driver> Performer<D> {
             }
             (Workload::Txn, _) => driver.txn(keys.random(), self.random_value()).await,
             (Workload::Load, _) => self.create(number).await,
-            (Workload::Watch | Workload::Lease | Workload::Replay, Companions::None) => {
+            (Workload::Watch | Workload::Lease | Workload::Replay, Fixtures::None) => {
                 Err(D::error(Fault::Unsupported))
             }
         }

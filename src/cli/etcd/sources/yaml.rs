@@ -11,12 +11,12 @@ use yaml_rust2::{Event, Yaml, YamlLoader};
 
 /// The deepest nesting of collections. etcd's configuration has three levels.
 const DEPTH_MAX: usize = 32;
-/// The largest size of all nodes, with every copy for an anchor or alias.
+/// The maximum total size of all nodes, including the copies for anchors and aliases.
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
-/// What a node counts in addition to its text.
+/// The size that is charged for a node in addition to its text.
 const NODE_BYTES: usize = 16;
 
-/// Returns the documents in `text`, or a message of one line.
+/// Returns the documents in `text`, or a one-line error message.
 pub(super) fn load(text: &str) -> Result<Vec<Yaml>, String> {
     measure(text)?;
     YamlLoader::load_from_str(text).map_err(|error| one_line(&error))
@@ -28,14 +28,14 @@ fn measure(text: &str) -> Result<(), String> {
     let mut open: Vec<(usize, usize)> = Vec::new();
     let (mut anchors, mut total) = (HashMap::new(), 0);
     loop {
-        let (event, place) = parser.next_token().map_err(|error| one_line(&error))?;
+        let (event, position) = parser.next_token().map_err(|error| one_line(&error))?;
         let (anchor, bytes, added) = match event {
             Event::StreamEnd => return Ok(()),
             Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
                 if open.len() == DEPTH_MAX {
                     return Err(format!(
                         "line {}: nested more than {DEPTH_MAX} levels deep",
-                        place.line()
+                        position.line()
                     ));
                 }
                 open.push((anchor, NODE_BYTES));
@@ -63,7 +63,7 @@ fn measure(text: &str) -> Result<(), String> {
         if total > EXPANDED_BYTES_MAX {
             return Err(format!(
                 "line {}: the file expands to more than {EXPANDED_BYTES_MAX} bytes; use fewer aliases and values",
-                place.line()
+                position.line()
             ));
         }
         if let Some((_, parent)) = open.last_mut() {

@@ -1,7 +1,7 @@
-//! Writes etcd's users and roles here.
+//! Copies etcd's users and roles to the target cluster.
 //!
-//! An exact import makes each of them what it is in etcd, with its password. Any other import only
-//! adds, because the users of a store in use are not etcd's to change.
+//! An exact import makes each of them identical to etcd's, including the password. Any other import
+//! only adds, because it must not change the users of a store that is in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,14 +14,17 @@ use crate::types::access::ROOT;
 use crate::types::import::ImportRequest;
 use crate::types::legacy::roles::AUTH_ENABLED;
 
-/// The users and roles that exist here.
-struct Present {
+/// The users and roles that exist in the target.
+struct Existing {
     users: BTreeMap<String, BTreeSet<String>>,
     roles: BTreeMap<String, Vec<Permission>>,
 }
 
-/// Returns whether users and roles can be written here, and warns if etcd has some that cannot.
-pub(super) async fn are_wanted(job: &Job<'_>, accounts: &Accounts) -> Result<bool, CommandError> {
+/// Returns whether the target accepts users and roles. If not, warns if etcd has any.
+pub(super) async fn can_be_imported(
+    job: &Job<'_>,
+    accounts: &Accounts,
+) -> Result<bool, CommandError> {
     match job.client.access().roles().await {
         Ok(_) => Ok(true),
         Err(Error::Failed(Failure::Refused { reason } | Failure::PermissionDenied { reason })) => {
@@ -38,28 +41,28 @@ pub(super) async fn copy(job: &mut Job<'_>, accounts: &Accounts) -> Result<(), C
     let (access, is_exact) = (job.client.access(), job.summary.exact);
     let users = access.users().await?.into_iter().map(|user| (user.name, user.roles));
     let roles = access.roles().await?.into_iter().map(|role| (role.name, role.permissions));
-    let present = Present { users: users.collect(), roles: roles.collect() };
+    let existing = Existing { users: users.collect(), roles: roles.collect() };
     if is_exact && accounts.is_enabled {
         job.request(&ImportRequest::EnableAuth).await?;
     }
     (job.summary.users, job.summary.roles) = (0, 0);
     for (name, wanted) in &accounts.roles {
-        let copied = copy_role(&access, name, wanted, present.roles.get(name), is_exact).await;
+        let copied = copy_role(&access, name, wanted, existing.roles.get(name), is_exact).await;
         copied.map_err(|error| failed("role", name, &error))?;
         job.summary.roles += 1;
     }
     let importer = access.who_am_i().await?.user;
     for (name, account) in accounts.users.iter().filter(|(name, _)| is_exact || *name != ROOT) {
-        let known = present.users.get(name);
+        let known = existing.users.get(name);
         let copied = async {
             if known.is_none() {
                 access.add_user(name).await?;
             }
             let known = known.cloned().unwrap_or_default();
             // An import locks out neither root nor the user who runs it.
-            let stays =
+            let is_kept =
                 |role: &str| !is_exact || role == ROOT && [ROOT, &importer].contains(&&**name);
-            for role in known.difference(&account.roles).filter(|role| !stays(role)) {
+            for role in known.difference(&account.roles).filter(|role| !is_kept(role)) {
                 access.revoke_role(name, role).await?;
             }
             for role in account.roles.difference(&known) {
@@ -78,7 +81,7 @@ pub(super) async fn copy(job: &mut Job<'_>, accounts: &Accounts) -> Result<(), C
         job.summary.users += 1;
     }
     if is_exact {
-        return prune(job, accounts, present).await;
+        return prune(job, accounts, existing).await;
     }
     Ok(())
 }
@@ -103,10 +106,10 @@ async fn copy_role(
     Ok(())
 }
 
-/// Names or removes the users and roles that etcd lacks. A user with an access key was made here,
-/// and stays with its roles.
-async fn prune(job: &Job<'_>, accounts: &Accounts, present: Present) -> Result<(), CommandError> {
-    let (access, Present { mut users, mut roles }) = (job.client.access(), present);
+/// Reports the users and roles that etcd lacks, or removes them with `--prune`. A user with an
+/// access key was created in the target, and is kept with its roles.
+async fn prune(job: &Job<'_>, accounts: &Accounts, existing: Existing) -> Result<(), CommandError> {
+    let (access, Existing { mut users, mut roles }) = (job.client.access(), existing);
     users.retain(|name, _| !accounts.users.contains_key(name));
     roles.retain(|name, _| !accounts.roles.contains_key(name) && name != AUTH_ENABLED);
     for key in access.keys().await? {

@@ -1,4 +1,5 @@
-//! The users and roles of a running etcd. Only its database has the hashes of the passwords.
+//! Reads the users and roles of a running etcd through its API. The API does not expose password
+//! hashes.
 
 use tonic::Code;
 
@@ -11,29 +12,31 @@ use crate::etcd::wire::etcdserverpb::{
 };
 use crate::types::access::ROOT;
 
-/// Asks a cluster that requires authentication; none when this user may not.
-pub(super) async fn ask(etcd: &mut Etcd) -> Result<Option<Accounts>, CommandError> {
-    // Releases before 3.5 do not report it. Then the lists do.
+/// Returns the users and roles, which are empty if authentication is disabled. Returns `None` if
+/// this user may not read them.
+pub(super) async fn fetch(etcd: &mut Etcd) -> Result<Option<Accounts>, CommandError> {
+    // Releases before 3.5 do not report whether authentication is enabled. Assume that it is, and
+    // rely on the lists.
     let is_enabled = etcd.auth_status().await?.is_none_or(|status| status.enabled);
     let mut accounts = Accounts { is_enabled, ..Accounts::default() };
     if !is_enabled {
         return Ok(Some(accounts));
     }
     let roles: AuthRoleListResponse =
-        match etcd.ask("etcdserverpb.Auth/RoleList", &AuthRoleListRequest {}).await {
+        match etcd.call("etcdserverpb.Auth/RoleList", &AuthRoleListRequest {}).await {
             Err(status) if status.code() == Code::PermissionDenied => return Ok(None),
             roles => roles?,
         };
     for role in roles.roles.into_iter().filter(|role| role != ROOT) {
         let request = AuthRoleGetRequest { role };
-        let found: AuthRoleGetResponse = etcd.ask("etcdserverpb.Auth/RoleGet", &request).await?;
+        let found: AuthRoleGetResponse = etcd.call("etcdserverpb.Auth/RoleGet", &request).await?;
         accounts.add_role(request.role, found.perm);
     }
     let users: AuthUserListResponse =
-        etcd.ask("etcdserverpb.Auth/UserList", &AuthUserListRequest {}).await?;
+        etcd.call("etcdserverpb.Auth/UserList", &AuthUserListRequest {}).await?;
     for name in users.users {
         let request = AuthUserGetRequest { name };
-        let found: AuthUserGetResponse = etcd.ask("etcdserverpb.Auth/UserGet", &request).await?;
+        let found: AuthUserGetResponse = etcd.call("etcdserverpb.Auth/UserGet", &request).await?;
         accounts.add_user(request.name, found.roles.into_iter(), None);
     }
     Ok(Some(accounts))

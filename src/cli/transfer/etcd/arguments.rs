@@ -1,4 +1,4 @@
-//! Where to import from.
+//! The arguments of an import from etcd.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

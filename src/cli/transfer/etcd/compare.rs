@@ -1,7 +1,7 @@
-//! The final check: compares the pairs here with etcd's, page by page.
+//! The final check of an import: compares the target's pairs with etcd's, page by page.
 //!
-//! After an exact import every field must be equal. Otherwise values and leases must, and keys that
-//! exist only here are kept or pruned.
+//! After an exact import, every field must be equal. After a plain import, values and leases must
+//! be equal, and keys that exist only in the target are kept or pruned.
 
 use std::collections::VecDeque;
 
@@ -19,7 +19,7 @@ use crate::client;
 use crate::types::RangeResponse;
 use crate::types::import::KeyChange;
 
-/// A comparison under way.
+/// A comparison in progress.
 pub(super) struct Comparison<'a> {
     ours: BoxStream<'static, Result<RangeResponse, client::Error>>,
     read: VecDeque<KeyChange>,
@@ -30,16 +30,16 @@ pub(super) struct Comparison<'a> {
     is_compacted: bool,
     /// How many of etcd's pairs were compared.
     pairs: u64,
-    differing: Keys,
-    only_here: Keys,
+    differing: KeyCount,
+    only_here: KeyCount,
     progress: Progress,
 }
 
-/// How many keys there are of a kind, and the lowest.
+/// A count of keys, and the lowest of them.
 #[derive(Default)]
-struct Keys(u64, Bytes);
+struct KeyCount(u64, Bytes);
 
-impl Keys {
+impl KeyCount {
     fn add(&mut self, key: Bytes) {
         if self.0 == 0 || key < self.1 {
             self.1 = key;
@@ -57,15 +57,15 @@ impl<'a> Comparison<'a> {
             prunes: job.prunes,
             is_compacted: false,
             pairs: 0,
-            differing: Keys::default(),
-            only_here: Keys::default(),
+            differing: KeyCount::default(),
+            only_here: KeyCount::default(),
             progress: Progress::start("keys compared", None),
         }
     }
 
-    /// Compares with etcd's Range at the job's revision. Once etcd has compacted that revision, the
-    /// keys that have changed since are skipped. Returns how many pairs were compared, and whether
-    /// that happened.
+    /// Compares with etcd's Range at the job's revision. If etcd compacts that revision, the keys
+    /// that have changed since are skipped. Returns the number of compared pairs, and whether the
+    /// revision was compacted.
     pub(super) async fn with_live(
         mut self,
         job: &Job<'_>,
@@ -134,7 +134,7 @@ impl<'a> Comparison<'a> {
         self.conclude(job).await
     }
 
-    /// Returns the next pair here: in key order, unless the range was split.
+    /// Returns the target's next pair. Pairs come in key order, unless the range was split.
     async fn next(&mut self) -> Result<Option<KeyChange>, client::Error> {
         while self.read.is_empty() {
             if let Some(target) = &mut self.target {
@@ -166,17 +166,17 @@ impl<'a> Comparison<'a> {
         if let Some(target) = self.target {
             target.flush().await?;
         }
-        if let Keys(keys @ 1.., first) = &self.only_here {
-            let fate = if self.prunes { "deleted" } else { "kept; --prune deletes them" };
+        if let KeyCount(keys @ 1.., first) = &self.only_here {
+            let action = if self.prunes { "deleted" } else { "kept; --prune deletes them" };
             let first = shown(first);
             let lacks =
                 if self.is_compacted { "lacks or has deleted since the copy" } else { "lacks" };
             job.terminal
-                .warn(&format!("{keys} keys that etcd {lacks}, such as {first}, were {fate}"));
+                .warn(&format!("{keys} keys that etcd {lacks}, such as {first}, were {action}"));
         }
         match &self.differing {
-            Keys(0, _) => Ok(self.pairs),
-            Keys(keys, first) => Err(different(*keys, first)),
+            KeyCount(0, _) => Ok(self.pairs),
+            KeyCount(keys, first) => Err(different(*keys, first)),
         }
     }
 }

@@ -7,15 +7,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::database::EtcdDatabase;
 use super::pair::{KeyDigest, PairDigest, key_digest, pair_digest};
-use super::saved::Saved;
 use crate::cli::failure::CommandError;
 use crate::etcd::database::read::{ReadError, visit_changes};
 use crate::runtime::blocking;
 use crate::types::KeyRange;
 use crate::types::import::KeyChange;
 
-/// The store is read in one more range than this at a time, to keep the node and this process busy.
+/// The number of split points. The store is read in one more concurrent range than this, to keep
+/// both the node and this process busy.
 const SAMPLES: usize = 3;
 
 /// The pairs of a range, by their digests.
@@ -28,7 +29,7 @@ pub(super) struct Expected {
 
 impl Expected {
     pub(super) async fn read(
-        saved: &Saved,
+        saved: &EtcdDatabase,
         range: &KeyRange,
         is_exact: bool,
     ) -> Result<Self, CommandError> {

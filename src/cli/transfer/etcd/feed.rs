@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 use tonic::Code;
 
-use super::live::{Etcd, Watch, may_pass};
+use super::live::{Etcd, Watch, is_retryable};
 use crate::cli::failure::CommandError;
 use crate::etcd::wire::etcdserverpb::watch_request::RequestUnion;
 use crate::etcd::wire::etcdserverpb::{
@@ -31,7 +31,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a copy waits for changes that etcd is known to have. One response can be very large.
 pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The reading end of the buffer. Dropping it cancels the watch.
+/// The receiving end of the buffer. Dropping it cancels the watch.
 pub(super) struct ChangeFeed {
     buffer: UnboundedReceiver<Buffered>,
     watcher: JoinSet<Result<(), CommandError>>,
@@ -50,7 +50,8 @@ struct Buffered {
 }
 
 impl ChangeFeed {
-    /// Watches a range on a connection of its own. Any later read of etcd can be continued from it.
+    /// Watches a range on a dedicated connection. The feed can bring any later read of etcd up to
+    /// date.
     pub(super) async fn start(etcd: &Etcd, range: KeyRange) -> Result<Self, CommandError> {
         let mut etcd = etcd.disconnected();
         let watch = etcd.watch(&create(&range, 0)).await?;
@@ -67,9 +68,9 @@ impl ChangeFeed {
         timeout: Option<Duration>,
     ) -> Result<Vec<Event>, CommandError> {
         self.deadline = timeout.map(|it| self.deadline.unwrap_or_else(|| Instant::now() + it));
-        let silent = |_| CommandError::Etcd("it did not send its latest changes".to_owned());
+        let timed_out = |_| CommandError::Etcd("it did not send its latest changes".to_owned());
         let received = match self.deadline {
-            Some(deadline) => timeout_at(deadline, self.buffer.recv()).await.map_err(silent)?,
+            Some(deadline) => timeout_at(deadline, self.buffer.recv()).await.map_err(timed_out)?,
             None => self.buffer.recv().await,
         };
         self.deadline = None;
@@ -119,7 +120,7 @@ async fn fill(
         };
         let mut response = match received {
             Ok(Some(response)) => response,
-            Err(status) if !may_pass(&status) && status.code() != Code::Cancelled => {
+            Err(status) if !is_retryable(&status) && status.code() != Code::Cancelled => {
                 return Err(status.into());
             }
             Ok(None) | Err(_) => {
@@ -149,12 +150,13 @@ fn is_after(event: &Event, revision: u64) -> bool {
     event.kv.as_ref().is_some_and(|pair| pair.mod_revision.unsigned_abs() > revision)
 }
 
-/// Has no deadline: the import's own requests time out if it needs etcd meanwhile.
+/// Reopens the watch, without a deadline. If the import needs etcd in the meantime, its own
+/// requests time out.
 async fn resume(etcd: &mut Etcd, request: &WatchRequest) -> Result<Watch, CommandError> {
     loop {
-        etcd.try_another().await;
+        etcd.switch_member().await;
         match etcd.watch(request).await {
-            Err(status) if may_pass(&status) => {}
+            Err(status) if is_retryable(&status) => {}
             watch => return Ok(watch?),
         }
     }
@@ -168,7 +170,8 @@ fn create(range: &KeyRange, start_revision: u64) -> WatchRequest {
     WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
 }
 
-/// Returns the revision up to which a response tells everything; 0 when it does not say.
+/// Returns the revision up to which all events have been delivered with this response, or 0 if it
+/// does not show that.
 fn revision(response: &WatchResponse) -> Result<u64, CommandError> {
     if response.compact_revision > 0 {
         let text = "the import fell behind, and changes that it needs were compacted; keep a longer \
@@ -184,11 +187,11 @@ fn revision(response: &WatchResponse) -> Result<u64, CommandError> {
         return Ok(0);
     }
     let last = response.events.iter().filter_map(|event| event.kv.as_ref()).next_back();
-    let told = match last {
+    let reached = match last {
         Some(pair) => pair.mod_revision,
         None => response.header.as_ref().map_or(0, |header| header.revision),
     };
-    Ok(told.unsigned_abs())
+    Ok(reached.unsigned_abs())
 }
 
 #[cfg(test)]
@@ -198,16 +201,16 @@ mod tests {
     use crate::etcd::wire::mvccpb::KeyValue;
 
     #[test]
-    fn a_response_tells_how_far_it_is() {
+    fn a_response_yields_the_revision_that_the_watch_has_reached() {
         let header = Some(ResponseHeader { revision: 9, ..ResponseHeader::default() });
         let kv = Some(KeyValue { mod_revision: 7, ..KeyValue::default() });
         let events = vec![Event { kv, ..Event::default() }];
         let of = |response: WatchResponse| revision(&response).ok();
-        let told = WatchResponse { header, ..WatchResponse::default() };
-        assert_eq!(of(told.clone()), Some(9), "progress");
-        assert_eq!(of(WatchResponse { events, ..told.clone() }), Some(7));
-        assert_eq!(of(WatchResponse { created: true, ..told.clone() }), Some(0));
-        assert_eq!(of(WatchResponse { canceled: true, ..told.clone() }), None);
-        assert_eq!(of(WatchResponse { compact_revision: 8, ..told }), None);
+        let progress = WatchResponse { header, ..WatchResponse::default() };
+        assert_eq!(of(progress.clone()), Some(9), "progress");
+        assert_eq!(of(WatchResponse { events, ..progress.clone() }), Some(7));
+        assert_eq!(of(WatchResponse { created: true, ..progress.clone() }), Some(0));
+        assert_eq!(of(WatchResponse { canceled: true, ..progress.clone() }), None);
+        assert_eq!(of(WatchResponse { compact_revision: 8, ..progress }), None);
     }
 }

@@ -1,6 +1,6 @@
-//! Copies what changes in etcd, until this process is asked to end.
+//! Copies etcd's changes during a plain import, until the user interrupts it.
 //!
-//! Then it goes on until it has every change that etcd had at that moment.
+//! It then continues until it has every change that etcd had at that moment.
 
 use std::collections::HashSet;
 use std::pin::pin;
@@ -24,11 +24,12 @@ use crate::etcd::wire::mvccpb::event::EventType;
 /// How often leases are checked for renewal.
 const TICK: Duration = Duration::from_millis(250);
 
-/// After how many of them the leases are listed anew.
-const TICKS_BETWEEN_LISTS: u64 = 40;
+/// The number of ticks between two listings of etcd's leases.
+const TICKS_PER_LEASE_LISTING: u64 = 40;
 
-/// Copies changes after a revision. With `signals`, it does so until one arrives, and then waits
-/// until a writer that still runs has written again. Returns the last revision that was copied.
+/// Copies the changes after a revision, and returns the last revision that was copied. With
+/// `signals`, it copies until one arrives, and then waits long enough for any remaining writer to
+/// write again.
 pub(super) async fn follow(
     etcd: &mut Etcd,
     feed: &mut ChangeFeed,
@@ -43,7 +44,7 @@ pub(super) async fn follow(
     let mut count = 0_u64;
     let mut activity = Activity::since(Instant::now());
     let is_switchover = signals.is_some();
-    let mut asked = pin!(OptionFuture::from(signals.map(asked_to_finish)));
+    let mut finish_signal = pin!(OptionFuture::from(signals.map(wait_for_finish_signal)));
     while goal.is_none_or(|goal| copied < goal) {
         tokio::select! {
             events = feed.next(goal.map(|_| CATCH_UP_TIMEOUT)) => {
@@ -54,14 +55,14 @@ pub(super) async fn follow(
                 apply(etcd, target, events).await?;
                 copied = copied.max(feed.revision);
             }
-            ended = &mut asked, if goal.is_none() => {
-                ended.transpose()?;
+            signalled = &mut finish_signal, if goal.is_none() => {
+                signalled.transpose()?;
                 goal = Some(etcd.revision().await?);
             }
             _ = ticks.tick() => {
                 count += 1;
-                if count.is_multiple_of(TICKS_BETWEEN_LISTS) {
-                    forget_ended_leases(etcd, target).await?;
+                if count.is_multiple_of(TICKS_PER_LEASE_LISTING) {
+                    forget_expired_leases(etcd, target).await?;
                 }
                 target.renew_when_due().await?;
             }
@@ -74,30 +75,31 @@ pub(super) async fn follow(
     Ok(copied)
 }
 
-/// Waits for Ctrl-C or SIGTERM. A lost terminal does not say that the writers have stopped.
-pub(super) async fn asked_to_finish(mut signals: Signals) -> Result<(), CommandError> {
+/// Waits for Ctrl-C or SIGTERM. SIGHUP is an error, because a closed terminal does not mean that
+/// the writers have stopped.
+pub(super) async fn wait_for_finish_signal(mut signals: Signals) -> Result<(), CommandError> {
     match signals.next().await {
         SIGINT | SIGTERM => Ok(()),
         _ => Err(CommandError::Etcd("the terminal was closed while changes were copied".into())),
     }
 }
 
-/// Writes changes in their order. Those of different keys may go together.
+/// Writes changes in order. Changes of different keys may be written concurrently.
 async fn apply(
     etcd: &mut Etcd,
     target: &mut Target,
     events: Vec<Event>,
 ) -> Result<(), CommandError> {
-    let mut together: HashSet<Bytes> = HashSet::new();
+    let mut batch_keys: HashSet<Bytes> = HashSet::new();
     for event in events {
         let is_delete = event.r#type() == EventType::Delete;
         let Some(pair) = event.kv else { continue };
-        if !together.insert(pair.key.clone()) {
+        if !batch_keys.insert(pair.key.clone()) {
             target.flush().await?;
-            together.clear();
-            together.insert(pair.key.clone());
+            batch_keys.clear();
+            batch_keys.insert(pair.key.clone());
         }
-        // The key of a lease that has ended is deleted by a later event.
+        // If the key's lease has expired, a later event deletes the key anyway.
         if is_delete || !target.has_lease(etcd, pair.lease).await? {
             target.delete(pair.key).await?;
         } else {
@@ -107,7 +109,7 @@ async fn apply(
     Ok(target.flush().await?)
 }
 
-async fn forget_ended_leases(etcd: &mut Etcd, target: &mut Target) -> Result<(), CommandError> {
+async fn forget_expired_leases(etcd: &mut Etcd, target: &mut Target) -> Result<(), CommandError> {
     match etcd.lease_ids().await {
         // Not every user may list leases. Their keys are deleted by events regardless.
         Err(status) if status.code() == Code::PermissionDenied => {}

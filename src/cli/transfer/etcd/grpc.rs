@@ -1,4 +1,4 @@
-//! gRPC over one connection: calls with one response, and streams.
+//! A gRPC client on one connection, for unary calls and streams.
 //!
 //! Every failure of the connection is `Unavailable`, after which the importer tries another member.
 
@@ -23,16 +23,17 @@ use tonic_prost::ProstCodec;
 use crate::client::TlsClient;
 use crate::net::{Stream as Connected, configure_socket};
 
-/// Longest message. etcd sends all changes of a revision in one, so tonic's 4 MiB are too few.
+/// The maximum message size. etcd sends all changes of a revision in one message, which can exceed
+/// tonic's default of 4 MiB.
 const MESSAGE_BYTES_MAX: usize = 512 * 1_024 * 1_024;
 
-/// How often a silent connection is tried, and how long the other end may take to reply.
+/// The ping interval of an idle connection, and the timeout of a ping.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// A gRPC connection to one etcd member.
 pub(super) struct Connection {
     grpc: Grpc<Transport>,
-    /// What proves who asks.
+    /// The authentication token that is sent with each request.
     pub(super) token: Option<AsciiMetadataValue>,
 }
 
@@ -60,14 +61,14 @@ impl Connection {
             .handshake(TokioIo::new(stream))
             .await
             .map_err(unavailable)?;
-        // How it ends is told to whoever waits for a response.
+        // A connection error is reported to the callers that wait for responses.
         tokio::spawn(connection);
         let origin = format!("{scheme}://{address}").parse().map_err(invalid)?;
         let grpc = Grpc::with_origin(Transport(requests), origin);
         Ok(Self { grpc: grpc.max_decoding_message_size(MESSAGE_BYTES_MAX), token: None })
     }
 
-    /// Sends a request and returns its only response. `method`: `PACKAGE.SERVICE/METHOD`.
+    /// Sends a unary request. `method` has the form `PACKAGE.SERVICE/METHOD`.
     pub(super) async fn call<M: Message + Default + 'static>(
         &mut self,
         method: &str,
@@ -77,7 +78,7 @@ impl Connection {
         Ok(self.grpc.unary(request, path, ProstCodec::default()).await?.into_inner())
     }
 
-    /// Sends requests, and returns the responses as they come.
+    /// Opens a bidirectional stream, and returns its responses.
     pub(super) async fn stream<M: Message + Default + 'static>(
         &mut self,
         method: &str,

@@ -1,4 +1,5 @@
-//! The limit and the error codes that the importer needs and tonic does not have by default.
+//! Tests of the message limit and the error codes in which the importer differs from tonic's
+//! defaults.
 
 use bytes::Bytes;
 use http::{HeaderMap, Response};

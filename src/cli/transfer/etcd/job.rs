@@ -1,4 +1,4 @@
-//! One run of the command: where it writes, and what it reports.
+//! The state of one import from etcd: its target, its options and its reports.
 
 use std::time::Duration;
 
@@ -14,14 +14,15 @@ use crate::types::KeyRange;
 use crate::types::import::{ImportRequest, ImportResponse, Step};
 use crate::types::limits::REQUEST_BYTES_MAX;
 
-/// The least time that a step may take: it may carry megabytes to a slow disk.
+/// The minimum timeout of a step, which may write megabytes to a slow disk.
 const STEP_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 /// Bytes in one piece of a long step.
 const PIECE_BYTES: usize = 1 << 20;
-/// How often a long step is sent. A node forgets its pieces with the connection.
+/// The maximum number of attempts at a long step. A node discards its pieces when the connection
+/// closes.
 const LONG_STEP_ATTEMPTS: usize = 3;
 
-/// See the module.
+/// One import from etcd.
 pub(super) struct Job<'a> {
     pub(super) global: &'a Global,
     pub(super) terminal: &'a mut Terminal,
@@ -33,11 +34,11 @@ pub(super) struct Job<'a> {
     pub(super) prunes: bool,
     pub(super) is_dry_run: bool,
     pub(super) summary: Summary,
-    /// How many things were listed that do not fit.
+    /// The number of reported items that exceed a limit.
     pub(super) unfit: u64,
 }
 
-/// What was done, for programs.
+/// The totals of an import, which are also its JSON output.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct Summary {
     /// The last revision of etcd that was copied.
@@ -52,8 +53,8 @@ pub(super) struct Summary {
 }
 
 impl Job<'_> {
-    /// Writes a line for people, at once.
-    pub(super) fn say(&mut self, line: &str) -> Result<(), CommandError> {
+    /// Prints and flushes a line, unless the output is JSON.
+    pub(super) fn print(&mut self, line: &str) -> Result<(), CommandError> {
         if !self.global.json() {
             self.terminal.line(line)?;
             self.terminal.flush()?;
@@ -62,9 +63,9 @@ impl Job<'_> {
     }
 
     /// Reports what the first copy has written.
-    pub(super) fn say_copied(&mut self, is_live: bool) -> Result<(), CommandError> {
+    pub(super) fn print_copied(&mut self, is_live: bool) -> Result<(), CommandError> {
         let Summary { imported, leases, users, roles, etcd_revision: at, .. } = self.summary;
-        self.say(&match is_live {
+        self.print(&match is_live {
             true => format!(
                 "copied {imported} keys at revision {at}, {leases} leases, {users} users and \
                  {roles} roles"
@@ -76,19 +77,19 @@ impl Job<'_> {
         })
     }
 
-    pub(super) fn say_following(&mut self) -> Result<(), CommandError> {
-        self.say(
+    pub(super) fn print_following(&mut self) -> Result<(), CommandError> {
+        self.print(
             "copying changes; stop the programs that write to etcd, then interrupt this command \
              (Ctrl-C) to finish",
         )
     }
 
-    pub(super) fn say_followed(&mut self) -> Result<(), CommandError> {
+    pub(super) fn print_followed(&mut self) -> Result<(), CommandError> {
         let Summary { changes, etcd_revision, .. } = self.summary;
-        self.say(&format!("copied {changes} changes up to revision {etcd_revision}"))
+        self.print(&format!("copied {changes} changes up to revision {etcd_revision}"))
     }
 
-    /// Lists things that do not fit.
+    /// Reports items that exceed a limit of the target.
     pub(super) fn list_unfit(
         &mut self,
         reasons: impl IntoIterator<Item = String>,
@@ -106,7 +107,7 @@ impl Job<'_> {
     /// Checks that every node has space for pairs that take at least `bytes`. Warns if it may not.
     pub(super) async fn check_space(&mut self, bytes: u64) -> Result<(), CommandError> {
         let statuses = self.client.cluster().status_of_each().await;
-        // A user who may not read the status learns of a full store from a write.
+        // A user who may not read the status finds out that the store is full when a write fails.
         let spaces = statuses.into_iter().filter_map(|(_, status)| Some(status.ok()?.space));
         let Some(space) = spaces.min_by_key(|space| space.limit_bytes) else { return Ok(()) };
         let [need, limit, used] = [bytes, space.limit_bytes, space.used_bytes].map(ByteSize);
@@ -123,8 +124,9 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Ends the check of what `planned` counts. Returns whether the import goes on.
-    pub(super) fn end_check(&mut self, planned: Summary) -> Result<bool, CommandError> {
+    /// Concludes the checks that precede the first write. `planned` has the totals to report in a
+    /// dry run. Returns whether the import continues.
+    pub(super) fn finish_preflight(&mut self, planned: Summary) -> Result<bool, CommandError> {
         self.terminal.flush()?;
         if self.unfit > 0 {
             return Err(CommandError::Etcd(format!(
@@ -136,7 +138,7 @@ impl Job<'_> {
             self.summary = planned;
             let Summary { imported, leases, users, roles, etcd_revision, exact, .. } = planned;
             let how = if exact { "with their revisions" } else { "with new revisions" };
-            self.say(&format!(
+            self.print(&format!(
                 "would import {imported} keys {how}, {leases} leases, {users} users and {roles} \
                  roles from revision {etcd_revision}; no limit is exceeded, and nothing was written"
             ))?;
@@ -156,8 +158,11 @@ impl Job<'_> {
             ImportRequest::Status => self.global.timeout,
             _ => self.global.timeout.max(STEP_TIMEOUT_MIN),
         };
-        let ask = async || self.client.cluster().status().await.map(|it| it.written_format);
-        self.client.import(request, *self.format.get_or_try_init(ask).await?, timeout).await
+        let fetch_format =
+            async || self.client.cluster().status().await.map(|it| it.written_format);
+        self.client
+            .import(request, *self.format.get_or_try_init(fetch_format).await?, timeout)
+            .await
     }
 
     /// Sends a step of an exact import, in pieces if it is longer than a request.

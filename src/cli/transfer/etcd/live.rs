@@ -1,4 +1,4 @@
-//! A running etcd cluster, asked at whichever member replies.
+//! A client for a running etcd cluster that fails over between its members.
 
 use std::mem;
 use std::time::Duration;
@@ -22,20 +22,20 @@ use crate::etcd::wire::mvccpb::KeyValue;
 use crate::net::tls::EtcdPeerFiles;
 use crate::types::KeyRange;
 
-/// The pause before another member is asked.
+/// The pause before a retry at another member.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// What a page of pairs should take, about.
+/// The target size of a page.
 const PAGE_BYTES: usize = 4 * 1_024 * 1_024;
 
-/// Most pairs in a page.
+/// The maximum number of pairs in a page.
 const PAGE_PAIRS_MAX: i64 = 10_000;
 
-/// See the module.
+/// The client.
 pub(super) struct Etcd {
-    /// Each `HOST:PORT`.
+    /// The members' addresses, as `HOST:PORT`.
     members: Vec<String>,
-    /// Which of them is asked.
+    /// Selects the current member, modulo their number.
     turn: usize,
     tls: Option<TlsClient>,
     login: Option<(String, String)>,
@@ -45,7 +45,7 @@ pub(super) struct Etcd {
     first_key: bytes::Bytes,
 }
 
-/// A watch, and the way to ask something of it.
+/// A watch stream: its responses, and the sender for further requests.
 pub(super) struct Watch {
     first: Option<WatchResponse>,
     responses: Streaming<WatchResponse>,
@@ -66,26 +66,26 @@ impl Etcd {
     pub(super) fn new(arguments: EtcdArguments, timeout: Duration) -> Result<Self, CommandError> {
         let first_key = KeyRange::prefix(arguments.prefix.as_encoded_bytes().to_vec()).key;
         let EtcdArguments { from_etcd, etcd_user, etcd_ca, etcd_cert, etcd_key, .. } = arguments;
-        let wrong = |text: String| CommandError::Usage(text);
+        let usage = |text: String| CommandError::Usage(text);
         let is_encrypted = from_etcd.iter().any(|url| url.starts_with("https://"));
         let mut members = Vec::new();
         for url in from_etcd {
             let scheme = if is_encrypted { "https://" } else { "http://" };
             let address = url.strip_prefix(scheme).unwrap_or(&url).trim_end_matches('/');
             if address.contains('/') || !address.contains(':') {
-                return Err(wrong(format!("{url:?} is not {scheme}HOST:PORT, like the others")));
+                return Err(usage(format!("{url:?} is not {scheme}HOST:PORT, like the others")));
             }
             members.push(address.to_owned());
         }
         let tls = match (is_encrypted, etcd_ca) {
             (false, _) => None,
-            (true, None) => return Err(wrong("https:// requires --etcd-ca FILE".into())),
+            (true, None) => return Err(usage("https:// requires --etcd-ca FILE".into())),
             (true, Some(ca)) => {
                 let identity = match (etcd_cert, etcd_key) {
                     (None, None) => None,
                     (Some(certificate), Some(key)) => Some(IdentityFiles { certificate, key }),
                     _ => {
-                        return Err(wrong(
+                        return Err(usage(
                             "--etcd-cert and --etcd-key must be used together".into(),
                         ));
                     }
@@ -94,13 +94,13 @@ impl Etcd {
                     EtcdPeerFiles { ca: Some(ca), identity, policy: Default::default() },
                     Some([].into()),
                 );
-                Some(tls.map_err(|error| wrong(error.to_string()))?.with_protocols(&["h2"]))
+                Some(tls.map_err(|error| usage(error.to_string()))?.with_protocols(&["h2"]))
             }
         };
         let login = match etcd_user.as_deref().map(|user| user.split_once(':')) {
             None => None,
             Some(Some((name, password))) => Some((name.to_owned(), password.to_owned())),
-            Some(None) => return Err(wrong("--etcd-user must be NAME:PASSWORD".into())),
+            Some(None) => return Err(usage("--etcd-user must be NAME:PASSWORD".into())),
         };
         Ok(Self { members, turn: 0, tls, login, connection: None, timeout, first_key })
     }
@@ -117,22 +117,22 @@ impl Etcd {
         }
     }
 
-    /// Asks something that changes nothing, of one member after the other while they are not there.
-    pub(super) async fn ask<M: Message + Default + 'static>(
+    /// Sends a read-only request, and retries it at the next member while they are unavailable.
+    pub(super) async fn call<M: Message + Default + 'static>(
         &mut self,
         method: &str,
         request: &(impl Message + Clone + 'static),
     ) -> Result<M, Status> {
         let (start, limit) = ((Instant::now(), self.turn), self.timeout);
         loop {
-            let asked = async { self.connect().await?.call(method, request.clone()).await };
-            let asked = timeout(limit, asked).await;
-            let asked = asked.unwrap_or_else(|_elapsed| Err(Status::unavailable("no response")));
-            match asked {
+            let result = async { self.connect().await?.call(method, request.clone()).await };
+            let result = timeout(limit, result).await;
+            let result = result.unwrap_or_else(|_elapsed| Err(Status::unavailable("no response")));
+            match result {
                 Err(status) if self.should_retry(&status, start) => {
-                    self.try_another().await;
+                    self.switch_member().await;
                 }
-                asked => return asked,
+                result => return result,
             }
         }
     }
@@ -140,10 +140,10 @@ impl Etcd {
     /// A request is retried until the timeout, and at least once on every member.
     fn should_retry(&self, status: &Status, (started, first_turn): (Instant, usize)) -> bool {
         let has_untried = self.turn + 1 < first_turn + self.members.len();
-        may_pass(status) && (has_untried || started.elapsed() + PAUSE < self.timeout)
+        is_retryable(status) && (has_untried || started.elapsed() + PAUSE < self.timeout)
     }
 
-    pub(super) async fn try_another(&mut self) {
+    pub(super) async fn switch_member(&mut self) {
         self.connection = None;
         self.turn += 1;
         sleep(PAUSE).await;
@@ -163,34 +163,35 @@ impl Etcd {
             }
             self.connection = Some(connection);
         }
-        Ok(self.connection.as_mut().expect("it was just made"))
+        Ok(self.connection.as_mut().expect("it was just opened"))
     }
 
     /// Returns the current revision.
     pub(super) async fn revision(&mut self) -> Result<u64, CommandError> {
         let request =
             RangeRequest { key: self.first_key.clone(), count_only: true, ..Default::default() };
-        let response: RangeResponse = self.ask("etcdserverpb.KV/Range", &request).await?;
+        let response: RangeResponse = self.call("etcdserverpb.KV/Range", &request).await?;
         Ok(response.header.map_or(0, |header| header.revision.unsigned_abs()))
     }
 
-    /// Returns the TTL in seconds that a lease was granted for, also in its last second.
+    /// Returns the granted TTL of a lease in seconds, even in the lease's last second, or `None` if
+    /// it has expired.
     pub(super) async fn granted_ttl(&mut self, id: i64) -> Result<Option<i64>, Status> {
         let request = LeaseTimeToLiveRequest { id, keys: false };
         let response: LeaseTimeToLiveResponse =
-            self.ask("etcdserverpb.Lease/LeaseTimeToLive", &request).await?;
+            self.call("etcdserverpb.Lease/LeaseTimeToLive", &request).await?;
         Ok(Some(response.granted_ttl).filter(|ttl| *ttl > 0))
     }
 
     pub(super) async fn lease_ids(&mut self) -> Result<Vec<i64>, Status> {
         let listed: LeaseLeasesResponse =
-            self.ask("etcdserverpb.Lease/LeaseLeases", &LeaseLeasesRequest {}).await?;
+            self.call("etcdserverpb.Lease/LeaseLeases", &LeaseLeasesRequest {}).await?;
         Ok(listed.leases.iter().map(|lease| lease.id).collect())
     }
 
-    /// Returns none before etcd 3.5, and when this user may not ask.
+    /// Returns `None` before etcd 3.5, and if this user lacks the permission.
     pub(super) async fn auth_status(&mut self) -> Result<Option<AuthStatusResponse>, Status> {
-        match self.ask("etcdserverpb.Auth/AuthStatus", &AuthStatusRequest {}).await {
+        match self.call("etcdserverpb.Auth/AuthStatus", &AuthStatusRequest {}).await {
             Err(status)
                 if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) =>
             {
@@ -200,7 +201,7 @@ impl Etcd {
         }
     }
 
-    /// Begins a snapshot at the member that was asked last.
+    /// Starts a snapshot download from the current member.
     pub(super) async fn snapshot(&mut self) -> Result<Streaming<SnapshotResponse>, Status> {
         let request = stream::iter([SnapshotRequest {}]);
         self.connect().await?.stream("etcdserverpb.Maintenance/Snapshot", request).await
@@ -213,17 +214,17 @@ impl Etcd {
             let (requests, mut sent) = mpsc::channel(4);
             let first = stream::iter([request.clone()]);
             let sent = stream::poll_fn(move |context| sent.poll_recv(context));
-            let begun = async {
+            let opened = async {
                 let requests = futures_util::StreamExt::chain(first, sent);
                 let mut responses =
                     self.connect().await?.stream("etcdserverpb.Watch/Watch", requests).await?;
                 Ok((responses.message().await?, responses))
             };
-            let begun = timeout(limit, begun).await;
-            match begun.unwrap_or_else(|_elapsed| Err(Status::unavailable("no response"))) {
+            let opened = timeout(limit, opened).await;
+            match opened.unwrap_or_else(|_elapsed| Err(Status::unavailable("no response"))) {
                 Ok((first, responses)) => return Ok(Watch { first, responses, requests }),
                 Err(status) if self.should_retry(&status, start) => {
-                    self.try_another().await;
+                    self.switch_member().await;
                 }
                 Err(status) => return Err(status),
             }
@@ -231,12 +232,13 @@ impl Etcd {
     }
 }
 
-/// Returns whether another attempt may succeed. Tokens run out, and then a new one is taken.
-pub(super) fn may_pass(status: &Status) -> bool {
+/// Returns whether a retry may succeed. That includes an expired token, because a new connection
+/// authenticates again.
+pub(super) fn is_retryable(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::Unauthenticated)
 }
 
-/// The code alone can also mean a future revision.
+/// Checks the message too, because `OutOfRange` can also mean a future revision.
 pub(super) fn is_compacted(status: &Status) -> bool {
     status.code() == Code::OutOfRange && status.message().contains("compacted")
 }
@@ -267,7 +269,7 @@ pub(super) struct Pages {
 
 pub(super) struct Page {
     pub(super) pairs: Vec<KeyValue>,
-    /// How many pairs all pages have; told with the first alone.
+    /// The number of pairs in all pages. Only the first page has it.
     pub(super) total: Option<u64>,
 }
 
@@ -276,23 +278,23 @@ impl Pages {
         Self { rest: Some(range.clone()), revision, pairs: 100, is_first: true }
     }
 
-    /// Reads the next page; none after the last.
+    /// Reads the next page, or returns `None` after the last.
     pub(super) async fn next(&mut self, etcd: &mut Etcd) -> Result<Option<Page>, CommandError> {
         let Some(KeyRange { key, range_end }) = self.rest.take() else { return Ok(None) };
         let revision = i64::try_from(self.revision).unwrap_or(i64::MAX);
         let mut request =
             RangeRequest { key, range_end, revision, limit: self.pairs, ..Default::default() };
         let method = "etcdserverpb.KV/Range";
-        let response = match etcd.ask(method, &request).await {
+        let response = match etcd.call(method, &request).await {
             Err(status) if is_compacted(&status) => {
                 request.revision = 0;
-                let response: RangeResponse = etcd.ask(method, &request).await?;
+                let response: RangeResponse = etcd.call(method, &request).await?;
                 self.revision = response.header.map_or(0, |header| header.revision.unsigned_abs());
                 response
             }
             response => response?,
         };
-        // Large values make short pages.
+        // Size the next page from this one: the larger the values, the fewer pairs.
         let bytes = response.encoded_len().max(1);
         let fits = PAGE_BYTES.saturating_mul(response.kvs.len()) / bytes;
         self.pairs = i64::try_from(fits).unwrap_or(i64::MAX).clamp(1, PAGE_PAIRS_MAX);

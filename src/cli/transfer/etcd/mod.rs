@@ -1,18 +1,20 @@
 //! `import --from-etcd` and `--from-etcd-snapshot`: the data of an etcd cluster, live, from a
 //! snapshot or from a data directory.
 //!
-//! An administrator's import into an empty store is `exact`: a running etcd is asked for a snapshot,
-//! so all three sources are read alike. Every other import is `plain`, and says so first.
+//! An administrator's import into an empty store is `exact`. It downloads a snapshot from a running
+//! etcd, so all three sources are read in the same way. Every other import is `plain`, and starts
+//! with a warning.
 //!
 //! # What must stay true
 //! - etcd is only read.
-//! - Nothing is written unless everything fits.
-//! - A key has the lease that it has in etcd, so clients go on renewing their leases here.
+//! - Nothing is written unless all data is within the target's limits.
+//! - A key keeps its lease ID from etcd, so clients can continue to renew their leases.
 
 mod access;
 mod accounts;
 mod arguments;
 mod compare;
+mod database;
 mod exact;
 mod expected;
 mod feed;
@@ -22,7 +24,6 @@ mod job;
 mod live;
 mod pair;
 mod plain;
-mod saved;
 mod source;
 mod target;
 mod writers;
@@ -39,17 +40,17 @@ use crate::types::KeyRange;
 use crate::types::command_format::COMMAND_FORMAT_FIRST;
 use crate::types::import::Step;
 pub(in crate::cli) use arguments::EtcdArguments;
+use database::EtcdDatabase;
 use exact::{Inexact, Store};
 use feed::ChangeFeed;
 use job::{Job, Summary};
 use live::Etcd;
-use saved::Saved;
 
 pub(in crate::cli) use source::download_from;
 
-enum Source {
+enum ImportSource {
     Live(Etcd),
-    File(Saved),
+    File(EtcdDatabase),
 }
 
 pub(in crate::cli) async fn run(
@@ -57,14 +58,15 @@ pub(in crate::cli) async fn run(
     arguments: EtcdArguments,
     terminal: &mut Terminal,
 ) -> Result<(), CommandError> {
-    // The source first: a wrong one needs no cluster to be found out.
+    // Open the source first, so that an invalid one is reported without a connection to the
+    // cluster.
     let source = match &arguments.from_etcd_snapshot {
         _ if arguments.abandon => None,
-        Some(path) => Some(Source::File(source::open(path).await?)),
+        Some(path) => Some(ImportSource::File(source::open(path).await?)),
         None => {
             let mut etcd = Etcd::new(arguments.clone(), global.timeout)?;
             etcd.revision().await?;
-            Some(Source::Live(etcd))
+            Some(ImportSource::Live(etcd))
         }
     };
     let mut job = Job {
@@ -84,7 +86,7 @@ pub(in crate::cli) async fn run(
         Some(source) => Box::pin(import(&mut job, source, arguments.exact)).await?,
         None => {
             job.send(&Step::Abandon).await?;
-            job.say("abandoned the import and deleted every key")?;
+            job.print("abandoned the import and deleted every key")?;
         }
     }
     if global.json() {
@@ -94,13 +96,17 @@ pub(in crate::cli) async fn run(
 }
 
 /// Imports exactly if that is possible.
-async fn import(job: &mut Job<'_>, source: Source, is_exact: bool) -> Result<(), CommandError> {
+async fn import(
+    job: &mut Job<'_>,
+    source: ImportSource,
+    is_exact: bool,
+) -> Result<(), CommandError> {
     let (mut etcd, mut saved) = match source {
-        Source::Live(etcd) => {
+        ImportSource::Live(etcd) => {
             let feed = Box::pin(ChangeFeed::start(&etcd, job.range.clone())).await?;
             (Some((etcd, feed)), None)
         }
-        Source::File(saved) => (None, Some(saved)),
+        ImportSource::File(saved) => (None, Some(saved)),
     };
     let Inexact { reason, is_old } = match Store::inspect(job).await? {
         Err(inexact) => inexact,

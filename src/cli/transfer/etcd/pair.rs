@@ -1,4 +1,4 @@
-//! One form for the pairs of both sides, and digests that stand for them in memory.
+//! A common form for the pairs of etcd and the target, and digests that represent them in memory.
 
 use std::hash::Hasher as _;
 
@@ -9,9 +9,9 @@ pub(super) use crate::etcd::database::read::change_of as of_etcd;
 use crate::types::KeyValue;
 use crate::types::import::KeyChange;
 
-/// 128 bits that stand for a key. Words of 32 bits pack into a map without padding.
+/// A 128-bit digest of a key. Words of 32 bits pack into a map without padding.
 pub(super) type KeyDigest = [u32; 4];
-/// 64 bits that stand for the rest of a pair.
+/// A 64-bit digest of the rest of a pair.
 pub(super) type PairDigest = [u32; 2];
 
 pub(super) fn of_ours(pair: KeyValue) -> KeyChange {

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use super::compare::Comparison;
+use super::database::EtcdDatabase;
 use super::expected::Expected;
 use super::feed::ChangeFeed;
 use super::job::{Job, Summary};
 use super::live::{Etcd, Pages};
-use super::saved::Saved;
 use super::target::Target;
 use super::{access, fit, follow, pair, writers};
 use crate::cli::failure::CommandError;
@@ -23,7 +23,7 @@ use crate::types::access::ROOT;
 
 pub(super) async fn import_file(
     job: &mut Job<'_>,
-    saved: &Saved,
+    saved: &EtcdDatabase,
     rules: Rules,
 ) -> Result<(), CommandError> {
     job.summary.etcd_revision = saved.contents.revision;
@@ -41,19 +41,21 @@ pub(super) async fn import_file(
     job.list_unfit(fit::leases(leases, rules))?;
     let accounts = Some(saved.contents.accounts.clone()).filter(|accounts| accounts.is_enabled);
     let counts = Summary { imported: pairs, leases: leases.len() as u64, ..job.summary };
-    let Some(accounts) = end_check(job, accounts, rules, counts).await? else { return Ok(()) };
+    let Some(accounts) = finish_preflight(job, accounts, rules, counts).await? else {
+        return Ok(());
+    };
 
     let expected = Expected::read(saved, &job.range, false).await?;
     let mut target = Target::new(job.client.clone());
     let copied = copy_file(&mut target, saved, &job.range, pairs).await;
     settle(job, &mut target, copied, &accounts).await?;
-    job.say_copied(false)?;
+    job.print_copied(false)?;
     match Comparison::new(job, Some(&mut target)).with_file(job, expected).await {
         Err(CommandError::Client(Error::Failed(Failure::PermissionDenied { reason }))) => {
             job.terminal.warn(&format!("the imported keys were not compared: {reason}"));
             Ok(())
         }
-        compared => job.say(&format!("compared {} keys: no difference", compared?)),
+        compared => job.print(&format!("compared {} keys: no difference", compared?)),
     }
 }
 
@@ -73,7 +75,7 @@ pub(super) async fn import_live(
         job.list_unfit(page.pairs.into_iter().filter_map(fits))?;
     }
     job.check_space(bytes).await?;
-    let accounts = super::accounts::ask(etcd).await?;
+    let accounts = super::accounts::fetch(etcd).await?;
     if accounts.is_none() {
         job.terminal.warn("users and roles are not imported, which only etcd's root may read");
     }
@@ -84,7 +86,9 @@ pub(super) async fn import_live(
     };
     job.summary.etcd_revision = etcd.revision().await?;
     let counts = Summary { imported: pairs, leases: leases.len() as u64, ..job.summary };
-    let Some(accounts) = end_check(job, accounts, rules, counts).await? else { return Ok(()) };
+    let Some(accounts) = finish_preflight(job, accounts, rules, counts).await? else {
+        return Ok(());
+    };
 
     let mut target = Target::new(job.client.clone());
     feed.copy_revision = job.summary.etcd_revision;
@@ -96,11 +100,11 @@ pub(super) async fn import_live(
         copy_changes(job, etcd, feed, &mut target, None).await?;
     }
     let signals = job.follows.then(Signals::listen).transpose()?;
-    job.say_copied(true)?;
+    job.print_copied(true)?;
     if job.follows {
-        job.say_following()?;
+        job.print_following()?;
         copy_changes(job, etcd, feed, &mut target, signals).await?;
-        job.say_followed()?;
+        job.print_followed()?;
         // Also before the comparison, because a key that it prunes looks like one that expired.
         writers::check_stopped(job, etcd, feed).await.map_err(|error| job.stopped(error))?;
     }
@@ -110,7 +114,7 @@ pub(super) async fn import_live(
     } else {
         writers::warn_unless_stopped(job, etcd, feed).await;
     }
-    job.say(&format!("compared {pairs} keys: no difference"))
+    job.print(&format!("compared {pairs} keys: no difference"))
 }
 
 async fn copy_changes(
@@ -126,8 +130,9 @@ async fn copy_changes(
     Ok(())
 }
 
-/// Checks users and roles, and ends the check. Returns those to copy if the import goes on.
-async fn end_check(
+/// Checks users and roles, and concludes the checks that precede the first write. Returns the
+/// accounts to copy if the import continues.
+async fn finish_preflight(
     job: &mut Job<'_>,
     accounts: Option<Accounts>,
     rules: Rules,
@@ -135,7 +140,7 @@ async fn end_check(
 ) -> Result<Option<Accounts>, CommandError> {
     let mut accounts = accounts.unwrap_or_default();
     accounts.users.remove(ROOT);
-    if !access::are_wanted(job, &accounts).await? {
+    if !access::can_be_imported(job, &accounts).await? {
         accounts = Accounts::default();
     }
     job.list_unfit(fit::accounts(&accounts, rules))?;
@@ -146,10 +151,10 @@ async fn end_check(
              passwords ('etcdctl user passwd NAME') or access keys ('chainfire key create NAME')",
         );
     }
-    Ok(job.end_check(Summary { users, roles, ..counts })?.then_some(accounts))
+    Ok(job.finish_preflight(Summary { users, roles, ..counts })?.then_some(accounts))
 }
 
-/// Counts what a copy has written, also one that failed, and then copies users and roles.
+/// Records the totals of a copy, even of one that failed. If it succeeded, copies users and roles.
 async fn settle(
     job: &mut Job<'_>,
     target: &mut Target,
@@ -167,7 +172,7 @@ async fn settle(
 
 async fn copy_file(
     target: &mut Target,
-    saved: &Saved,
+    saved: &EtcdDatabase,
     range: &KeyRange,
     pairs: u64,
 ) -> Result<(), CommandError> {

@@ -11,8 +11,8 @@ use std::time::Duration;
 use tonic::Code;
 
 use super::EtcdArguments;
+use super::database::EtcdDatabase;
 use super::live::Etcd;
-use super::saved::Saved;
 use crate::cli::failure::CommandError;
 use crate::cli::seekable::open_seekable;
 use crate::cli::terminal::Progress;
@@ -22,13 +22,14 @@ use crate::runtime::blocking;
 use crate::sha256::Sha256;
 use crate::storage::snapshot::format::MAGIC;
 
-/// Bytes of the checksum at the end of a snapshot. Its database has whole blocks of 512.
+/// The length of the checksum at the end of a snapshot. The database before it is a multiple of 512
+/// bytes.
 const CHECKSUM_BYTES: u64 = 32;
 const BLOCK_BYTES: u64 = 512;
 const READ_BYTES: usize = 1 << 20;
 
 /// Opens a file, or the database of a data directory.
-pub(super) async fn open(given: &Path) -> Result<Saved, CommandError> {
+pub(super) async fn open(given: &Path) -> Result<EtcdDatabase, CommandError> {
     let is_directory = given.is_dir();
     let path = if is_directory { given.join("member/snap/db") } else { given.to_owned() };
     let refused = |reason: &str| CommandError::Etcd(format!("{} {reason}", given.display()));
@@ -37,7 +38,8 @@ pub(super) async fn open(given: &Path) -> Result<Saved, CommandError> {
     }
     let file = open_seekable(&path, &std::env::temp_dir());
     let file = file.map_err(|source| CommandError::File { path: path.clone(), source })?;
-    // etcd holds an exclusive lock. Ours keeps it from starting while the file is read.
+    // A running etcd holds an exclusive lock. The shared lock keeps etcd from starting while the
+    // file is read.
     if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
         return Err(refused("is in use by a running etcd; stop it, or use --from-etcd"));
     }
@@ -60,9 +62,11 @@ pub(super) async fn open(given: &Path) -> Result<Saved, CommandError> {
     }
 }
 
-/// Saves a snapshot of a running etcd into a temporary file without a name. Returns the reason
-/// when this server has none for this user.
-pub(super) async fn download(etcd: &mut Etcd) -> Result<Result<Saved, String>, CommandError> {
+/// Downloads a snapshot of a running etcd into an anonymous temporary file. The inner error is the
+/// reason if the server provides none to this user.
+pub(super) async fn download(
+    etcd: &mut Etcd,
+) -> Result<Result<EtcdDatabase, String>, CommandError> {
     let path = std::env::temp_dir();
     let failed = |source| CommandError::File { path: path.clone(), source };
     let mut file = tempfile::tempfile().map_err(failed)?;
@@ -117,15 +121,17 @@ pub(in crate::cli) async fn download_from(
     Ok(download(&mut etcd).await?.map_err(CommandError::Etcd)?.file)
 }
 
-async fn read(path: PathBuf, file: File) -> Result<Saved, CommandError> {
+async fn read(path: PathBuf, file: File) -> Result<EtcdDatabase, CommandError> {
     let failed = |source| CommandError::File { path: path.clone(), source };
     let refused = |reason| CommandError::Etcd(format!("{} {reason}", path.display()));
-    if let Some(reason) = objection(&file).map_err(failed)? {
+    if let Some(reason) = reason_to_reject(&file).map_err(failed)? {
         return Err(refused(reason));
     }
     let (same, name) = (file.try_clone().map_err(failed)?, path.clone());
-    let (is_intact, saved) =
-        tokio::join!(blocking(move || is_intact(&same)), blocking(move || Saved::read(name, file)));
+    let (is_intact, saved) = tokio::join!(
+        blocking(move || is_intact(&same)),
+        blocking(move || EtcdDatabase::read(name, file))
+    );
     match is_intact.map_err(failed)? {
         true => saved,
         false => Err(refused("is damaged: its checksum is wrong; save it again")),
@@ -133,7 +139,7 @@ async fn read(path: PathBuf, file: File) -> Result<Saved, CommandError> {
 }
 
 /// Returns why a file cannot be imported, judging by its type and length.
-fn objection(mut file: &File) -> io::Result<Option<&'static str>> {
+fn reason_to_reject(mut file: &File) -> io::Result<Option<&'static str>> {
     let mut magic = Vec::new();
     file.rewind()?;
     file.take(MAGIC.len() as u64).read_to_end(&mut magic)?;
@@ -146,7 +152,8 @@ fn objection(mut file: &File) -> io::Result<Option<&'static str>> {
     })
 }
 
-/// Verifies the checksum, without moving the file's position. A copy of the database has none.
+/// Verifies the checksum without moving the file's position. A plain copy of the database has no
+/// checksum, and passes.
 fn is_intact(file: &File) -> io::Result<bool> {
     let bytes = file.metadata()?.len();
     if bytes.is_multiple_of(BLOCK_BYTES) {

@@ -1,4 +1,4 @@
-//! What is written here: pairs in batches, under the leases that they have in etcd.
+//! The target of a plain import: writes pairs in batches, under the leases that they have in etcd.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -15,25 +15,25 @@ use crate::types::import::KeyChange;
 use crate::types::limits::{LEASES_RENEWED_AT_ONCE_MAX, TXN_OPERATIONS_MAX};
 use crate::types::{OperationError, PutRequest, TxnOperation};
 
-/// A batch is sent when it has so many bytes.
+/// The size at which a batch is sent.
 const BATCH_BYTES: usize = 256 * 1_024;
 
-/// Batches in flight at one time.
+/// The maximum number of batches in flight.
 const BATCHES_MAX: usize = 16;
 
-/// How often a lease is renewed in its time to live.
-const RENEWALS: u32 = 4;
+/// The number of renewals per TTL.
+const RENEWALS_PER_TTL: u32 = 4;
 
-/// See the module.
+/// Writes to the target cluster, and keeps the imported leases alive.
 pub(super) struct Target {
     pub(super) client: Client,
     batch: Vec<TxnOperation>,
     batch_bytes: usize,
     in_flight: FuturesUnordered<BoxFuture<'static, Result<u64, Error>>>,
     written: u64,
-    /// Whether each lease of a pair was there when it was looked up.
+    /// For each lease ID seen so far, whether it existed in etcd when it was looked up.
     known_leases: HashMap<i64, bool>,
-    /// The shortest time to live of them.
+    /// The shortest TTL of those leases.
     ttl_min: Duration,
     renewed: Instant,
 }
@@ -59,11 +59,11 @@ impl Target {
 
     /// Returns how many leases were granted.
     pub(super) fn leases(&self) -> u64 {
-        self.known_leases.values().filter(|is_there| **is_there).count() as u64
+        self.known_leases.values().filter(|exists| **exists).count() as u64
     }
 
-    /// Grants a lease as it is in etcd, if it was not. Returns false when it has ended there: then its
-    /// keys are gone too, and are not copied.
+    /// Grants a lease with its TTL from etcd, unless it is already known. Returns false if it has
+    /// expired in etcd. Its keys are then gone too, and are not copied.
     pub(super) async fn has_lease(
         &mut self,
         etcd: &mut Etcd,
@@ -72,15 +72,16 @@ impl Target {
         if id == 0 {
             return Ok(true);
         }
-        if let Some(is_there) = self.known_leases.get(&id) {
-            return Ok(*is_there);
+        if let Some(exists) = self.known_leases.get(&id) {
+            return Ok(*exists);
         }
         let ttl = etcd.granted_ttl(id).await?.map(|ttl| Duration::from_secs(ttl.unsigned_abs()));
         self.grant(id, ttl).await?;
         Ok(ttl.is_some())
     }
 
-    /// Grants a lease for its whole time, since its clients go on renewing it. None = it has ended.
+    /// Grants a lease with its full TTL, because its clients keep renewing it. `None` records that
+    /// it has expired.
     pub(super) async fn grant(&mut self, id: i64, ttl: Option<Duration>) -> Result<(), Error> {
         if let Some(ttl) = ttl {
             match self.client.leases().grant(ttl).id(id).await {
@@ -97,26 +98,25 @@ impl Target {
         Ok(())
     }
 
-    /// Keeps the leases alive while nobody else renews them here.
+    /// Renews the leases if that is due. Their holders still renew them only in etcd.
     pub(super) async fn renew_when_due(&mut self) -> Result<(), Error> {
-        if self.renewed.elapsed() < self.ttl_min / RENEWALS {
+        if self.renewed.elapsed() < self.ttl_min / RENEWALS_PER_TTL {
             return Ok(());
         }
         self.renewed = Instant::now();
-        let ids: Vec<_> = self.known_leases.iter().filter(|(_, is_there)| **is_there).collect();
+        let ids: Vec<_> = self.known_leases.iter().filter(|(_, exists)| **exists).collect();
         for ids in ids.chunks(LEASES_RENEWED_AT_ONCE_MAX) {
             self.client.leases().keep_alive(ids.iter().map(|(id, _)| **id)).await?;
         }
         Ok(())
     }
 
-    /// Forgets the leases that are not among `ids`. Nobody renews them, so they end by themselves.
+    /// Stops renewing the leases that are not among `ids`, so that they expire.
     pub(super) fn keep_leases(&mut self, ids: &HashSet<i64>) {
         self.known_leases.retain(|id, _| ids.contains(id));
     }
 
-    /// Writes a pair, sooner or later. No two pairs with one key may be written before
-    /// [`flush`](Self::flush).
+    /// Queues a put. A key must not be written twice without a [`flush`](Self::flush) in between.
     pub(super) async fn put(&mut self, pair: KeyChange) -> Result<(), Error> {
         let KeyChange { key, value, lease, .. } = pair;
         let bytes = key.len() + value.len();
@@ -124,7 +124,7 @@ impl Target {
         self.add(put, bytes).await
     }
 
-    /// Deletes a key, under the same condition.
+    /// Queues a delete, with the same restriction as [`put`](Self::put).
     pub(super) async fn delete(&mut self, key: bytes::Bytes) -> Result<(), Error> {
         let bytes = key.len();
         self.add(Step::delete(key), bytes).await
@@ -159,8 +159,8 @@ impl Target {
         Ok(())
     }
 
-    /// Waits for the writes in flight, whatever becomes of them. Returns how many changes were
-    /// written in all.
+    /// Waits for the writes in flight, and ignores their errors. Returns the total number of
+    /// written changes.
     pub(super) async fn settle(&mut self) -> u64 {
         while let Some(written) = self.in_flight.next().await {
             self.written += written.unwrap_or(0);

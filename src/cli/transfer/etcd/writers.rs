@@ -1,7 +1,7 @@
 //! Detects programs that still write to etcd when an import ends. Their writes would be lost.
 //!
-//! etcd is only read, so writers cannot be stopped from here. Instead etcd must have had no write for
-//! longer than the pauses that its writers made while they were followed.
+//! The import only reads etcd, so it cannot stop the writers. Instead, it requires etcd to be idle
+//! for longer than the longest pause between the writes that it has followed.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -16,12 +16,12 @@ use super::pair::shown;
 use crate::cli::failure::CommandError;
 use crate::etcd::wire::mvccpb::event::EventType;
 
-/// The least time without a write after which the writers count as stopped.
+/// The minimum time without a write after which the writers count as stopped.
 const QUIET_MIN: Duration = Duration::from_secs(2);
-/// A longer pause is not taken for the interval of a writer. Kubernetes' nodes write every 10 s.
+/// A longer pause does not count as a writer's interval. Kubernetes' nodes write every 10 s.
 const PAUSE_MAX: Duration = Duration::from_secs(12);
 
-/// When etcd was seen to change.
+/// The timing of the writes that were observed in etcd.
 #[derive(Clone, Copy)]
 pub(super) struct Activity {
     last: Instant,
@@ -41,7 +41,7 @@ impl Activity {
         self.last = now;
     }
 
-    /// Returns when a writer that still runs will have written again.
+    /// Returns the time by which a writer that still runs will have written again.
     pub(super) fn quiet_at(self) -> Instant {
         self.last + self.longest_pause + QUIET_MIN
     }
@@ -75,12 +75,12 @@ async fn first_write(
     etcd: &mut Etcd,
     feed: &mut ChangeFeed,
 ) -> Result<Option<String>, CommandError> {
-    let (current, mut ended) = (etcd.revision().await?, HashSet::new());
+    let (current, mut expired) = (etcd.revision().await?, HashSet::new());
     while feed.revision.max(job.summary.etcd_revision) < current {
         for event in feed.next(Some(job.global.timeout)).await? {
             let is_put = event.r#type() == EventType::Put;
             let Some(pair) = event.kv else { continue };
-            if is_put || !has_expired(job, etcd, &pair.key, &mut ended).await? {
+            if is_put || !has_expired(job, etcd, &pair.key, &mut expired).await? {
                 let (key, at) = (shown(&pair.key), pair.mod_revision);
                 return Ok(Some(format!("{key} changed at revision {at}, which was not copied")));
             }
@@ -89,22 +89,22 @@ async fn first_write(
     Ok(None)
 }
 
-/// Returns whether a key that etcd deleted went with its lease. Leases expire once their holders
-/// have stopped. Their keys expire here too, if they have not yet, so nothing is lost.
+/// Returns whether etcd deleted a key because its lease expired, as leases do once their holders
+/// have stopped. The key also expires in the target, so nothing is lost.
 async fn has_expired(
     job: &Job<'_>,
     etcd: &mut Etcd,
     key: &Bytes,
-    ended: &mut HashSet<i64>,
+    expired: &mut HashSet<i64>,
 ) -> Result<bool, CommandError> {
     let Some(pair) = job.client.get(key.clone()).await? else { return Ok(true) };
     if pair.lease != 0
-        && !ended.contains(&pair.lease)
+        && !expired.contains(&pair.lease)
         && etcd.granted_ttl(pair.lease).await?.is_none()
     {
-        ended.insert(pair.lease);
+        expired.insert(pair.lease);
     }
-    Ok(ended.contains(&pair.lease))
+    Ok(expired.contains(&pair.lease))
 }
 
 #[cfg(test)]

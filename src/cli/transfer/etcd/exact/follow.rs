@@ -1,5 +1,5 @@
-//! Copies etcd's changes with their revisions, and checks the changed keys as it goes. So little is
-//! left to do once the writers have stopped.
+//! Copies etcd's changes with their revisions, and verifies the changed keys continuously, so that
+//! little remains to do once the writers have stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
@@ -28,14 +28,14 @@ use crate::types::import::KeyChange;
 
 /// How often the changed keys are checked.
 const TICK: Duration = Duration::from_millis(250);
-/// After how many ticks the leases are listed anew.
-const TICKS_BETWEEN_LISTS: u64 = 20;
-/// Keys that one request checks.
+/// The number of ticks between two listings of etcd's leases.
+const TICKS_PER_LEASE_LISTING: u64 = 20;
+/// The number of keys that one request verifies.
 const CHECKED_AT_ONCE: usize = 32;
 /// How often the final check is tried while etcd compacts the revisions that it needs.
 const FINAL_CHECK_ATTEMPTS: usize = 20;
 
-/// See the module.
+/// Follows etcd's changes during an exact import.
 pub(super) struct Follower<'a> {
     etcd: &'a mut Etcd,
     writer: &'a mut Writer,
@@ -58,7 +58,7 @@ impl<'a> Follower<'a> {
         Self { etcd, writer, feed, copied, unchecked: BTreeSet::new(), activity }
     }
 
-    /// Copies until `stop` ends, and then up to the revision that etcd has at that moment.
+    /// Copies until `stop` completes, and then up to the revision that etcd has at that moment.
     pub(super) async fn run(
         &mut self,
         job: &mut Job<'_>,
@@ -78,12 +78,12 @@ impl<'a> Follower<'a> {
                 _ = ticks.tick() => {
                     self.check(job).await?;
                     count += 1;
-                    if count.is_multiple_of(TICKS_BETWEEN_LISTS) {
+                    if count.is_multiple_of(TICKS_PER_LEASE_LISTING) {
                         self.copy_leases(job).await?;
                     }
                     ticks.reset();
                 }
-                events = self.feed.next(goal.map(|_| CATCH_UP_TIMEOUT)) => self.take(job, events?).await?,
+                events = self.feed.next(goal.map(|_| CATCH_UP_TIMEOUT)) => self.copy_events(job, events?).await?,
                 () = ready(()), if self.writer.has_unwritten() => self.writer.flush(job).await?,
             }
         }
@@ -92,13 +92,17 @@ impl<'a> Follower<'a> {
         self.copy_leases(job).await
     }
 
-    async fn take(&mut self, job: &mut Job<'_>, events: Vec<Event>) -> Result<(), CommandError> {
+    async fn copy_events(
+        &mut self,
+        job: &mut Job<'_>,
+        events: Vec<Event>,
+    ) -> Result<(), CommandError> {
         if !events.is_empty() {
             self.activity.changed(Instant::now());
         }
         for change in events.into_iter().filter_map(|event| event.kv).map(of_etcd) {
             if change.lease != 0 && !self.writer.leases.contains_key(&change.lease) {
-                // If it has ended, a later event deletes its keys.
+                // If the lease has expired, a later event deletes its keys.
                 let ttl = self.etcd.granted_ttl(change.lease).await?.unwrap_or(0);
                 self.writer.grant(job, &[(change.lease, ttl)].into()).await?;
             }
@@ -111,7 +115,7 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// Grants the leases that have no keys, and removes those that have ended.
+    /// Grants the leases that have no keys, and removes those that no longer exist in etcd.
     async fn copy_leases(&mut self, job: &mut Job<'_>) -> Result<(), CommandError> {
         let listed: BTreeSet<_> = self.etcd.lease_ids().await?.into_iter().collect();
         let mut granted = BTreeMap::new();
@@ -120,11 +124,12 @@ impl<'a> Follower<'a> {
         }
         self.writer.grant(job, &granted).await?;
         let known = self.writer.leases.keys().copied();
-        let ended: Vec<_> = known.filter(|id| !listed.contains(id)).collect();
-        self.writer.remove(job, &ended).await
+        let expired: Vec<_> = known.filter(|id| !listed.contains(id)).collect();
+        self.writer.remove(job, &expired).await
     }
 
-    /// Compares the changed keys. If etcd has compacted their revision, the next check does.
+    /// Compares the changed keys. If etcd has compacted their revision, they are left for the next
+    /// check.
     async fn check(&mut self, job: &mut Job<'_>) -> Result<(), CommandError> {
         self.writer.flush(job).await?;
         while !self.unchecked.is_empty() {
@@ -151,7 +156,7 @@ impl<'a> Follower<'a> {
             RequestOp { request: Some(request_op::Request::RequestRange(range)) }
         });
         let request = TxnRequest { success: reads.collect(), ..TxnRequest::default() };
-        let response: TxnResponse = self.etcd.ask("etcdserverpb.KV/Txn", &request).await?;
+        let response: TxnResponse = self.etcd.call("etcdserverpb.KV/Txn", &request).await?;
         let pairs = response.responses.into_iter().flat_map(|read| match read.response {
             Some(response_op::Response::ResponseRange(range)) => range.kvs,
             _ => Vec::new(),
@@ -159,8 +164,8 @@ impl<'a> Follower<'a> {
         Ok(pairs.map(of_etcd).collect())
     }
 
-    /// Ends the check, and returns the number of keys. Catches up again if etcd has compacted the
-    /// copied revision, as it can while leases expire.
+    /// Completes the verification, and returns the number of keys. Catches up again if etcd has
+    /// compacted the copied revision, which can happen while leases expire.
     pub(super) async fn finish_check(&mut self, job: &mut Job<'_>) -> Result<u64, CommandError> {
         for _ in 0..FINAL_CHECK_ATTEMPTS {
             if self.unchecked.is_empty()
@@ -179,7 +184,7 @@ impl<'a> Follower<'a> {
         let request =
             RangeRequest { key, range_end, revision, count_only: true, ..RangeRequest::default() };
         let ours = job.client.range(KeyRange::all()).count_only().into_future();
-        let theirs = self.etcd.ask::<RangeResponse>("etcdserverpb.KV/Range", &request);
+        let theirs = self.etcd.call::<RangeResponse>("etcdserverpb.KV/Range", &request);
         let (ours, theirs) = tokio::join!(ours, theirs);
         if theirs.as_ref().is_err_and(is_compacted) {
             return Ok(None);

@@ -4,8 +4,8 @@
 //!   check -> begin -> leases -> pairs -> deleted keys -> users -> compare -> changes -> finish
 //! ```
 //!
-//! The store serves nobody else from `begin` to `finish`, so an import that fails anywhere leaves
-//! nothing that looks complete. The next run plans from what the store holds.
+//! The store serves no other client from `begin` to `finish`, so a failed import never looks
+//! complete. The next run plans from what the store holds.
 
 mod follow;
 mod plan;
@@ -15,13 +15,13 @@ use std::future::ready;
 use std::mem;
 
 use super::compare::Comparison;
+use super::database::EtcdDatabase;
 use super::expected::Expected;
 use super::feed::ChangeFeed;
-use super::follow::asked_to_finish;
+use super::follow::wait_for_finish_signal;
 use super::job::{Job, Summary};
 use super::live::Etcd;
 use super::pair::key_digest;
-use super::saved::Saved;
 use super::{access, fit, source, writers};
 use crate::cli::failure::CommandError;
 use crate::cli::signals::Signals;
@@ -37,7 +37,7 @@ use writer::Writer;
 /// Imports a database. With `etcd`, it is a snapshot of that running cluster.
 pub(super) async fn import(
     job: &mut Job<'_>,
-    saved: Saved,
+    saved: EtcdDatabase,
     plan: Plan,
     etcd: Option<&mut (Etcd, ChangeFeed)>,
 ) -> Result<(), CommandError> {
@@ -51,28 +51,28 @@ pub(super) async fn import(
     }
     job.check_space(contents.keys.values().map(|last| u64::from(last.bytes)).sum()).await?;
     job.list_unfit(fit::leases(&contents.leases, Rules::DEFAULT))?;
-    let are_wanted = access::are_wanted(job, &contents.accounts).await?;
-    let accounts = are_wanted.then(|| contents.accounts.clone());
+    let can_be_imported = access::can_be_imported(job, &contents.accounts).await?;
+    let accounts = can_be_imported.then(|| contents.accounts.clone());
     let mut planned =
         Summary { imported: plan.pairs, leases: contents.leases.len() as u64, ..job.summary };
     if let Some(accounts) = &accounts {
         job.list_unfit(fit::accounts(accounts, Rules::DEFAULT))?;
         (planned.users, planned.roles) = (accounts.users.len() as u64, accounts.roles.len() as u64);
     }
-    if !job.end_check(planned)? {
+    if !job.finish_preflight(planned)? {
         return Ok(());
     }
     let writer = Writer::begin(job, plan.next, contents.members.clone()).await?;
     let written = Box::pin(write(job, writer, (saved, plan), accounts, etcd)).await;
     let pairs = written.map_err(|error| job.stopped(error))?;
-    job.say(&format!("compared {pairs} keys: no difference"))
+    job.print(&format!("compared {pairs} keys: no difference"))
 }
 
 /// Does everything after `begin`. Returns how many pairs were compared.
 async fn write(
     job: &mut Job<'_>,
     mut writer: Writer,
-    (mut saved, plan): (Saved, Plan),
+    (mut saved, plan): (EtcdDatabase, Plan),
     accounts: Option<Accounts>,
     etcd: Option<&mut (Etcd, ChangeFeed)>,
 ) -> Result<u64, CommandError> {
@@ -90,7 +90,7 @@ async fn write(
         let expected = expected.expect("it was read, because the source is a file");
         let pairs = Comparison::new(job, None).with_file(job, expected).await?;
         writer.finish(job).await?;
-        return job.say_copied(false).map(|()| pairs);
+        return job.print_copied(false).map(|()| pairs);
     };
     let (mut pairs, is_compacted) = Comparison::new(job, None).with_live(job, etcd).await?;
     if is_compacted {
@@ -103,15 +103,15 @@ async fn write(
     if !job.follows {
         writer.finish(job).await?;
         writers::warn_unless_stopped(job, etcd, feed).await;
-        return job.say_copied(true).map(|()| pairs);
+        return job.print_copied(true).map(|()| pairs);
     }
     let signals = Signals::listen()?;
-    job.say_copied(true)?;
+    job.print_copied(true)?;
     let mut follower = Follower::new(etcd, feed, &mut writer);
-    // The writers stop only once the backlog is gone.
+    // Catch up with the backlog before the operator is prompted to stop the writers.
     follower.run(job, ready(Ok(()))).await?;
-    job.say_following()?;
-    follower.run(job, asked_to_finish(signals)).await?;
+    job.print_following()?;
+    follower.run(job, wait_for_finish_signal(signals)).await?;
     let pairs = follower.finish_check(job).await?;
     let quiet_at = follower.activity.quiet_at();
     if let Some(accounts) = &accounts {
@@ -120,14 +120,14 @@ async fn write(
     tokio::time::sleep_until(quiet_at).await;
     writers::check_stopped(job, etcd, feed).await?;
     writer.finish(job).await?;
-    job.say_followed().map(|()| pairs)
+    job.print_followed().map(|()| pairs)
 }
 
-/// Makes keys and leases what they are in the database.
+/// Makes the store's keys and leases equal to those in the database.
 async fn load(
     job: &mut Job<'_>,
     writer: &mut Writer,
-    saved: &Saved,
+    saved: &EtcdDatabase,
     plan: Plan,
 ) -> Result<(), CommandError> {
     let contents = &saved.contents;
@@ -157,14 +157,15 @@ async fn load(
         writer.flush(job).await?;
     }
     if plan.is_repeated {
-        let mut ended = job.client.leases().list().await?;
-        ended.retain(|id| !contents.leases.contains_key(id));
-        writer.remove(job, &ended).await?;
+        let mut expired = job.client.leases().list().await?;
+        expired.retain(|id| !contents.leases.contains_key(id));
+        writer.remove(job, &expired).await?;
     }
     Ok(())
 }
 
-/// Copies users and roles again if they have changed in etcd. Passwords take another snapshot.
+/// Copies users and roles again if they have changed in etcd. This needs another snapshot, because
+/// only that has the passwords.
 async fn refresh_accounts(
     job: &mut Job<'_>,
     etcd: &mut Etcd,

@@ -1,21 +1,21 @@
-//! Whether a store can take an exact import, and what it lacks.
+//! Decides whether a store can accept an exact import, and which records it lacks.
 //!
-//! It can if it is empty, or if an earlier import from the same etcd left it and nothing has changed
-//! it since. In both cases every pair that it lacks must be newer than the store.
+//! It can if it is empty, or if it is unchanged since an earlier import from the same etcd. In both
+//! cases, every pair that it lacks must be newer than the store's revision.
 
+use super::super::database::{EtcdDatabase, Selection};
 use super::super::job::Job;
 use super::super::pair::{key_digest, of_ours, pair_digest};
-use super::super::saved::{Saved, Selection};
 use crate::cli::failure::CommandError;
 use crate::client::{Error, Failure};
 use crate::types::import::{CLOSED, ImportRequest, Mark};
 use crate::types::{KeyRange, OperationError, Revision};
 
-/// A store that is empty, or as an import left it.
+/// A store that is empty, or unchanged since an import.
 pub(in super::super) struct Store {
     /// The mark that `Begin` will find or set.
     pub(in super::super) mark: Mark,
-    /// Whether an import has left it.
+    /// Whether it holds the result of an earlier import.
     is_imported: bool,
 }
 
@@ -73,7 +73,7 @@ impl Store {
     pub(in super::super) async fn plan(
         &self,
         job: &Job<'_>,
-        saved: &Saved,
+        saved: &EtcdDatabase,
     ) -> Result<Result<Plan, String>, CommandError> {
         let (contents, next) = (&saved.contents, self.mark.next);
         let (mut records, mut has_keys, mut has_deleted) = (saved.pairs(), false, false);
@@ -91,26 +91,27 @@ impl Store {
                 }
             }
         }
-        let is_free = |main: u64| main > next.main || main == next.main && next.sub != CLOSED;
+        let is_unused = |main: u64| main > next.main || main == next.main && next.sub != CLOSED;
         let source = &self.mark.source;
         let is_same_etcd =
             *source == contents.members || source.iter().any(|id| contents.members.contains(id));
         let continues = (is_same_etcd || !has_keys)
             && contents.revision >= next.main
-            && (!has_deleted || is_free(contents.revision))
-            && saved.first_revision(&records).await?.is_none_or(is_free);
+            && (!has_deleted || is_unused(contents.revision))
+            && saved.first_revision(&records).await?.is_none_or(is_unused);
         if !continues {
             return Ok(Err(match has_keys {
                 true => "this store was imported from another etcd, or a later snapshot".to_owned(),
                 false => format!("this store is at revision {}; use a new cluster", next.main),
             }));
         }
-        // Clusters with the same flags have the same member IDs, which is too little to delete by.
+        // Clusters with the same flags have the same member IDs, so equal IDs alone do not justify
+        // deleting keys.
         if has_deleted && !(shares_a_key || self.mark.is_importing || job.prunes) {
             return Ok(Err("etcd has no key of the earlier import; --prune replaces them".into()));
         }
         let pairs = records.count();
-        // A watch may start at the last revision, so its deletes come along.
+        // A watch may start at the last revision, so that revision's deletes are imported too.
         for number in contents.last_deletes.iter().filter(|_| contents.revision > next.main) {
             records.set(*number, true);
         }

@@ -1,4 +1,4 @@
-//! Writes the steps of an exact import in the order of the history.
+//! Writes the steps of an exact import in revision order.
 //!
 //! Several steps are in flight, so that the node syncs one while it applies another. A step that
 //! overtakes an earlier one is refused without effect, and sent again.
@@ -16,11 +16,11 @@ use crate::client::{Error, Failure};
 use crate::types::import::{KeyChange, STEP_ITEMS_MAX, Step};
 use crate::types::{LeaseId, Revision};
 
-/// A step is sent when it has so many bytes of keys and values.
+/// The size of keys and values at which a step is full.
 const STEP_BYTES: usize = 1 << 20;
 const STEPS_IN_FLIGHT: usize = 8;
 
-/// See the module.
+/// Batches changes into steps, and sends them to the store.
 pub(super) struct Writer {
     /// The store's position after the steps that were acknowledged.
     pub(super) next: Revision,
@@ -28,7 +28,7 @@ pub(super) struct Writer {
     pub(super) has_gaps: bool,
     /// The leases that were imported, with their TTL in seconds.
     pub(super) leases: BTreeMap<LeaseId, i64>,
-    /// The changes of each step that was not sent.
+    /// The changes of each step that has not been sent yet.
     steps: Vec<Vec<KeyChange>>,
     /// The bytes in the last of them.
     bytes: usize,
@@ -58,16 +58,17 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes leases that have ended in etcd. One that still has keys stays, and can be named again.
+    /// Removes leases that no longer exist in etcd. The store keeps one that still has keys, and a
+    /// later call can try it again.
     pub(super) async fn remove(
         &mut self,
         job: &mut Job<'_>,
-        ended: &[LeaseId],
+        expired: &[LeaseId],
     ) -> Result<(), CommandError> {
-        if ended.is_empty() {
+        if expired.is_empty() {
             return Ok(());
         }
-        for removed in ended.chunks(STEP_ITEMS_MAX) {
+        for removed in expired.chunks(STEP_ITEMS_MAX) {
             job.send(&Step::Leases { granted: Vec::new(), removed: removed.to_vec() }).await?;
         }
         let left: BTreeSet<_> = job.client.leases().list().await?.into_iter().collect();
@@ -76,21 +77,22 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a change, sooner or later.
+    /// Queues a change, and flushes if the queue is full.
     pub(super) async fn push(
         &mut self,
         job: &mut Job<'_>,
         change: KeyChange,
     ) -> Result<(), CommandError> {
         let bytes = change.key.len() + change.value.len();
-        let has_room =
+        let has_space =
             |step: &&mut Vec<_>| self.bytes + bytes <= STEP_BYTES && step.len() < STEP_ITEMS_MAX;
-        if let Some(step) = self.steps.last_mut().filter(has_room) {
+        if let Some(step) = self.steps.last_mut().filter(has_space) {
             step.push(change);
             self.bytes += bytes;
             return Ok(());
         }
-        // A longer step may travel in pieces, and a connection collects those of one step only.
+        // A larger step may be sent in pieces, and a connection reassembles only one step at a
+        // time.
         if self.steps.len() == STEPS_IN_FLIGHT || self.bytes.max(bytes) > STEP_BYTES {
             self.flush(job).await?;
         }
@@ -103,7 +105,7 @@ impl Writer {
         !self.steps.is_empty()
     }
 
-    /// Writes what was pushed.
+    /// Writes the queued changes.
     pub(super) async fn flush(&mut self, job: &mut Job<'_>) -> Result<(), CommandError> {
         let mut next = self.next;
         let steps = mem::take(&mut self.steps).into_iter();
@@ -111,10 +113,10 @@ impl Writer {
         let outcomes = join_all(steps.iter().map(|changes| job.send(&changes.step))).await;
         // A step that was applied proves that all before it were.
         let applied = outcomes.iter().rposition(Result::is_ok).map_or(0, |last| last + 1);
-        for (place, (changes, mut sent)) in steps.into_iter().zip(outcomes).enumerate() {
+        for (index, (changes, mut sent)) in steps.into_iter().zip(outcomes).enumerate() {
             let is_refused = matches!(sent, Err(Error::Failed(_)));
-            if place >= applied {
-                if place > 0 && is_refused {
+            if index >= applied {
+                if index > 0 && is_refused {
                     sent = job.send(&changes.step).await;
                 }
                 sent.map_err(|error| changes.failure(error))?;
@@ -128,7 +130,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes what was pushed, and brings the store to `revision` if it is not there.
+    /// Writes the queued changes, and advances the store to `revision` if it is behind.
     pub(super) async fn advance(
         &mut self,
         job: &mut Job<'_>,
@@ -142,7 +144,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Opens the store. Every lease in it has its whole TTL from then on.
+    /// Opens the store to clients. Every lease restarts with its full TTL.
     pub(super) async fn finish(self, job: &Job<'_>) -> Result<(), CommandError> {
         let mut leases: BTreeSet<_> = self.leases.into_keys().collect();
         leases.extend(job.client.leases().list().await?);
@@ -151,7 +153,7 @@ impl Writer {
     }
 }
 
-/// A step with changes, and what it amounts to.
+/// A step of changes, with its totals.
 struct Changes {
     step: Step,
     first_key: Bytes,
@@ -163,7 +165,7 @@ struct Changes {
 }
 
 impl Changes {
-    /// Makes the step for the position `next`, and moves `next` past it.
+    /// Builds the step for the position `next`, and moves `next` past it.
     fn new(next: &mut Revision, has_gaps: bool, changes: Vec<KeyChange>) -> Self {
         let (before, count) = (*next, changes.len() as u64);
         let first_key = changes.first().map(|first| first.key.clone()).unwrap_or_default();

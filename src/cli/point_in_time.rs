@@ -1,4 +1,4 @@
-//! A time as people type it.
+//! Parses a point in time as a user types it, for `--to-time`.
 
 use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone, Utc};
 
@@ -6,7 +6,7 @@ use crate::clock::wall;
 
 const EXPECTED: &str = "expected a time such as '2026-03-01 14:58', '2026-03-01T13:58:30Z', '14:58', 'yesterday 14:58' or '10m ago'";
 
-/// Returns milliseconds since 1970. A time without a zone is local.
+/// Returns the Unix time in milliseconds. A time without a zone is local.
 pub(super) fn parse(text: &str) -> Result<u64, &'static str> {
     parse_at(text, &DateTime::<Local>::from(std::time::UNIX_EPOCH + wall()))
 }
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_they_are_meant() {
+    fn common_time_formats_are_parsed() {
         let now = DateTime::parse_from_rfc3339("2026-03-01T15:08:00+01:00").unwrap();
         let ago =
             |text| parse_at(text, &now).map(|millis| now.timestamp_millis() - millis.cast_signed());

@@ -1,8 +1,8 @@
-//! What etcd's database holds.
+//! Reads the contents of etcd's database file.
 //!
-//! The database has every revision that was not compacted. It is read once to learn which record of
-//! each key is the last one, which finds damage before anything is written, and then for the pairs.
-//! Memory grows with the number of keys, not with their size.
+//! The database has every revision that was not compacted. A first pass finds the last record of
+//! each key, and detects corruption before anything is written. Later passes read the pairs. Memory
+//! grows with the number of keys, not with their size.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
@@ -20,14 +20,14 @@ use crate::etcd::database::read::{Accounts, Backend, ReadError, visit_changes};
 use crate::types::LeaseId;
 use crate::types::import::{KeyChange, SOURCE_MEMBERS_MAX};
 
-/// The reader hands over records when it has so many bytes, or so many records.
-const HANDED_BYTES: usize = 1 << 20;
-const HANDED_RECORDS: usize = 1_024;
-/// Lots of records that are read ahead of the writes.
-const LOTS_AHEAD: usize = 4;
+/// The reader sends a batch when it reaches this many bytes or records.
+const BATCH_BYTES: usize = 1 << 20;
+const BATCH_RECORDS: usize = 1_024;
+/// The number of batches that are read ahead of the writes.
+const BATCHES_AHEAD: usize = 4;
 
-/// A database that was read once.
-pub(super) struct Saved {
+/// A database file, and the result of the first pass over it.
+pub(super) struct EtcdDatabase {
     /// For messages.
     pub(super) path: PathBuf,
     pub(super) file: Arc<File>,
@@ -57,9 +57,9 @@ pub(super) struct Contents {
 pub(super) struct LastRecord {
     pub(super) number: u32,
     pub(super) digest: PairDigest,
-    /// The low half of its create revision.
+    /// The low 32 bits of its create revision.
     pub(super) created: u32,
-    /// The least space that it takes in a store.
+    /// The minimum space that it uses in a store.
     pub(super) bytes: u32,
 }
 
@@ -69,12 +69,13 @@ pub(super) struct Selection(Vec<u64>);
 
 /// The records of a selection in revision order, read on another thread.
 pub(super) struct Records {
-    lots: mpsc::Receiver<Result<Vec<KeyChange>, CommandError>>,
-    lot: std::vec::IntoIter<KeyChange>,
+    batches: mpsc::Receiver<Result<Vec<KeyChange>, CommandError>>,
+    batch: std::vec::IntoIter<KeyChange>,
     is_complete: bool,
 }
 
-/// Why a walk ends early; none = nobody wants more.
+/// Stops a traversal early: with a read error, or with `None` if the consumer needs no more
+/// records.
 struct Stop(Option<ReadError>);
 
 impl From<ReadError> for Stop {
@@ -83,7 +84,7 @@ impl From<ReadError> for Stop {
     }
 }
 
-impl Saved {
+impl EtcdDatabase {
     pub(super) fn read(path: PathBuf, file: File) -> Result<Self, CommandError> {
         let contents = Contents::read(&file).map_err(|error| unreadable(&path, &error))?;
         Ok(Self { path, file: Arc::new(file), contents })
@@ -109,35 +110,35 @@ impl Saved {
 
     #[expect(clippy::disallowed_methods, reason = "a client has no supervisor")]
     pub(super) fn records(&self, selection: Selection) -> Records {
-        let (sender, lots) = mpsc::channel(LOTS_AHEAD);
+        let (sender, batches) = mpsc::channel(BATCHES_AHEAD);
         let (path, file) = (self.path.clone(), Arc::clone(&self.file));
         tokio::task::spawn_blocking(move || {
-            let (mut lot, mut bytes) = (Vec::new(), 0);
+            let (mut batch, mut bytes) = (Vec::new(), 0);
             let read = visit_selected(&file, &selection, |record| {
                 bytes += record.key.len() + record.value.len();
-                lot.push(record);
-                if bytes < HANDED_BYTES && lot.len() < HANDED_RECORDS {
+                batch.push(record);
+                if bytes < BATCH_BYTES && batch.len() < BATCH_RECORDS {
                     return true;
                 }
                 bytes = 0;
-                sender.blocking_send(Ok(mem::take(&mut lot))).is_ok()
+                sender.blocking_send(Ok(mem::take(&mut batch))).is_ok()
             });
-            // An empty lot marks the end. Nobody may be listening any more.
-            let _ = sender.blocking_send(read.map(|()| lot).map_err(|it| unreadable(&path, &it)));
+            // An empty batch marks the end. The receiver may already be gone.
+            let _ = sender.blocking_send(read.map(|()| batch).map_err(|it| unreadable(&path, &it)));
             let _ = sender.blocking_send(Ok(Vec::new()));
         });
-        Records { lots, lot: Vec::new().into_iter(), is_complete: false }
+        Records { batches, batch: Vec::new().into_iter(), is_complete: false }
     }
 }
 
 impl Records {
     pub(super) async fn next(&mut self) -> Result<Option<KeyChange>, CommandError> {
-        if self.lot.len() == 0 && !self.is_complete {
+        if self.batch.len() == 0 && !self.is_complete {
             let failed = || CommandError::Etcd("the reader of the database failed".to_owned());
-            self.lot = self.lots.recv().await.ok_or_else(failed)??.into_iter();
-            self.is_complete = self.lot.len() == 0;
+            self.batch = self.batches.recv().await.ok_or_else(failed)??.into_iter();
+            self.is_complete = self.batch.len() == 0;
         }
-        Ok(self.lot.next())
+        Ok(self.batch.next())
     }
 }
 
@@ -217,8 +218,8 @@ fn visit_selected(
     let mut number = 0;
     let visited = visit_changes(file, |record| {
         number += 1;
-        let goes_on = !selection.has(number - 1) || take(record);
-        if goes_on { Ok(()) } else { Err(Stop(None)) }
+        let continues = !selection.has(number - 1) || take(record);
+        if continues { Ok(()) } else { Err(Stop(None)) }
     });
     visited.or_else(|Stop(error)| error.map_or(Ok(()), Err))
 }
@@ -233,7 +234,7 @@ mod tests {
 
     use super::*;
 
-    /// Made by etcd 3.4: see `tests/data/README.md`.
+    /// Written by etcd 3.4: see `tests/data/README.md`.
     const SNAPSHOT: &[u8] = include_bytes!("../../../../tests/data/etcd.snapshot");
 
     fn snapshot() -> File {
@@ -256,7 +257,8 @@ mod tests {
             true
         };
         visit_selected(&snapshot(), &last, take).unwrap();
-        // 300 keys, so that there are branches, and a value longer than a page.
+        // There are 300 keys, so that the tree has branch pages, and one value is longer than a
+        // page.
         assert_eq!(pairs.len(), 303);
         for (key, bytes, lease) in [("changed", 3, 0), ("large", 20_000, 0), ("leased", 5, 4_660)] {
             assert!(pairs.contains(&(key.into(), bytes, lease)), "{key}");
@@ -264,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_snapshot_is_read_to_an_end() {
+    fn reading_a_corrupt_snapshot_terminates_without_a_panic() {
         let (mut refused, flipped, shortened) = (0, snapshot(), snapshot());
         for at in (0..SNAPSHOT.len()).step_by(7).rev() {
             flipped.write_all_at(&[SNAPSHOT[at] ^ 0x41], at as u64).unwrap();

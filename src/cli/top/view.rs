@@ -1,4 +1,4 @@
-//! What `top` shows, and how it is asked for.
+//! The data that `top` shows, and the polling that collects it.
 
 use std::collections::BTreeSet;
 
@@ -7,46 +7,47 @@ use crate::cli::global::Global;
 use crate::client::Client;
 use crate::types::{Member, MemberRole, NodeStatus, RateSample};
 
-/// A member as it was when it was asked.
+/// The state of a member at the last poll.
 #[derive(Clone, Debug)]
-pub(super) struct NodePicture {
+pub(super) struct NodeView {
     pub(super) member: Member,
-    /// None when it did not answer.
+    /// `None` if the member did not respond.
     pub(super) status: Option<NodeStatus>,
-    /// Of the last hour, the oldest first.
+    /// The samples of the last hour, oldest first.
     pub(super) rates: Vec<RateSample>,
 }
 
-/// The whole cluster.
+/// The state of the cluster at the last poll.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Picture {
-    pub(super) nodes: Vec<NodePicture>,
-    /// Why there is no newer picture.
-    pub(super) trouble: Option<String>,
+pub(super) struct ClusterView {
+    pub(super) nodes: Vec<NodeView>,
+    /// The error of the latest poll, if it failed and the data is older.
+    pub(super) error: Option<String>,
 }
 
-/// How many voters there are, and how many of them answer.
+/// The numbers of voters and of reachable voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Quorum {
     pub(super) voters: usize,
-    pub(super) alive: usize,
+    pub(super) reachable: usize,
 }
 
 impl Quorum {
-    /// How many more may fail; none when there is no quorum.
-    pub(super) fn may_fail(self) -> Option<usize> {
-        self.alive.checked_sub(self.voters / 2 + 1)
+    /// Returns how many more voters may fail, or `None` if there is no quorum.
+    pub(super) fn fault_tolerance(self) -> Option<usize> {
+        self.reachable.checked_sub(self.voters / 2 + 1)
     }
 }
 
-impl Picture {
+impl ClusterView {
     pub(super) fn quorum(&self) -> Quorum {
         let voters = self.nodes.iter().filter(|node| node.member.role == MemberRole::Voter);
-        let alive = voters.clone().filter(|node| node.status.is_some()).count();
-        Quorum { voters: voters.count(), alive }
+        let reachable = voters.clone().filter(|node| node.status.is_some()).count();
+        Quorum { voters: voters.count(), reachable }
     }
 
-    /// The reads and writes a second of all nodes together, step by step, the newest first.
+    /// Returns the reads and writes per second of the whole cluster for each sample interval,
+    /// newest first.
     pub(super) fn requests(&self) -> Vec<u64> {
         let steps = self.nodes.iter().map(|node| node.rates.len()).max().unwrap_or(0);
         let of_step = |step: usize| {
@@ -57,29 +58,29 @@ impl Picture {
     }
 }
 
-/// Asks every member, wherever it is by now.
-pub(super) struct Watcher<'a> {
+/// Polls all members, and follows changes of their addresses.
+pub(super) struct Poller<'a> {
     global: &'a Global,
     addresses: BTreeSet<String>,
     client: Client,
 }
 
-impl<'a> Watcher<'a> {
-    /// Asks the nodes that the arguments name for the others.
+impl<'a> Poller<'a> {
+    /// Connects to `--endpoints`, from which the other members are discovered.
     pub(super) async fn connect(global: &'a Global) -> Result<Self, CommandError> {
-        let client = global.client_for_one()?.connect().await?;
+        let client = global.one_shot_client()?.connect().await?;
         Ok(Self { global, addresses: BTreeSet::new(), client })
     }
 
-    /// Asks every member for its status and its rates.
-    pub(super) async fn look(&mut self) -> Result<Picture, CommandError> {
+    /// Fetches the status and the rates of every member.
+    pub(super) async fn poll(&mut self) -> Result<ClusterView, CommandError> {
         let members = self.client.cluster().members().await?;
-        let is_reached = |member: &&Member| !member.client_addr.is_empty();
+        let has_address = |member: &&Member| !member.client_addr.is_empty();
         let addresses: BTreeSet<_> =
-            members.iter().filter(is_reached).map(|member| member.client_addr.clone()).collect();
+            members.iter().filter(has_address).map(|member| member.client_addr.clone()).collect();
         if addresses != self.addresses {
             let each = addresses.iter().cloned().collect();
-            self.client = self.global.at(each).client_for_one()?.build()?;
+            self.client = self.global.at(each).one_shot_client()?.build()?;
             self.addresses = addresses;
         }
         let cluster = self.client.cluster();
@@ -88,8 +89,8 @@ impl<'a> Watcher<'a> {
             let at = statuses.iter().position(|(address, _)| *address == member.client_addr);
             let status = at.and_then(|at| statuses[at].1.as_ref().ok()).cloned();
             let rates = at.and_then(|at| rates[at].1.as_ref().ok()).cloned().unwrap_or_default();
-            NodePicture { member, status, rates }
+            NodeView { member, status, rates }
         });
-        Ok(Picture { nodes: nodes.collect(), trouble: None })
+        Ok(ClusterView { nodes: nodes.collect(), error: None })
     }
 }

@@ -1,4 +1,4 @@
-//! Where a browser finds a node.
+//! The HTTP address of a node, for the links that `ui` and `presign` print.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -9,9 +9,9 @@ use crate::input;
 /// The HTTP address of a node with the default settings.
 const DEFAULT: &str = "127.0.0.1:4603";
 
-/// The HTTP address of a node.
+/// The options that give the HTTP address of a node.
 #[derive(Clone, Debug, Args)]
-pub(super) struct HttpPlace {
+pub(super) struct HttpEndpoint {
     /// The node's HTTP address, as it appears in the URL [default: 'ui' asks the node; 'presign'
     /// uses 127.0.0.1:4603]
     #[arg(long, env = "CHAINFIRE_HTTP_ENDPOINT", value_name = "HOST:PORT")]
@@ -21,8 +21,8 @@ pub(super) struct HttpPlace {
     https: bool,
 }
 
-impl HttpPlace {
-    /// Returns whether the user has named an address.
+impl HttpEndpoint {
+    /// Returns whether the user gave an address.
     pub(super) fn is_given(&self) -> bool {
         self.http_endpoint.is_some()
     }
@@ -43,7 +43,7 @@ impl HttpPlace {
         self.secured(format!("http://{}{target}", self.authority()))
     }
 
-    /// Returns a link with `https` if the user has asked for that.
+    /// Changes the link's scheme to `https` if the user requested TLS.
     pub(super) fn secured(&self, link: String) -> String {
         match link.strip_prefix("http://") {
             Some(rest) if self.https || self.https_authority().is_some() => {
@@ -54,18 +54,18 @@ impl HttpPlace {
     }
 }
 
-/// Returns where whoever reaches a node at `endpoint` finds the `origin` that it reports; none when only
-/// the node's own machine does.
+/// Translates the `origin` that a node reports for a client that reaches the node at `endpoint`.
+/// Returns `None` if the origin is reachable only from the node's own machine.
 pub(super) fn reached_through(origin: &str, endpoint: &str) -> Option<String> {
     let (scheme, address) = origin.split_once("://")?;
     let (host, _) = endpoint.rsplit_once(':')?;
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    let is_here = ip.map_or(host == "localhost", |ip| ip.is_loopback());
+    let is_local = ip.map_or(host == "localhost", |ip| ip.is_loopback());
     match address.parse::<SocketAddr>() {
         Ok(bound) if bound.ip().is_unspecified() => {
             Some(format!("{scheme}://{host}:{}", bound.port()))
         }
-        Ok(bound) if bound.ip().is_loopback() && !is_here => None,
+        Ok(bound) if bound.ip().is_loopback() && !is_local => None,
         _ => Some(origin.to_owned()),
     }
 }
@@ -83,14 +83,14 @@ mod tests {
             ("http://h:1/", true, "https://h:1/ui/"),
             ("https://h:1/", false, "https://h:1/ui/"),
         ] {
-            let place = HttpPlace { http_endpoint: Some(given.to_owned()), https };
-            assert_eq!(place.authority(), "h:1");
-            assert_eq!(place.link("/ui/"), link);
+            let endpoint = HttpEndpoint { http_endpoint: Some(given.to_owned()), https };
+            assert_eq!(endpoint.authority(), "h:1");
+            assert_eq!(endpoint.link("/ui/"), link);
         }
     }
 
     #[test]
-    fn a_reported_address_is_seen_from_the_client() {
+    fn a_reported_origin_is_translated_for_the_client() {
         for (origin, endpoint, expected) in [
             ("http://127.0.0.1:4613", "localhost:4611", Some("http://127.0.0.1:4613")),
             ("http://127.0.0.1:4603", "10.0.0.1:4601", None),
