@@ -1,11 +1,12 @@
-//! Durations, sizes and addresses as people write them, in flags, variables and files alike.
+//! Parses durations, sizes and addresses, in the same notation for flags, environment variables and
+//! files.
 
 use std::time::Duration;
 
 /// Parses `500ms`, `2.5s`, `1m30s` or `7d`, in either letter case.
 ///
 /// # Errors
-/// What is expected instead.
+/// Returns a message that describes the expected format.
 pub fn duration(text: &str) -> Result<Duration, String> {
     // Lower case only: humantime reads `M` as months.
     humantime::parse_duration(&text.trim().to_lowercase())
@@ -15,7 +16,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 /// Parses a number of bytes: `4096`, `8GiB` (powers of 1,024) or `1.5 MB` (powers of 1,000).
 ///
 /// # Errors
-/// What is expected instead.
+/// Returns a message that describes the expected format.
 #[cfg(feature = "server")]
 pub fn size(text: &str) -> Result<u64, String> {
     match text.trim().parse() {
@@ -25,8 +26,8 @@ pub fn size(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Returns `HOST:PORT` without surrounding space, and without `http://` and a final slash. Any other
-/// scheme stays, so that the address is refused: it may promise TLS that is not configured.
+/// Returns `HOST:PORT` without surrounding white space, `http://` and a trailing slash. Any other
+/// scheme is kept, so that the address is rejected: it may imply TLS that is not configured.
 pub fn address(text: &str) -> &str {
     without_scheme(text, "http://").unwrap_or(text.trim())
 }
@@ -42,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_sizes_and_addresses_are_read_as_they_are_meant() {
+    fn durations_sizes_and_addresses_are_parsed() {
         for (text, ms) in
             [("1m30s", 90_000), ("2.5s", 2_500), ("7d", 604_800_000), (" 5M", 300_000)]
         {

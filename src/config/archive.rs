@@ -25,7 +25,7 @@ impl Default for ArchiveConfig {
     }
 }
 
-/// The place of an archive: `s3://BUCKET/PREFIX` or `file:///DIRECTORY`.
+/// The location of an archive: `s3://BUCKET/PREFIX` or `file:///DIRECTORY`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct ArchiveUrl(String);

@@ -1,4 +1,4 @@
-//! Configuration methods of release 8844516.
+//! Deprecated names of configuration methods, kept for compatibility.
 
 use std::net::SocketAddr;
 

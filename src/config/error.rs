@@ -1,4 +1,4 @@
-//! What can be wrong with a configuration.
+//! The errors of loading and validating a configuration.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

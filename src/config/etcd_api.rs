@@ -10,7 +10,7 @@ use super::{LimitsConfig, NodeConfig};
 use crate::types::limits::{REQUEST_BYTES_MAX, TXN_OPERATIONS_MAX};
 use crate::types::tls_policy::TlsPolicy;
 
-/// Connections of etcd's clients at one time, by default.
+/// The default maximum number of connections of etcd's clients.
 const CONNECTIONS_MAX: u64 = 12_288;
 
 /// Limits and timings for etcd's clients: the section `[etcd_api]`.
@@ -71,7 +71,7 @@ pub struct EtcdMode {
     pub plain_peers: BTreeSet<String>,
     /// Whether a verified client certificate has full rights until `auth enable`.
     pub trusts_certificates: bool,
-    /// Whether whoever reaches a port is trusted, as in etcd.
+    /// Whether anyone who can reach a port is trusted, as in etcd.
     pub trusts_network: bool,
     /// The rules for clients' TLS.
     pub client_policy: TlsPolicy,
@@ -100,7 +100,7 @@ pub struct EtcdMode {
 pub struct ListenUrl {
     /// The address.
     pub address: SocketAddr,
-    /// A Unix socket in its place.
+    /// The path of a Unix socket that is used instead of the address.
     pub path: Option<PathBuf>,
     /// Whether the scheme is `https` or `unixs`.
     pub has_tls: bool,

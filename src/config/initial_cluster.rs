@@ -1,8 +1,8 @@
-//! The members a cluster starts with.
+//! The initial members of a new cluster.
 //!
-//! Every founder is given the same list and derives the same facts from it without a word to the
-//! others: which node has which id, and what the cluster is called. So the order in which the list
-//! is written must not matter, and the derivation must never change.
+//! Every initial member is given the same list, and derives the node IDs and the cluster ID from it
+//! without communication. The order of the list must therefore not matter, and the derivation must
+//! never change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,13 +15,15 @@ use crate::types::etcd_records::socket_file;
 use crate::types::limits::{ADDRESS_BYTES_MAX, NODE_NAME_BYTES_MAX};
 use crate::types::{ClusterId, NodeId, PeerAddress};
 
-/// Most members a cluster can start with. More voters make every write slower and none safer.
-const FOUNDERS_MAX: usize = 15;
+/// The maximum number of initial members. More voters slow down every write without a practical
+/// gain in safety.
+const INITIAL_MEMBERS_MAX: usize = 15;
 
-/// Separates what is hashed here from anything else that is ever hashed.
+/// The domain separator of the hash from which the cluster ID is derived.
 const CLUSTER_ID_DOMAIN: &[u8] = b"chainfire cluster id, version 1\n";
 
-/// The founders, by name: `NAME=PEERADDR,...` on the command line and in TOML.
+/// The initial members of a cluster, written as `NAME=PEERADDR,...` on the command line and in
+/// TOML.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct InitialCluster {
@@ -31,7 +33,7 @@ pub struct InitialCluster {
     token: Option<String>,
 }
 
-/// Why a text is not a list of founders.
+/// An error from parsing a list of initial members.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InitialClusterError {
     /// A member without `=`.
@@ -40,7 +42,7 @@ pub enum InitialClusterError {
         /// The member as written.
         member: String,
     },
-    /// A name that cannot be one.
+    /// A node name is invalid.
     #[error("{name:?} is not a node name: {reason}")]
     InvalidName {
         /// The name.
@@ -48,31 +50,31 @@ pub enum InitialClusterError {
         /// What is wrong.
         reason: &'static str,
     },
-    /// An address that is not one.
+    /// An address is not of the form `HOST:PORT`.
     #[error("{address:?} is not HOST:PORT; write for example 127.0.0.1:4602")]
     InvalidAddress {
         /// The address.
         address: String,
     },
-    /// One name twice.
+    /// Two members have the same name.
     #[error("two members are named {name:?}; give each its own name")]
     NameTwice {
         /// The name.
         name: String,
     },
-    /// One address twice.
+    /// Two members have the same address.
     #[error("two members are at {address}; give each its own address")]
     AddressTwice {
         /// The address.
         address: String,
     },
     /// Too many members.
-    #[error("there are more than {FOUNDERS_MAX} members; start with 3 or 5")]
+    #[error("there are more than {INITIAL_MEMBERS_MAX} members; start with 3 or 5")]
     TooMany,
 }
 
 impl InitialCluster {
-    /// A cluster of one. The name and address were checked before.
+    /// Returns a single-node cluster. The caller must have validated the name and the address.
     pub(super) fn alone(name: &str, peer_addr: &str) -> Self {
         Self {
             peer_addr_by_name: BTreeMap::from([(name.to_owned(), peer_addr.to_owned())]),
@@ -88,12 +90,12 @@ impl InitialCluster {
         Ok(Self { token: token.map(str::to_owned), ..Self::parse(&text, check_etcd_name)? })
     }
 
-    /// Where the named member is reached by its peers.
+    /// Returns the peer address of the named member.
     pub fn peer_addr(&self, name: &str) -> Option<&str> {
         self.peer_addr_by_name.get(name).map(String::as_str)
     }
 
-    /// The founders with their ids: 1, 2, 3... in the order of their names.
+    /// Returns the members by node ID. IDs are assigned from 1, in the order of the names.
     pub fn members(&self) -> BTreeMap<NodeId, PeerAddress> {
         let pairs = self.peer_addr_by_name.iter();
         let addresses =
@@ -101,14 +103,15 @@ impl InitialCluster {
         (1..).zip(addresses).collect()
     }
 
-    /// The id of the named founder.
+    /// Returns the node ID of the named member.
     pub fn node_id(&self, name: &str) -> Option<NodeId> {
         self.members().into_iter().find(|(_, address)| address.name == name).map(|(id, _)| id)
     }
 
-    /// The cluster's id: the first 16 bytes of SHA-256 over the founders. The same for every
-    /// founder, and different for clusters that were founded at different addresses. A node that
-    /// founds a cluster alone has nobody to agree with and draws a random id instead.
+    /// Returns the cluster ID: the first 16 bytes of the SHA-256 of the member list. Every initial
+    /// member derives the same ID, and clusters that were bootstrapped at different addresses get
+    /// different IDs. A node that bootstraps a cluster alone needs no agreement, and uses a random
+    /// ID instead.
     pub fn cluster_id(&self) -> ClusterId {
         let mut hasher = Sha256::new();
         hasher.update(CLUSTER_ID_DOMAIN);
@@ -153,7 +156,7 @@ impl InitialCluster {
             if peer_addr_by_name.insert(name.to_owned(), address.to_owned()).is_some() {
                 return Err(InitialClusterError::NameTwice { name: name.into() });
             }
-            if addresses.len() > FOUNDERS_MAX {
+            if addresses.len() > INITIAL_MEMBERS_MAX {
                 return Err(InitialClusterError::TooMany);
             }
         }
@@ -177,15 +180,15 @@ impl From<InitialCluster> for String {
 
 impl fmt::Display for InitialCluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, (name, address)) in self.peer_addr_by_name.iter().enumerate() {
-            let comma = if place == 0 { "" } else { "," };
+        for (index, (name, address)) in self.peer_addr_by_name.iter().enumerate() {
+            let comma = if index == 0 { "" } else { "," };
             write!(f, "{comma}{name}={address}")?;
         }
         Ok(())
     }
 }
 
-/// Whether a text can be a node's name; the error says why not.
+/// Validates a node name. The error gives the reason.
 pub(super) fn check_name(name: &str) -> Result<(), &'static str> {
     let allowed = |character: char| character.is_ascii_alphanumeric() || "-_.".contains(character);
     if name.is_empty() {
@@ -199,7 +202,7 @@ pub(super) fn check_name(name: &str) -> Result<(), &'static str> {
     }
 }
 
-/// The same under `chainfire etcd`, where every printable character is allowed.
+/// Validates a node name under `chainfire etcd`, which allows every printable character.
 pub(super) fn check_etcd_name(name: &str) -> Result<(), &'static str> {
     if name.chars().any(char::is_control) {
         return Err("it has a control character");
@@ -207,8 +210,7 @@ pub(super) fn check_etcd_name(name: &str) -> Result<(), &'static str> {
     check_name(&"x".repeat(name.len()))
 }
 
-/// Whether a text is `HOST:PORT` with a port that can be connected to. IPv6 hosts stand in
-/// brackets.
+/// Returns whether a text is `HOST:PORT` with a nonzero port. An IPv6 host must be in brackets.
 pub(super) fn is_host_and_port(text: &str) -> bool {
     if text.len() > ADDRESS_BYTES_MAX {
         return false;
@@ -247,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_a_list_is_named() {
+    fn an_invalid_list_is_rejected_with_its_reason() {
         let not_a_pair = InitialClusterError::NotAPair { member: "b".into() };
         assert_eq!("a=h:1,b".parse::<InitialCluster>(), Err(not_a_pair));
         let name_twice = InitialClusterError::NameTwice { name: "a".into() };
@@ -262,7 +264,8 @@ mod tests {
             let parsed = format!("a={address}").parse::<InitialCluster>();
             assert!(matches!(parsed, Err(InitialClusterError::InvalidAddress { .. })), "{address}");
         }
-        let many: Vec<String> = (1..=FOUNDERS_MAX + 1).map(|n| format!("n{n}=h:{n}")).collect();
+        let many: Vec<String> =
+            (1..=INITIAL_MEMBERS_MAX + 1).map(|n| format!("n{n}=h:{n}")).collect();
         assert_eq!(many.join(",").parse::<InitialCluster>(), Err(InitialClusterError::TooMany));
     }
 

@@ -57,7 +57,7 @@ pub const DEFAULT_NAME: &str = "default";
 /// The default data directory.
 pub const DEFAULT_DATA_DIR: &str = "chainfire-data";
 
-/// Largest configuration file that is read, in bytes. A bigger one is a mistaken path.
+/// The maximum size of a configuration file, in bytes. A larger file indicates a wrong path.
 const CONFIG_FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The configuration of a node.
@@ -138,8 +138,8 @@ pub struct NodeConfig {
     pub etcd_mode: Option<Box<EtcdMode>>,
     /// TLS for each listener.
     pub tls: TlsConfig,
-    /// The newest format of commands that the node says it reads: for tests of clusters of two
-    /// releases.
+    /// The newest command format that the node reports it can read. Tests lower it to simulate a
+    /// cluster of mixed releases.
     #[doc(hidden)]
     #[serde(skip, default = "newest_command_format")]
     pub command_format: u8,
@@ -223,7 +223,7 @@ pub struct ConfigOverrides {
     pub cluster_key: Option<PathBuf>,
     /// Overrides [`AuthConfig::insecure_no_auth`].
     pub insecure_no_auth: Option<bool>,
-    /// Whether a node without a leader answers serializable reads for as long as it runs. Overrides
+    /// Whether a node without a leader serves serializable reads indefinitely. Overrides
     /// [`LimitsConfig::stale_reads_max_ms`].
     pub stale_reads: bool,
 }
@@ -297,8 +297,8 @@ impl NodeConfig {
 
     /// Applies command-line overrides.
     pub fn apply(&mut self, overrides: ConfigOverrides) {
-        fn set<T>(field: &mut T, said: Option<T>) {
-            if let Some(value) = said {
+        fn set<T>(field: &mut T, replacement: Option<T>) {
+            if let Some(value) = replacement {
                 *field = value;
             }
         }
@@ -350,8 +350,8 @@ impl NodeConfig {
         format!("{scheme}://{address}")
     }
 
-    /// Where browsers find the console; none when it is not served. `bound` is the HTTP listener's
-    /// address.
+    /// Returns the origin of the console, or `None` if it is not served. `bound` is the HTTP
+    /// listener's address.
     pub(crate) fn console_origin(&self, bound: SocketAddr) -> Option<String> {
         let scheme = if self.tls.http.is_some() { "https" } else { "http" };
         let address = self.advertise_http.clone().unwrap_or_else(|| bound.to_string());
@@ -381,7 +381,7 @@ impl NodeConfig {
         if self.join.is_empty() { &self.bootstrap_from } else { &self.join }
     }
 
-    /// The members a new cluster starts with: those configured, or this node alone.
+    /// Returns the initial members of a new cluster: the configured ones, or else this node alone.
     pub fn initial_members(&self, bound_peer: SocketAddr) -> InitialCluster {
         match &self.initial_cluster {
             Some(cluster) => cluster.clone(),
@@ -390,13 +390,13 @@ impl NodeConfig {
     }
 }
 
-/// What the `host` header of a request may be: what is advertised, what is bound, and `localhost` where
-/// that is this machine.
+/// Returns the accepted values of the `host` header: the bound address, the advertised address, and
+/// `localhost` if the listener is on loopback.
 fn authorities(bound: SocketAddr, advertised: Option<&String>) -> Vec<String> {
     let mut authorities = vec![bound.to_string()];
     authorities.extend(bound.ip().is_loopback().then(|| format!("localhost:{}", bound.port())));
     authorities.extend(advertised.cloned());
-    // Clients leave the port out where it is the scheme's own.
+    // Clients omit the port if it is the scheme's default.
     let scheme_ports = [":80", ":443"];
     let short = |name: &String| {
         scheme_ports.iter().find_map(|port| name.strip_suffix(port)).map(str::to_owned)
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_is_asked_under_what_it_is_bound_to_and_what_is_advertised() {
+    fn the_gateway_accepts_its_bound_and_advertised_addresses_as_host() {
         let authorities = |bound: &str, advertised: Option<&str>| {
             let advertise_http = advertised.map(str::to_owned);
             let config = NodeConfig { advertise_http, ..NodeConfig::default() };
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_survives_the_way_through_toml() {
+    fn a_configuration_round_trips_through_toml() {
         let mut config = NodeConfig { name: "b".into(), ..NodeConfig::default() };
         config.initial_cluster = Some("a=h1:1,b=h2:2".parse().expect("valid"));
         config.advertise_peer = Some("h2:2".into());

@@ -7,9 +7,10 @@ use toml::de::{DeTable, DeValue};
 
 use crate::input;
 
-/// Returns the text with plain values, on the same lines. An error has its offset in the text.
+/// Returns the text with plain values, and with unchanged line numbers. An error includes its byte
+/// offset in the text.
 pub(super) fn normalize(text: &str) -> Result<String, (usize, String)> {
-    // The parser of the settings reports a syntax error.
+    // Leave a syntax error for the parser of the settings to report.
     let Ok(table) = DeTable::parse(text) else { return Ok(text.to_owned()) };
     let mut edits = Vec::new();
     for (name, value) in table.get_ref() {
@@ -44,7 +45,7 @@ fn collect(
     }
 }
 
-/// Returns the TOML that replaces a string; none if it stays.
+/// Returns the TOML value that replaces a string, or `None` if the string needs no conversion.
 fn plain(name: &str, text: &str) -> Option<Result<String, String>> {
     let whole = |unit_ns: u128, unit: &str| {
         let nanos = input::duration(text)?.as_nanos();

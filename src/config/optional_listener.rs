@@ -1,4 +1,4 @@
-//! Listeners that a node can do without.
+//! The addresses of listeners that can be disabled.
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -44,7 +44,7 @@ impl<const PORT: u16> OptionalListener<PORT> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("give an address such as 127.0.0.1:{port}, or auto, or off")]
 pub struct OptionalListenerError {
-    /// The usual port.
+    /// The listener's default port.
     port: u16,
 }
 
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_reads_back_as_it_is_written() {
+    fn an_address_round_trips_through_text() {
         for text in ["auto", "off", "127.0.0.1:7", "[::1]:2379"] {
             assert_eq!(
                 text.parse::<ListenEtcd>().map(|listen| listen.to_string()),

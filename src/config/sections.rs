@@ -1,7 +1,7 @@
 //! The sections of the configuration, with their defaults.
 //!
-//! Units stand last in the names. Every queue, size and wait that an operator may want to change
-//! is here; what must be the same on every member is in
+//! A name ends with its unit. Every queue, size and timeout that an operator may want to change is
+//! here. Limits that must be the same on every member are in
 //! [`types::limits`](crate::types::limits) instead.
 
 use std::path::PathBuf;
@@ -72,7 +72,7 @@ impl Default for BackupConfig {
     }
 }
 
-/// The section `[backup]` as it is written.
+/// The section `[backup]` as it appears in a file.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct BackupSection {

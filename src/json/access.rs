@@ -36,7 +36,7 @@ struct PermissionJson {
     range: RangeJson,
 }
 
-/// The keys from `key` to `range_end` (exclusive), as etcd writes them.
+/// The range from `key` to `range_end` (exclusive), in etcd's convention.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RangeJson {
@@ -69,21 +69,22 @@ impl From<&Permission> for PermissionJson {
     }
 }
 
-/// One key.
+/// One access key.
 #[derive(Debug, Serialize)]
 pub struct KeyJson<'a> {
     id: &'a str,
     user: &'a str,
     active: bool,
-    /// When it ends, in seconds since 1970; 0 = never.
+    /// The expiry, as a Unix time in seconds; 0 means never.
     ends_seconds: u64,
-    /// From where it is accepted; none = from everywhere.
+    /// The networks from which it is accepted; empty means all.
     networks: Vec<String>,
-    /// The last day on which it was used; 1970-01-01 = never.
+    /// The date of its last use; 1970-01-01 means never.
     last_used: String,
-    /// The keys that may be read with it, which is good for nothing else; null = all that its user may do.
+    /// If set, the access key can only read this range. Otherwise it has all permissions of its
+    /// user.
     only_reads: Option<RangeJson>,
-    /// Whether it was made for a link or a session in a browser.
+    /// Whether it was created for a share link or a console session.
     temporary: bool,
 }
 
@@ -104,20 +105,20 @@ impl<'a> From<&'a KeyRecord> for KeyJson<'a> {
     }
 }
 
-/// Who signs, and what that user may do.
+/// The authenticated user and its permissions.
 #[derive(Debug, Serialize)]
 pub struct WhoAmIJson<'a> {
     user: &'a str,
     access_key_id: &'a str,
     roles: Vec<&'a str>,
-    /// What the roles grant. The role root grants everything.
+    /// The permissions of the roles. The root role grants everything, and adds no entries.
     permissions: Vec<PermissionJson>,
-    /// As for a key.
+    /// The access key's read-only range, as in [`KeyJson`].
     only_reads: Option<RangeJson>,
 }
 
 impl<'a> WhoAmIJson<'a> {
-    /// `granted`: the records of the user's roles.
+    /// Builds the output from the caller's identity and `granted`, the records of its roles.
     pub fn new(who: &'a WhoAmI, granted: &[Role]) -> Self {
         Self {
             user: &who.user,
@@ -129,7 +130,7 @@ impl<'a> WhoAmIJson<'a> {
     }
 }
 
-/// Returns a day counted from 1970-01-01 as `2026-11-25`.
+/// Formats a number of days since 1970-01-01 as a date, such as `2026-11-25`.
 pub fn date(day: u32) -> String {
     let (year, month, day) = date_of_day(day.into());
     format!("{year:04}-{month:02}-{day:02}")

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::types::{Distrust, JoinStatus, Member, MemberRole, NodeId, NodeRole, NodeStatus};
 
-/// One endpoint in the answer to `status`; null where it said nothing.
+/// One endpoint in the output of `status`. The optional fields are null if it did not respond.
 #[derive(Debug, Default, Serialize)]
 pub struct StatusJson<'a> {
     endpoint: &'a str,
@@ -21,7 +21,7 @@ pub struct StatusJson<'a> {
     log_size_bytes: Option<u64>,
     version: Option<&'a str>,
     reachable: bool,
-    /// Names of the reasons for which the node does not trust what it holds.
+    /// The reasons for which the node's data is untrusted.
     untrusted: Vec<&'static str>,
     used_bytes: Option<u64>,
     limit_bytes: Option<u64>,
@@ -30,7 +30,7 @@ pub struct StatusJson<'a> {
     clock_ms: Option<u64>,
 }
 
-/// A delete of many keys that is being written out.
+/// The progress of a staged delete.
 #[derive(Debug, Serialize)]
 struct DeleteProgressJson {
     revision: u64,
@@ -69,7 +69,7 @@ impl<'a> StatusJson<'a> {
     }
 }
 
-/// One member in the answer to `member list`.
+/// One member in the output of `member list`.
 #[derive(Debug, Serialize)]
 pub struct MemberJson<'a> {
     id: u64,
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn status_has_its_documented_shape_also_when_nobody_answers() {
+    fn status_has_its_documented_shape_even_for_an_unreachable_node() {
         let status = NodeStatus {
             node_id: 1,
             name: "a".into(),

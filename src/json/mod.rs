@@ -1,7 +1,8 @@
-//! The JSON that programs read: what `chainfire ... -o json` writes, and what the HTTP API answers about the
-//! cluster and its users. Both are contracts, and the same ones.
+//! The JSON representation of the cluster and its users. The command line (`-o json`) and the HTTP
+//! API share it, and it is a stable interface for both.
 //!
-//! Names are those of [`types`](crate::types). Numbers are numbers, and bytes are base64.
+//! Field names follow those of [`types`](crate::types). Numbers are JSON numbers, and bytes are
+//! base64.
 
 mod access;
 mod bytes;

@@ -1,4 +1,4 @@
-//! What must fit together in a configuration.
+//! Validates a configuration, including the consistency between its settings.
 
 mod bounds;
 mod sections;
@@ -80,12 +80,12 @@ impl NodeConfig {
         .chain(etcd)
         .chain(metrics)
         .collect();
-        for (place, &(first, address)) in listeners.iter().enumerate() {
+        for (index, &(first, address)) in listeners.iter().enumerate() {
             if self.auth.insecure_no_auth && !address.ip().is_loopback() {
                 return Err(ConfigError::OpenToTheNetwork { field: first, address });
             }
-            for &(second, other) in listeners.iter().skip(place + 1) {
-                // Port 0 is a free port each time.
+            for &(second, other) in listeners.iter().skip(index + 1) {
+                // Port 0 selects a different free port for each listener.
                 if address == other && address.port() != 0 {
                     return Err(ConfigError::ListenersCollide { first, second, address });
                 }
@@ -133,8 +133,8 @@ impl NodeConfig {
                 return Err(ConfigError::InvalidAddress { field, value });
             }
         }
-        let has_other_way = self.initial_cluster.is_some() || !self.join.is_empty();
-        if has_other_way && !self.bootstrap_from.is_empty() {
+        let has_other_mode = self.initial_cluster.is_some() || !self.join.is_empty();
+        if has_other_mode && !self.bootstrap_from.is_empty() {
             return Err(ConfigError::SeveralWaysIn);
         }
         Ok(())
@@ -147,15 +147,16 @@ impl NodeConfig {
         match cluster.peer_addr(&self.name) {
             None if !self.join.is_empty() => Ok(()),
             None => Err(ConfigError::NotAnInitialMember { name, address }),
-            Some(said) if said != address => {
-                Err(ConfigError::InitialMemberElsewhere { name, said: said.to_owned(), address })
+            Some(listed) if listed != address => {
+                Err(ConfigError::InitialMemberElsewhere { name, said: listed.to_owned(), address })
             }
             Some(_) => Ok(()),
         }
     }
 }
 
-/// Whether an address is that of a listener on every interface, which nobody can connect to.
+/// Returns whether an address is the wildcard address, which is valid for listening but not for
+/// connecting.
 fn is_unspecified(address: &str) -> bool {
     address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
 }

@@ -9,7 +9,7 @@ use crate::types::limits::{
     ANSWER_BYTES_MAX, REQUEST_BYTES_CEILING, REQUEST_BYTES_MAX, TXN_OPERATIONS_CEILING,
 };
 
-/// A smaller environment cannot hold its own tables and one large request.
+/// A smaller LMDB environment cannot hold its own tables and one large request.
 const MAP_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
 /// A larger environment does not fit into the address space of a process.
@@ -21,7 +21,7 @@ const MAP_BYTES_STEP: u64 = 64 * 1024;
 /// A cluster that needs longer to notice the loss of its leader is not available.
 const ELECTION_TIMEOUT_MS_MAX: u64 = 600_000;
 
-/// The longest round trip that the timings of consensus allow.
+/// The upper bound of `raft.round_trip_max_ms`.
 const ROUND_TRIP_MS_MAX: u64 = 10_000;
 
 /// With less, the response to the largest request would not fit.
@@ -36,16 +36,16 @@ const ETCD_MESSAGE_BYTES_MAX: u64 = i32::MAX as u64;
 /// With less, one chunk of a snapshot would take longer than its timeout.
 const SNAPSHOT_RATE_MIN: u64 = 64 * 1024;
 
-/// The allowed range of the time after which a stalled transfer is given up.
+/// The allowed range of the time after which a stalled transfer is aborted.
 const TRANSFER_STALL_MS: std::ops::RangeInclusive<u64> = 1_000..=3_600_000;
 
-/// More often, a backup would be under way all the time.
+/// With a shorter interval, a backup would always be in progress.
 const BACKUP_SECONDS_MIN: u64 = 10;
 
 /// A day.
 const DEADLINE_MS_MAX: u64 = 86_400_000;
 
-/// Follows the number in a message.
+/// A reason that follows the bound in a message.
 const ONE_REQUEST: &str = ", the size of the largest request";
 
 impl RaftConfig {
@@ -64,7 +64,7 @@ impl RaftConfig {
             .at_least(REQUEST_BYTES_MAX as u64, ONE_REQUEST)
     }
 
-    /// How the timings relate to each other.
+    /// Validates the relations between the timeouts.
     pub(in crate::config) fn validate_timings(&self) -> Result<(), ConfigError> {
         let two_heartbeats = self.heartbeat_ms.saturating_mul(2);
         let election_min = number("raft.election_timeout_min_ms", self.election_timeout_min_ms);

@@ -1,4 +1,4 @@
-//! Each error of a configuration, and what its message says.
+//! Tests of each validation error and its message.
 
 use super::*;
 use crate::config::{AuthConfig, TlsSection};
@@ -41,7 +41,7 @@ fn without_authentication_every_listener_stays_on_loopback() {
 }
 
 #[test]
-fn what_is_advertised_is_an_address_that_others_can_connect_to() {
+fn an_advertised_address_must_be_routable() {
     fn open() -> SocketAddr {
         SocketAddr::from(([0, 0, 0, 0], 4601))
     }
@@ -57,7 +57,7 @@ fn what_is_advertised_is_an_address_that_others_can_connect_to() {
 }
 
 #[test]
-fn several_nodes_need_the_cluster_s_keys() {
+fn a_multi_node_cluster_requires_a_cluster_key() {
     let edits: [Edit; 3] = [
         |c| c.join = vec!["h:1".into()],
         |c| c.bootstrap_from = vec!["h:1".into()],
@@ -77,7 +77,7 @@ fn several_nodes_need_the_cluster_s_keys() {
 }
 
 #[test]
-fn a_node_has_what_verifies_the_others() {
+fn tls_requires_a_ca_that_verifies_the_other_members() {
     let section = |ca: Option<&str>| TlsSection {
         certificate: "node.pem".into(),
         key: "node.key".into(),
@@ -97,7 +97,7 @@ fn a_node_has_what_verifies_the_others() {
     let mut config = NodeConfig::default();
     joining(&mut config);
     config.tls.peer = Some(section(Some("ca.pem")));
-    config.validate().expect("the CA of the peers will do");
+    config.validate().expect("the peer CA is used instead");
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn listeners_have_their_own_ports() {
 }
 
 #[test]
-fn a_founder_is_where_the_others_look_for_it() {
+fn an_initial_member_must_advertise_its_listed_address() {
     let error = error_after(|config| {
         config.auth.insecure_no_auth = true;
         config.initial_cluster = Some("other=127.0.0.1:4602".parse().expect("valid"));
@@ -131,7 +131,7 @@ fn a_founder_is_where_the_others_look_for_it() {
 }
 
 #[test]
-fn a_node_comes_in_one_way() {
+fn conflicting_or_invalid_join_settings_are_rejected() {
     let edits: [Edit; 2] =
         [|c| c.bootstrap_from = vec!["h:2".into()], |c| c.join.push("4601".into())];
     for edit in edits {
