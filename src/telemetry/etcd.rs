@@ -38,7 +38,7 @@ const NAMES: &[(&str, &Metric, &str)] = &[
 ];
 const STATE: &str = "{environment=\"state\"}";
 
-/// Returns the series of a scrape that etcd has too, under its names. Pure.
+/// Returns the series of a scrape that have an equivalent in etcd, under etcd's names.
 pub(super) fn renamed(scrape: &str) -> String {
     let mut text = String::new();
     for (name, metric, selector) in NAMES {
@@ -76,13 +76,15 @@ fn failed_writes(scrape: &str) -> u64 {
         .sum()
 }
 
-/// The counters of gRPC calls: by method those that began, and by method and code those that ended.
+/// The counters of gRPC calls: started calls by method, and handled calls by method and status
+/// code.
 pub(super) type GrpcCounters = Family<(&'static str, Option<&'static str>), Counter>;
 
 /// The durations of unary gRPC calls, by method and success: as a gRPC call, and as etcd's request type.
 pub(super) type GrpcDurations = Family<(&'static str, bool), [Histogram; 2]>;
 
-/// Returns etcd's name for the requests of `PACKAGE.SERVICE/METHOD`; none if it does not time them.
+/// Returns etcd's request type for `PACKAGE.SERVICE/METHOD`, or `None` if etcd does not time that
+/// method.
 fn request_type(method: &str) -> Option<String> {
     match method.strip_prefix("etcdserverpb.")?.split_once('/')? {
         ("KV", "Compact") => Some("Compaction".to_owned()),
@@ -94,13 +96,13 @@ fn request_type(method: &str) -> Option<String> {
     }
 }
 
-/// A gRPC call that is under way. Dropping it counts it as handled.
+/// A gRPC call in progress. Dropping it counts it as handled.
 pub struct GrpcCall {
     metrics: NodeMetrics,
     method: &'static str,
     is_unary: bool,
     began: Instant,
-    /// How it ended; `Canceled` until it is set.
+    /// The gRPC status code. It is `Canceled` until it is set.
     pub code: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! One metric with labels: a handle for each combination of values, made when first used.
+//! A labelled metric, with one lazily registered handle for each combination of label values.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
@@ -16,13 +16,13 @@ impl<K: Eq + Hash, H: Clone> Family<K, H> {
         Self { handles: RwLock::new(HashMap::new()) }
     }
 
-    /// The handle for these values; `make` registers it the first time.
+    /// Returns the handle for these label values. `make` registers it on first use.
     pub(super) fn get<Q>(&self, values: &Q, make: impl FnOnce() -> H) -> H
     where
         K: Borrow<Q>,
         Q: Eq + Hash + ToOwned<Owned = K> + ?Sized,
     {
-        // A map of handles is whole whenever the lock is free, also after a panic.
+        // The map is consistent whenever the lock is free, even after a panic.
         let known = self.handles.read();
         if let Some(handle) = known.get(values) {
             return handle.clone();

@@ -1,4 +1,4 @@
-//! Limits the rate of log lines that anybody can cause.
+//! Limits the rate of log lines that unauthenticated callers can trigger.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 /// The shortest time between two lines.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// When the last line was logged.
+/// A rate limit that holds the time of the last line.
 #[derive(Debug, Default)]
 pub struct LogLimit(Mutex<Option<Instant>>);
 

@@ -1,16 +1,21 @@
 //! Metrics of one node.
 //!
-//! Several nodes may live in one process, so there is no global recorder: each node makes a
-//! [`NodeMetrics`] of its own, which owns a recorder, and hands it to whoever has something to
-//! count. The `metrics` macros used without it go nowhere.
+//! Several nodes may run in one process, so there is no global recorder. Each node creates a
+//! [`NodeMetrics`], which owns a recorder, and passes it to its components. The `metrics` macros
+//! record nothing without it.
 //!
-//! Invariants: every name is in [`catalogue`] with a description, and ends in its unit or in
-//! `_total`; labels take few values (a method, a result, a peer's id), never a key or a client's
-//! id. Nothing here can fail a request: counting is an atomic addition. A counter that an alert may
-//! watch is registered at 0 before its first event ([`NodeMetrics::expect`]).
+//! # What must stay true
+//! - Every metric is in [`catalogue`] with a description, and its name ends in its unit or in
+//!   `_total`.
+//! - A label has few values, such as a method, a result or a peer ID. It is never a key or a client
+//!   ID.
+//! - Recording cannot fail a request, because it is an atomic addition.
+//! - A counter that an alert may watch is registered at 0 before its first event
+//!   ([`NodeMetrics::expect`]).
 //!
-//! Logs are made with `tracing` wherever something is handled; whoever runs the process chooses
-//! where they go (`cli`'s `logging` for the binary, the embedder otherwise).
+//! Logging is separate: code logs with `tracing` where it handles an event. The owner of the
+//! process chooses the destination, which is `cli::logging` for the binary and otherwise the
+//! embedding application.
 
 pub mod catalogue;
 mod dropped_lines;

@@ -8,13 +8,13 @@ use super::registry::static_labels;
 use crate::types::ActorHealth;
 
 impl NodeMetrics {
-    /// Sets how many messages wait for an actor.
+    /// Sets the number of messages in an actor's mailbox.
     pub fn mailbox_depth(&self, actor: &'static str, messages: usize) {
         let labels = static_labels([("actor", actor)]);
         self.registry().gauge(&c::MAILBOX_DEPTH, labels).set(messages as f64);
     }
 
-    /// An actor failed and was started again.
+    /// Counts the restart of an actor after a failure.
     pub fn actor_restarted(&self, actor: &'static str) {
         let labels = static_labels([("actor", actor)]);
         self.registry().counter(&c::ACTOR_RESTARTS, labels).increment(1);
@@ -35,21 +35,21 @@ impl NodeMetrics {
         }
     }
 
-    /// Sets whether the node does not trust what it holds, for this reason.
-    pub fn untrusted(&self, reason: &'static str, is_so: bool) {
+    /// Sets whether the node's data is untrusted for this reason.
+    pub fn untrusted(&self, reason: &'static str, is_untrusted: bool) {
         let labels = static_labels([("reason", reason)]);
-        self.registry().gauge(&c::UNTRUSTED, labels).set(f64::from(u8::from(is_so)));
+        self.registry().gauge(&c::UNTRUSTED, labels).set(f64::from(u8::from(is_untrusted)));
     }
 
-    /// Sets what comparing the members' states has shown.
+    /// Sets the result of the last comparison of the members' state hashes.
     pub fn states_compared(&self, agreed_index: u64, differ: bool) {
         let set = |metric, value| self.registry().gauge(metric, Vec::new()).set(value);
         set(&c::STATES_AGREED_INDEX, agreed_index as f64);
         set(&c::STATES_DIFFER, f64::from(u8::from(differ)));
     }
 
-    /// Sets how often backups are taken, when the newest one was begun, in seconds since 1970, and
-    /// whether they fail.
+    /// Sets the backup interval, the Unix time at which the newest backup started, and whether
+    /// backups are failing.
     pub fn backups(&self, every_seconds: u64, last_seconds: u64, is_failing: bool) {
         let set = |metric, value| self.registry().gauge(metric, Vec::new()).set(value);
         set(&c::BACKUP_INTERVAL, every_seconds as f64);
@@ -71,17 +71,17 @@ impl NodeMetrics {
         self.registry().counter(&c::ARCHIVE_GAPS, Vec::new()).increment(0);
     }
 
-    /// The archive continues after a gap.
+    /// Counts a gap after which the archive has resumed.
     pub fn archive_gap(&self) {
         self.registry().counter(&c::ARCHIVE_GAPS, Vec::new()).increment(1);
     }
 
-    /// A backup failed.
+    /// Counts a failed backup.
     pub fn backup_failed(&self) {
         self.registry().counter(&c::BACKUPS_FAILED, Vec::new()).increment(1);
     }
 
-    /// A repair of the state ended so.
+    /// Counts a repair of the state by its outcome.
     pub fn healed(&self, outcome: &'static str) {
         let labels = static_labels([("outcome", outcome)]);
         self.registry().counter(&c::HEALS, labels).increment(1);

@@ -21,8 +21,8 @@ use crate::clock;
 use crate::runtime::blocking;
 use crate::types::RateSample;
 
-/// How often observations are moved from their buffers into the buckets, and the sources are
-/// asked. Between two upkeeps each observation costs 8 bytes.
+/// The interval at which buffered observations are moved into the histogram buckets and the scrape
+/// callbacks run. Between two upkeeps, each observation takes 8 bytes.
 pub const UPKEEP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The metrics of one node. Cheap to clone; every clone counts into the same recorder.
@@ -35,8 +35,8 @@ pub(super) struct Inner {
     registry: Registry,
     handle: PrometheusHandle,
     process: metrics_process::Collector,
-    sources: Mutex<Vec<Source>>,
-    /// Held by whoever renders for somebody.
+    callbacks: Mutex<Vec<ScrapeCallback>>,
+    /// Held during a scrape, so that only one renders at a time.
     scraping: Arc<tokio::sync::Mutex<()>>,
     pub(super) raft: RaftMetrics,
     pub(super) storage: StorageMetrics,
@@ -49,11 +49,11 @@ pub(super) struct Inner {
     pub(super) etcd_gauges: Mutex<String>,
 }
 
-/// Sets its figures when it is asked.
-type Source = Box<dyn Fn(&NodeMetrics) + Send + Sync>;
+/// Updates metrics that are polled instead of being recorded on each change.
+type ScrapeCallback = Box<dyn Fn(&NodeMetrics) + Send + Sync>;
 
 impl NodeMetrics {
-    /// Metrics that start at zero, for one node.
+    /// Creates the metrics of one node, all at zero.
     pub fn new() -> Self {
         let registry = Registry::new();
         let process = metrics_process::Collector::default();
@@ -63,7 +63,7 @@ impl NodeMetrics {
         let inner = Inner {
             handle: registry.recorder.handle(),
             process,
-            sources: Mutex::default(),
+            callbacks: Mutex::default(),
             scraping: Arc::default(),
             raft: RaftMetrics::new(&registry),
             storage: StorageMetrics::new(&registry),
@@ -101,10 +101,10 @@ impl NodeMetrics {
         self.registry().counter(counter, static_labels(labels)).increment(0);
     }
 
-    /// Everything, in Prometheus' text format. Reads `/proc` and asks the sources added with
-    /// [`on_scrape`](Self::on_scrape): call it where blocking for a moment is allowed.
+    /// Renders all metrics in Prometheus' text format. It reads `/proc` and runs the callbacks of
+    /// [`on_scrape`](Self::on_scrape), so it may block briefly.
     pub fn render(&self) -> String {
-        self.ask_sources();
+        self.run_callbacks();
         self.registry().counter(&node::LOG_LINES_DROPPED, Vec::new()).absolute(dropped_log_lines());
         metrics::with_local_recorder(&self.registry().recorder, || self.inner.process.collect());
         let ours = self.inner.handle.render();
@@ -112,45 +112,45 @@ impl NodeMetrics {
         ours + &etcds + &self.inner.etcd_gauges.lock()
     }
 
-    /// The same for whoever must not block, one at a time: strangers may ask as often as they like. None
-    /// when it failed.
+    /// Runs [`render`](Self::render) on a blocking thread. Only one scrape runs at a time, because
+    /// unauthenticated callers can request any number. The result is always `Some`.
     pub async fn scrape(&self) -> Option<String> {
-        let alone = Arc::clone(&self.inner.scraping).lock_owned().await;
+        let guard = Arc::clone(&self.inner.scraping).lock_owned().await;
         let metrics = self.clone();
-        // It ends also when whoever asked is gone, and the next one waits for that.
+        // Rendering continues if the caller is gone, so the thread holds the lock until it is done.
         let rendered = blocking(move || {
-            let _alone = alone;
+            let _guard = guard;
             metrics.render()
         });
         Some(rendered.await)
     }
 
-    fn ask_sources(&self) {
-        let sources = self.inner.sources.lock();
-        for source in sources.iter() {
-            source(self);
+    fn run_callbacks(&self) {
+        let callbacks = self.inner.callbacks.lock();
+        for callback in callbacks.iter() {
+            callback(self);
         }
     }
 
-    /// Has `source` set its figures right before each scrape, and at each upkeep so that what
-    /// happens between two scrapes is seen: for what is cheaper to ask for than to follow. It must
-    /// be quick, and must not call `render`.
-    pub fn on_scrape(&self, source: impl Fn(&Self) + Send + Sync + 'static) {
-        let mut sources = self.inner.sources.lock();
-        sources.push(Box::new(source));
+    /// Registers a callback for values that are cheaper to poll than to track. It runs before each
+    /// scrape, and at each upkeep so that changes between scrapes are observed. It must be quick,
+    /// and must not call `render`.
+    pub fn on_scrape(&self, callback: impl Fn(&Self) + Send + Sync + 'static) {
+        let mut callbacks = self.inner.callbacks.lock();
+        callbacks.push(Box::new(callback));
     }
 
-    /// Forgets every source, and so whatever they hold on to.
+    /// Removes all scrape callbacks, which releases whatever they have captured.
     pub fn forget_sources(&self) {
-        self.inner.sources.lock().clear();
+        self.inner.callbacks.lock().clear();
     }
 
-    /// What the node did for clients in the last hour, the oldest first.
+    /// Returns the request rates and latencies of the last hour, oldest first.
     pub fn rates(&self) -> Vec<RateSample> {
         self.inner.rates.samples()
     }
 
-    /// Does the periodic upkeep, for as long as it is polled.
+    /// Runs the periodic upkeep until the future is dropped.
     pub(crate) async fn keep_up(self) {
         let mut interval = tokio::time::interval(UPKEEP_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -158,7 +158,7 @@ impl NodeMetrics {
             interval.tick().await;
             let metrics = self.clone();
             blocking(move || {
-                metrics.ask_sources();
+                metrics.run_callbacks();
                 metrics.inner.rates.advance(clock::monotonic());
                 metrics.inner.handle.run_upkeep();
             })

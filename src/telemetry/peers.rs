@@ -1,4 +1,4 @@
-//! Metrics of the other nodes.
+//! Metrics of peers and joins.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::family::Family;
 use super::registry::{node_label, static_labels};
 use crate::types::NodeId;
 
-/// What is counted at every call.
+/// The cached handles of the metrics that are recorded on every call to a peer.
 pub(super) struct PeerMetrics {
     round_trip: Family<NodeId, Histogram>,
     distance: Family<NodeId, Gauge>,
@@ -29,39 +29,39 @@ impl PeerMetrics {
     }
 }
 
-/// How far one join is.
+/// The progress of one join.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JoinGauges {
-    /// Bytes of the snapshot that the node has.
+    /// The snapshot bytes that the node has received.
     pub sent_bytes: u64,
     /// The size of the snapshot.
     pub total_bytes: u64,
-    /// How fast it is sent.
+    /// The transfer rate.
     pub bytes_per_second: u64,
-    /// Entries of the log that the node lacks.
+    /// The log entries that the node lacks.
     pub tail_entries: u64,
 }
 
-/// How far a follower is.
+/// The replication progress of a follower.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PeerProgress {
-    /// The last entry that it is known to hold.
+    /// The index of the last entry that it is known to hold.
     pub match_index: u64,
-    /// Entries that it lacks.
+    /// The number of entries that it lacks.
     pub lag_entries: u64,
-    /// How long ago it answered last.
+    /// The time since its last response.
     pub unheard: Duration,
 }
 
 impl NodeMetrics {
-    /// A peer answered a call.
+    /// Records the latency of a successful call to a peer.
     pub fn peer_answered(&self, peer: NodeId, round_trip: Duration) {
         let make =
             || self.registry().histogram(&c::PEER_ROUND_TRIP_SECONDS, node_label("peer", peer));
         self.inner.peers.round_trip.get(&peer, make).record(round_trip);
     }
 
-    /// A peer answered a call that waits for no disk.
+    /// Records the round trip of a call that involves no disk I/O.
     pub fn peer_pinged(&self, peer: NodeId, round_trip: Duration) {
         self.registry()
             .histogram(&c::PEER_PING_SECONDS, node_label("peer", peer))
@@ -74,7 +74,7 @@ impl NodeMetrics {
         super::etcd::traffic(counter(&c::PEER_RECEIVED_BYTES), counter(&c::PEER_SENT_BYTES))
     }
 
-    /// Sets how far a peer is; zero = not known now.
+    /// Sets the round-trip time of heartbeats to a peer. Zero means that it is unknown.
     pub fn peer_distance(&self, peer: NodeId, round_trip: Duration) {
         let make = || self.registry().gauge(&c::PEER_DISTANCE_SECONDS, node_label("peer", peer));
         self.inner.peers.distance.get(&peer, make).set(round_trip.as_secs_f64());
@@ -85,31 +85,32 @@ impl NodeMetrics {
         self.registry().gauge(&c::ROUND_TRIP_MAX_SECONDS, Vec::new()).set(round_trip.as_secs_f64());
     }
 
-    /// A peer did not answer a call.
+    /// Counts a call to a peer that failed or timed out.
     pub fn peer_failed(&self, peer: NodeId) {
         let make = || self.registry().counter(&c::PEER_CALLS_FAILED, node_label("peer", peer));
         self.inner.peers.failed.get(&peer, make).increment(1);
     }
 
-    /// Entries of the log were sent to a peer.
+    /// Counts log entries that were sent to a peer.
     pub fn entries_sent(&self, peer: NodeId, entries: u64) {
         let make = || self.registry().counter(&c::ENTRIES_SENT, node_label("peer", peer));
         self.inner.peers.entries_sent.get(&peer, make).increment(entries);
     }
 
-    /// Consensus gives a peer a snapshot.
+    /// Counts a snapshot that Raft sent to a peer.
     pub fn consensus_snapshot_sent(&self, peer: NodeId) {
         let labels = node_label("peer", peer);
         self.registry().counter(&c::CONSENSUS_SNAPSHOTS_SENT, labels).increment(1);
     }
 
-    /// A follower was found to hold less of the log than it had acknowledged.
+    /// Counts a follower that lacks log entries that it had acknowledged.
     pub fn follower_lost_entries(&self, peer: NodeId) {
         let labels = node_label("peer", peer);
         self.registry().counter(&c::FOLLOWER_LOST_ENTRIES, labels).increment(1);
     }
 
-    /// Sets how far a follower is; all 0 on a node that does not lead.
+    /// Sets the replication progress of a follower. All values are 0 on a node that is not the
+    /// leader.
     pub fn follower(&self, peer: NodeId, gauges: &PeerProgress) {
         let set = |metric, value: f64| {
             self.registry().gauge(metric, node_label("peer", peer)).set(value);
@@ -127,7 +128,7 @@ impl NodeMetrics {
         }
     }
 
-    /// A join ended as `outcome` says.
+    /// Counts a finished join by its outcome.
     pub fn join_ended(&self, outcome: &'static str) {
         let labels = static_labels([("outcome", outcome)]);
         self.registry().counter(&c::JOINS_ENDED, labels).increment(1);
@@ -139,7 +140,7 @@ impl NodeMetrics {
         self.registry().gauge(&c::JOINS_OPEN, labels).set(joins as f64);
     }
 
-    /// Sets how far the join of `node` is.
+    /// Sets the progress of the join of `node`.
     pub fn join_progress(&self, node: NodeId, gauges: &JoinGauges) {
         let set = |metric, value: u64| {
             self.registry().gauge(metric, node_label("node", node)).set(value as f64);

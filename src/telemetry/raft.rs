@@ -8,7 +8,7 @@ use super::catalogue::raft as c;
 use super::registry::Registry;
 use crate::types::NodeId;
 
-/// What is set at every scrape.
+/// The handles of the Raft metrics, which are set at every scrape.
 pub(super) struct RaftMetrics {
     has_leader: Gauge,
     is_leader: Gauge,
@@ -24,11 +24,11 @@ pub(super) struct RaftMetrics {
     purged_index: Gauge,
     /// The last leader this node knew.
     last_leader: Mutex<Option<NodeId>>,
-    /// The leader that it knew at the last reading, and the term.
+    /// The leader and the term at the previous update.
     leadership: Mutex<Option<(NodeId, u64)>>,
 }
 
-/// What consensus says of itself. Indexes are 0 when there is nothing yet.
+/// The Raft state of a node. An index is 0 if there is no such entry yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RaftGauges {
     /// The leader the node knows.
@@ -37,18 +37,18 @@ pub struct RaftGauges {
     pub is_leader: bool,
     /// The current term.
     pub term: u64,
-    /// The last entry in the log.
+    /// The index of the last entry in the log.
     pub last_log_index: u64,
-    /// The last entry the log no longer has.
+    /// The index of the last purged entry.
     pub purged_index: u64,
-    /// The last entry known to be committed.
+    /// The commit index.
     pub committed_index: u64,
-    /// The last entry applied.
+    /// The applied index.
     pub applied_index: u64,
 }
 
 impl NodeMetrics {
-    /// Consensus moved.
+    /// Updates the Raft metrics, and counts leader changes.
     pub fn raft_changed(&self, gauges: &RaftGauges) {
         let raft = &self.inner.raft;
         raft.has_leader.set(f64::from(u8::from(gauges.leader_id.is_some())));
@@ -72,8 +72,8 @@ impl NodeMetrics {
         }
     }
 
-    /// Sets how many writes proposed by this node are not yet answered, and how many have ended
-    /// without the state machine's answer since it started.
+    /// Sets the number of this node's pending proposals, and the total number that ended without a
+    /// result from the state machine.
     pub fn proposals(&self, pending: u64, failed_total: u64) {
         self.inner.raft.pending.set(pending as f64);
         self.inner.raft.failed.absolute(failed_total);

@@ -1,9 +1,10 @@
-//! What the node did for clients in the last hour, without anything that scrapes it.
+//! The request rates and latencies of the last hour, which the node keeps so that they are
+//! available without Prometheus.
 //!
 //! # What must stay true
-//! - A request costs one addition. Its duration is counted in a bucket that is at most a quarter wider
-//!   than the duration itself.
-//! - The memory is bounded: [`RATE_STEPS_MAX`] samples.
+//! - A request costs one atomic addition. Its bucket's upper bound is at most 25% above its
+//!   duration.
+//! - Memory is bounded to [`RATE_STEPS_MAX`] samples.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -14,14 +15,14 @@ use parking_lot::Mutex;
 use crate::clock;
 use crate::types::{RATE_STEP_SECONDS, RATE_STEPS_MAX, RateSample};
 
-/// Four for each power of two of microseconds.
+/// Four buckets for each power of two of microseconds.
 const BUCKETS: usize = 4 * u32::BITS as usize;
 
-/// How many durations fell into each bucket.
+/// A histogram of durations.
 struct Durations([AtomicU32; BUCKETS]);
 
 impl Durations {
-    fn none() -> Self {
+    fn empty() -> Self {
         Self([const { AtomicU32::new(0) }; BUCKETS])
     }
 
@@ -30,13 +31,13 @@ impl Durations {
         self.0[bucket(micros)].fetch_add(count, Relaxed);
     }
 
-    /// Takes what was counted, and starts again at nothing.
-    fn take(&self) -> Taken {
-        Taken(std::array::from_fn(|at| self.0[at].swap(0, Relaxed)))
+    /// Returns the counts and resets them to zero.
+    fn take(&self) -> Counts {
+        Counts(std::array::from_fn(|at| self.0[at].swap(0, Relaxed)))
     }
 }
 
-/// The bucket of a duration: its power of two, and the two bits after it.
+/// Returns the bucket of a duration, from its highest set bit and the two bits below it.
 fn bucket(micros: u32) -> usize {
     match micros.checked_ilog2().and_then(|octave| octave.checked_sub(2)) {
         None => micros as usize,
@@ -44,8 +45,8 @@ fn bucket(micros: u32) -> usize {
     }
 }
 
-/// The longest duration of a bucket.
-fn longest(bucket: usize) -> u32 {
+/// Returns the longest duration in a bucket, in microseconds.
+fn upper_bound(bucket: usize) -> u32 {
     let next = match bucket {
         0..8 => bucket as u64 + 1,
         _ => (4 + bucket as u64 % 4 + 1) << (bucket / 4 - 2),
@@ -53,15 +54,15 @@ fn longest(bucket: usize) -> u32 {
     u32::try_from(next - 1).unwrap_or(u32::MAX)
 }
 
-/// The durations of one step.
-struct Taken([u32; BUCKETS]);
+/// The histogram of one completed step.
+struct Counts([u32; BUCKETS]);
 
-impl Taken {
+impl Counts {
     fn count(&self) -> u64 {
         self.0.iter().map(|count| u64::from(*count)).sum()
     }
 
-    /// The duration that so many of a hundred did not exceed; 0 when there was none.
+    /// Returns a percentile in microseconds, or 0 if the histogram is empty.
     fn percentile(&self, percent: u64) -> u32 {
         let wanted = (self.count() * percent).div_ceil(100);
         let mut seen = 0;
@@ -69,20 +70,20 @@ impl Taken {
             seen += u64::from(*count);
             wanted > 0 && seen >= wanted
         });
-        reached.map_or(0, longest)
+        reached.map_or(0, upper_bound)
     }
 }
 
-/// See the module. One for each node.
+/// The histograms of the current step and the samples of earlier steps, for one node.
 pub(super) struct Rates {
     writes: Durations,
     reads: Durations,
     syncs: Durations,
     failures: AtomicU32,
-    past: Mutex<Past>,
+    history: Mutex<History>,
 }
 
-struct Past {
+struct History {
     /// When the current step began.
     since: Instant,
     samples: VecDeque<RateSample>,
@@ -91,16 +92,16 @@ struct Past {
 impl Rates {
     pub(super) fn new() -> Self {
         Self {
-            writes: Durations::none(),
-            reads: Durations::none(),
-            syncs: Durations::none(),
+            writes: Durations::empty(),
+            reads: Durations::empty(),
+            syncs: Durations::empty(),
             failures: AtomicU32::new(0),
-            past: Mutex::new(Past { since: clock::monotonic(), samples: VecDeque::new() }),
+            history: Mutex::new(History { since: clock::monotonic(), samples: VecDeque::new() }),
         }
     }
 
-    /// Counts requests of a client, if they read or write keys.
-    pub(super) fn answered(&self, method: &str, is_ok: bool, count: usize, took: Duration) {
+    /// Counts client requests, if they read or write keys.
+    pub(super) fn record_requests(&self, method: &str, is_ok: bool, count: usize, took: Duration) {
         let durations = match method {
             "write" | "http_write" | "etcd_write" => &self.writes,
             "range" | "read_txn" | "http_range" | "http_read_txn" | "etcd_range"
@@ -115,20 +116,20 @@ impl Rates {
     }
 
     /// Counts a write to the log.
-    pub(super) fn synced(&self, seconds: f64) {
+    pub(super) fn record_sync(&self, seconds: f64) {
         self.syncs.add(1, Duration::try_from_secs_f64(seconds).unwrap_or_default());
     }
 
-    /// Ends the current step when it is over.
+    /// Completes the current step and stores its sample, if the step's time has elapsed.
     pub(super) fn advance(&self, now: Instant) {
-        let mut past = self.past.lock();
-        let length = now.saturating_duration_since(past.since);
+        let mut history = self.history.lock();
+        let length = now.saturating_duration_since(history.since);
         if length.as_secs() < RATE_STEP_SECONDS {
             return;
         }
         let (writes, reads, syncs) = (self.writes.take(), self.reads.take(), self.syncs.take());
-        past.since = now;
-        past.samples.push_back(RateSample {
+        history.since = now;
+        history.samples.push_back(RateSample {
             at_seconds: clock::wall().as_secs(),
             length_ms: u64::try_from(length.as_millis()).unwrap_or(u64::MAX),
             writes: writes.count(),
@@ -140,15 +141,15 @@ impl Rates {
             read_p99_us: reads.percentile(99),
             sync_p99_us: syncs.percentile(99),
         });
-        if past.samples.len() > RATE_STEPS_MAX {
-            past.samples.pop_front();
+        if history.samples.len() > RATE_STEPS_MAX {
+            history.samples.pop_front();
         }
     }
 
-    /// The samples, the oldest first.
+    /// Returns the samples, oldest first.
     pub(super) fn samples(&self) -> Vec<RateSample> {
-        let past = self.past.lock();
-        past.samples.iter().copied().collect()
+        let history = self.history.lock();
+        history.samples.iter().copied().collect()
     }
 }
 
@@ -160,7 +161,7 @@ mod tests {
     fn a_bucket_holds_durations_up_to_a_quarter_longer() {
         let mut before = None;
         for micros in (0..5_000).chain([1 << 20, (1 << 20) + 1, u32::MAX / 3, u32::MAX]) {
-            let (at, top) = (bucket(micros), longest(bucket(micros)));
+            let (at, top) = (bucket(micros), upper_bound(bucket(micros)));
             assert!(top >= micros, "{micros} in {at} up to {top}");
             assert!(u64::from(top) <= u64::from(micros) * 5 / 4, "{micros} in {at} up to {top}");
             assert!(before <= Some(at), "{micros}");
@@ -169,19 +170,19 @@ mod tests {
     }
 
     #[test]
-    fn a_step_tells_how_many_and_how_long_and_an_hour_is_kept() {
+    fn a_sample_has_counts_and_percentiles_and_an_hour_is_kept() {
         let rates = Rates::new();
         let begin = clock::monotonic();
         let step = Duration::from_secs(RATE_STEP_SECONDS);
         for micros in 1..=100 {
-            rates.answered("http_write", true, 1, Duration::from_micros(micros * 100));
+            rates.record_requests("http_write", true, 1, Duration::from_micros(micros * 100));
         }
-        rates.answered("range", true, 1, Duration::from_secs(1));
-        rates.answered("range", false, 1, Duration::ZERO);
-        rates.answered("status", true, 1, Duration::ZERO);
-        rates.synced(0.001);
+        rates.record_requests("range", true, 1, Duration::from_secs(1));
+        rates.record_requests("range", false, 1, Duration::ZERO);
+        rates.record_requests("status", true, 1, Duration::ZERO);
+        rates.record_sync(0.001);
         rates.advance(begin + step / 2);
-        assert_eq!(rates.samples(), [], "the step goes on");
+        assert_eq!(rates.samples(), [], "the step is not over");
         rates.advance(begin + step * 2);
         let [sample] = rates.samples()[..] else { panic!("one step") };
         assert_eq!((sample.writes, sample.reads, sample.failures), (100, 1, 1));

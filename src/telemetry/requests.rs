@@ -9,9 +9,9 @@ use super::catalogue::requests as c;
 use super::family::Family;
 use super::registry::{Registry, static_labels};
 
-/// What is counted at every request.
+/// The cached handles of the metrics that are recorded on every request.
 pub(super) struct RequestMetrics {
-    answered: Family<(&'static str, &'static str), Counter>,
+    completed: Family<(&'static str, &'static str), Counter>,
     seconds: Family<&'static str, Histogram>,
     connections_refused: Family<(&'static str, &'static str), Counter>,
     auth_refusals: Family<&'static str, Counter>,
@@ -22,7 +22,7 @@ pub(super) struct RequestMetrics {
 impl RequestMetrics {
     pub(super) fn new(registry: &Registry) -> Self {
         Self {
-            answered: Family::new(),
+            completed: Family::new(),
             seconds: Family::new(),
             connections_refused: Family::new(),
             auth_refusals: Family::new(),
@@ -33,7 +33,7 @@ impl RequestMetrics {
 }
 
 impl NodeMetrics {
-    /// So many requests of a client were answered. `result` is `ok` or the kind of error.
+    /// Records `count` completed requests. `result` is `ok` or the kind of error.
     pub fn requests_answered(
         &self,
         method: &'static str,
@@ -42,18 +42,18 @@ impl NodeMetrics {
         took: Duration,
     ) {
         let (registry, requests) = (self.registry(), &self.inner.requests);
-        let answered = requests.answered.get(&(method, result), || {
+        let completed = requests.completed.get(&(method, result), || {
             registry.counter(&c::REQUESTS, static_labels([("method", method), ("result", result)]))
         });
-        answered.increment(count as u64);
+        completed.increment(count as u64);
         let seconds = requests.seconds.get(&method, || {
             registry.histogram(&c::REQUEST_SECONDS, static_labels([("method", method)]))
         });
         seconds.record_many(took, count);
-        self.inner.rates.answered(method, result == "ok", count, took);
+        self.inner.rates.record_requests(method, result == "ok", count, took);
     }
 
-    /// A connection was closed before it could ask anything.
+    /// Counts a connection that was closed before its first request.
     pub fn connection_refused(&self, listener: &'static str, reason: &'static str) {
         let count = self.inner.requests.connections_refused.get(&(listener, reason), || {
             let labels = static_labels([("listener", listener), ("reason", reason)]);
@@ -62,7 +62,7 @@ impl NodeMetrics {
         count.increment(1);
     }
 
-    /// Something was refused for who asked, or for what they may not do.
+    /// Counts a request or connection that failed authentication or authorization.
     pub fn auth_refused(&self, reason: &'static str) {
         let count = self.inner.requests.auth_refusals.get(&reason, || {
             self.registry().counter(&c::AUTH_REFUSALS, static_labels([("reason", reason)]))
@@ -70,7 +70,7 @@ impl NodeMetrics {
         count.increment(1);
     }
 
-    /// Audit lines were lost.
+    /// Counts lost audit records.
     pub fn audit_lost(&self, lines: u64) {
         self.inner.requests.audit_lost.increment(lines);
     }
@@ -80,7 +80,8 @@ impl NodeMetrics {
         self.inner.requests.insecure_no_auth.set(f64::from(u8::from(insecure)));
     }
 
-    /// Sets when the next access key ends, in seconds since 1970; none = no key does.
+    /// Sets the earliest expiry of an access key, as a Unix time in seconds. `None` means that none
+    /// expires.
     pub fn access_key_ends(&self, seconds: Option<u64>) {
         let ends = self.registry().gauge(&c::ACCESS_KEY_ENDS, Vec::new());
         ends.set(seconds.unwrap_or_default() as f64);
@@ -96,8 +97,8 @@ impl NodeMetrics {
         self.registry().gauge(&c::WATCHES, Vec::new()).set(watches as f64);
     }
 
-    /// Sets how much is remembered so that a retry applies once: clients, the bytes of their
-    /// answers, and signatures of HTTP mutations.
+    /// Sets the size of the deduplication state: the client sessions, the bytes of their stored
+    /// responses, and the signatures of HTTP writes.
     pub fn remembered(&self, sessions: usize, response_bytes: u64, signatures: usize) {
         for (metric, value) in [
             (&c::SESSIONS, sessions as f64),

@@ -1,11 +1,12 @@
-//! Slow requests as OpenTelemetry's spans, for a collector that the configuration names.
+//! Exports slow requests as OpenTelemetry spans to the collector at `otlp_endpoint`.
 //!
-//! They are sent as OTLP over HTTP, in JSON. That is one message with a few fields, so it is written here
-//! without OpenTelemetry's own libraries. The spans of one write have the same trace on every node, because
-//! its id comes from the name that the replicated log has for the write.
+//! They are sent as OTLP over HTTP, in JSON. That needs only one message with a few fields, so
+//! OpenTelemetry's libraries are not used. The spans of one write have the same trace ID on every
+//! node, because it is derived from the write's request ID.
 //!
 //! # What must stay true
-//! Whoever serves a request never waits for the collector: spans that it does not take are lost.
+//! A request never waits for the collector. Spans that the collector does not accept in time are
+//! dropped.
 
 use std::time::Duration;
 
@@ -23,46 +24,47 @@ use crate::entropy;
 use crate::runtime::Tasks;
 use crate::types::RequestName;
 
-/// Most spans that wait for the collector, and most in one message.
+/// The capacity of the queue, and the maximum number of spans in one message.
 const SPANS_MAX: usize = 1_024;
 
 /// The pause between two messages.
-const SEND_EVERY: Duration = Duration::from_secs(1);
+const SEND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the collector may take for one.
-const SEND_MAX: Duration = Duration::from_secs(5);
+/// The timeout for sending one message.
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where spans wait for the collector.
+/// The sending end of the queue to the collector.
 pub(super) type Spans = mpsc::Sender<Span>;
 
-/// A part of a request, which has ended.
+/// A completed request, or a completed phase of one.
 #[derive(Debug)]
 pub(super) struct Span {
     trace: u128,
-    /// The span that it is a part of; none for the whole request.
+    /// The ID of the parent span, or `None` for the root span.
     parent: Option<u64>,
     id: u64,
     name: String,
     details: String,
-    /// Since 1970.
+    /// The Unix time at which it ended.
     ended: Duration,
     took: Duration,
 }
 
 impl Span {
-    /// Describes what has just ended. `is_whole`: the request as the node that took it saw it.
+    /// Creates a span that has just ended. The root span is the whole request on the node that
+    /// received it.
     pub(super) fn new(
         name: &str,
         details: String,
         trace: Option<RequestName>,
-        is_whole: bool,
+        is_root: bool,
         took: Duration,
     ) -> Self {
         let trace = trace.map_or_else(entropy::draw, trace_of);
-        // Every node knows the id of the whole without asking.
-        let whole = (trace as u64).max(1);
+        // Every node derives the root span's ID from the trace ID, without communication.
+        let root = (trace as u64).max(1);
         let (parent, id) =
-            if is_whole { (None, whole) } else { (Some(whole), entropy::draw::<u64>().max(1)) };
+            if is_root { (None, root) } else { (Some(root), entropy::draw::<u64>().max(1)) };
         Self { trace, parent, id, name: name.to_owned(), details, ended: clock::wall(), took }
     }
 
@@ -71,7 +73,7 @@ impl Span {
             "traceId": format!("{:032x}", self.trace),
             "spanId": format!("{:016x}", self.id),
             "name": self.name,
-            // Of a server, and of its inside.
+            // 2 is `SPAN_KIND_SERVER`, and 1 is `SPAN_KIND_INTERNAL`.
             "kind": if self.parent.is_none() { 2 } else { 1 },
             "startTimeUnixNano": self.ended.saturating_sub(self.took).as_nanos().to_string(),
             "endTimeUnixNano": self.ended.as_nanos().to_string(),
@@ -84,7 +86,7 @@ impl Span {
     }
 }
 
-/// The same on every node for the same write.
+/// Derives the trace ID from the request ID, so that it is the same on every node.
 fn trace_of(name: RequestName) -> u128 {
     match name {
         RequestName::Session(id) => id.client.0.wrapping_add(id.sequence.into()),
@@ -98,26 +100,26 @@ fn attribute(key: &str, value: &str) -> Value {
     json!({ "key": key, "value": { "stringValue": value } })
 }
 
-/// Sends spans to the collector at `address` (`HOST:PORT`) until nobody has any more to send. `node`: the name
-/// of the node that they are from.
+/// Starts a task that sends spans to the collector at `address` (`HOST:PORT`) until all senders are
+/// dropped. `node` is the name of this node.
 pub(super) fn export(address: String, node: String, tasks: &Tasks) -> Spans {
     let (spans, mut ended) = mpsc::channel(SPANS_MAX);
     tasks.run_job("traces", async move {
-        let (mut batch, mut is_lost) = (Vec::new(), false);
+        let (mut batch, mut is_failing) = (Vec::new(), false);
         while ended.recv_many(&mut batch, SPANS_MAX).await > 0 {
             let message = message(&node, &batch);
-            let sent = timeout(SEND_MAX, send(&address, message)).await;
+            let sent = timeout(SEND_TIMEOUT, send(&address, message)).await;
             let sent = sent.unwrap_or_else(|_| Err("it does not answer".into()));
             match &sent {
-                Err(error) if !is_lost => {
+                Err(error) if !is_failing => {
                     tracing::warn!(address, %error, "the collector does not take traces; see otlp_endpoint");
                 }
-                Ok(()) if is_lost => tracing::info!(address, "trace export has resumed"),
+                Ok(()) if is_failing => tracing::info!(address, "trace export has resumed"),
                 _ => {}
             }
-            is_lost = sent.is_err();
+            is_failing = sent.is_err();
             batch.clear();
-            sleep(SEND_EVERY).await;
+            sleep(SEND_INTERVAL).await;
         }
     });
     spans
@@ -144,7 +146,7 @@ async fn send(
         .header(CONTENT_TYPE, "application/json")
         .body(message)?;
     let response = async {
-        // Whatever else it says stays unread: the connection ends with `requests`.
+        // The response body is not read. Dropping `requests` closes the connection.
         let status = requests.send_request(request).await.map(|response| response.status());
         drop(requests);
         status
@@ -162,29 +164,26 @@ mod tests {
     use crate::types::{ClientId, RequestId};
 
     #[tokio::test]
-    async fn spans_that_the_collector_does_not_take_are_lost_and_hold_up_nobody() {
+    async fn spans_are_dropped_without_blocking_when_the_queue_is_full() {
         let spans = export("127.0.0.1:1".to_owned(), "n".to_owned(), &Tasks::default());
         let span = || Span::new("put", String::new(), None, true, Duration::ZERO);
-        // The task that sends them does not run before this one waits.
+        // The export task cannot run before this task yields, so the queue fills up.
         let taken = (0..2 * SPANS_MAX).filter(|_| spans.try_send(span()).is_ok()).count();
         assert_eq!(taken, SPANS_MAX);
     }
 
     #[test]
-    fn the_parts_of_a_write_have_one_trace_and_the_whole_is_their_parent() {
+    fn the_spans_of_a_write_share_a_trace_and_have_the_request_as_parent() {
         let client = ClientId(0xabc);
         let id = RequestId { client, sequence: 1, begun_ms: 0, lowest_unanswered: 1, window_ms: 0 };
         let name = RequestName::from(id);
         let took = Duration::from_millis(1_500);
-        let whole = Span::new("put", "user=\"a\"".into(), Some(name), true, took).json();
+        let root = Span::new("put", "user=\"a\"".into(), Some(name), true, took).json();
         let part = Span::new("commit and apply", String::new(), Some(name), false, took).json();
-        assert_eq!(whole["traceId"], "00000000000000000000000000000abd");
-        assert_eq!(part["traceId"], whole["traceId"]);
-        assert_eq!(
-            (&part["parentSpanId"], &whole["parentSpanId"]),
-            (&whole["spanId"], &Value::Null)
-        );
-        let time = |name: &str| whole[name].as_str().unwrap().parse::<u128>().unwrap();
+        assert_eq!(root["traceId"], "00000000000000000000000000000abd");
+        assert_eq!(part["traceId"], root["traceId"]);
+        assert_eq!((&part["parentSpanId"], &root["parentSpanId"]), (&root["spanId"], &Value::Null));
+        let time = |name: &str| root[name].as_str().unwrap().parse::<u128>().unwrap();
         assert_eq!(time("endTimeUnixNano") - time("startTimeUnixNano"), took.as_nanos());
     }
 }

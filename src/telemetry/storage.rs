@@ -1,4 +1,4 @@
-//! Metrics of the disk.
+//! Metrics of storage.
 
 use metrics::{Counter, Gauge, Histogram};
 
@@ -7,7 +7,7 @@ use super::catalogue::storage as c;
 use super::registry::{Registry, static_labels};
 use crate::types::SpaceUse;
 
-/// What is counted at every write.
+/// The handles of the storage metrics.
 pub(super) struct StorageMetrics {
     log_commit_seconds: Histogram,
     log_checkpoint_seconds: Histogram,
@@ -31,7 +31,7 @@ struct SnapshotMetrics {
     bytes: Gauge,
 }
 
-/// What one database says of itself.
+/// The size and usage of one database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DatabaseGauges {
     /// Size of the file.
@@ -53,7 +53,7 @@ pub enum SnapshotKind {
     Installed,
 }
 
-/// What was found damaged.
+/// Where corruption was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DamageKind {
     /// The state.
@@ -63,27 +63,27 @@ pub enum DamageKind {
 }
 
 impl NodeMetrics {
-    /// The log made a checkpoint.
+    /// Records the duration of a log checkpoint.
     pub fn log_checkpointed(&self, seconds: f64) {
         self.inner.storage.log_checkpoint_seconds.record(seconds);
     }
 
-    /// The log acknowledged one batch.
+    /// Records one synced batch of log entries.
     pub fn log_committed(&self, entries: usize, bytes: usize, seconds: f64) {
         let storage = &self.inner.storage;
         storage.log_commit_seconds.record(seconds);
         storage.log_commit_entries.record(entries as f64);
         storage.log_written_bytes.increment(bytes as u64);
-        self.inner.rates.synced(seconds);
+        self.inner.rates.record_sync(seconds);
     }
 
-    /// The state committed one transaction.
+    /// Records one committed transaction of the state.
     pub fn state_committed(&self, changes: usize, seconds: f64) {
         self.inner.storage.state_commit_seconds.record(seconds);
         self.inner.storage.state_commit_changes.record(changes as f64);
     }
 
-    /// A snapshot was built or installed.
+    /// Records a snapshot that was built or installed.
     pub fn snapshot_done(&self, kind: SnapshotKind, bytes: u64, seconds: f64) {
         let metrics = match kind {
             SnapshotKind::Built => &self.inner.storage.built,
@@ -94,12 +94,12 @@ impl NodeMetrics {
         metrics.bytes.set(bytes as f64);
     }
 
-    /// A piece of a snapshot was received from another node.
+    /// Counts snapshot bytes that were received from another node.
     pub fn snapshot_received(&self, bytes: u64) {
         self.inner.storage.snapshot_received_bytes.increment(bytes);
     }
 
-    /// A read met something that is not what was written.
+    /// Counts a read that found corruption.
     pub fn damage_found(&self, kind: DamageKind) {
         match kind {
             DamageKind::State => self.inner.storage.state_damage.increment(1),
@@ -107,12 +107,12 @@ impl NodeMetrics {
         }
     }
 
-    /// The scrub read so many bytes.
+    /// Counts bytes that the scrub has read.
     pub fn scrubbed(&self, bytes: u64) {
         self.inner.storage.scrubbed_bytes.increment(bytes);
     }
 
-    /// The scrub read everything and found nothing wrong.
+    /// Records a complete pass of the scrub that found no corruption.
     pub fn scrub_completed(&self, seconds: f64) {
         self.inner.storage.scrubs.increment(1);
         self.inner.storage.scrub_seconds.set(seconds);
@@ -131,7 +131,7 @@ impl NodeMetrics {
         }
     }
 
-    /// Sets how much room the state has, and how many deletes are being written out.
+    /// Sets the state's used space and limit, and the number of staged deletes.
     pub fn space(&self, space: &SpaceUse, staged_deletes: usize) {
         for (metric, value) in [
             (&c::SPACE_USED_BYTES, space.used_bytes as f64),

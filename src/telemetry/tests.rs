@@ -1,4 +1,4 @@
-//! What a scrape shows.
+//! Tests of the rendered metrics.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::catalogue::{self, Kind};
 use super::{DatabaseGauges, JoinGauges, NodeMetrics, PeerProgress, RaftGauges, SnapshotKind};
 
-/// Touches every metric that appears only once it was used.
+/// Returns metrics in which every lazily registered series has been used.
 fn busy_metrics() -> NodeMetrics {
     let metrics = NodeMetrics::new();
     metrics.raft_changed(&RaftGauges::default());
@@ -79,7 +79,7 @@ fn every_metric_of_the_catalogue_is_scraped_with_its_type_and_description() {
 }
 
 #[test]
-fn whatever_is_scraped_has_a_description() {
+fn every_scraped_metric_has_a_description() {
     let text = busy_metrics().render();
     let named = |word: &str| -> BTreeSet<String> {
         let lines = text.lines().filter_map(|line| line.strip_prefix(word));
@@ -102,7 +102,7 @@ fn names_are_unique_and_end_as_their_kind_demands() {
 }
 
 #[test]
-fn two_nodes_in_one_process_count_apart() {
+fn two_nodes_in_one_process_have_separate_metrics() {
     let (one, other) = (NodeMetrics::new(), NodeMetrics::new());
     one.log_committed(1, 100, 0.001);
     assert_eq!(sample(&one.render(), "chainfire_log_written_bytes_total"), 100.0);
@@ -110,7 +110,7 @@ fn two_nodes_in_one_process_count_apart() {
 }
 
 #[test]
-fn a_leader_counts_as_changed_only_when_it_is_another() {
+fn only_a_different_leader_counts_as_a_leader_change() {
     let metrics = NodeMetrics::new();
     let changes = || sample(&metrics.render(), "chainfire_raft_leader_changes_total");
     let see = |leader_id| metrics.raft_changed(&RaftGauges { leader_id, ..Default::default() });
@@ -136,7 +136,7 @@ fn the_same_leader_counts_as_seen_again_after_a_gap_or_an_election() {
 }
 
 #[test]
-fn what_is_committed_and_not_applied_is_the_apply_lag() {
+fn the_apply_lag_is_the_commit_index_minus_the_applied_index() {
     let metrics = NodeMetrics::new();
     let gauges = RaftGauges { committed_index: 10, applied_index: 7, ..Default::default() };
     metrics.raft_changed(&gauges);
@@ -145,7 +145,7 @@ fn what_is_committed_and_not_applied_is_the_apply_lag() {
 }
 
 #[test]
-fn the_failed_proposals_never_run_back() {
+fn the_count_of_failed_proposals_never_decreases() {
     let metrics = NodeMetrics::new();
     metrics.proposals(2, 5);
     metrics.proposals(0, 4);
@@ -154,10 +154,10 @@ fn the_failed_proposals_never_run_back() {
 }
 
 #[test]
-fn sources_are_asked_at_every_scrape_until_forgotten() {
+fn callbacks_run_at_every_scrape_until_they_are_removed() {
     let metrics = NodeMetrics::new();
-    let asked = std::sync::Arc::new(std::sync::atomic::AtomicU64::new(0));
-    let counted = asked.clone();
+    let calls = std::sync::Arc::new(std::sync::atomic::AtomicU64::new(0));
+    let counted = calls.clone();
     metrics.on_scrape(move |metrics| {
         let depth = counted.fetch_add(1, std::sync::atomic::Ordering::Relaxed) + 1;
         metrics.mailbox_depth("raft", depth as usize);
@@ -167,25 +167,25 @@ fn sources_are_asked_at_every_scrape_until_forgotten() {
     assert_eq!(sample(&metrics.render(), depth), 2.0);
     metrics.forget_sources();
     assert_eq!(sample(&metrics.render(), depth), 2.0);
-    assert_eq!(std::sync::Arc::strong_count(&asked), 1, "the source is gone");
+    assert_eq!(std::sync::Arc::strong_count(&calls), 1, "the callback is dropped");
 }
 
 #[tokio::test]
-async fn the_upkeep_asks_the_sources_between_scrapes_until_it_is_dropped() {
+async fn the_upkeep_runs_the_callbacks_between_scrapes_until_it_is_dropped() {
     let metrics = NodeMetrics::new();
-    let (asked, mut seen) = tokio::sync::watch::channel(());
-    metrics.on_scrape(move |_| asked.send_replace(()));
+    let (calls, mut seen) = tokio::sync::watch::channel(());
+    metrics.on_scrape(move |_| calls.send_replace(()));
     let upkeep = tokio_util::task::AbortOnDropHandle::new(crate::runtime::run_root(
         metrics.clone().keep_up(),
     ));
-    seen.changed().await.expect("asked");
+    seen.changed().await.expect("the callback ran");
     drop(upkeep);
     drop(metrics);
     while seen.changed().await.is_ok() {}
 }
 
 #[test]
-fn an_expected_counter_is_there_before_its_first_event_and_counts_on() {
+fn an_expected_counter_starts_at_zero_and_is_never_reset() {
     let metrics = NodeMetrics::new();
     metrics.expect(&catalogue::node::ACTOR_RESTARTS, [("actor", "raft")]);
     let restarts = "chainfire_actor_restarts_total{actor=\"raft\"}";
@@ -196,7 +196,7 @@ fn an_expected_counter_is_there_before_its_first_event_and_counts_on() {
 }
 
 #[test]
-fn the_limits_in_descriptions_are_those_in_force() {
+fn the_limits_in_descriptions_match_the_constants() {
     use crate::types::limits::{SESSIONS_MAX, SESSIONS_PER_USER_MAX, SIGNATURES_MAX};
     for (metric, limit) in [
         (catalogue::requests::SESSIONS, SESSIONS_MAX),

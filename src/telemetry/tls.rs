@@ -4,28 +4,28 @@ use super::NodeMetrics;
 use super::catalogue::requests as c;
 use super::registry::static_labels;
 
-/// The outcomes of reading a certificate again.
+/// The outcomes of a certificate reload.
 const OUTCOMES: [&str; 2] = ["ok", "failed"];
 
 impl NodeMetrics {
     /// Sets whether other machines reach a listener without TLS.
-    pub fn clear_text(&self, listener: &'static str, is_so: bool) {
+    pub fn clear_text(&self, listener: &'static str, is_exposed: bool) {
         let labels = static_labels([("listener", listener)]);
-        self.registry().gauge(&c::CLEAR_TEXT, labels).set(f64::from(u8::from(is_so)));
+        self.registry().gauge(&c::CLEAR_TEXT, labels).set(f64::from(u8::from(is_exposed)));
     }
 
-    /// The files of a listener's certificate were read again.
+    /// Counts a reload of a listener's certificate.
     pub fn tls_reloaded(&self, listener: &'static str, outcome: &'static str) {
         let labels = static_labels([("listener", listener), ("outcome", outcome)]);
         self.registry().counter(&c::TLS_RELOADS, labels).increment(1);
     }
 
-    /// The last second of a listener's certificate, since 1970.
+    /// Sets the expiry of a listener's certificate, as a Unix time in seconds.
     pub fn tls_certificate(&self, listener: &'static str, not_after: u64) {
         let labels = static_labels([("listener", listener)]);
         self.registry().gauge(&c::TLS_NOT_AFTER, labels).set(not_after as f64);
     }
-    /// The files of a listener's certificate are watched from now on.
+    /// Registers the reload counters of a listener at 0.
     pub fn tls_followed(&self, listener: &'static str) {
         for outcome in OUTCOMES {
             self.expect(&c::TLS_RELOADS, [("listener", listener), ("outcome", outcome)]);

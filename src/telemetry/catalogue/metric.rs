@@ -1,50 +1,50 @@
-//! One metric, and the buckets that several histograms share.
+//! The definition of a metric, and the buckets that several histograms share.
 
 use metrics::Unit;
 
-/// One metric.
+/// The definition of a metric.
 #[derive(Clone, Copy, Debug)]
 pub struct Metric {
-    /// Its name as it is scraped.
+    /// The name under which it is scraped.
     pub name: &'static str,
-    /// How it behaves.
+    /// The Prometheus type.
     pub kind: Kind,
-    /// What it is measured in.
+    /// The unit of its values.
     pub unit: Unit,
     /// The names of its labels.
     pub labels: &'static [&'static str],
-    /// What it says, for people.
+    /// The help text.
     pub description: &'static str,
 }
 
-/// How a metric behaves.
+/// The Prometheus type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
-    /// Only grows.
+    /// A value that only increases.
     Counter,
-    /// Goes up and down.
+    /// A value that can increase and decrease.
     Gauge,
-    /// Counts observations by the upper bounds given.
+    /// Counts observations in buckets with these upper bounds.
     Histogram(&'static [f64]),
 }
 
-/// A commit to a disk: from a fast cached write to a disk that hangs.
+/// Buckets for a disk commit, from a cached write to a stalled disk.
 pub(super) const DISK_SECONDS: &[f64] = &[
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.25, 0.5,
     1.0, 2.0, 8.0,
 ];
 
-/// A message to a peer and back, or a request: loopback to a bad day.
+/// Buckets for a round trip to a peer or for a request, from loopback latency to ten seconds.
 pub(super) const NETWORK_SECONDS: &[f64] = &[
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
     5.0, 10.0,
 ];
 
-/// A snapshot: from an empty store to tens of gigabytes.
+/// Buckets for a snapshot, from an empty store to tens of gigabytes.
 pub(super) const LONG_SECONDS: &[f64] =
     &[0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 1_200.0];
 
-/// How many things went into one transaction.
+/// Buckets for the number of items in one batch.
 pub(super) const BATCH_COUNTS: &[f64] =
     &[0.0, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1_024.0, 4_096.0];
 

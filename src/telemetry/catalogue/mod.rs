@@ -1,6 +1,6 @@
-//! Every metric: its name, what it says, and for a histogram its buckets.
+//! The name, help text and histogram buckets of every metric.
 //!
-//! One file for each subject. `docs/metrics.md` is generated from them.
+//! Each file declares the metrics of one subject. `docs/metrics.md` is generated from them.
 
 mod metric;
 pub mod node;
@@ -15,12 +15,12 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
 
 pub use metric::{Kind, Metric};
 
-/// Every metric there is.
+/// Returns all metrics.
 pub fn all() -> impl Iterator<Item = &'static Metric> {
     [node::ALL, raft::ALL, peers::ALL, storage::ALL, requests::ALL].into_iter().flatten()
 }
 
-/// A builder that knows the buckets of every histogram.
+/// Returns a builder that is configured with the buckets of every histogram.
 pub(super) fn builder() -> PrometheusBuilder {
     all().fold(PrometheusBuilder::new(), |builder, metric| match metric.kind {
         Kind::Histogram(buckets) => builder
