@@ -68,7 +68,7 @@ pub(super) enum Command {
     /// Verify the audit log
     #[cfg(feature = "server")]
     Audit {
-        /// What to do with it
+        /// The subcommand
         #[command(subcommand)]
         command: AuditCommand,
     },
@@ -112,7 +112,7 @@ pub(super) enum ClusterCommand {
     Watch(WatchArguments),
     /// Grant, renew and revoke leases
     Lease {
-        /// What to do with leases
+        /// The subcommand
         #[command(subcommand)]
         command: LeaseCommand,
     },
@@ -136,7 +136,7 @@ pub(super) enum ClusterCommand {
     /// Check endpoints, as 'etcdctl endpoint' does
     #[command(hide = true)]
     Endpoint {
-        /// What to ask
+        /// The subcommand
         #[command(subcommand)]
         command: EndpointCommand,
     },
@@ -145,31 +145,31 @@ pub(super) enum ClusterCommand {
     Defragment,
     /// List active alarms
     Alarm {
-        /// What to do with alarms
+        /// The subcommand
         #[command(subcommand)]
         command: AlarmCommand,
     },
     /// List, add and remove members
     Member {
-        /// What to do with them
+        /// The subcommand
         #[command(subcommand)]
         command: MemberCommand,
     },
     /// Manage users and their roles
     User {
-        /// What to do with users
+        /// The subcommand
         #[command(subcommand)]
         command: UserCommand,
     },
     /// Manage roles and their permissions
     Role {
-        /// What to do with roles
+        /// The subcommand
         #[command(subcommand)]
         command: RoleCommand,
     },
     /// Manage access keys
     Key {
-        /// What to do with keys
+        /// The subcommand
         #[command(subcommand)]
         command: KeyCommand,
     },
@@ -180,13 +180,13 @@ pub(super) enum ClusterCommand {
     /// Save, verify and restore snapshots
     #[cfg(feature = "server")]
     Snapshot {
-        /// What to do with snapshots
+        /// The subcommand
         #[command(subcommand)]
         command: SnapshotCommand,
     },
     /// Show the progress of joining nodes
     Join {
-        /// What to do
+        /// The subcommand
         #[command(subcommand)]
         command: JoinCommand,
     },
@@ -203,7 +203,7 @@ pub(super) enum ClusterCommand {
     },
     /// Finish a rolling upgrade
     Upgrade {
-        /// What to do
+        /// The subcommand
         #[command(subcommand)]
         command: UpgradeCommand,
     },

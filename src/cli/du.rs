@@ -33,7 +33,7 @@ pub(super) struct DuArguments {
     /// Levels of prefixes to list; 0 = only the total
     #[arg(long, short, default_value_t = 1, value_name = "LEVELS")]
     depth: u8,
-    /// What ends a level
+    /// The separator between levels
     #[arg(long, default_value = "/", value_name = "TEXT")]
     separator: OsString,
     /// List only the N largest prefixes, largest first

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub struct ArchiveConfig {
     /// Archives the log and snapshots at `s3://BUCKET/PREFIX` or `file:///DIRECTORY`. Set the same
-    /// place on every member.
+    /// URL on every member.
     pub archive: Option<ArchiveUrl>,
     /// How far back the archive stays restorable; 0 deletes nothing.
     pub archive_keep_s: u64,
@@ -37,7 +37,7 @@ impl FromStr for ArchiveUrl {
         const EXPECTED: &str = "an archive URL is s3://BUCKET/PREFIX or file:///DIRECTORY, without credentials or a \
             query; set an endpoint with AWS_ENDPOINT_URL";
         if !cfg!(feature = "archive") {
-            return Err("this program was built without the feature archive");
+            return Err("this program was built without the archive feature");
         }
         let (scheme, rest) = text.trim().split_once("://").ok_or(EXPECTED)?;
         let (scheme, mut parts) = (scheme.to_ascii_lowercase(), rest.split('/'));

@@ -31,11 +31,11 @@ pub struct AuthConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuditConfig {
-    /// The file that the lines of changes are appended to; none = `audit.log` in the data directory.
-    /// `audit-admin.log` and `audit-refused.log` go beside it.
+    /// The file to which records of changes are appended. Defaults to `audit.log` in the data
+    /// directory. `audit-admin.log` and `audit-refused.log` are in the same directory.
     pub file: Option<PathBuf>,
-    /// Above this size the file becomes `FILE.1`, in the place of the one before, and a new one is
-    /// begun; 0 = never, for a file that something else rotates.
+    /// The size above which the file is rotated to `FILE.1`, which replaces the previous one. 0
+    /// disables rotation, for a file that another program rotates.
     pub file_bytes_max: u64,
     /// Refuses changes to users, roles, keys and members while the audit log cannot be written.
     pub required: bool,

@@ -109,10 +109,10 @@ pub(super) fn export(address: String, node: String, tasks: &Tasks) -> Spans {
         while ended.recv_many(&mut batch, SPANS_MAX).await > 0 {
             let message = message(&node, &batch);
             let sent = timeout(SEND_TIMEOUT, send(&address, message)).await;
-            let sent = sent.unwrap_or_else(|_| Err("it does not answer".into()));
+            let sent = sent.unwrap_or_else(|_| Err("the request timed out".into()));
             match &sent {
                 Err(error) if !is_failing => {
-                    tracing::warn!(address, %error, "the collector does not take traces; see otlp_endpoint");
+                    tracing::warn!(address, %error, "cannot export traces to the collector; check otlp_endpoint");
                 }
                 Ok(()) if is_failing => tracing::info!(address, "trace export has resumed"),
                 _ => {}
@@ -154,7 +154,7 @@ async fn send(
     let (status, _) = tokio::join!(response, connection);
     match status? {
         status if status.is_success() => Ok(()),
-        status => Err(format!("it answers {status}").into()),
+        status => Err(format!("it responded with HTTP status {status}").into()),
     }
 }
 

@@ -70,7 +70,7 @@ impl Driver for Native {
     fn kind(error: &Error) -> Cow<'static, str> {
         Cow::Borrowed(match error {
             Error::Unknown { .. } => "outcome unknown",
-            Error::Applied { .. } => "answer lost",
+            Error::Applied { .. } => "response lost",
             Error::Failed(failure) => match failure {
                 Failure::Unavailable { .. } => "unavailable",
                 Failure::Overloaded => "overloaded",

@@ -26,7 +26,7 @@ pub(super) fn examine(members: &[MemberHealth], now: Duration) -> Vec<Finding> {
     if findings.is_empty() && all().next().is_some() {
         let found = match all().count() == members.len() {
             true => "none are scheduled",
-            false => "none are scheduled on the members that answer",
+            false => "none are scheduled on the members that respond",
         };
         findings.push(Finding::warning("backup", found, NO_BACKUPS));
     }

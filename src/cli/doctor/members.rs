@@ -139,7 +139,7 @@ fn unresponsive(survey: &Survey, member: &Member) -> Finding {
              cluster ID",
         ),
         Some(Ok(other)) => {
-            (format!("{name} is not at {client_addr}, where {} answers", other.name), start)
+            (format!("{name} is not at {client_addr}, where {} responds", other.name), start)
         }
         Some(Err(error)) => {
             let advice = match (survey.rejecting.contains(client_addr), has_peers) {

@@ -33,7 +33,7 @@ pub(super) async fn collect(global: &Global, survey: &Survey) -> Vec<Finding> {
                 let advice = "use client and peer certificates, and remove ETCD_TRUST_NETWORK";
                 Finding::warning(
                     "trust",
-                    format!("{name} trusts whoever reaches its ports"),
+                    format!("{name} trusts anyone who can reach its ports"),
                     advice,
                 )
             });

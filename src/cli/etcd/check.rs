@@ -46,7 +46,7 @@ pub(super) fn run(config: &NodeConfig, notes: &[String]) -> Result<(), CommandEr
         source::open(config, &member).and_then(|etcd| convert(&source::source_of(&etcd)))
     } else {
         if !has_etcd_data(data_dir) {
-            terminal.warn(&format!("{} holds no data of etcd", data_dir.display()));
+            terminal.warn(&format!("{} holds no etcd data", data_dir.display()));
         }
         let url = config.etcd_mode.iter().flat_map(|mode| mode.client_urls.first()).next();
         let url = url.map_or("http://localhost:2379", String::as_str);
@@ -103,7 +103,7 @@ fn describe(
         (FIXED_PAUSE + elapsed + transfer).as_secs_f64().ceil()
     ))?;
     terminal.line(format!(
-        "space       {} beside etcd's files, plus the log",
+        "space       {} in addition to etcd's files, plus the log",
         ByteSize(*state_bytes)
     ))?;
     let Ok(disk) = disk_room(&config.data_dir) else { return Ok(Vec::new()) };

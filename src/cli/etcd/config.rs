@@ -109,8 +109,9 @@ impl Plan {
         let is_trusted =
             |url: &&ListenUrl| url.address.ip().is_loopback() || url.has_tls && trusts_certificates;
         if mode.trusts_network {
-            let note = "ETCD_TRUST_NETWORK is set: whoever reaches the client port has full rights until \
-                'auth enable', and so has whoever reaches the peer port, unless you gave a cluster key";
+            let note = "ETCD_TRUST_NETWORK is set: anyone who can reach the client port has full rights \
+                 until 'auth enable', and so has anyone who can reach the peer port, unless you \
+                 gave a cluster key";
             self.notes.push(note.to_owned());
         } else if let Some(url) = mode.clients.iter().find(|url| !is_trusted(url)) {
             self.notes.push(format!(

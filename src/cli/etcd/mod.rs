@@ -52,7 +52,7 @@ enum FlagError {
     EtcdDataAndOurs { directory: String, inside: String },
     #[error(
         "members cannot authenticate each other: use https peer URLs with --peer-trusted-ca-file, or \
-         set ETCD_TRUST_NETWORK=true to trust whoever reaches the ports, as etcd does, or give every \
+         set ETCD_TRUST_NETWORK=true to trust anyone who can reach the ports, as etcd does, or give every \
          member the cluster key with --cluster-key FILE"
     )]
     NoClusterKey,

@@ -56,7 +56,7 @@ fn decide(
     let not_reached = if has_endpoints { Verdict::Refused } else { Verdict::Unchecked };
     let members = match queried {
         Ok(members) => members,
-        Err(error) => return not_reached(format!("the members cannot be asked: {error}")),
+        Err(error) => return not_reached(format!("cannot query the members: {error}")),
     };
     let reported = || members.iter().filter_map(|member| member.health.as_ref());
     let keys = || reported().map(|health| health.cluster_key.as_ref());

@@ -305,7 +305,9 @@ async fn list(
             Action::Create => format!("create {}", quoted(&key)),
             Action::Update => format!("update {}", quoted(&key)),
             Action::Delete => format!("delete {}", quoted(&key)),
-            Action::Skip => format!("skip   {} (its lease has ended)", quoted(&key)),
+            Action::Skip => {
+                format!("skip   {} (its lease has expired or was revoked)", quoted(&key))
+            }
             Action::TooLarge => {
                 format!(
                     "skip   {} (it exceeds {REQUEST_BYTES_MAX} bytes per request)",

@@ -32,7 +32,7 @@ pub(super) struct SourceArguments {
     /// Read the old values from this archive [default: the cluster's, if its history does not have them]
     #[arg(long, value_name = "URL")]
     archive: Option<String>,
-    /// The cluster key file, which opens a sealed archive
+    /// The cluster key file, which decrypts a sealed archive
     #[arg(long, value_name = "FILE")]
     cluster_key: Option<PathBuf>,
 }
@@ -82,7 +82,7 @@ impl SourceArguments {
         }
         let error = match revision {
             None => CommandError::Refused(
-                "this node does not remember that time, and has no archive; give --rev".to_owned(),
+                "this node has no record of that time, and has no archive; give --rev".to_owned(),
             ),
             Some(revision) => match client
                 .range(range.clone())

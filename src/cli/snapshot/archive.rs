@@ -70,7 +70,7 @@ pub(in crate::cli) async fn recover(
     progress.finish();
     if !recovered.is_sealed {
         terminal
-            .warn("the archive is not sealed, so whoever can write to it could have changed it");
+            .warn("the archive is not sealed, so anyone who can write to it could have changed it");
     }
     writeln!(io::stderr(), "reached {}", recovered.point)?;
     Ok(recovered)

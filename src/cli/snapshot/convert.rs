@@ -139,7 +139,7 @@ fn warnings(report: &Report) -> Vec<String> {
     let lists = [
         (&keys, "access keys are omitted; their users need a password or a certificate"),
         (argon2_passwords, "Argon2 passwords are omitted; set them with 'etcdctl user passwd'"),
-        (sealed_passwords, "passwords are omitted without the --cluster-key that opens them"),
+        (sealed_passwords, "passwords are omitted without the --cluster-key that decrypts them"),
         (disabled_users, "disabled users are omitted"),
     ];
     let lists = lists.into_iter().filter(|(names, _)| !names.is_empty());

@@ -174,13 +174,13 @@ pub(super) fn check_key(
         && undecryptable.len() == tables.keys.len() + tables.passwords.len()
     {
         return Err(CommandError::Snapshot(
-            "--cluster-key opens none of its secrets; give the key file that its cluster used \
+            "--cluster-key decrypts none of its secrets; give the key file that its cluster used \
              when it was saved"
                 .to_owned(),
         ));
     }
     for secret in undecryptable {
-        terminal.warn(&format!("--cluster-key does not open {secret}"));
+        terminal.warn(&format!("--cluster-key does not decrypt {secret}"));
     }
     Ok(())
 }

@@ -272,7 +272,7 @@ fn print_summary(
             next,
         })?;
     } else {
-        let holds = last_log_index.map_or("nothing".to_owned(), |it| format!("entries to {it}"));
+        let holds = last_log_index.map_or("nothing".to_owned(), |it| format!("entries up to {it}"));
         terminal.line(format!(
             "{} holds {holds} of cluster {}; start it with: {advice}",
             data_dir.display(),

@@ -95,7 +95,7 @@ pub(super) async fn from_data_dir(
     ));
     if saved.lost_entries {
         terminal.warn(
-            "the log of this node is damaged, and entries that it had acknowledged are not in the \
+            "the log of this node is corrupt, and entries that it had acknowledged are not in the \
              file; use another surviving member if there is one",
         );
     }

@@ -81,14 +81,13 @@ impl RaftConfig {
         let round_trip = number("raft.round_trip_max_ms", self.round_trip_max_ms);
         round_trip.must(
             self.round_trip_max_ms >= two_heartbeats,
-            "at least twice raft.heartbeat_ms, or a late answer counts as none",
+            "at least twice raft.heartbeat_ms, or a late response counts as lost",
         )?;
         round_trip.at_most(ROUND_TRIP_MS_MAX, "")?;
         let probe_interval = self.quorum_loss_probe_interval_ms;
         number("raft.quorum_loss_probe_interval_ms", probe_interval).must(
             probe_interval >= self.lease_ms().saturating_mul(2),
-            "at least twice raft.election_timeout_max_ms and four times raft.round_trip_max_ms, so \
-             that the others find another leader first",
+            "at least twice raft.election_timeout_max_ms and four times raft.round_trip_max_ms, so that the other members can elect a new leader first",
         )
     }
 }
@@ -125,7 +124,7 @@ impl SnapshotConfig {
         let (least, most) = TRANSFER_STALL_MS.into_inner();
         number("snapshot.transfer_stall_ms", self.transfer_stall_ms).must(
             TRANSFER_STALL_MS.contains(&self.transfer_stall_ms),
-            format!("between {least} and {most}, an hour"),
+            format!("between {least} and {most} (one hour)"),
         )
     }
 }
@@ -158,7 +157,7 @@ impl LimitsConfig {
             ("limits.node_bytes_max", self.node_bytes_max),
         ] {
             let budget = number(field, value);
-            budget.at_least(ANSWER_BYTES_MAX as u64, ", one largest answer")?;
+            budget.at_least(ANSWER_BYTES_MAX as u64, ", the size of the largest response")?;
             budget.at_most(BUDGET_BYTES_MAX, "")?;
         }
         let deadline = number("limits.deadline_max_ms", self.deadline_max_ms);
@@ -205,11 +204,11 @@ impl HttpConfig {
             ("http.ready_timeout_ms", self.ready_timeout_ms),
         ])?;
         let budget = number("http.bytes_max", self.bytes_max);
-        budget.at_least(HTTP_BYTES_MIN, ", one largest request with its answer")?;
+        budget.at_least(HTTP_BYTES_MIN, ", enough for the largest request and its response")?;
         budget.at_most(BUDGET_BYTES_MAX, "")?;
         number("http.ready_timeout_ms", self.ready_timeout_ms).must(
             self.ready_timeout_ms <= self.request_timeout_ms,
-            "at most http.request_timeout_ms, or a probe is cut before it is answered",
+            "at most http.request_timeout_ms, or a probe times out before it gets a response",
         )
     }
 }

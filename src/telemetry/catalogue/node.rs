@@ -8,9 +8,9 @@ declare! {
     BUILD_INFO[version] = gauge("chainfire_build_info", Unit::Count)
         "Always 1. The label has the release.";
     MAILBOX_DEPTH[actor] = gauge("chainfire_mailbox_depth", Unit::Count)
-        "Messages that wait in an actor's mailbox.";
+        "Messages queued in an actor's mailbox.";
     ACTOR_RESTARTS[actor] = counter("chainfire_actor_restarts_total")
-        "Actors that failed and were started again.";
+        "Restarts of an actor after a failure.";
     ACTOR_UP[actor] = gauge("chainfire_actor_up", Unit::Count)
         "1 if the actor is running, 0 while it waits for a restart.";
     TASKS_RUNNING[actor, task] = gauge("chainfire_tasks_running", Unit::Count)

@@ -9,7 +9,7 @@ declare! {
         histogram("chainfire_peer_round_trip_seconds", Unit::Seconds, NETWORK_SECONDS)
         "Latency of calls to a peer.";
     PEER_PING_SECONDS[peer] = histogram("chainfire_peer_ping_seconds", Unit::Seconds, NETWORK_SECONDS)
-        "Round trips to another node that wait for no disk. The leader measures one each second.";
+        "Round-trip time to a peer, excluding disk I/O. The leader measures it once a second.";
     PEER_RECEIVED_BYTES[peer] = counter("chainfire_peer_received_bytes_total")
         "Bytes received from another node.";
     PEER_SENT_BYTES[peer] = counter("chainfire_peer_sent_bytes_total")
@@ -21,7 +21,7 @@ declare! {
     PEER_CALLS_FAILED[peer] = counter("chainfire_peer_calls_failed_total")
         "Calls to a peer that failed or timed out.";
     ENTRIES_SENT[peer] = counter("chainfire_entries_sent_total")
-        "Log entries sent to another node, counted again when they are sent again.";
+        "Log entries sent to a peer, including retransmissions.";
     CONSENSUS_SNAPSHOTS_SENT[peer] = counter("chainfire_consensus_snapshots_sent_total")
         "Snapshots that Raft sent to a lagging member. Joins need none.";
     FOLLOWER_MATCH_INDEX[peer] = gauge("chainfire_raft_follower_match_index", Unit::Count)

@@ -20,7 +20,7 @@ declare! {
     PROPOSALS_APPLIED[] = counter("chainfire_raft_proposals_applied_total")
         "Log entries applied to the state, counted from the first entry of the cluster.";
     PROPOSALS_PENDING[] = gauge("chainfire_raft_proposals_pending", Unit::Count)
-        "Proposals of this node that wait for their result.";
+        "Proposals of this node that are waiting for their result.";
     PROPOSALS_FAILED[] = counter("chainfire_raft_proposals_failed_total")
         "Proposals of this node that ended without a result from the state machine.";
     APPLY_LAG[] = gauge("chainfire_raft_apply_lag_entries", Unit::Count)

@@ -42,10 +42,10 @@ declare! {
         "Completed gRPC calls.";
     GRPC_SECONDS[grpc_method, grpc_service, grpc_type] =
         histogram("chainfire_grpc_seconds", Unit::Seconds, NETWORK_SECONDS)
-        "One unary gRPC call.";
+        "Latency of a unary gRPC call.";
     ETCD_REQUEST_SECONDS[success, type] =
         histogram("chainfire_etcd_request_seconds", Unit::Seconds, NETWORK_SECONDS)
-        "One gRPC request for keys, leases, alarms or users, by etcd's request type.";
+        "Latency of a gRPC request for keys, leases, alarms or users, by etcd's request type.";
     ETCD_PROTOCOL_ERRORS[] = counter("chainfire_etcd_protocol_errors_total")
         "Streams and connections of etcd's clients that ended with an HTTP protocol error.";
     ETCD_LIMIT_REFUSALS[limit] = counter("chainfire_etcd_limit_refusals_total")

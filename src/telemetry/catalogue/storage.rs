@@ -45,7 +45,7 @@ declare! {
     SNAPSHOTS[kind] = counter("chainfire_snapshots_total")
         "Snapshots that were built, or received and installed.";
     SNAPSHOT_SECONDS[kind] = histogram("chainfire_snapshot_seconds", Unit::Seconds, LONG_SECONDS)
-        "How long a snapshot took to build or to install.";
+        "Time taken to build or install a snapshot.";
     SNAPSHOT_BYTES[kind] = gauge("chainfire_snapshot_bytes", Unit::Bytes)
         "Size of the last snapshot that was built or installed.";
     SNAPSHOT_RECEIVED_BYTES[] = counter("chainfire_snapshot_received_bytes_total")
@@ -57,5 +57,5 @@ declare! {
     SCRUBS[] = counter("chainfire_scrubs_total")
         "Completed scrubs of the state that found no corruption.";
     SCRUB_SECONDS[] = gauge("chainfire_scrub_last_seconds", Unit::Seconds)
-        "How long the last complete pass of the scrub took; 0 before the first.";
+        "Duration of the last complete pass of the scrub; 0 before the first.";
 }

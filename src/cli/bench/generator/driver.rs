@@ -126,7 +126,7 @@ impl fmt::Display for Fault {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Busy => write!(formatter, "every client is busy"),
-            Self::NoEvent => write!(formatter, "no event came within {EVENTS_TIMEOUT:?}"),
+            Self::NoEvent => write!(formatter, "no event arrived within {EVENTS_TIMEOUT:?}"),
             Self::Unsupported => write!(formatter, "the workload is not supported for this store"),
         }
     }

@@ -77,7 +77,8 @@ pub(super) async fn import_live(
     job.check_space(bytes).await?;
     let accounts = super::accounts::fetch(etcd).await?;
     if accounts.is_none() {
-        job.terminal.warn("users and roles are not imported, which only etcd's root may read");
+        job.terminal
+            .warn("users and roles are not imported, because only etcd's root may read them");
     }
     // A lease without keys belongs to no prefix. Not every user may list them.
     let leases = match job.range == KeyRange::prefix("") {

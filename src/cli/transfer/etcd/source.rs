@@ -134,7 +134,7 @@ async fn read(path: PathBuf, file: File) -> Result<EtcdDatabase, CommandError> {
     );
     match is_intact.map_err(failed)? {
         true => saved,
-        false => Err(refused("is damaged: its checksum is wrong; save it again")),
+        false => Err(refused("is corrupt: its checksum does not match; save it again")),
     }
 }
 

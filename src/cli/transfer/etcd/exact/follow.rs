@@ -175,7 +175,9 @@ impl<'a> Follower<'a> {
             }
             self.run(job, ready(Ok(()))).await?;
         }
-        Err(CommandError::Etcd("it still changes and compacts; stop every writer".to_owned()))
+        Err(CommandError::Etcd(
+            "it is still being written to and compacted; stop every writer".to_owned(),
+        ))
     }
 
     /// Counts the keys on both sides. Returns none if etcd has compacted the copied revision.
