@@ -79,7 +79,7 @@ async function serveDist(context) {
 }
 
 export async function signIn(page, { id, secret }) {
-  await page.getByLabel("Access key id").fill(id);
+  await page.getByLabel("Access key ID").fill(id);
   await page.getByLabel("Secret", { exact: true }).fill(secret);
   await page.getByRole("button", { name: "Sign in" }).click();
 }

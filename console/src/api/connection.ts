@@ -154,7 +154,7 @@ function isPassing(problem: Problem): boolean {
 function unknownIfSo(problem: Problem): Problem {
   if (problem.code !== NO_ANSWER) return problem;
   const message =
-    "the node does not answer, so nobody knows whether this was done; look before you repeat it";
+    "the node did not respond, so the outcome is unknown; check whether it was applied before you repeat it";
   return new Problem(0, NO_ANSWER, message);
 }
 

@@ -25,7 +25,7 @@ export class Problem extends Error {
 export const NO_ANSWER = "NoAnswer";
 
 export function noAnswer(): Problem {
-  const message = "the node does not answer; check that it runs and that this machine reaches it";
+  const message = "the node is not responding; check that it is running and reachable from this machine";
   return new Problem(0, NO_ANSWER, message);
 }
 
@@ -39,7 +39,7 @@ export async function problemOf(response: Response): Promise<Problem> {
   } catch {
     // A proxy in between does not speak our JSON: its status has to do.
   }
-  const message = `the answer was ${response.status} ${response.statusText}`.trim();
+  const message = `the response was ${response.status} ${response.statusText}`.trim();
   return new Problem(response.status, `Http${response.status}`, message);
 }
 

@@ -21,11 +21,11 @@ const SHORTCUTS: [title: string, keys: [keys: string, does: string][]][] = [
       ["/", "search"],
       ["↑ ↓ Page Home End", "move in the list"],
       ["Enter or →", "open a folder or a key"],
-      ["← or Backspace", "go one folder up"],
+      ["← or Backspace", "go up one folder"],
       ["n", "new key"],
       ["e", "edit the value"],
       ["h", "history of the key"],
-      ["r", "read the list again"],
+      ["r", "reload the list"],
     ],
   ],
   [
@@ -78,7 +78,7 @@ export function Settings({ onClose }: HelpProps) {
           label="Colours"
           value={theme}
           options={[
-            ["system", "As the system"],
+            ["system", "System"],
             ["light", "Light"],
             ["dark", "Dark"],
           ]}
@@ -94,7 +94,7 @@ export function Settings({ onClose }: HelpProps) {
           onChange={(value) => prefer({ zone: value })}
         />
         <Choice
-          label="Sign out after this long without use"
+          label="Sign out after inactivity of"
           value={idle}
           options={[
             ["5", "5 minutes"],

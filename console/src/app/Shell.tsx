@@ -108,7 +108,7 @@ function TopBar({ page, pages, onOpen }: TopBarProps) {
 function nameOf({ who }: Session): string {
   if (who === null) return "no authentication";
   if (who.onlyReads !== null) return "read-only";
-  return who.isKnown ? who.user : "rights unknown";
+  return who.isKnown ? who.user : "permissions unknown";
 }
 
 export function Logo() {
@@ -129,5 +129,5 @@ function Ending({ ends }: { ends: number | null }) {
     return () => clearInterval(timer);
   }, [ends]);
   if (ends === null) return null;
-  return <span class="badge warn">ends in {duration(ends - now / 1_000)}</span>;
+  return <span class="badge warn">expires in {duration(ends - now / 1_000)}</span>;
 }

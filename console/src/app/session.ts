@@ -56,14 +56,14 @@ export async function readCluster(): Promise<Cluster> {
 /** Opens a session, after the node has accepted its key. */
 export async function signIn(cluster: Cluster, entry: Entry | null, isKept: boolean): Promise<void> {
   if (entry?.ends != null && entry.ends * 1_000 <= Date.now()) {
-    throw new Problem(403, "KeyEnded", "this link has ended; ask for a new one");
+    throw new Problem(403, "KeyEnded", "this link has expired; ask for a new one");
   }
   const signer =
     entry === null ? null : new Signer(cluster.authority ?? AUTHORITY, cluster.cluster_name, entry);
   const connection = new Connection(signer, () => {
     sessionStorage.removeItem(STORED_AS);
     if (session.peek() !== null)
-      signOut("The node no longer accepts this key. It has ended, or somebody disabled it.");
+      signOut("The node no longer accepts this access key. It has expired or was disabled.");
   });
   const who = entry === null ? null : await identify(connection, entry.id);
   if (isKept && entry !== null)
@@ -153,9 +153,9 @@ function closeWhenOver(): void {
 
 function whyOver(ends: number | null, usedAt: number): string | null {
   const { idleMinutes } = preferences.peek();
-  if (ends !== null && Date.now() >= ends * 1_000) return "The session has ended, as it was made to.";
+  if (ends !== null && Date.now() >= ends * 1_000) return "The session has expired.";
   if (Date.now() - usedAt < idleMinutes * 60_000) return null;
-  return `The session was closed after ${duration(idleMinutes * 60)} without use.`;
+  return `The session was closed after ${duration(idleMinutes * 60)} of inactivity.`;
 }
 
 addEventListener("pagehide", () => sessionStorage.setItem(USED_AS, String(lastUse)));

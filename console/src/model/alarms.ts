@@ -75,8 +75,8 @@ function nodeAlarms(node: ClusterNode, nodes: ClusterNode[]): Alarm[] {
   const alarms: Alarm[] = [];
   if (status.untrusted.length > 0) {
     const why = status.untrusted.join(", ").replace(/_/g, " ");
-    const advice = `It serves nothing and repairs itself from another member. When this takes more than five minutes, see its log.`;
-    alarms.push({ level: "bad", title: `${name} does not trust its own data (${why})`, advice });
+    const advice = `It serves no requests while it repairs itself from another member. If this takes more than five minutes, check its log.`;
+    alarms.push({ level: "bad", title: `${name} has untrusted data (${why})`, advice });
   }
   if (status.full) {
     const used = `${size(status.used_bytes)} of ${size(status.limit_bytes)} are in use.`;
@@ -84,7 +84,7 @@ function nodeAlarms(node: ClusterNode, nodes: ClusterNode[]): Alarm[] {
     alarms.push({ level: "bad", title: `${name} has no space left`, advice });
   }
   if (node.backup?.error != null) {
-    alarms.push({ level: "bad", title: `The backups of ${name} fail`, advice: node.backup.error });
+    alarms.push({ level: "bad", title: `The backups of ${name} are failing`, advice: node.backup.error });
   } else if (node.backup?.overdue === true) {
     const advice = `One is due every ${duration(node.backup.every_seconds)}. Check its log and the disk of its backups.`;
     alarms.push({ level: "bad", title: `The backup of ${name} is overdue`, advice });

@@ -54,7 +54,9 @@ describe("a backup", () => {
   it("raises an alarm when it fails or is overdue", () => {
     expect(alarms(false, null)).toEqual([]);
     expect(alarms(true, null)).toMatchObject([{ title: "The backup of n1 is overdue" }]);
-    expect(alarms(true, "no space")).toMatchObject([{ title: "The backups of n1 fail", advice: "no space" }]);
+    expect(alarms(true, "no space")).toMatchObject([
+      { title: "The backups of n1 are failing", advice: "no space" },
+    ]);
   });
 });
 
@@ -94,7 +96,7 @@ describe("alarms", () => {
     ];
     expect(titles(nodes)).toEqual([
       "The clock of n2 is 501 ms ahead of the leader's",
-      "n3 does not trust its own data (state differs)",
+      "n3 has untrusted data (state differs)",
       "n3 has no space left",
       "n4 is unreachable",
     ]);
@@ -153,7 +155,9 @@ it("a join says how long its snapshot still takes", () => {
     total_bytes: 3_145_728,
     bytes_per_second: 1_048_576,
   } as Join;
-  expect(joinInWords(join)).toBe("transferring: 1.0 MiB of 3.0 MiB, 1.0 MiB a second, about 2 seconds left");
+  expect(joinInWords(join)).toBe(
+    "transferring: 1.0 MiB of 3.0 MiB, 1.0 MiB per second, about 2 seconds left",
+  );
 });
 
 describe("whether a user may do something", () => {

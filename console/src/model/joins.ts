@@ -12,7 +12,7 @@ export const STEPS = [
   ["seeding", "Snapshot"],
   ["adding", "Add as learner"],
   ["catching-up", "Catch up"],
-  ["promoting", "Give a vote"],
+  ["promoting", "Promote"],
 ] as const;
 
 /** The step at which a join is; those before it are done. -1 = it has not begun. */
@@ -47,19 +47,19 @@ export function joinInWords(join: Join): string {
   switch (phase) {
     case "seeding": {
       const bytes = `${size(sent)} of ${size(total)}`;
-      const pace = rate > 0 ? `, ${size(rate)} a second` : "";
+      const pace = rate > 0 ? `, ${size(rate)} per second` : "";
       return `${stage}: ${bytes}${pace}${left === null ? "" : `, about ${duration(left)} left`}`;
     }
     case "waiting":
-      return "It has the snapshot and waits to be added.";
+      return "It has the snapshot and is waiting to be added.";
     case "expected":
-      return "It was announced and has not come yet.";
+      return "It was announced and has not connected yet.";
     case "joined":
       return `It joined in ${duration(join.elapsed_ms / 1_000)}, with ${size(total)}.`;
     case "failed":
     case "cancelled":
-      return join.reason ?? "It left no trace.";
+      return join.reason ?? "No member was added.";
     default:
-      return lag === null ? stage : `${count(lag, "entry", "entries")} of the log behind`;
+      return lag === null ? stage : `${count(lag, "entry", "entries")} behind the leader`;
   }
 }

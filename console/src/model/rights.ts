@@ -10,7 +10,7 @@ export interface Verdict {
 /** What may this user do with these keys? The node decides by the same rules. */
 export function verdictFor(user: User, roles: Role[], access: Access, keys: KeyRange): Verdict {
   if (!user.active) return { isAllowed: false, reason: `${user.name} is disabled` };
-  if (user.roles.includes("root")) return { isAllowed: true, reason: "the role root may do everything" };
+  if (user.roles.includes("root")) return { isAllowed: true, reason: "the role root has all permissions" };
   const own = roles.filter(({ name }) => user.roles.includes(name));
   const single = own.find(({ permissions }) => isAllowed(permissions, access, keys));
   if (single !== undefined) return { isAllowed: true, reason: `the role ${single.name} grants it` };
@@ -29,7 +29,7 @@ export function verdictFor(user: User, roles: Role[], access: Access, keys: KeyR
   const others = roles
     .filter(({ permissions }) => isAllowed(permissions, access, keys))
     .map(({ name }) => name);
-  const missing = user.roles.length === 0 ? `${user.name} has no role` : "no role of theirs grants it";
+  const missing = user.roles.length === 0 ? `${user.name} has no role` : "none of their roles grants it";
   return {
     isAllowed: false,
     reason: others.length === 0 ? missing : `${missing}; ${others.join(" or ")} would`,

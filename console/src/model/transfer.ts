@@ -22,7 +22,7 @@ export function readLines(text: string): ImportedPair[] {
     if (line.trim() === "") continue;
     const pair = readLine(line);
     if (typeof pair === "string")
-      throw new Error(`line ${index + 1} is not a pair: ${pair}; nothing was stored`);
+      throw new Error(`line ${index + 1} is not a key-value pair: ${pair}; nothing was stored`);
     pairs.delete(pair.key);
     pairs.set(pair.key, pair);
   }
@@ -33,7 +33,7 @@ function readLine(line: string): ImportedPair | string {
   let fields: Record<string, unknown>;
   try {
     const value: unknown = JSON.parse(line);
-    if (typeof value !== "object" || value === null || Array.isArray(value)) return "it is no JSON object";
+    if (typeof value !== "object" || value === null || Array.isArray(value)) return "it is not a JSON object";
     fields = { ...value };
   } catch {
     return "it is not JSON";

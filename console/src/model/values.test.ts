@@ -76,7 +76,7 @@ describe("an export", () => {
   it("names the line that is no pair", () => {
     const table: [string, string][] = [
       ["{", "not JSON"],
-      ["[]", "no JSON object"],
+      ["[]", "not a JSON object"],
       ['{"key":"aw=="}', "a key and a value"],
       ['{"key":"k!","value":""}', "not base64"],
       ['{"key":"","value":""}', "key is empty"],

@@ -24,19 +24,21 @@ export async function walk({ nodes, page, check }) {
       await go(page, "leases");
       await page.getByText("held").waitFor();
       nodes.run("lock", "backup", "--", "sleep", "1000");
-      await page.getByText("waits since revision").waitFor();
+      await page.getByText("waiting since revision").waitFor();
       await isAccessible(page);
-      await page.getByRole("button", { name: "Take it away: backup" }).click();
-      await page.getByRole("button", { name: "End it" }).click();
+      await page.getByRole("button", { name: "Force release: backup" }).click();
       await page
-        .getByText("waits since revision")
+        .getByRole("button", { name: "Revoke lease", exact: true })
+        .click();
+      await page
+        .getByText("waiting since revision")
         .waitFor({ state: "detached" });
     },
   );
   await check("a node joins, and the members page shows it", async () => {
     await go(page, "members");
     await page
-      .getByRole("button", { name: "Copy the command that joins" })
+      .getByRole("button", { name: "Copy the join command" })
       .first()
       .waitFor();
     await nodes.start("b");

@@ -69,11 +69,13 @@ async function editsWithConflict(nodes, page) {
   await page.getByRole("button", { name: "Review and save" }).click();
   await isAccessible(page);
   await page.getByRole("button", { name: "Save", exact: true }).click();
-  await page.getByText("Somebody saved this key while you edited it").waitFor();
+  await page
+    .getByText("Another client changed this key while you were editing it")
+    .waitFor();
   await isAccessible(page);
   await page.getByRole("button", { name: "Mine" }).click();
   await page
-    .getByRole("button", { name: "Go on with the merged value" })
+    .getByRole("button", { name: "Continue with the merged value" })
     .click();
   await page.getByRole("button", { name: "Review and save" }).click();
   await page.getByRole("button", { name: "Save", exact: true }).click();
@@ -103,7 +105,7 @@ async function revives(nodes, page) {
   await nodes.command("put", "lost", "treasure");
   await nodes.command("del", "lost");
   await go(page, "keys?key=lost");
-  await page.getByRole("link", { name: "Look into its history" }).click();
+  await page.getByRole("link", { name: "View its history" }).click();
   await page.getByText("Deleted at revision").waitFor();
   await page.getByRole("button", { name: "Restore" }).click();
   await page.getByRole("button", { name: "Save", exact: true }).click();
@@ -114,10 +116,10 @@ async function revives(nodes, page) {
 
 async function travels(page) {
   await go(page, "keys");
-  await choose(page, "Go back in time");
+  await choose(page, "View or compare past revisions");
   await isAccessible(page);
   await page.getByLabel("At revision").fill("2");
-  await page.getByRole("button", { name: "Go back in time" }).click();
+  await page.getByRole("button", { name: "View revision" }).click();
   await page.getByText("the store as it was at revision 2").waitFor();
   await page.getByRole("link", { name: "config/" }).waitFor();
   if ((await page.getByRole("link", { name: "lost" }).count()) > 0)
@@ -125,8 +127,10 @@ async function travels(page) {
   if (await page.getByRole("button", { name: "New key" }).isVisible())
     throw new Error("it offers to write");
   await isAccessible(page);
-  await page.getByRole("button", { name: "Back to now" }).click();
-  await choose(page, "Go back in time");
+  await page
+    .getByRole("button", { name: "Back to the current revision" })
+    .click();
+  await choose(page, "View or compare past revisions");
   await page.getByLabel("From revision").fill("2");
   await page.getByRole("button", { name: "Compare" }).click();
   await page.getByRole("button", { name: /motd.*changed/ }).click();

@@ -52,7 +52,7 @@ export async function walk(place) {
       await page.goto(new URL("/livez", address).href);
       await page.clock.install({ time: Date.now() + 16 * 60_000 });
       await page.goto(address);
-      await page.getByText("after 15 minutes without use").waitFor();
+      await page.getByText("after 15 minutes of inactivity").waitFor();
       await page.context().close();
     },
   );
@@ -88,7 +88,7 @@ async function reloads(page, user) {
   await page.getByRole("banner").getByText(user, { exact: true }).waitFor();
   await page.getByRole("button", { name: "Sign out" }).click();
   await page.reload();
-  await page.getByLabel("Access key id").waitFor();
+  await page.getByLabel("Access key ID").waitFor();
   await page.context().close();
 }
 

@@ -59,7 +59,7 @@ async function types(nodes, browser, address) {
   const page = await browser.page(address);
   const { keyboard } = page;
   const { id, secret } = nodes.rootKey;
-  await page.getByLabel("Access key id").waitFor();
+  await page.getByLabel("Access key ID").waitFor();
   await keyboard.type(id);
   await keyboard.press("Tab");
   await keyboard.type(secret);
@@ -106,7 +106,7 @@ async function idles(nodes, browser, address) {
   await page.clock.fastForward("14:00");
   await page.getByRole("heading", { name: "Nodes" }).waitFor();
   await page.clock.fastForward("02:00");
-  await page.getByText("after 15 minutes without use").waitFor();
+  await page.getByText("after 15 minutes of inactivity").waitFor();
   await page.context().close();
 }
 
@@ -116,11 +116,11 @@ async function ends(nodes, browser, address) {
     `${address}#key=${Buffer.from(JSON.stringify(key)).toString("base64url")}`,
   );
   await page.getByRole("heading", { name: "Nodes" }).waitFor();
-  await page.getByText(/^ends in 4 minutes/).waitFor();
+  await page.getByText(/^expires in 4 minutes/).waitFor();
   if (page.url().includes("key="))
     throw new Error("the secret is in the address");
   await page.clock.install();
   await page.clock.fastForward("05:01");
-  await page.getByText("The session has ended").waitFor();
+  await page.getByText("The session has expired").waitFor();
   await page.context().close();
 }

@@ -4,10 +4,10 @@ import { go, isAccessible, signIn } from "../browser.js";
 export async function walk({ browser, address, page, check }) {
   await check("a role, a user and a key are made", () => makesUser(page));
   const key = await check("the new key is shown once", async () => {
-    await page.getByRole("button", { name: "New key for ann" }).click();
-    await page.getByRole("button", { name: "Make the key" }).click();
+    await page.getByRole("button", { name: "New access key for ann" }).click();
+    await page.getByRole("button", { name: "Create access key" }).click();
     const text = await page
-      .getByLabel("the new key", { exact: true })
+      .getByLabel("the new access key", { exact: true })
       .innerText();
     await isAccessible(page);
     await page.keyboard.press("Escape");
@@ -48,7 +48,7 @@ async function makesUser(page) {
   await page.getByRole("button", { name: "New role" }).click();
   await page.getByLabel("Name").fill("web");
   await page.getByRole("button", { name: "Create" }).click();
-  await page.getByRole("button", { name: "Grant keys to web" }).click();
+  await page.getByRole("button", { name: "Grant permission to web" }).click();
   await page.getByLabel("Prefix").fill("config/");
   await isAccessible(page);
   await page.getByRole("button", { name: "Grant", exact: true }).click();
@@ -86,7 +86,7 @@ async function shares(browser, page) {
   await go(page, "keys?prefix=config%2F");
   await page.getByText("More", { exact: true }).click();
   await page.getByRole("button", { name: "Share a read-only link" }).click();
-  await page.getByRole("button", { name: "Make the link" }).click();
+  await page.getByRole("button", { name: "Create link" }).click();
   const link = await page.getByLabel("the link", { exact: true }).innerText();
   await page.keyboard.press("Escape");
   const guest = await browser.page(link.trim());
@@ -95,7 +95,7 @@ async function shares(browser, page) {
     throw new Error("the secret is in the address");
   await guest.getByRole("link", { name: /^motd/ }).click();
   await guest.getByRole("textbox", { name: "Value of" }).waitFor();
-  await guest.getByText(/^ends in/).waitFor();
+  await guest.getByText(/^expires in/).waitFor();
   if ((await guest.getByRole("navigation", { name: "Pages" }).count()) > 0)
     throw new Error("other pages are offered");
   await isAccessible(guest);

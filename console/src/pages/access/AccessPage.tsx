@@ -19,7 +19,7 @@ const VIEWS = [
   ["users", "Users"],
   ["roles", "Roles"],
   ["keys", "Access keys"],
-  ["question", "Who may what?"],
+  ["question", "Check access"],
 ] as const;
 
 /** Everything that the parts of the page show. */
@@ -47,7 +47,9 @@ export function AccessPage() {
     <>
       <header class="page-head">
         <h1>Access</h1>
-        <p class="faint">A user has roles, a role grants keys, and an access key signs for its user.</p>
+        <p class="faint">
+          A user has roles, a role grants permissions on keys, and an access key signs a user's requests.
+        </p>
       </header>
       <nav class="tabs" aria-label="Parts of access">
         {VIEWS.map(([name, title]) => (

@@ -20,7 +20,7 @@ export function Keys({ keys, onChanged }: AccessTables) {
             <tr>
               <th scope="col">Key</th>
               <th scope="col">User</th>
-              <th scope="col">Ends</th>
+              <th scope="col">Expires</th>
               <th scope="col">Limits</th>
               <th scope="col">Last used</th>
               <th scope="col">
@@ -59,7 +59,7 @@ function KeyRow({ shown: key, onWish, onRotate }: KeyRowProps) {
         {!key.active && <Badge tone="warn">disabled</Badge>}
       </th>
       <td data-label="User">{key.user}</td>
-      <td data-label="Ends">
+      <td data-label="Expires">
         <Ends seconds={key.endsSeconds} />
       </td>
       <td data-label="Limits">{limitsOf(key) || <span class="faint">none</span>}</td>
@@ -101,28 +101,28 @@ function Ends({ seconds }: { seconds: number }) {
   const at = new Date(seconds * 1_000);
   return (
     <>
-      <Time at={at} /> {at.getTime() < Date.now() && <Badge tone="warn">ended</Badge>}
+      <Time at={at} /> {at.getTime() < Date.now() && <Badge tone="warn">expired</Badge>}
     </>
   );
 }
 
 function limitsOf({ networks, onlyReads }: AccessKey): string {
-  const reads = onlyReads === null ? [] : [`only reads ${rangeInWords(onlyReads)}`];
+  const reads = onlyReads === null ? [] : [`read-only access to ${rangeInWords(onlyReads)}`];
   return [...reads, ...networks.map((network) => `from ${network}`)].join(", ");
 }
 
 function activityWish({ id, user, active }: AccessKey): Wish {
   if (!active) {
     return {
-      title: "Enable this key",
+      title: "Enable this access key",
       verb: "Enable",
       what: `${user} can use ${id} again.`,
       change: { change: "enable-key", id },
     };
   }
-  const what = `${id} of ${user} stops working, and its connections close at once. It can be enabled again.`;
+  const what = `${id} of ${user} stops working, and its connections are closed immediately. It can be enabled again.`;
   return {
-    title: "Disable this key",
+    title: "Disable this access key",
     verb: "Disable",
     what,
     isDangerous: true,
@@ -131,9 +131,9 @@ function activityWish({ id, user, active }: AccessKey): Wish {
 }
 
 function removalWish({ id, user }: AccessKey): Wish {
-  const what = `${id} of ${user} is gone for good.`;
+  const what = `${id} of ${user} is removed permanently.`;
   return {
-    title: "Remove this key",
+    title: "Remove this access key",
     verb: "Remove",
     what,
     isDangerous: true,

@@ -42,23 +42,23 @@ export function NewKeyDialog({ user, onChanged, onClose }: NewKeyDialogProps) {
   return (
     <Confirm
       title={`New access key for ${user}`}
-      verb="Make the key"
+      verb="Create access key"
       staysOpen
       action={action}
       onConfirm={make}
       onClose={onClose}
     >
       <p>
-        A user has at most two keys that do not end. To rotate, make the second one, have everybody use it,
-        then disable and remove the first.
+        A user can have at most two access keys, not counting temporary ones. To rotate, create the second
+        one, switch all clients to it, then disable and remove the first.
       </p>
-      <Choice label="Ends" value={seconds} options={TIMES} onChange={setSeconds} />
+      <Choice label="Expires" value={seconds} options={TIMES} onChange={setSeconds} />
       <TextField
         label="Accepted from these networks"
         value={networks}
         onChange={setNetworks}
         placeholder="everywhere"
-        hint="For example 10.1.0.0/16. Separate several by commas."
+        hint="For example 10.1.0.0/16. Separate several with commas."
         isMono
       />
     </Confirm>
@@ -72,13 +72,13 @@ function Made({ made, onClose }: { made: NewKey; onClose: () => void }) {
     `cluster_name = "${made.cluster_name}"`,
   ].join("\n");
   return (
-    <Dialog title={`The new key of ${made.user}`} onClose={onClose}>
+    <Dialog title={`New access key of ${made.user}`} onClose={onClose}>
       <div class="dialog-body">
         <p>
-          <strong>The secret is shown this once.</strong> Save these lines as a file that only its user can
-          read, and name the file with <code>--credentials</code>.
+          <strong>The secret is shown only once.</strong> Save these lines as a file that only its user can
+          read, and pass the file with <code>--credentials</code>.
         </p>
-        <Command text={file} what="the new key" />
+        <Command text={file} what="the new access key" />
       </div>
     </Dialog>
   );

@@ -21,10 +21,10 @@ export function Question({ users, roles }: AccessTables) {
   const keys = kind === "key" ? oneKey(bytes) : keysWithPrefix(bytes);
   return (
     <section>
-      <h2>Who may do what with a key?</h2>
+      <h2>Who can read or write a key?</h2>
       <div class="pair">
         <Choice
-          label="What"
+          label="Scope"
           value={kind}
           options={[
             ["key", "One key"],

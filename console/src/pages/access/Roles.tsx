@@ -24,8 +24,8 @@ export function Roles({ roles, onChanged }: AccessTables) {
         </button>
       </div>
       {roles.length === 0 && (
-        <Empty title="There are no roles but root">
-          <p>Make one to let a user read or write some of the keys.</p>
+        <Empty title="There are no roles other than root">
+          <p>Create one to let a user read or write some of the keys.</p>
         </Empty>
       )}
       {roles.map((role) => (
@@ -35,10 +35,10 @@ export function Roles({ roles, onChanged }: AccessTables) {
             <span>
               <button
                 type="button"
-                aria-label={`Grant keys to ${role.name}`}
+                aria-label={`Grant permission to ${role.name}`}
                 onClick={() => setOpen({ kind: "grant", role: role.name })}
               >
-                Grant keys
+                Grant permission
               </button>{" "}
               <button
                 type="button"
@@ -128,7 +128,7 @@ function Grant({ role, onChanged, onClose }: GrantProps) {
   };
   return (
     <Confirm
-      title={`Grant keys to ${role}`}
+      title={`Grant permission to ${role}`}
       verb="Grant"
       isReady={kind === "prefix" || name !== ""}
       action={action}
@@ -136,7 +136,7 @@ function Grant({ role, onChanged, onClose }: GrantProps) {
       onClose={onClose}
     >
       <Choice
-        label="It may"
+        label="Permission"
         value={permission}
         options={[
           ["read", "read"],
@@ -146,7 +146,7 @@ function Grant({ role, onChanged, onClose }: GrantProps) {
         onChange={setPermission}
       />
       <Choice
-        label="What"
+        label="Scope"
         value={kind}
         options={[
           ["prefix", "every key that starts with"],

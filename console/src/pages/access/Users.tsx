@@ -82,10 +82,10 @@ function UserRow({ user, keys, onOpen }: UserRowProps) {
         <button
           type="button"
           class="quiet"
-          aria-label={`New key for ${user.name}`}
+          aria-label={`New access key for ${user.name}`}
           onClick={() => onOpen({ kind: "key", user })}
         >
-          New key
+          New access key
         </button>
         <button
           type="button"
@@ -113,11 +113,11 @@ function activityWish({ name, active }: User): Wish {
     return {
       title: `Enable ${name}`,
       verb: "Enable",
-      what: "Their keys work again.",
+      what: "Their access keys work again.",
       change: { change: "enable-user", user: name },
     };
   }
-  const what = "Their keys stop working, and their connections close at once.";
+  const what = "Their access keys stop working, and their connections are closed immediately.";
   return {
     title: `Disable ${name}`,
     verb: "Disable",
@@ -128,7 +128,8 @@ function activityWish({ name, active }: User): Wish {
 }
 
 function removalWish({ name }: User): Wish {
-  const what = "The user and their access keys are gone for good, and their connections close at once.";
+  const what =
+    "The user and their access keys are removed permanently, and their connections are closed immediately.";
   return {
     title: `Remove ${name}`,
     verb: "Remove",
@@ -169,7 +170,7 @@ function RolesOf({ user, roles, onChanged, onClose }: RolesOfProps) {
       {names.map((name) => (
         <Check
           key={name}
-          label={name === "root" ? "root: may do everything" : name}
+          label={name === "root" ? "root: all permissions" : name}
           isChecked={chosen.has(name)}
           onChange={(isChosen) => toggle(name, isChosen)}
         />

@@ -52,7 +52,7 @@ export function AuditPage() {
       <header class="page-head">
         <h1>Audit</h1>
         <p class="faint">
-          What the node that serves this page was asked to change, and what it refused. Each node has its own
+          The changes that this node received, and the requests that it refused. Each node has its own audit
           log.
         </p>
       </header>
@@ -72,12 +72,12 @@ export function AuditPage() {
       <ErrorNotice error={error} />
       {value === null && error === null && <Loading what="the audit log" />}
       {value !== null && found.length === 0 && (
-        <Empty title={text === "" ? NOTHING[kind] : "No line that was read has this text"} />
+        <Empty title={text === "" ? NOTHING[kind] : "No loaded line contains this text"} />
       )}
       {found.length > 0 && <Lines lines={found} />}
       {value?.before != null && pages < PAGES_MAX && (
         <button type="button" onClick={() => setPages(pages + 1)}>
-          Look further back
+          Load older lines
         </button>
       )}
     </>
@@ -105,7 +105,7 @@ function Lines({ lines }: { lines: AuditLine[] }) {
             <th scope="col">Time</th>
             <th scope="col">User</th>
             <th scope="col">Action</th>
-            <th scope="col">On</th>
+            <th scope="col">Target</th>
             <th scope="col">Outcome</th>
             <th scope="col" class="right">
               Revision
@@ -123,7 +123,7 @@ function Lines({ lines }: { lines: AuditLine[] }) {
                 {line.user || <span class="faint">unknown</span>}
               </td>
               <td data-label="Action">{nameInWords(line.action)}</td>
-              <td data-label="On" class="mono target">
+              <td data-label="Target" class="mono target">
                 {line.target}
               </td>
               <td data-label="Outcome">

@@ -39,12 +39,12 @@ export function ChooseRevisions({ place, newest, onChoose, onClose }: ChooseRevi
     <Dialog title="Revisions" onClose={onClose}>
       <div class="dialog-body">
         <p class="faint">
-          Each change makes a revision; the newest is {number(newest)}. The cluster usually remembers those of
-          the last hour, and more when there were few.
+          Each change creates a revision; the newest is {number(newest)}. By default, the cluster keeps those
+          of the last hour, and more if there were few.
           {isRoot(session) && (
             <>
               {" "}
-              <a href={linkTo("audit")}>Audit</a> says when each was made, and by whom.
+              <a href={linkTo("audit")}>Audit</a> shows when each was created, and by whom.
             </>
           )}
         </p>
@@ -52,7 +52,7 @@ export function ChooseRevisions({ place, newest, onChoose, onClose }: ChooseRevi
           <h3>See the store as it was</h3>
           <TextField label="At revision" value={at} onChange={setAt} hasFocus />
           <button class="primary" disabled={past === null}>
-            Go back in time
+            View revision
           </button>
         </form>
         <form class="panel" onSubmit={choose(compared === null ? null : { compared, key: null })}>

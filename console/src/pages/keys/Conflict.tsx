@@ -22,7 +22,7 @@ export function Resolution({ mine, base, theirs, onGoOn, onClose }: ResolutionPr
     return <Overwritten what="deleted this key" onKeep={() => onGoOn(nothing, mine)} onClose={onClose} />;
   }
   if (textFromBytes(theirs.value) === null) {
-    const what = "stored bytes that are no text";
+    const what = "stored a binary value in this key";
     return <Overwritten what={what} onKeep={() => onGoOn(theirs, mine)} onClose={onClose} />;
   }
   const take = (merged: string) => onGoOn(theirs, merged);
@@ -58,11 +58,11 @@ function Conflict({ mine, base, theirs, onMerged, onClose }: ConflictProps) {
     <section class="conflict" aria-label="Conflict">
       <div class="notice warn" role="alert">
         <p>
-          <strong>Somebody saved this key while you edited it</strong>, at revision{" "}
+          <strong>Another client changed this key while you were editing it</strong>, at revision{" "}
           {number(theirs.modRevision)}.{" "}
           {conflicts === 0
-            ? "The two changes do not touch each other."
-            : `Choose in ${count(conflicts, "place")}. Everything else is merged.`}
+            ? "The two changes do not conflict."
+            : `Resolve ${count(conflicts, "conflict")}. Everything else is merged.`}
         </p>
       </div>
       {regions.map((region, at) => {
@@ -72,7 +72,7 @@ function Conflict({ mine, base, theirs, onMerged, onClose }: ConflictProps) {
         return (
           <Place key={at} region={region} number={place + 1}>
             <Segments
-              label={`Place ${place + 1}: keep`}
+              label={`Conflict ${place + 1}: keep`}
               value={choices[place] ?? ("" as Choice)}
               options={CHOICES}
               onChange={(choice) => choose(place, choice)}
@@ -83,7 +83,7 @@ function Conflict({ mine, base, theirs, onMerged, onClose }: ConflictProps) {
       <div class="value-bar">
         <span class="grow" />
         <button type="button" onClick={onClose}>
-          Drop my change
+          Discard my change
         </button>
         <button
           type="button"
@@ -91,7 +91,7 @@ function Conflict({ mine, base, theirs, onMerged, onClose }: ConflictProps) {
           disabled={text === null}
           onClick={() => text !== null && onMerged(text)}
         >
-          Go on with the merged value
+          Continue with the merged value
         </button>
       </div>
     </section>
@@ -109,12 +109,12 @@ interface OverwrittenProps {
 function Overwritten({ what, onKeep, onClose }: OverwrittenProps) {
   return (
     <div class="notice warn" role="alert">
-      <p>Somebody {what} while you edited it. You can store your value all the same.</p>
+      <p>Another client {what} while you were editing it. You can still store your value.</p>
       <button type="button" onClick={onKeep}>
         Keep my value
       </button>
       <button type="button" onClick={onClose}>
-        Drop my change
+        Discard my change
       </button>
     </div>
   );
@@ -152,7 +152,7 @@ function Place({ region, number: place, children }: PlaceProps) {
         {sides.map(([title, lines]) => (
           <div key={title} class={`side ${title.toLowerCase()}`}>
             <h3>{title}</h3>
-            <pre tabIndex={0} aria-label={`${title}, place ${place}`}>
+            <pre tabIndex={0} aria-label={`${title}, conflict ${place}`}>
               {lines.length === 0 ? <span class="faint">nothing</span> : spelledOut(lines.join("\n"))}
             </pre>
           </div>

@@ -42,14 +42,14 @@ export function ExportDialog({ place, onClose }: ExportDialogProps) {
         );
       }
     }
-    if (pairs === 0) throw new Error("no key starts with this");
+    if (pairs === 0) throw new Error("no key starts with this prefix");
     download("chainfire-export.jsonl", texts, "application/x-ndjson");
   };
   return (
     <Confirm title="Export" verb="Export" action={action} onConfirm={write} onClose={onClose}>
       <TextField label="Every key that starts with" value={prefix} onChange={setPrefix} isMono hasFocus />
       <p class="hint">
-        The file has a line of JSON for each key, all as they are at one revision. “chainfire import” reads it
+        The file has a line of JSON for each key, all read at the same revision. “chainfire import” reads it
         too.
       </p>
       {action.isBusy && <p role="status">{count(read, "key")} read…</p>}

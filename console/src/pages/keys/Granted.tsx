@@ -11,11 +11,11 @@ export function Granted({ place }: { place: Place }) {
     <section class="listing" aria-label="What you may read">
       {readableRanges.length === 0 ? (
         <Empty title="You may not read any keys">
-          <p>Ask somebody with the role root for a role that may.</p>
+          <p>Ask an administrator for a role with read permission.</p>
         </Empty>
       ) : (
         <div class="granted">
-          <p>You may not read this folder. These are yours:</p>
+          <p>You may not read this folder. You have access to:</p>
           <ul>
             {readableRanges.map((range) => (
               <li key={`${range.key} ${range.end}`}>

@@ -34,7 +34,7 @@ export function History({ name, current, place, canWrite, onChanged }: HistoryPr
   /** Reads the key again; the dialog stays, and shows the difference to what is there now. */
   const retry = () => {
     onChanged();
-    throw new Error("somebody changed this key meanwhile; compare again, then save");
+    throw new Error("another client changed this key in the meantime; compare again, then save");
   };
   return (
     <div class="history">
@@ -61,7 +61,7 @@ export function History({ name, current, place, canWrite, onChanged }: HistoryPr
       {shown !== null && (
         <Difference shown={shown} versions={versions} current={current}>
           <a class="button" href={linkFrom(place, { at: shown.modRevision, view: "value" })}>
-            See the store then
+            View the store at this revision
           </a>
           {canWrite && shown.modRevision !== current?.modRevision && (
             <button type="button" class="primary" onClick={() => setRestored(shown)}>
@@ -131,7 +131,7 @@ interface EndProps {
 
 function End({ end, isEmpty, onMore }: EndProps) {
   if (end === "forgotten") {
-    const text = "The cluster remembers nothing earlier of this key.";
+    const text = "The history has no earlier versions of this key.";
     return isEmpty ? <Empty title={text} /> : <p class="faint">{text}</p>;
   }
   return (
@@ -149,7 +149,7 @@ interface DifferenceProps {
 }
 
 const AGAINST = [
-  ["before", "Its change"],
+  ["before", "This change"],
   ["now", "Since then"],
   ["none", "Value"],
 ] as const;

@@ -89,11 +89,11 @@ function PlanInWords({ plan }: { plan: Plan }) {
   return (
     <div role="status">
       <p>
-        {count(plan.created.length, "new key")}, {count(plan.changed.length, "key")} with another value,{" "}
+        {count(plan.created.length, "new key")}, {count(plan.changed.length, "key")} with a different value,{" "}
         {number(plan.same)} unchanged.
       </p>
       <Names title="New" pairs={plan.created} />
-      <Names title="Other value" pairs={plan.changed} />
+      <Names title="Different value" pairs={plan.changed} />
     </div>
   );
 }

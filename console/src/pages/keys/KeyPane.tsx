@@ -174,7 +174,7 @@ function Missing({ place }: { place: Place }) {
   return (
     <Empty title={place.at === 0 ? "This key does not exist" : "This key did not exist then"}>
       <p>
-        It may have been deleted. <a href={linkFrom(place, { view: "history" })}>Look into its history</a>
+        It may have been deleted. <a href={linkFrom(place, { view: "history" })}>View its history</a>
       </p>
     </Empty>
   );
@@ -192,8 +192,7 @@ function ChangedNotice({ change, pair, onShow }: ChangedNoticeProps) {
   return (
     <div class="notice slim" role="status">
       <p>
-        Somebody {change.isDelete ? "deleted" : "changed"} this key at revision{" "}
-        {number(change.pair.modRevision)}.
+        This key was {change.isDelete ? "deleted" : "changed"} at revision {number(change.pair.modRevision)}.
       </p>
       <button type="button" onClick={onShow}>
         Show
@@ -214,7 +213,7 @@ function DeleteKey({ pair, onDone, onClose }: DeleteKeyProps) {
   const remove = async () => {
     const swap = await deleteIfUnchanged(connection, pair.key, pair.modRevision);
     if (!swap.done && swap.theirs !== null) {
-      throw new Error("somebody changed this key since you read it, so it was not deleted; look at it again");
+      throw new Error("this key has changed since you read it, so it was not deleted; reload it");
     }
     onDone();
   };
@@ -230,7 +229,7 @@ function DeleteKey({ pair, onDone, onClose }: DeleteKeyProps) {
       <p>
         <KeyName name={pair.key} />
       </p>
-      <p>Its history shows the value for a while, and can restore it.</p>
+      <p>You can restore the value from its history until that is compacted.</p>
     </Confirm>
   );
 }

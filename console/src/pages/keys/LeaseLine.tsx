@@ -16,10 +16,10 @@ export function LeaseLine({ id }: { id: string }) {
     REFRESH_MS,
   );
   if (value === null) return <span>has lease {leaseName(id)}</span>;
-  if (value.left === null) return <span>its lease has ended</span>;
+  if (value.left === null) return <span>its lease has expired</span>;
   return (
     <span title={`lease ${leaseName(id)}`}>
-      ends in {duration(value.left.ttlSeconds)}, unless its lease is renewed
+      expires in {duration(value.left.ttlSeconds)}, unless its lease is renewed
     </span>
   );
 }

@@ -39,15 +39,15 @@ export function Listing({ place, list, search, changes, onLeave }: ListingProps)
       </div>
       {error !== null && !isForgotten && <ErrorNotice error={error} onRetry={reload} />}
       {isForgotten && place.at !== 0 && (
-        <Empty title="This revision is forgotten">
+        <Empty title="This revision has been compacted">
           <p>The cluster compacts its history after a while. Choose a newer revision.</p>
         </Empty>
       )}
       {isForgotten && place.at === 0 && (
         <div class="notice">
-          <p>The list has become old while it was open.</p>
+          <p>The list's revision was compacted while it was open.</p>
           <button type="button" onClick={reload}>
-            Read it again
+            Reload
           </button>
         </div>
       )}
@@ -124,7 +124,7 @@ function Nothing({ place, search }: { place: Place; search: string }) {
     <Empty title="There are no keys here">
       {place.at === 0 && (
         <p>
-          Press <kbd>n</kbd> to make the first one.
+          Press <kbd>n</kbd> to create the first one.
         </p>
       )}
     </Empty>

@@ -25,7 +25,7 @@ export function NewKey({ place, onCreated, onClose }: NewKeyProps) {
     const key = bytesFromText(name);
     const lease = seconds === "" ? "0" : await grantLease(connection, Number(seconds));
     const swap = await putIfUnchanged(connection, { key, value: bytesFromText(value), lease }, 0);
-    if (!swap.done) throw new Error("this key exists already; open it to change its value");
+    if (!swap.done) throw new Error("this key already exists; open it to change its value");
     onCreated();
     move(place, { key, view: "value" });
   };
@@ -48,7 +48,7 @@ export function NewKey({ place, onCreated, onClose }: NewKeyProps) {
         hint={
           place.separator === ""
             ? undefined
-            : `Folders are made by the names: a${readable(place.separator)}b is b in the folder a.`
+            : `Folders are derived from key names: a${readable(place.separator)}b appears as b in the folder a.`
         }
       />
       <div class="field">

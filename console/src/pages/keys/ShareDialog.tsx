@@ -51,9 +51,9 @@ export function ShareDialog({ place, onClose }: ShareDialogProps) {
       <Dialog title="Read-only link" onClose={onClose}>
         <div class="dialog-body">
           <p>
-            Whoever has this link can read {prefix === "" ? "every key" : <span class="mono">{prefix}*</span>}{" "}
-            until <Time at={new Date(made.ends * 1_000)} />. It is shown this once. To end it earlier, remove
-            its key under Access.
+            Anyone with this link can read {prefix === "" ? "every key" : <span class="mono">{prefix}*</span>}{" "}
+            until <Time at={new Date(made.ends * 1_000)} />. It is shown only once. To revoke it earlier,
+            remove its access key under Access.
           </p>
           <Command text={made.link} what="the link" />
         </div>
@@ -63,7 +63,7 @@ export function ShareDialog({ place, onClose }: ShareDialogProps) {
   return (
     <Confirm
       title="Share a read-only link"
-      verb="Make the link"
+      verb="Create link"
       staysOpen
       action={action}
       onConfirm={make}
@@ -76,7 +76,7 @@ export function ShareDialog({ place, onClose }: ShareDialogProps) {
         isMono
         hasFocus
       />
-      <Choice label="Ends after" value={seconds} options={TIMES} onChange={setSeconds} />
+      <Choice label="Expires after" value={seconds} options={TIMES} onChange={setSeconds} />
     </Confirm>
   );
 }

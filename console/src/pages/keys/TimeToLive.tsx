@@ -25,13 +25,13 @@ export function TimeToLive({ pair, onDone, onClose }: TimeToLiveProps) {
       { key: pair.key, value: pair.value, lease },
       pair.modRevision,
     );
-    if (!swap.done) throw new Error("somebody changed this key since you read it; look at it again");
+    if (!swap.done) throw new Error("this key has changed since you read it; reload it");
     onDone();
   };
   return (
     <Confirm
       title="Time to live"
-      verb={seconds === "" ? "Keep it for ever" : "Set the time"}
+      verb={seconds === "" ? "Never expire" : "Set TTL"}
       isReady={isTimeToLive(seconds)}
       action={action}
       onConfirm={set}
@@ -60,7 +60,7 @@ export function TimeField({ value, onChange }: TimeFieldProps) {
       label="Time to live in seconds"
       value={value}
       onChange={onChange}
-      placeholder="for ever"
+      placeholder="no expiry"
       hint="The key is deleted after this time, unless a program renews its lease."
     />
   );

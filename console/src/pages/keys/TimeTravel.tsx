@@ -18,8 +18,8 @@ export function TimeTravel({ place }: TimeTravelProps) {
     if (Number.isSafeInteger(revision) && revision > 0) move(place, { at: revision });
   };
   return (
-    <form class="past-banner" onSubmit={submit} aria-label="The past">
-      <strong>The past: the store as it was at revision {number(place.at)}.</strong>
+    <form class="past-banner" onSubmit={submit} aria-label="Past revision">
+      <strong>You are viewing the store as it was at revision {number(place.at)}.</strong>
       <span>Nothing can be changed here.</span>
       <label class="inline">
         Revision
@@ -32,7 +32,7 @@ export function TimeTravel({ place }: TimeTravelProps) {
       </label>
       <button type="submit">Go</button>
       <button type="button" class="primary" onClick={() => move(place, { at: 0 })}>
-        Back to now
+        Back to the current revision
       </button>
     </form>
   );

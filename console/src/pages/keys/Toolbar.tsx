@@ -93,7 +93,7 @@ function More({ canWrite, onOpen }: MoreProps) {
         Size by prefix…
       </button>
       <button type="button" onClick={() => onOpen("revisions")}>
-        Go back in time, compare revisions…
+        View or compare past revisions…
       </button>
       <button type="button" onClick={() => onOpen("export")}>
         Export…
@@ -163,8 +163,8 @@ function Separator() {
       {separator !== "" && (
         <input
           class="mono tiny"
-          aria-label="Separator of folders"
-          title="Separator of folders"
+          aria-label="Folder separator"
+          title="Folder separator"
           value={separator}
           maxLength={8}
           onChange={(event) => {

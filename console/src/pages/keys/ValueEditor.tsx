@@ -108,14 +108,14 @@ function FileEditor({ pair, onSaved, onClose }: ValueEditorProps) {
     if (file === undefined) return;
     const value = bytesFromArray(new Uint8Array(await file.arrayBuffer()));
     const swap = await putIfUnchanged(connection, { key: pair.key, value }, pair.modRevision);
-    if (!swap.done) throw new Error("somebody changed this key since you read it; look at it again");
+    if (!swap.done) throw new Error("this key has changed since you read it; reload it");
     onSaved();
   };
   return (
     <div class="editor">
       <p>
-        This value is no text: {arrayFromBytes(pair.value).length} bytes. Choose a file to store in its place;
-        it is stored at once.
+        This value is binary: {arrayFromBytes(pair.value).length} bytes. Choose a file to store in its place;
+        it is stored immediately.
       </p>
       <input
         type="file"

@@ -23,7 +23,7 @@ export function LeaseTable({ leases, onRevoke }: LeaseTableProps) {
       {leases.length === 0 ? (
         <Empty title="There are no leases">
           <p>
-            <code>chainfire lease grant 60s</code> makes one; locks and elections make their own.
+            <code>chainfire lease grant 60s</code> creates one; locks and elections create their own.
           </p>
         </Empty>
       ) : (
@@ -32,7 +32,7 @@ export function LeaseTable({ leases, onRevoke }: LeaseTableProps) {
             <thead>
               <tr>
                 <th scope="col">Lease</th>
-                <th scope="col">Ends in</th>
+                <th scope="col">Expires in</th>
                 <th scope="col">Keys</th>
                 <th scope="col">
                   <span class="hidden">Actions</span>
@@ -45,7 +45,7 @@ export function LeaseTable({ leases, onRevoke }: LeaseTableProps) {
                   <th scope="row" class="mono">
                     {leaseName(lease.id)}
                   </th>
-                  <td data-label="Ends in">
+                  <td data-label="Expires in">
                     {duration(lease.ttlSeconds)}{" "}
                     <span class="faint small">of {duration(lease.grantedSeconds)}</span>
                   </td>
@@ -57,10 +57,10 @@ export function LeaseTable({ leases, onRevoke }: LeaseTableProps) {
                       <button
                         type="button"
                         class="quiet"
-                        aria-label={`End lease ${leaseName(lease.id)}`}
+                        aria-label={`Revoke lease ${leaseName(lease.id)}`}
                         onClick={() => onRevoke(lease)}
                       >
-                        End
+                        Revoke
                       </button>
                     )}
                   </td>

@@ -32,7 +32,7 @@ export function LeasesPage() {
     <>
       <header class="page-head">
         <h1>Leases</h1>
-        <p class="faint">Locks, elections and keys that are there as long as their program is.</p>
+        <p class="faint">Locks, elections and keys that exist only while a client renews their lease.</p>
       </header>
       <ErrorNotice error={error} />
       {value === null && error === null && <Loading what="the leases" />}
@@ -81,18 +81,18 @@ function Revoke({ lease, onDone, onClose }: RevokeProps) {
   const { keys } = lease;
   return (
     <Confirm
-      title="End this lease"
-      verb="End it"
+      title="Revoke this lease"
+      verb="Revoke lease"
       isDangerous
       action={action}
       onConfirm={revoke}
       onClose={onClose}
     >
       <p>
-        Lease <span class="mono">{leaseName(lease.id)}</span> ends at once.{" "}
+        Lease <span class="mono">{leaseName(lease.id)}</span> is revoked immediately.{" "}
         {keys.length === 0
           ? "It has no keys."
-          : `${lease.hasMoreKeys ? "Its keys are" : `${count(keys.length, "key")} of it ${keys.length === 1 ? "is" : "are"}`} deleted; whoever holds a lock by it loses it:`}
+          : `${lease.hasMoreKeys ? "Its keys are" : `Its ${count(keys.length, "key")} ${keys.length === 1 ? "is" : "are"}`} deleted, and any lock held with it is released:`}
       </p>
       <ul class="plain">
         {keys.slice(0, KEYS_SHOWN).map((key) => (

@@ -45,7 +45,7 @@ export function Locks({ leases, onRevoke }: LocksProps) {
       <h2>Locks and elections</h2>
       <ErrorNotice error={error} />
       {held.length === 0 && error === null && (
-        <Empty title="Nobody holds a lock or leads">
+        <Empty title="There are no locks or elections">
           <p>
             <code>chainfire lock NAME -- COMMAND</code> runs a command while no other machine does.
           </p>
@@ -71,7 +71,7 @@ function Lock({ queue, leases, onRevoke }: LocksProps & { queue: Queue }) {
         <KeyName name={queue.name} />
       </h3>
       <p>
-        <span class="badge accent">{holder.value === "" ? "held" : "leads"}</span>{" "}
+        <span class="badge accent">{holder.value === "" ? "held" : "leader"}</span>{" "}
         {holder.value === "" ? (
           <>
             by lease <span class="mono">{leaseName(holder.lease)}</span>
@@ -82,14 +82,14 @@ function Lock({ queue, leases, onRevoke }: LocksProps & { queue: Queue }) {
       </p>
       <p class="faint small">
         since revision {number(holder.revision)}
-        {lease !== undefined && `; ends in ${duration(lease.ttlSeconds)}, unless renewed`}
+        {lease !== undefined && `; expires in ${duration(lease.ttlSeconds)}, unless renewed`}
       </p>
       {waiting.length > 0 && (
-        <ol class="waiting" aria-label="Who waits">
+        <ol class="waiting" aria-label="Waiters">
           {waiting.map(({ key, lease: id, revision, value }) => (
             <li key={key}>
               <span class="mono">{value === "" ? leaseName(id) : readable(value)}</span>{" "}
-              <span class="faint small">waits since revision {number(revision)}</span>
+              <span class="faint small">waiting since revision {number(revision)}</span>
             </li>
           ))}
         </ol>
@@ -97,10 +97,10 @@ function Lock({ queue, leases, onRevoke }: LocksProps & { queue: Queue }) {
       {lease !== undefined && may(session, "write", keysWithPrefix(concat(queue.name, SLASH))) && (
         <button
           type="button"
-          aria-label={`Take it away: ${readable(queue.name)}`}
+          aria-label={`Force release: ${readable(queue.name)}`}
           onClick={() => onRevoke(lease)}
         >
-          Take it away
+          Force release
         </button>
       )}
     </article>

@@ -27,18 +27,18 @@ export function AddMachine({ nodes, onWish }: AddMachineProps) {
           Copy <code>cluster-key.toml</code> from a node to the new machine.
         </li>
         <li>
-          Run this there, with its own name, directory and address. It takes a snapshot, then the log, and
-          then votes.
-          <Command text={command("")} what="the command that joins" />
+          Run this there, with its own name, directory and address. It receives a snapshot, catches up on the
+          log, and then becomes a voter.
+          <Command text={command("")} what="the join command" />
         </li>
         <li>Watch the join here.</li>
       </ol>
       <details>
         <summary>Other ways</summary>
         <p>A node that only reads, or that replaces another one, joins as a learner:</p>
-        <Command text={command(" --learner")} what="the command that joins as a learner" />
+        <Command text={command(" --learner")} what="the join command for a learner" />
         <p>
-          When the cluster lets only announced nodes join, say first where the new one will be.{" "}
+          If the cluster accepts only announced nodes, announce the new node's peer address first.{" "}
           <button type="button" onClick={() => onWish({ kind: "expect" })}>
             Announce a node…
           </button>

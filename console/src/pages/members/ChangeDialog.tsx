@@ -32,14 +32,14 @@ function wordsFor(wish: Wish): Words {
     case "lead":
       return {
         title: `Make ${wish.node.name} the leader`,
-        verb: "Move the leader",
+        verb: "Transfer leadership",
         what: "Writes wait for about a second. The quorum stays as it is.",
       };
     case "promote":
       return {
         title: `Promote ${wish.node.name} to voter`,
         verb: "Promote",
-        what: "It counts in majorities from then on.",
+        what: "It counts towards the quorum from then on.",
       };
     case "demote":
       return {
@@ -52,33 +52,33 @@ function wordsFor(wish: Wish): Words {
         title: `Remove ${wish.node.name}`,
         verb: "Remove it",
         isDangerous: true,
-        what: "The node stops and cannot return under its ID. A leader hands over first.",
+        what: "The node stops and cannot return under its ID. A leader transfers leadership first.",
       };
     case "replace":
       return {
         title: `Replace ${wish.node.name}`,
         verb: "Replace it",
         isDangerous: true,
-        what: "A learner takes its vote in one step. Have the new machine join as a learner first.",
+        what: "A learner replaces it as a voter in one membership change. Have the new machine join as a learner first.",
       };
     case "add":
       return {
         title: `Add ${wish.name}`,
         verb: "Add it",
-        what: "It gets the rest of the log and becomes a member.",
+        what: "It catches up on the log and becomes a member.",
       };
     case "cancel":
       return {
         title: `Cancel the join of ${wish.name}`,
         verb: "Cancel the join",
         isDangerous: true,
-        what: "The new node stops. It leaves no member behind.",
+        what: "The new node stops, and no member is added.",
       };
     case "expect":
       return {
         title: "Announce a node",
         verb: "Announce it",
-        what: "It gets its ID now. The node that joins from this address takes it.",
+        what: "A node ID is reserved now for the node that joins from this address.",
       };
   }
 }
@@ -135,11 +135,10 @@ interface QuestionsProps {
 
 function Questions({ wish, learners, answers, onAnswer }: QuestionsProps) {
   if (wish.kind === "replace") {
-    if (learners.length === 0)
-      return <p class="notice warn">No learner is there that could take its place.</p>;
+    if (learners.length === 0) return <p class="notice warn">There is no learner that could replace it.</p>;
     return (
       <Choice
-        label="By"
+        label="Replacement"
         value={answers.successor}
         options={learners.map((learner) => [byId(learner), learner.name] as const)}
         onChange={(successor) => onAnswer({ successor })}
@@ -151,7 +150,7 @@ function Questions({ wish, learners, answers, onAnswer }: QuestionsProps) {
     <>
       {wish.kind === "expect" && (
         <TextField
-          label="Address at which its peers will reach it"
+          label="Peer address"
           value={answers.address}
           onChange={(address) => onAnswer({ address })}
           placeholder="10.0.0.9:4602"

@@ -20,11 +20,11 @@ export function MemberTable({ nodes, canChange, onWish }: MemberTableProps) {
           <thead>
             <tr>
               <th scope="col">Name</th>
-              <th scope="col">Id</th>
-              <th scope="col">Vote</th>
+              <th scope="col">ID</th>
+              <th scope="col">Role</th>
               <th scope="col">State</th>
-              <th scope="col">Clients connect to</th>
-              <th scope="col">Nodes connect to</th>
+              <th scope="col">Client address</th>
+              <th scope="col">Peer address</th>
               {canChange && (
                 <th scope="col">
                   <span class="hidden">Actions</span>
@@ -36,15 +36,15 @@ export function MemberTable({ nodes, canChange, onWish }: MemberTableProps) {
             {members.map((node) => (
               <tr key={node.id}>
                 <th scope="row">{node.name}</th>
-                <td data-label="Id">{node.id}</td>
-                <td data-label="Vote">{node.role === "voter" ? "votes" : <Badge>learner</Badge>}</td>
+                <td data-label="ID">{node.id}</td>
+                <td data-label="Role">{node.role === "voter" ? "voter" : <Badge>learner</Badge>}</td>
                 <td data-label="State">
                   <RoleBadge node={node} />
                 </td>
-                <td data-label="Clients" class="mono">
+                <td data-label="Client address" class="mono">
                   {node.client_addr}
                 </td>
-                <td data-label="Nodes" class="mono">
+                <td data-label="Peer address" class="mono">
                   {node.peer_addr}
                 </td>
                 {canChange && (

@@ -29,7 +29,7 @@ export function NodeTable({ nodes }: NodeTableProps) {
                 Term
               </th>
               <th scope="col" class="right">
-                Behind
+                Lag
               </th>
               <th scope="col" class="right">
                 Clock
@@ -47,7 +47,7 @@ export function NodeTable({ nodes }: NodeTableProps) {
                 Last backup
               </th>
               <th scope="col" class="right">
-                Last heard
+                Last contact
               </th>
               <th scope="col" class="right">
                 Version
@@ -102,7 +102,7 @@ function NodeRow({ node, nodes, syncUs }: NodeRowProps) {
       <td data-label="Term" class="right">
         {status?.term ?? "–"}
       </td>
-      <td data-label="Behind" class="right">
+      <td data-label="Lag" class="right">
         {lag === null ? "–" : lag === 0 ? "0" : `${number(lag)} entries`}
       </td>
       <td data-label="Clock" class="right">
@@ -124,7 +124,7 @@ function NodeRow({ node, nodes, syncUs }: NodeRowProps) {
       <td data-label="Last backup" class="right">
         <LastBackup node={node} />
       </td>
-      <td data-label="Last heard" class="right">
+      <td data-label="Last contact" class="right">
         {unheard !== null
           ? unheard < 1_000
             ? "now"

@@ -55,7 +55,7 @@ function Facts({ nodes }: NodesProps) {
     <p class="faint">
       Revision {number(revision)} ·{" "}
       {versions.length > 1 ? `versions ${versions.join(", ")}` : `version ${versions[0] ?? "?"}`}
-      {isDeleting && " · a large delete is being written out"}
+      {isDeleting && " · a large delete is in progress"}
     </p>
   );
 }

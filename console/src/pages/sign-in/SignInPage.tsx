@@ -33,7 +33,7 @@ export function SignInPage({ cluster, refusal }: SignInPageProps) {
           </p>
         )}
         <TextField
-          label="Access key id"
+          label="Access key ID"
           value={id}
           onChange={setId}
           isMono
@@ -57,10 +57,10 @@ export function SignInPage({ cluster, refusal }: SignInPageProps) {
           {action.isBusy ? "Signing in…" : "Sign in"}
         </button>
         <details>
-          <summary>Where do I find a key?</summary>
+          <summary>Where do I find an access key?</summary>
           <p>
             The node's first user has one in <code>root-credentials.toml</code>, beside the node's data or
-            where <code>chainfire keygen</code> wrote it. For somebody else, run{" "}
+            where <code>chainfire keygen</code> wrote it. For another user, run{" "}
             <code>chainfire key create NAME</code>.
           </p>
         </details>
