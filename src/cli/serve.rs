@@ -1,4 +1,4 @@
-//! `serve`: runs a node until it is asked to stop.
+//! `serve`: runs a node until it receives a termination signal.
 
 use std::convert::Infallible;
 use std::io::Write;
@@ -12,10 +12,10 @@ use super::logging::{self, FILTER_VARIABLE, LogFormat};
 use crate::config::{ConfigOverrides, InitialCluster, ListenEtcd, ListenMetrics, NodeConfig};
 use crate::{input, node};
 
-/// Exit code of a wrong configuration.
+/// The exit code for an invalid configuration.
 const USAGE: u8 = 2;
 
-/// `serve`. What is not given comes from the configuration file, then from the defaults.
+/// The arguments of `serve`. They override the configuration file, which overrides the defaults.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ServeArguments {
     /// Read the configuration from this TOML file
@@ -85,26 +85,27 @@ pub(super) struct ServeArguments {
     log_format: LogFormat,
 }
 
-/// Runs the node; its exit code says why it ended.
+/// Runs the node. The exit code gives the reason why it stopped.
 pub(super) fn run(arguments: ServeArguments) -> ExitCode {
     let (file, log_format) = (arguments.config.clone(), arguments.log_format);
     let overrides = ConfigOverrides::from(arguments);
     let config = match NodeConfig::load(file.as_deref(), overrides.clone()) {
         Ok(config) => config,
-        Err(error) => return wrong_usage(&error.to_string()),
+        Err(error) => return usage_error(&error.to_string()),
     };
-    let named = std::env::var(FILTER_VARIABLE).ok();
-    let log = match logging::init(named.as_deref().or(config.log.as_deref()), log_format) {
+    let from_environment = std::env::var(FILTER_VARIABLE).ok();
+    let log = match logging::init(from_environment.as_deref().or(config.log.as_deref()), log_format)
+    {
         Ok(log) => log,
-        Err(error) => return wrong_usage(&error.to_string()),
+        Err(error) => return usage_error(&error.to_string()),
     };
-    let read_again = move || {
+    let reload = move || {
         let config = NodeConfig::load(file.as_deref(), overrides.clone());
         let config = config.map_err(|error| error.to_string())?;
-        let filter = named.as_deref().or(config.log.as_deref());
+        let filter = from_environment.as_deref().or(config.log.as_deref());
         log.replace(filter).map_err(|error| error.to_string())
     };
-    node::run(config, || match read_again() {
+    node::run(config, || match reload() {
         Ok(()) => tracing::info!("the log filter was read again"),
         Err(error) => tracing::warn!(%error, "cannot reload the log filter"),
     })
@@ -143,8 +144,8 @@ fn address(text: &str) -> Result<String, Infallible> {
     Ok(input::address(text).to_owned())
 }
 
-fn wrong_usage(message: &str) -> ExitCode {
-    // With standard error gone there is nobody left to tell.
+fn usage_error(message: &str) -> ExitCode {
+    // If standard error fails, there is nowhere left to report that.
     let _ = writeln!(std::io::stderr().lock(), "chainfire: {message}");
     ExitCode::from(USAGE)
 }

@@ -1,6 +1,6 @@
-//! `bench`: how many operations a second, and how long each takes.
+//! `bench`: measures throughput and latency.
 //!
-//! `generator` makes the load and measures it; `native` sends it through Chainfire's client.
+//! `generator` generates the load and measures it. `native` sends it through Chainfire's client.
 
 mod generator;
 mod native;
