@@ -11,7 +11,8 @@ has_language() {
     */Cargo.toml) language=cargo ;;
     *)
         read -r -n 128 line <"$2" || true
-        if [[ $line =~ ^#!.*[/\ ]python[0-9.]*([[:space:]]|$) ]]; then
+        # A script that starts through tests/harness/python names both languages, so Python comes first.
+        if [[ $line =~ ^#!.*[/\ ]python[0-9.]*([[:space:]\"]|$) ]]; then
             language=python
         elif [[ $line =~ ^#!.*[/\ ](ba|da)?sh([[:space:]]|$) ]]; then
             language=shell

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Builds the binary under test and runs one node of it at a time.
-# shellcheck source=tests/support/launch.sh
-. tests/support/launch.sh
+# shellcheck source=tests/harness/harness.sh
+. tests/harness/harness.sh
 
 # Builds the checkout and sets CHAINFIRE_BIN, unless it is set.
 need_binary() {
@@ -16,7 +16,6 @@ need_binary() {
 
 # start_node BINARY: waits until the node is ready, and exports its endpoint and credentials.
 start_node() {
-    need python
     node_directory="$(mktemp -d -p "${scratch:?}")"
     start_nodes "$1" "$node_directory" default || fail "the node did not start"
     CHAINFIRE_ENDPOINTS="$(node_field client)"

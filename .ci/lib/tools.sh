@@ -1,50 +1,78 @@
 # shellcheck shell=bash
 # Installs tools on demand. System tools come from Debian. The others are pinned here, and each
 # version has its own directory in a cache outside the checkout.
+#
+# Any Bash script may source this file, and several may install at once. Callers may test the result of
+# `need`, which turns off `set -e`, so every installer returns its first failure itself.
 
 cache="${CHAINFIRE_CI_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/chainfire-ci}"
 cache="$(realpath -m "$cache")"
+checkout="$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")"
 
-# need TOOL...: installs the tools that are missing and puts them on PATH.
+# need TOOL...: installs the tools that are missing. Puts programs on PATH, and libraries on PYTHONPATH or NODE_PATH.
 need() {
     local tool
     for tool in "$@"; do
         case "$tool" in
+        aws4) node_library aws4@1.13.2 ;;
+        botocore) python_library botocore==1.44.8 ;;
         cargo-deb) cached from_cargo "$tool" 3.8.0 ;;
         cargo-deny) cached from_conda_or_cargo "$tool" 0.19.0 ;;
         cargo-sbom) cached from_cargo "$tool" 0.10.0 ;;
         coredns) cached from_conda "$tool" 1.8.4 ;;
         etcd) cached from_debian_suite etcd-server trixie ;;
-        etcdctl) cached from_debian_suite etcd-client trixie ;;
         etcd-3.4) cached from_debian_suite etcd-server bookworm ;;
-        grpcio) cached from_pypi_library "$tool" 1.86.1; export PYTHONPATH="$cache/$tool-1.86.1${PYTHONPATH:+:$PYTHONPATH}" ;;
+        # The newest 3.5, with which the references in tests/etcd were recorded.
+        etcd-sid) cached from_debian_suite etcd-server sid ;;
+        etcd3gw) python_library etcd3gw==2.7.0 ;;
+        etcdctl | etcdctl-3.5) cached from_debian_suite etcd-client trixie ;;
+        etcdctl-3.4) cached from_debian_suite etcd-client bookworm ;;
+        grpcio) python_library grpcio==1.86.1 ;;
         helm) cached from_conda kubernetes-helm 4.2.0 ;;
+        kit-etcd-client) cached from_rust_client "$tool" "$(cat "$checkout"/tests/etcd/clients/rust/{Cargo.*,src/*} | digest)" ;;
         kubectl) cached from_conda kubernetes-client 1.34.3 ;;
         kubernetes) cached from_conda_kubernetes "$tool" 1.34.3 ;;
         kubernetes-validate) cached from_pypi "$tool" 1.37.0 ;;
         mdbook) cached from_conda_or_cargo "$tool" 0.5.2 ;;
         mypy) cached from_pypi "$tool" 2.5.0 ;;
-        oxlint) need node; cached from_npm "$tool" 1.99.0 ;;
-        pyyaml) cached from_pypi_library "$tool" 6.0.2; export PYTHONPATH="$cache/$tool-6.0.2${PYTHONPATH:+:$PYTHONPATH}" ;;
-        seaweedfs) cached from_conda "$tool" 4.18 ;;
+        node-etcd3) node_library etcd3@1.1.2 ;;
+        oxlint) need node && cached from_npm "$tool" 1.99.0 ;;
+        patroni) python_library 'patroni[etcd3]==4.1.5' 'psycopg[binary]==3.3.11' ;;
+        python-etcd3) python_library etcd3==0.12.0 protobuf==3.20.3 tenacity==6.3.1 grpcio==1.86.1 ;;
+        pyyaml) python_library pyyaml==6.0.2 ;;
+        requests-aws4auth) python_library requests-aws4auth==1.4.0 requests==2.34.2 ;;
         ruff) cached from_pypi "$tool" 0.17.8 ;;
+        seaweedfs) cached from_conda "$tool" 4.18 ;;
+        smithy) node_library @smithy/signature-v4@5.7.5 @aws-crypto/sha256-js@5.2.0 ;;
         vault) cached from_conda "$tool" 2.0.1 ;;
         # The pinned version is that of Debian 12.
-        shellcheck) if has micromamba; then cached from_conda "$tool" 0.9.0; else has "$tool" || from_debian "$tool"; fi ;;
-        buildah | chromium | curl | git | openssl) has "$tool" || from_debian "$tool" ;;
-        cc | c++ | dpkg-shlibdeps) has "$tool" || from_debian build-essential ;;
-        dig) has dig || from_debian bind9-dnsutils ;;
-        ip) has ip || from_debian iproute2 ;;
-        nsenter | unshare) has "$tool" || from_debian util-linux ;;
+        shellcheck) if has micromamba; then cached from_conda "$tool" 0.9.0; else system_program "$tool" "$tool"; fi ;;
+        buildah | chromium | curl | git | mount | openssl | zstd) system_program "$tool" "$tool" ;;
+        cc | c++ | dpkg-shlibdeps) system_program "$tool" build-essential ;;
+        dig) system_program dig bind9-dnsutils ;;
+        fsfreeze | nsenter | setpriv | unshare) system_program "$tool" util-linux ;;
+        ip | tc) system_program "$tool" iproute2 ;;
+        mkfs.ext4) system_program "$tool" e2fsprogs ;;
         node) need_node ;;
-        pgrep) has pgrep || from_debian procps ;;
-        postgresql) compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || from_debian postgresql ;;
-        prometheus | promtool) has "$tool" || from_debian prometheus ;;
+        perf) system_program perf linux-perf ;;
+        pgrep) system_program pgrep procps ;;
+        postgresql) system_file '/usr/lib/postgresql/*/bin/initdb' postgresql ;;
+        prometheus | promtool) system_program "$tool" prometheus ;;
+        protoc) system_program protoc protobuf-compiler && system_file /usr/include/google/protobuf libprotobuf-dev ;;
         python) python3 -c 'import ensurepip, pip, venv' 2>/dev/null || from_debian python3-venv python3-pip ;;
+        zookeeper) system_program java default-jre-headless && system_file /usr/share/java/zookeeper.jar zookeeper ;;
         clippy) cargo clippy --version || rustup component add clippy ;;
         rustfmt) cargo fmt --version || rustup component add rustfmt ;;
-        *) fail "unknown tool $tool; add it to .ci/lib/tools.sh" ;;
-        esac >&2
+        *) cannot_install "$tool" "add it to .ci/lib/tools.sh" ;;
+        esac >&2 || return
+    done
+}
+
+# need_missing TOOL...: as need, but a program of that name on PATH is used in place of the pinned one.
+need_missing() {
+    local tool
+    for tool in "$@"; do
+        has "$tool" || need "$tool" || return
     done
 }
 
@@ -52,80 +80,153 @@ has() {
     command -v "$1" >/dev/null
 }
 
+# with_tools_as_root [NAME=VALUE...] COMMAND...: root uses the tools that the caller has installed.
+with_tools_as_root() {
+    local command=(env "PATH=$PATH" "CHAINFIRE_CI_CACHE=$cache" "$@")
+    if [ "$(id -u)" -eq 0 ]; then "${command[@]}"; else sudo "${command[@]}"; fi
+}
+
+# cannot_install TOOL ADVICE
+cannot_install() {
+    echo "ci: cannot install $1; $2" >&2
+    return 1
+}
+
+digest() {
+    sha256sum | cut -c 1-12
+}
+
 need_node() {
     local minimum=20.19
-    has npm || from_debian nodejs npm
+    system_program npm nodejs npm || return
     if dpkg --compare-versions "$(node --print process.versions.node)" lt "$minimum"; then
-        has micromamba || fail "Node.js $(node --version) is too old; install $minimum or later, or micromamba"
+        has micromamba || cannot_install "Node.js $minimum" "install it or a later release, or micromamba" || return
         cached from_conda nodejs 22.22.3
     fi
 }
 
-# from_debian PACKAGE...
-from_debian() {
-    as_root apt-get update -qq
-    as_root env DEBIAN_FRONTEND=noninteractive \
-        apt-get install -qq -y --no-install-recommends -o DPkg::Lock::Timeout=600 "$@"
+# system_program PROGRAM PACKAGE...
+system_program() {
+    { has "$1" && ! is_half_installed "${@:2}"; } || from_debian "${@:2}"
 }
 
-# cached INSTALLER NAME VERSION: calls INSTALLER NAME VERSION PREFIX once, and puts PREFIX/bin on PATH.
-# An interrupted installation is repeated from the start.
+# system_file PATTERN PACKAGE...
+system_file() {
+    { compgen -G "$1" >/dev/null && ! is_half_installed "${@:2}"; } || from_debian "${@:2}"
+}
+
+# A package's files appear before its libraries and users do, while another script installs it.
+is_half_installed() {
+    # shellcheck disable=SC2016
+    [[ $(dpkg-query --show --showformat '${db:Status-Status} ' "$@" 2>/dev/null) =~ half|unpacked ]]
+}
+
+# from_debian PACKAGE...
+from_debian() {
+    # `apt-get update` fails if another runs, so this machine's scripts take turns. Services that a package
+    # starts must not inherit the lock.
+    with_tools_as_root flock --close /var/lib/apt/lists sh -ec '
+        apt-get update -qq
+        DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends -o DPkg::Lock::Timeout=600 "$@"
+    ' sh "$@"
+}
+
+# cached INSTALLER NAME VERSION [ARGUMENT...]: calls INSTALLER NAME VERSION PREFIX [ARGUMENT...] once, and puts
+# PREFIX/bin on PATH. A failed or interrupted installation is repeated from the start.
 cached() {
     local prefix="$cache/$2-$3"
-    mkdir -p "$cache"
-    {
-        flock 9
-        if [ ! -e "$prefix/.installed" ]; then
-            echo "installing $2 $3"
-            rm -rf "$prefix"
-            "$@" "$prefix"
-            touch "$prefix/.installed"
-        fi
-    } 9>"$prefix.lock"
-    PATH="$prefix/bin:$PATH"
+    if [ ! -e "$prefix/.installed" ]; then
+        mkdir -p "$cache"
+        {
+            flock 9
+            if [ ! -e "$prefix/.installed" ]; then
+                echo "installing $2 $3"
+                rm -rf "$prefix"
+                "$1" "$2" "$3" "$prefix" "${@:4}" 9>&- || cannot_install "$2 $3" "see above" || return
+                touch "$prefix/.installed"
+            fi
+        } 9>"$prefix.lock"
+    fi
+    [ ! -d "$prefix/bin" ] || PATH="$prefix/bin:$PATH"
+}
+
+# python_library REQUIREMENT...
+python_library() {
+    local name="python-${1%%[[=]*}" version
+    version="$(digest <<<"$*")"
+    cached from_pypi_library "$name" "$version" "$@" &&
+        export PYTHONPATH="$cache/$name-$version/lib${PYTHONPATH:+:$PYTHONPATH}"
+}
+
+# node_library PACKAGE@VERSION...
+node_library() {
+    local name="${1%@*}" version
+    name="node-${name##*/}" version="$(digest <<<"$*")"
+    need node && cached from_npm_library "$name" "$version" "$@" &&
+        export NODE_PATH="$cache/$name-$version/node_modules${NODE_PATH:+:$NODE_PATH}"
 }
 
 from_pypi() {
-    need python
-    python3 -m venv "$3/venv"
     # Without -I, pip leaves out the dependencies that it finds on PYTHONPATH.
-    "$3/venv/bin/python" -I -m pip install --quiet --disable-pip-version-check "$1==$2"
     # Only the tool goes on PATH, not the interpreter of its environment.
-    mkdir "$3/bin"
-    ln -s "../venv/bin/$1" "$3/bin/"
+    need python && python3 -m venv "$3/venv" &&
+        "$3/venv/bin/python" -I -m pip install --quiet --disable-pip-version-check "$1==$2" &&
+        mkdir "$3/bin" && ln -s "../venv/bin/$1" "$3/bin/"
 }
 
 from_pypi_library() {
-    need python
-    python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore --target "$3" "$1==$2"
+    need python && python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore \
+        --no-warn-conflicts --target "$3/lib" "${@:4}"
 }
 
 from_npm() {
     npm install --global --prefix "$3" --no-audit --no-fund --ignore-scripts "$1@$2"
 }
 
+from_npm_library() {
+    mkdir -p "$3" && npm install --silent --prefix "$3" --no-audit --no-fund --ignore-scripts "${@:4}"
+}
+
 from_conda() {
-    has micromamba || fail "$1 $2 is installed from conda-forge; put micromamba on PATH and run the step again"
-    micromamba create --quiet --yes --prefix "$3" --override-channels --channel conda-forge "$1==$2"
+    create_conda_environment "$3" "$1==$2"
 }
 
 from_conda_kubernetes() {
-    has micromamba || fail "Kubernetes $2 is installed from conda-forge; put micromamba on PATH and run the step again"
-    micromamba create --quiet --yes --prefix "$3" --override-channels --channel conda-forge \
-        "kubernetes-server==$2" "kubernetes-node==$2"
+    create_conda_environment "$3" "kubernetes-server==$2" "kubernetes-node==$2"
 }
 
-# from_debian_suite PACKAGE SUITE PREFIX: unpacks the package without installing it.
-from_debian_suite() {
-    # In its own shell, because that file also defines a function named need.
-    CACHE="$3" bash -c '. tests/etcd/lib/install.sh && debs root "$2" "$1"' bash "$1" "$2"
-    ln -s root/usr/bin "$3/bin"
+# create_conda_environment PREFIX PACKAGE...: one at a time, because all share micromamba's package cache.
+create_conda_environment() {
+    has micromamba || cannot_install "$2" "it comes from conda-forge, so put micromamba on PATH" || return
+    flock "$cache/conda.lock" micromamba create --quiet --yes --override-channels --channel conda-forge --prefix "$@"
 }
 
-# An unoptimised tool compiles sooner and is fast enough.
+# from_debian_suite PACKAGE SUITE PREFIX: unpacks the package without installing it. The suite's package lists
+# are separate from the machine's, and come from the same mirror.
+from_debian_suite() (
+    local state="$cache/apt-$2" mirror
+    mkdir -p "$state/lists/partial" "$3" && cd "$3" && exec 8>"$state/lock" && flock 8 || exit
+    mirror="$(sed -sn 's/^URIs: *//p; s/^deb \(\[[^]]*\] \)\?\([^ ]*\) .*/\2/p' \
+        /etc/apt/sources.list.d/debian.sources /etc/apt/sources.list 2>/dev/null | head -n 1 || true)"
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $2 main" >"$state/sources.list"
+    local apt=(apt-get -qq -o "Dir::Etc::sourcelist=$state/sources.list" -o Dir::Etc::sourceparts=-
+        -o "Dir::State::Lists=$state/lists" -o "Dir::Cache=$state" -o APT::Sandbox::User=root)
+    "${apt[@]}" update && "${apt[@]}" download "$1" && dpkg -x ./*.deb root && rm ./*.deb && ln -s root/usr/bin bin
+)
+
+# from_cargo CRATE VERSION PREFIX
 from_cargo() {
-    need cc
-    CARGO_PROFILE_DEV_DEBUG=0 cargo install --locked --debug --target-dir "${scratch:?}/tools" --root "$3" "$1@$2"
+    cargo_install "$3" "$1@$2"
+}
+
+from_rust_client() {
+    need protoc && cargo_install "$3" --path "$checkout/tests/etcd/clients/rust"
+}
+
+# cargo_install PREFIX ARGUMENT...: an unoptimised tool compiles sooner and is fast enough.
+cargo_install() {
+    need cc && CARGO_PROFILE_DEV_DEBUG=0 cargo install --locked --debug --target-dir "${scratch:-$1}/tools" --root "$@" &&
+        rm -rf "$1/tools"
 }
 
 from_conda_or_cargo() {

@@ -4,10 +4,10 @@ import re
 import statistics
 import time
 
-from joins import finish_load
-from measure import run_load, say, start_load
-from report import MIB, conditions_line, ratio, table
-from servers import SYSTEMS, CompareError
+from benches.compare.joins import finish_load
+from benches.compare.measure import run_load, say, start_load
+from benches.compare.report import MIB, conditions_line, ratio, table
+from benches.compare.servers import SYSTEMS, CompareError
 
 # Keys of another length are other keys: nobody watches these, and no lease has them.
 OTHER_KEYS = ["--key-size", "25"]

@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from measure import measure, run_load, say
-from report import MIB, conditions_line, table
-from servers import Chainfire, Cluster, Etcd, Node
+from benches.compare.measure import measure, run_load, say
+from benches.compare.report import MIB, conditions_line, table
+from benches.compare.servers import Chainfire, Cluster, Etcd, Node
 
 Figures = dict[str, Any]
 CONNECTIONS_MAX = 15

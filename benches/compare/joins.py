@@ -9,9 +9,11 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from etcd_api import settle
-from measure import attempt, compact, connections, measure, run_load, say, together, tool
-from servers import Chainfire, CompareError, Etcd, Node, die_with_parent, environment
+from benches.compare.etcd_api import settle
+from benches.compare.measure import attempt, compact, connections, measure, run_load, say, together, tool
+from benches.compare.servers import Chainfire, CompareError, Etcd, Node
+from tests.harness.process import die_with_parent, environment
+from tests.harness.waiting import wait_for
 
 JOIN_TIMEOUT_S = 600
 LEAVE_TIMEOUT_S = 60
@@ -154,20 +156,17 @@ class Newcomer:
         """Starts the node and waits until it votes and serves. Answers the seconds to each,
         and the private memory of the node that leads and of the new one: before, and at most."""
         leads = self.cluster.nodes[0]
-        before = private_bytes(leads)
+        before = leads.memory_bytes()
         cpu, written = self.cluster.cpu_seconds(), self.cluster.written_bytes()
         begun = time.monotonic()
         if self.cluster.system == "chainfire":
-            self.join_chainfire(begun + JOIN_TIMEOUT_S)
+            self.join_chainfire()
         else:
-            self.join_etcd(begun + JOIN_TIMEOUT_S)
+            self.join_etcd()
         seconds = time.monotonic() - begun
         cpu_to_vote = self.cluster.cpu_seconds() + self.node.cpu_seconds() - cpu
-        while attempt(self.cluster, self.node.client, "get", "--prefix", "absent/")[0] is None:
-            if time.monotonic() > begun + JOIN_TIMEOUT_S:
-                raise CompareError(f"{self.cluster.system}: the new member serves no read")
-            self.look()
-            time.sleep(LOOK_EVERY_S)
+        self.wait("a read from the new member", lambda: attempt(
+            self.cluster, self.node.client, "get", "--prefix", "absent/")[0] is not None)
         self.look()
         return {
             "seconds": seconds, "member_before_bytes": before,
@@ -176,70 +175,52 @@ class Newcomer:
             "written_bytes": self.cluster.written_bytes() + self.node.written_bytes() - written,
             "member_peak_bytes": self.peaks[leads.name],
             "newcomer_peak_bytes": self.peaks[self.node.name],
-            "newcomer_after_bytes": private_bytes(self.node),
+            "newcomer_after_bytes": self.node.memory_bytes(),
         }
 
-    def join_chainfire(self, until):
+    def join_chainfire(self):
         """One command. It prints `ready` when it votes."""
         command = self.cluster.command(self.node)
         founders = command.index("--initial-cluster")
         command[founders:founders + 2] = ["--join", self.cluster.endpoints]
-        self.node.start(command)
+        self.node.launch(command)
         self.member = self.node.name
-        while not self.node.becomes_ready(LOOK_EVERY_S):
-            self.look()
-            if time.monotonic() > until:
-                raise CompareError(f"chainfire did not join in {JOIN_TIMEOUT_S} s")
+        # The pause is in `becomes_ready`, which returns as soon as the line is there.
+        self.wait("chainfire to join", lambda: self.node.becomes_ready(LOOK_EVERY_S), interval_s=0)
 
-    def join_etcd(self, until):
+    def join_etcd(self):
         """A learner is announced, started, and promoted as soon as that is not refused."""
         endpoints = self.cluster.endpoints
         peer = f"http://{self.node.peer}"
         added = tool(self.cluster, endpoints, "-w", "json", "member", "add", self.node.name,
                      "--learner", f"--peer-urls={peer}")
         self.member = f"{json.loads(added)['member']['ID']:x}"
-        command = self.cluster.command(self.node)
-        members = command.index("--initial-cluster") + 1
-        command[members] += f",{self.node.name}={peer}"
-        self.node.start([*command, "--initial-cluster-state", "existing"])
-        while True:
-            promoted, complaint = attempt(
-                self.cluster, endpoints, "member", "promote", self.member)
-            if promoted is not None:
-                return
-            self.look()
-            if time.monotonic() > until:
-                raise CompareError(f"etcd's learner is still not promoted: {complaint}")
-            time.sleep(LOOK_EVERY_S)
+        self.node.launch([*self.cluster.command(self.node), "--initial-cluster-state", "existing"])
+        self.wait("the promotion of etcd's learner", lambda: tool(
+            self.cluster, endpoints, "member", "promote", self.member))
+
+    def wait(self, subject, condition, interval_s=LOOK_EVERY_S):
+        """Looks at the memory between the attempts."""
+        wait_for(subject, lambda: self.look() or condition(), JOIN_TIMEOUT_S, interval_s=interval_s)
 
     def look(self):
         """Keeps the most memory that either end was seen with."""
         for node in (self.cluster.nodes[0], self.node):
             node.check_alive()
-            self.peaks[node.name] = max(self.peaks.get(node.name, 0), private_bytes(node))
+            self.peaks[node.name] = max(self.peaks.get(node.name, 0), node.memory_bytes())
 
     def leave(self):
         """It is removed. etcd refuses that until the new member has been there for some seconds."""
-        until = time.monotonic() + LEAVE_TIMEOUT_S
-        while True:
+        def is_removed():
             removed, complaint = attempt(
                 self.cluster, self.cluster.endpoints, "member", "remove", self.member)
             # One that was removed and told so too late is not found the next time.
-            if removed is not None or "not found" in complaint.lower():
-                return
-            if time.monotonic() > until:
-                raise CompareError(f"{self.cluster.system} does not remove the node: {complaint}")
-            time.sleep(LOOK_EVERY_S)
+            if removed is None and "not found" not in complaint.lower():
+                raise CompareError(complaint)
+            return True
+
+        wait_for(f"{self.cluster.system} to remove the node", is_removed, LEAVE_TIMEOUT_S)
 
     def end(self):
         self.node.reap(0)
         shutil.rmtree(self.node.data, ignore_errors=True)
-
-
-def private_bytes(node):
-    """Heaps and stacks, by the cheaper of the kernel's two accounts."""
-    with open(f"/proc/{node.process.pid}/status", encoding="utf-8") as status:
-        for line in status:
-            if line.startswith("RssAnon:"):
-                return int(line.split()[1]) * 1024
-    raise CompareError(f"node {node.name} has no memory")

@@ -8,7 +8,8 @@ import subprocess
 import sys
 import time
 
-from servers import SYSTEMS, CompareError, ZooKeeper, die_with_parent, environment
+from benches.compare.servers import SYSTEMS, CompareError, ZooKeeper
+from tests.harness.process import die_with_parent, environment
 
 # By name: what the load generators are told.
 WORKLOADS = {

@@ -12,8 +12,8 @@ import subprocess
 import sys
 import tempfile
 
-from measure import say
-from servers import CompareError
+from benches.compare.measure import say
+from benches.compare.servers import CompareError
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 

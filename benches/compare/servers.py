@@ -1,43 +1,29 @@
 """Clusters of servers on loopback: started, asked how they are, stopped, removed.
 
 A cluster is a directory with one directory a node below it, and a process a node, which
-tests/support/launch.py starts. Both systems run with their defaults; what is set is named in the
+tests/harness starts. Both systems run with their defaults; what is set is named in the
 README.
 """
 
 import os
-import pathlib
 import shutil
 import signal
 import subprocess
-import sys
 import time
 
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "tests/support"))
-
-import launch  # noqa: E402
-from launch import START_TIMEOUT_S, die_with_parent, environment  # noqa: E402
+from tests.harness import etcd, node as harness
+from tests.harness.checks import CheckError
+from tests.harness.process import die_with_parent, environment, stop_all
+from tests.harness.waiting import TIMEOUT_S
 
 NODE_NAMES = "abcdefg"
-CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
 
 # What ends the comparison, in one line or with the end of a log.
-CompareError = launch.LaunchError
+CompareError = CheckError
 
 
-class Node(launch.Node):
+class Node(harness.Node):
     """A server process, and what it uses."""
-
-    def cpu_seconds(self):
-        """User and system time of the process so far, all threads."""
-        with open(f"/proc/{self.process.pid}/stat", encoding="utf-8") as stat:
-            fields = stat.read().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / CLOCK_TICKS
-
-    def written_bytes(self):
-        """Bytes that the process has written to the disk so far."""
-        with open(f"/proc/{self.process.pid}/io", encoding="utf-8") as io:
-            return next(int(line.split()[1]) for line in io if line.startswith("write_bytes"))
 
     def switches(self):
         """How often a thread of the process gave up a processor, or was taken off it, so far."""
@@ -52,7 +38,7 @@ class Node(launch.Node):
             total += sum(int(value) for name, _, value in lines if name.endswith("ctxt_switches"))
         return total
 
-    def memory_bytes(self):
+    def memory_by_kind(self):
         """What the kernel counts in smaps_rollup: `anonymous` (heaps and stacks, which nobody
         else can use) and `resident` (with the pages of mapped files, which are page cache)."""
         figures = {}
@@ -93,13 +79,13 @@ class Cluster:
         """Starts every node. Answers the seconds until all are ready."""
         begun = time.monotonic()
         for node in self.nodes:
-            node.start(self.command(node))
-        self.wait_until_ready(begun + START_TIMEOUT_S)
+            node.launch(self.command(node))
+        self.wait_until_ready(begun + TIMEOUT_S)
         return time.monotonic() - begun
 
     def stop(self, number):
         """Sends every node the signal, and waits for their ends."""
-        launch.stop(self.nodes, number)
+        stop_all(self.nodes, number)
 
     def remove(self):
         self.stop(signal.SIGKILL)
@@ -120,7 +106,7 @@ class Cluster:
 
     def memory_bytes(self):
         """By kind, one figure a node."""
-        figures = [node.memory_bytes() for node in self.nodes]
+        figures = [node.memory_by_kind() for node in self.nodes]
         return {kind: [figure[kind] for figure in figures] for kind in figures[0]}
 
     def disk_bytes(self):
@@ -138,7 +124,7 @@ class Chainfire(Cluster):
     def __init__(self, parent, node_count, tools):
         self.binary = tools["chainfire"]
         super().__init__(parent, node_count)
-        self.founding = launch.founding_flags(self.binary, self.directory, self.nodes)
+        self.founding = harness.bootstrap_flags(self.binary, self.directory, self.nodes)
         self.credentials = os.path.join(self.directory, "root-credentials.toml")
 
     def command(self, node):
@@ -146,7 +132,7 @@ class Chainfire(Cluster):
 
     def wait_until_ready(self, until):
         for node in self.nodes:
-            node.wait_ready(until)
+            node.expect_ready(until)
 
     def load_command(self, workload, options):
         return [
@@ -163,14 +149,11 @@ class Etcd(Cluster):
         super().__init__(parent, node_count)
 
     def command(self, node):
-        members = ",".join(f"{other.name}=http://{other.peer}" for other in self.nodes)
-        client, peer = f"http://{node.client}", f"http://{node.peer}"
-        return [
-            self.binary, "--name", node.name, "--data-dir", node.data,
-            "--listen-client-urls", client, "--advertise-client-urls", client,
-            "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-            "--initial-cluster", members, "--quota-backend-bytes", str(8 << 30),
-        ]
+        """A node that is not one of the cluster's is listed with them, as it must be to join."""
+        members = {other.name: f"http://{other.peer}" for other in [*self.nodes, node]}
+        flags = etcd.member_flags(node.name, node.data, node.client, node.peer)
+        flags |= {"initial_cluster": etcd.initial_cluster(members), "quota_backend_bytes": 8 << 30}
+        return [self.binary, *etcd.arguments(flags)]
 
     def wait_until_ready(self, until):
         """Each node answers a linearizable read."""

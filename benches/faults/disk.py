@@ -17,6 +17,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.harness.process import run
+
 SIZE_BYTES = 1 << 30
 WRITE_BYTES_MAX = 128 << 10
 POLL_S = 0.005
@@ -26,10 +28,6 @@ GETATTR, OPEN, READ, WRITE, RELEASE, FSYNC, INIT = 3, 14, 15, 16, 18, 20, 26
 UNANSWERED = {2, 36, 42}  # FORGET, INTERRUPT, BATCH_FORGET
 BIG_WRITES = 1 << 5
 HEADER_BYTES = WRITE_IN_BYTES = 40
-
-
-def run(*command: str | Path) -> str:
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
 class Disk:
@@ -70,7 +68,7 @@ class Disk:
             run("mount", "-o", "loop,noinit_itable", served, self.path)
             stack.callback(run, "umount", self.path)
             # Without it, every page is a request of its own.
-            run("losetup", "--direct-io=on", run("findmnt", "-no", "SOURCE", self.path))
+            run("losetup", "--direct-io=on", run("findmnt", "-no", "SOURCE", self.path).strip())
             yield self
 
 

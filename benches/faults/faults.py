@@ -1,5 +1,6 @@
 """The faults, and the measurement of one of them on one system."""
 
+import contextlib
 import itertools
 import math
 import threading
@@ -7,7 +8,9 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from members import Member, Store
+from benches.faults.members import Member, Store
+from tests.harness.checks import CheckError
+from tests.harness.history import History, pauses_s
 
 PUT_EVERY_S = 0.05
 VALUE_BYTES = 256
@@ -29,12 +32,12 @@ class Fault:
 
 def deafen(victim: Member, others: list[Member]) -> None:
     for other in others:
-        other.drop_packets_to(victim)
+        other.host.drop_packets_to(victim.host)
 
 
 def mute(victim: Member, others: list[Member]) -> None:
     for other in others:
-        victim.drop_packets_to(other)
+        victim.host.drop_packets_to(other.host)
 
 
 def cut_off(victim: Member, others: list[Member]) -> None:
@@ -53,7 +56,7 @@ OF_ONE_MEMBER: dict[str, tuple[Callable[[Member, list[Member]], None], int]] = {
     "cut-off": (cut_off, 0),
     "deaf": (deafen, 0),
     "mute": (mute, 0),
-    "thin-link": (lambda victim, _: victim.limit_link(400_000), 1),
+    "thin-link": (lambda victim, _: victim.host.limit_link(400_000), 1),
 }
 FAULTS = {
     f"{name}-{role}": Fault(inject, role == "leader", bulk_mib)
@@ -73,19 +76,21 @@ def measure(store: Store, fault: Fault) -> tuple[float, bool]:
             member.disk.delay_syncs(fault.sync_s)
         adapted = time.monotonic() + ADAPT_S
         while time.monotonic() < adapted:
-            store.put(store.leader(), "key", VALUE_BYTES)
+            leader = store.leader()
+            with contextlib.suppress(CheckError):
+                store.put(leader, "key", VALUE_BYTES)
     leader = store.leader()
     victim = leader if fault.on_leader else next(m for m in store.members if m is not leader)
     others = [member for member in store.members if member is not victim]
-    acknowledged: list[float] = []
+    writes: History[object] = History()
 
     def put(member: Member) -> None:
-        if store.put(member, "key", VALUE_BYTES):
-            acknowledged.append(time.monotonic())
+        writes.record(lambda: store.put(member, "key", VALUE_BYTES))
 
     def write_bulk() -> None:
         for number in range(fault.bulk_mib):
-            store.put(others[number % len(others)], "bulk", 1 << 20)
+            with contextlib.suppress(CheckError):
+                store.put(others[number % len(others)], "bulk", 1 << 20)
 
     fault.inject(victim, others)
     begun = time.monotonic()
@@ -93,10 +98,9 @@ def measure(store: Store, fault: Fault) -> tuple[float, bool]:
     threading.Thread(target=write_bulk, daemon=True).start()
     for member in itertools.cycle(others):
         # After a kill, the first put that succeeds ends the outage.
-        if time.monotonic() > until or (fault.sync_s and acknowledged):
+        if time.monotonic() > until or (fault.sync_s and writes.acknowledged):
             break
         threading.Thread(target=put, args=(member,), daemon=True).start()
         time.sleep(PUT_EVERY_S)
-    times = [begun, *sorted(acknowledged), time.monotonic()]
-    pauses = [later - earlier for earlier, later in itertools.pairwise(times)]
+    pauses = pauses_s([begun, *writes.times(), time.monotonic()])
     return max(pauses), max(pauses) > pauses[-1]

@@ -1,68 +1,48 @@
 """The clusters of benches/compare, with a network namespace and a disk for each member.
 
-The caller must have network and mount namespaces of its own. It routes between the members, and
-talks to both systems through etcd's JSON gateway.
+The caller must be in a sandbox. It talks to both systems through etcd's JSON gateway.
 """
 
-import base64
 import contextlib
-import http.client
-import json
 import os
 import signal
 import time
-import tomllib
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Self, cast
 
-import servers
-from disk import Disk, run
+from benches.compare import servers
+from benches.faults.disk import Disk
+from tests.harness.checks import CheckError
+from tests.harness.network import Host
+from tests.harness.node import access_key
+from tests.harness.waiting import TIMEOUT_S, wait_for
+from tests.harness.web import Gateway, Json, b64
 
 CALL_TIMEOUT_S = 10
-START_TIMEOUT_S = 30
-CALL_ERRORS = (OSError, http.client.HTTPException)
 
 
 class Member(servers.Node):
     def __init__(self, name: str, directory: str) -> None:
         super().__init__(name, directory)
-        self.subnet = f"10.213.{servers.NODE_NAMES.index(name)}"
-        self.host = f"{self.subnet}.2"
-        self.link = f"to-{name}"
+        self.host = Host(1 + servers.NODE_NAMES.index(name))
         self.client, self.peer, self.http, self.etcd = (
-            f"{self.host}:{port}" for port in (4601, 4602, 4603, 2379)
+            f"{self.host.address}:{port}" for port in (4601, 4602, 4603, 2379)
         )
         self.disk = Disk(Path(directory, name))
         self.data = str(self.disk.path / "data")
 
-    def start(self, command: Sequence[str]) -> None:
-        name, router = self.name, f"{self.subnet}.1"
-        run("sh", "-ec", f"""
-            ip netns add {name}
-            ip link add {self.link} up type veth peer name eth0 netns {name}
-            ip address add {router}/24 dev {self.link}
-            ip -n {name} address add {self.host}/24 dev eth0
-            ip -n {name} link set lo up
-            ip -n {name} link set eth0 up
-            ip -n {name} route add default via {router}""")  # fmt: skip
-        super().start(["nsenter", f"--net=/run/netns/{name}", *command])
-
-    def drop_packets_to(self, other: "Member") -> None:
-        run("ip", "rule", "add", "from", self.host, "to", other.host, "blackhole")
-
-    def limit_link(self, bytes_per_second: int) -> None:
-        shape = ["root", "tbf", "rate", f"{bytes_per_second}bps", "burst", "16k", "latency", "200ms"]
-        run("tc", "qdisc", "add", "dev", self.link, *shape)
-        run("tc", "-n", self.name, "qdisc", "add", "dev", "eth0", *shape)
+    def launch(self, command: Sequence[object]) -> Self:
+        return super().launch(self.host.command(*command))
 
 
 class Chainfire(servers.Chainfire):
-    node_type = Member
+    node_type: type[servers.Node] = Member
 
 
 class Etcd(servers.Etcd):
-    node_type = Member
+    node_type: type[servers.Node] = Member
 
 
 class Store:
@@ -71,20 +51,17 @@ class Store:
     def __init__(self, system: str, binary: str, directory: str) -> None:
         kind = Chainfire if system == "chainfire" else Etcd
         self.cluster = kind(directory, 3, {system: binary, "etcd_load": None})
-        self.members: list[Member] = self.cluster.nodes
-        self.headers: dict[str, str] = {}
+        self.members = cast(list[Member], self.cluster.nodes)
+        self.gateways: dict[Member, Gateway] = {}
 
     @contextlib.contextmanager
     def running(self) -> Iterator["Store"]:
-        # `ip netns` keeps its names in /run.
-        run("mount", "-t", "tmpfs", "none", "/run")
-        Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         with contextlib.ExitStack() as stack:
             for member in self.members:
                 stack.enter_context(member.disk.mounted())
             stack.callback(self.stop)
             for member in self.members:
-                member.start(self.cluster.command(member))
+                member.launch(self.cluster.command(member))
             self.wait_until_ready()
             yield self
 
@@ -95,46 +72,24 @@ class Store:
         self.cluster.stop(signal.SIGKILL)
 
     def wait_until_ready(self) -> None:
-        until = time.monotonic() + START_TIMEOUT_S
+        login = None
         if isinstance(self.cluster, Chainfire):
-            self.cluster.wait_until_ready(until)
-            key = tomllib.loads(Path(self.cluster.credentials).read_text())
-            login = {"name": key["access_key_id"], "password": key["secret_access_key"]}
-            token = self.call(self.members[0], "auth/authenticate", login)["token"]
-            self.headers = {"Authorization": token}
+            self.cluster.wait_until_ready(time.monotonic() + TIMEOUT_S)
+            login = access_key(self.cluster.credentials)
         for member in self.members:
-            while not self.put(member, "ready", 1):
-                member.check_alive()
-                if time.monotonic() > until:
-                    raise member.failure("is not ready in time")
-                time.sleep(0.05)
+            address = member.etcd if login else member.client
+            self.gateways[member] = wait_for("a login", partial(Gateway, address, login, CALL_TIMEOUT_S))
+            member.wait_ready(partial(self.put, member, "ready", 1))
 
     def leader(self) -> Member:
-        until = time.monotonic() + START_TIMEOUT_S
-        while time.monotonic() < until:
-            for member in self.members:
-                with contextlib.suppress(*CALL_ERRORS):
-                    status = self.call(member, "maintenance/status", {})
-                    if status.get("leader") == status["header"]["member_id"]:
-                        return member
-            time.sleep(0.05)
-        raise servers.CompareError("no leader before the fault")
-
-    def put(self, member: Member, key: str, size: int) -> bool:
-        """Puts random bytes. Returns whether the put was acknowledged."""
-        pair = {"key": key.encode(), "value": os.urandom(size)}
-        try:
-            self.call(member, "kv/put", {k: base64.b64encode(v).decode() for k, v in pair.items()})
-        except CALL_ERRORS:
+        def leads(member: Member) -> bool:
+            with contextlib.suppress(CheckError):
+                status = self.gateways[member]("maintenance/status")
+                return bool(status.get("leader") == status["header"]["member_id"])
             return False
-        return True
 
-    def call(self, member: Member, method: str, request: dict[str, str]) -> Any:
-        address = member.etcd if isinstance(self.cluster, Chainfire) else member.client
-        connection = http.client.HTTPConnection(address, timeout=CALL_TIMEOUT_S)
-        with contextlib.closing(connection):
-            connection.request("POST", f"/v3/{method}", json.dumps(request), self.headers)
-            response = connection.getresponse()
-            if response.status != http.client.OK:
-                raise http.client.HTTPException(response.read())
-            return json.load(response)
+        return wait_for("a leader before the fault", lambda: next(filter(leads, self.members), None))
+
+    def put(self, member: Member, key: str, size: int) -> Json:
+        """Puts random bytes."""
+        return self.gateways[member]("kv/put", key=b64(key.encode()), value=b64(os.urandom(size)))

@@ -4,9 +4,9 @@ import contextlib
 import itertools
 import statistics
 
-from control import OTHER_KEYS, Watches
-from measure import measure, run_load, say
-from servers import Chainfire
+from benches.compare.control import OTHER_KEYS, Watches
+from benches.compare.measure import measure, run_load, say
+from benches.compare.servers import Chainfire
 
 WORKLOADS = ("put", "get")
 # What holds where an axis does not say otherwise.

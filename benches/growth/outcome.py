@@ -2,7 +2,7 @@
 
 from axes import AXES, WORKLOADS
 from picture import draw, exponent, signed
-from report import conditions_line, table
+from benches.compare.report import conditions_line, table
 
 BINARY = ((1 << 20, "MiB"), (1 << 10, "KiB"), (1, "B"))
 DECIMAL = ((1_000_000, "M"), (1_000, "k"), (1, ""))

@@ -6,12 +6,12 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from cluster import Member
-from harness.checks import expect, wait_for
-from members import EtcdCluster, client_of
-from s3 import Proxy
-
-from client import ALL
+from tests.archive.s3 import Proxy
+from tests.harness.checks import expect
+from tests.harness.cluster import Member
+from tests.harness.waiting import wait_for
+from tests.takeover.client import ALL
+from tests.takeover.members import EtcdCluster, client_of
 
 KEY = "--cluster-key=cluster-key.toml"
 

@@ -11,8 +11,8 @@ import ssl
 import threading
 import time
 
-from harness.network import BRIDGE_ADDRESS
-from harness.process import Server, run
+from tests.harness.network import BRIDGE_ADDRESS
+from tests.harness.process import run, spawn
 
 PORT, KEY, SECRET = 8333, "archivekey", "archivesecret"
 
@@ -30,7 +30,7 @@ def start_server(directory):
     flags = ["-dir=s3", "-ip=127.0.0.1", "-s3.config=s3.json", f"-s3.port={PORT}", "-master.telemetry=false", "-webdav=false", "-admin.ui=false"]
     # SeaweedFS has sockets and logs at fixed paths in /tmp.
     own_tmp = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /tmp && cd /tmp && TMPDIR=/tmp exec "$@"', directory]
-    Server([*own_tmp, "weed", "mini", *flags], directory / "weed.log").wait_ready(lambda: request("PUT", "backups") is not None)
+    spawn([*own_tmp, "weed", "mini", *flags], directory / "weed.log").wait_ready(lambda: request("PUT", "backups") is not None)
     os.environ.update({name: "" for name in os.environ if name.startswith("AWS_")})
 
 

@@ -11,21 +11,18 @@ import time
 from pathlib import Path
 from unittest import mock
 
-import s3
-from archived import KEY, pairs_of, revision_of
-from cluster import certificate, refused
-from harness.checks import (
-    expect,
-    expect_equal,
-    expect_throughout,
-    in_parallel,
-    wait_for,
-)
-from harness.network import BRIDGE_ADDRESS
-from harness.process import Server, run
-from members import client_of, copy
-
-from client import Client, expect_same
+from tests.archive import s3
+from tests.archive.archived import KEY, pairs_of, revision_of
+from tests.harness import ROOT
+from tests.harness.certificates import certificate
+from tests.harness.checks import expect, expect_equal, refused
+from tests.harness.history import History
+from tests.harness.network import BRIDGE_ADDRESS
+from tests.harness.process import run, spawn
+from tests.harness.threads import in_parallel
+from tests.harness.waiting import expect_throughout, wait_for
+from tests.takeover.client import Client, expect_same
+from tests.takeover.members import client_of, copy
 
 
 def now():
@@ -123,17 +120,16 @@ def second_restore(cluster):
 def sudden_loss(cluster):
     """The leader is lost under writes, and soon all the others."""
     cluster.begin("abc")
-    leader, acknowledged = cluster.leader(), {}
+    leader, writes = cluster.leader(), History()
     client = client_of(next(it for it in cluster.members if it is not leader))
     for seconds, fault in ((12, leader.server.stop), (3, cluster.kill)):
         end = time.monotonic() + seconds
         while time.monotonic() < end:
-            revision = wait_for("a write", lambda: client.call("Put", key=b"k", value=os.urandom(1000)))["header"]["revision"]
-            acknowledged[revision] = time.monotonic()
+            wait_for("a write", lambda: writes.record(lambda: client.call("Put", key=b"k", value=os.urandom(1000))["header"]["revision"]))
         fault()
     with cluster.restored() as restored:
         reached = revision_of(restored)
-    lost = max((end - moment for revision, moment in acknowledged.items() if revision > reached), default=0)
+    lost = max((end - it.ended for it in writes.acknowledged if it.result > reached), default=0)
     expect(lost <= 10, f"{lost:.1f} s of writes are lost")
     return f"{lost:.1f} s lost"
 
@@ -307,12 +303,12 @@ def long_listing(cluster):
 
 def standby(cluster):
     """The commands of the manual's section."""
-    page = (Path(__file__).resolve().parents[2] / "docs/operations/archive.md").read_text()
+    page = (ROOT / "docs/operations/archive.md").read_text()
     serve, *recover = (line.split()[1:] for line in page.partition("## A remote standby")[2].splitlines() if line.startswith("chainfire "))
     client, (voter, *_) = cluster.begin("abc"), cluster.members
     addresses = [f"--listen-{name}={BRIDGE_ADDRESS}:{port}" for name, port in (("client", 4601), ("peer", 4602))]
-    learner = Server([cluster.chainfire, *serve[:-1], f"{voter.address}:2380", *addresses], Path("standby.log").absolute())
-    learner.wait_ready(lambda: "ready node=" in learner.log.read_text())
+    learner = spawn([cluster.chainfire, *serve[:-1], f"{voter.address}:2380", *addresses], Path("standby.log").absolute())
+    learner.wait_logged("ready node=")
     write_randomly(client, 1)
     expected = pairs_of(client)
     run(cluster.chainfire, f"--endpoints={BRIDGE_ADDRESS}:4601", f"--credentials={voter.data}/root-credentials.toml", "get", "k", "--prefix")

@@ -4,10 +4,11 @@ import json
 import socket
 from pathlib import Path
 
-from cluster import refused
-from harness.checks import TIMEOUT_S, expect, expect_equal, wait_for
-from harness.network import http_get
-from harness.process import run
+from tests.harness.checks import expect, expect_equal, refused
+from tests.harness.etcd import peer_flags
+from tests.harness.process import run
+from tests.harness.waiting import TIMEOUT_S, wait_for
+from tests.harness.web import http_get
 
 
 def listeners(cluster):
@@ -50,7 +51,7 @@ def unix_peers(cluster):
     def add(name):
         (member,) = cluster.add(name)
         member.peer_url = f"unix://{name}.socket:1"
-        member.flags |= dict.fromkeys(("listen_peer_urls", "initial_advertise_peer_urls"), member.peer_url)
+        member.flags |= peer_flags(member.peer_url)
         return member
 
     a, b = add("a"), add("b")

@@ -4,9 +4,10 @@ import shutil
 import signal
 from pathlib import Path
 
-from cluster import certificate
-from harness.checks import expect, expect_equal, expect_throughout, wait_for
-from harness.process import run
+from tests.harness.certificates import certificate
+from tests.harness.checks import expect, expect_equal
+from tests.harness.process import run
+from tests.harness.waiting import expect_throughout, wait_for
 
 
 def changed_flags(cluster):

@@ -5,7 +5,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from harness.checks import TIMEOUT_S, expect, expect_equal
+from tests.harness.checks import expect, expect_equal
+from tests.harness.waiting import TIMEOUT_S
 
 
 def restore_flags(cluster):

@@ -5,10 +5,11 @@ import socket
 import ssl
 from pathlib import Path
 
-from cluster import certificate, identity, refused
-from harness.checks import TIMEOUT_S, expect, expect_equal, wait_for
-from harness.network import http_get
-from harness.process import run
+from tests.harness.certificates import certificate, identity
+from tests.harness.checks import expect, expect_equal, refused
+from tests.harness.process import run
+from tests.harness.waiting import TIMEOUT_S, wait_for
+from tests.harness.web import http_get
 
 
 def tls(name=None, version=ssl.TLSVersion.TLSv1_3):

@@ -15,10 +15,10 @@ import traceback
 from http.client import HTTPException
 from urllib.request import urlopen
 
-from harness.checks import CheckError, expect
-from harness.container import SCRIPTS, Container, Image
-from harness.network import Host
-from harness.process import run
+from tests.harness.checks import CheckError, expect
+from tests.harness.container import SCRIPTS, Container, Image
+from tests.harness.network import Host
+from tests.harness.process import run
 
 NODES, ZONES = 6, 3
 SYNC_INTERVAL_S = 0.5
@@ -35,6 +35,7 @@ class Pod:
         (self.definition,) = self.spec["containers"]
         self.host = Host(next(kubelet.host_numbers))
         self.reported = self.deadline = None
+        self.has_started = False
         user = "{runAsUser}:{runAsGroup}".format(**self.spec["securityContext"])
         self.container = kubelet.container(self.host, self.metadata["name"], user)
         volumes = {volume["name"]: volume for volume in self.spec["volumes"]}
@@ -66,6 +67,7 @@ class Pod:
         return directory
 
     def start(self):
+        self.has_started = True
         references = {"$$": "$"}
         for variable in self.definition.get("env", ()):
             field = variable["valueFrom"]["fieldRef"]["fieldPath"].removeprefix("metadata.")
@@ -89,7 +91,7 @@ class Pod:
             os.kill(int(run("pgrep", "--parent", self.container.server.process.pid)), number)
 
     def is_running(self):
-        return self.container.server and self.container.server.is_running()
+        return self.container.server.is_running()
 
     def is_ready(self):
         ports = {port["name"]: port["containerPort"] for port in self.definition.get("ports", ())}
@@ -106,7 +108,7 @@ class Pod:
         """Apply the restart policy. Return the pod's status."""
         phase, server = "Running", self.container.server
         if not self.is_running():
-            if server and self.spec["restartPolicy"] == "Never":
+            if self.has_started and self.spec["restartPolicy"] == "Never":
                 phase = "Failed" if server.process.returncode else "Succeeded"
             else:
                 self.start()

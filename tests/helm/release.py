@@ -3,18 +3,21 @@
 import contextlib
 import json
 import secrets
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import yaml
-from cluster import certificate
-from harness.checks import expect, expect_equal, wait_for
-from harness.network import Host
-from harness.process import run
-from kubelet import PROGRAM
 
-DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
+from tests.harness import ROOT
+from tests.harness.certificates import certificate
+from tests.harness.checks import expect, expect_equal
+from tests.harness.history import History
+from tests.harness.network import Host
+from tests.harness.process import run
+from tests.harness.threads import repeating
+from tests.harness.waiting import wait_for
+from tests.helm.kubelet import PROGRAM
+
+DEPLOY = ROOT / "deploy"
 WRITE_INTERVAL_S = 0.5
 
 
@@ -92,20 +95,11 @@ class Release:
     @contextlib.contextmanager
     def under_load(self):
         """Every write during the block must succeed."""
-        done, before = threading.Event(), len(self.data)
-
-        def write_until_done():
-            while not done.wait(WRITE_INTERVAL_S):
-                self.write(ordinals=range(3))
-
-        with ThreadPoolExecutor() as pool:
-            writer = pool.submit(write_until_done)
-            try:
-                yield
-            finally:
-                done.set()
-            writer.result()
-        expect(len(self.data) > before, "nothing was written")
+        writes = History()
+        with repeating(lambda: writes.record(lambda: self.write(ordinals=range(3))), interval_s=WRITE_INTERVAL_S):
+            yield
+        expect(not writes.failures, f"writes failed: {writes.failures}")
+        expect(writes.acknowledged, "nothing was written")
 
     def expect_members(self, count):
         """Exactly these pods are voters, and each has exactly the expected data."""

@@ -4,13 +4,16 @@ import contextlib
 import itertools
 import os
 import queue
-import threading
-import time
+from functools import partial
 from pathlib import Path
 
 import grpc
-import wire
-from harness.checks import CheckError, expect, expect_equal, wait_for
+
+from tests.etcd.lib import wire
+from tests.harness.checks import CheckError, expect, expect_equal
+from tests.harness.history import History, pauses_s, wait_progress
+from tests.harness.threads import repeating
+from tests.harness.waiting import wait_for
 
 METHODS = {name: (f"/{service}/{name}", *it.split()) for service, calls in wire.RPC.items() for name, it in calls.items()}
 ALL = {"key": b"\0", "range_end": b"\0"}
@@ -114,61 +117,57 @@ class Workload:
     """
 
     def __init__(self, clients):
-        self.clients, self.operations, self.is_writing, self.is_watching = clients, [], True, True
-        self.key, self.watched = b"register/" + os.urandom(4).hex().encode(), [[] for _ in clients]
+        self.clients, self.key = clients, b"register/" + os.urandom(4).hex().encode()
+        # The result of an operation is its revision and its value.
+        self.writes, self.reads = ({it: History() for it in clients} for _ in range(2))
+        self.watched = [[] for _ in clients]
         self.first = wait_for("a write", lambda: clients[0].call("Put", key=self.key, value=b"first"))["header"]["revision"]
-        self.writers = [threading.Thread(target=self.write, args=[it], daemon=True) for it in clients]
-        self.watchers = [threading.Thread(target=self.follow, args=it, daemon=True) for it in zip(clients, self.watched, strict=True)]
 
-    def __enter__(self):
-        for thread in self.writers + self.watchers:
-            thread.start()
-        self.wait_progress(*self.clients)
-        return self
+    @classmethod
+    @contextlib.contextmanager
+    def running(cls, clients):
+        self = cls(clients)
+        with repeating(*(partial(self.follow, *it) for it in zip(clients, self.watched, strict=True)), interval_s=0.05):
+            with repeating(*(partial(self.write_and_read, it) for it in clients), interval_s=0.02):
+                self.wait_progress(*clients)
+                yield self
+                self.wait_progress(*clients)
+            self.verify()
 
-    def __exit__(self, failure, *_):
-        try:
-            if not failure:
-                self.wait_progress(*self.clients)
-                self.is_writing = False
-                self.verify()
-        finally:
-            self.is_writing = self.is_watching = False
+    def write_and_read(self, client):
+        def write():
+            value = os.urandom(16)
+            return client.call("Put", key=self.key, value=value)["header"]["revision"], value
 
-    def write(self, client):
-        while self.is_writing:
-            began, value = time.monotonic(), os.urandom(16)
-            if response := client.attempt("Put", key=self.key, value=value):
-                self.operations.append((began, time.monotonic(), (response["header"]["revision"], 0), value, client))
-                began = time.monotonic()
-                for pair in client.attempt("Range", key=self.key).get("kvs", []):
-                    self.operations.append((began, time.monotonic(), (pair["mod_revision"], 1), pair["value"], client))
-            time.sleep(0.02)
+        def read():
+            (pair,) = client.call("Range", key=self.key)["kvs"]
+            return pair["mod_revision"], pair["value"]
+
+        if self.writes[client].record(write):
+            self.reads[client].record(read)
 
     def follow(self, client, seen):
-        while self.is_watching:
-            with contextlib.suppress(grpc.RpcError):
-                for response in client.watch(key=self.key, start_revision=seen[-1]["mod_revision"] + 1 if seen else self.first):
-                    seen += [event["kv"] for event in response.get("events", [])]
-            time.sleep(0.05)
+        with contextlib.suppress(grpc.RpcError):
+            for response in client.watch(key=self.key, start_revision=seen[-1]["mod_revision"] + 1 if seen else self.first):
+                seen += [event["kv"] for event in response.get("events", [])]
 
     def wait_progress(self, *clients):
-        count = len(self.operations)
-        wait_for("writes", lambda: all(sum(it[4] is client for it in self.operations[count:]) >= 6 for client in clients))
+        wait_progress([kind[it] for it in clients for kind in (self.writes, self.reads)], 3)
 
     def pause_s(self, since=0):
-        ends = sorted(ended for _, ended, (_, is_read), *_ in self.operations if not is_read)
-        return max(later - earlier for earlier, later in itertools.pairwise(ends) if later > since)
+        return max(pauses_s((moment for it in self.writes.values() for moment in it.times()), since))
 
     def verify(self):
-        for writer in self.writers:
-            writer.join()
         last = wait_for("a read", lambda: self.clients[0].call("Range", key=self.key))["kvs"][0]
         for seen in self.watched:
             wait_for("a watch to catch up", lambda seen=seen: last in seen)
             expect_equal([it["version"] for it in seen], list(range(1, len(seen) + 1)), "the versions that a watch saw")
         values, latest_begin = {it["mod_revision"]: it["value"] for it in self.watched[0]}, 0
-        for began, ended, (revision, _), value, _ in sorted(self.operations, key=lambda it: (it[2], it[0])):
+        operations = [
+            (it.result[0], is_read, it.began, it.ended, it.result[1])
+            for is_read, kind in enumerate((self.writes, self.reads)) for history in kind.values() for it in history.acknowledged
+        ]  # fmt: skip
+        for revision, _, began, ended, value in sorted(operations):
             expect_equal(values.get(revision), value, f"the value at revision {revision}")
             expect(ended >= latest_begin, f"an operation at revision {revision} ended before an earlier one began")
             latest_begin = max(latest_begin, began)

@@ -7,12 +7,12 @@ import signal
 import socket
 import struct
 
-import wire
-from harness.checks import expect, expect_equal, expect_throughout
-from harness.process import run
-from members import WAITING, client_of, copy, digests
-
-from client import expect_same
+from tests.etcd.lib import wire
+from tests.harness.checks import expect, expect_equal
+from tests.harness.process import run
+from tests.harness.waiting import expect_throughout
+from tests.takeover.client import expect_same
+from tests.takeover.members import WAITING, client_of, copy, digests
 
 wire.M |= {"Record": ["type:1:u", "crc:2:u", "data:3:b"], "Entry": ["term:2:u", "index:3:u", "data:4:b"], "Future": ["ID:1:u", "new:77:b"]}
 

@@ -5,12 +5,11 @@ import signal
 import time
 from pathlib import Path
 
-from cluster import refused
-from harness.checks import expect, expect_equal, expect_throughout, wait_for
-from harness.process import run
-from members import WAITING, client_of, digests
-
-from client import ALL, Client, Workload, expect_same
+from tests.harness.checks import expect, expect_equal, refused
+from tests.harness.process import run
+from tests.harness.waiting import expect_throughout, wait_for
+from tests.takeover.client import ALL, Client, Workload, expect_same
+from tests.takeover.members import WAITING, client_of, digests
 
 
 def host_by_host(cluster, leaders_turn, keys=1000):
@@ -25,7 +24,7 @@ def host_by_host(cluster, leaders_turn, keys=1000):
     listed, report = leader.listed(), cluster.dry_run(first)
     expect(report.returncode == 0 and "members     3" in report.stdout, report.stdout + report.stderr)
     clients = [client_of(it, timeout_s=1) for it in order]
-    with Workload(clients) as workload:
+    with Workload.running(clients) as workload:
         cluster.replace(first).wait_logged(WAITING)
         workload.wait_progress(*clients)
         for path in ("/livez", "/readyz", "/health?serializable=false"):
@@ -182,7 +181,7 @@ def read_only(cluster):
     cluster.replace_all()
     command = [cluster.chainfire, "--endpoints", f"{a.address}:2380", "--credentials", a.data / "root-credentials.toml"]
     client = client_of(b)
-    with Workload([client_of(it, timeout_s=2) for it in cluster.members]):
+    with Workload.running([client_of(it, timeout_s=2) for it in cluster.members]):
         refused(run, *command, "snapshot", "save", "missing/file", "--read-only", saying="accepts writes again")
         client.call("Put", key=b"leased", lease=client.call("LeaseGrant", TTL=4)["ID"])
         saved = run(*command, "snapshot", "save", "for-etcd.db", "--format=etcd", "--no-auth", "--read-only")

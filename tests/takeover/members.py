@@ -6,10 +6,11 @@ import signal
 import subprocess
 from pathlib import Path
 
-from cluster import Cluster, certificate
-from harness.checks import wait_for
-
-from client import Client
+from tests.harness import etcd
+from tests.harness.certificates import certificate
+from tests.harness.cluster import Cluster
+from tests.harness.waiting import wait_for
+from tests.takeover.client import Client
 
 WAITING = "waiting for a majority"
 
@@ -44,8 +45,7 @@ class EtcdCluster(Cluster):
         return self.members
 
     def replace(self, member, stop=signal.SIGTERM, program=None, **changes):
-        if member.server:
-            member.server.stop(stop)
+        member.server.stop(stop)
         member.program = program or self.ours
         return member.start(**changes)
 
@@ -64,6 +64,6 @@ class EtcdCluster(Cluster):
         return wait_for("a leader", lambda: next(filter(leads, self.members), None))
 
     def dry_run(self, member, **changes):
-        flags = [f"--{name.replace('_', '-')}={value}" for name, value in (member.flags | changes).items()]
+        flags = etcd.arguments(member.flags | changes)
         flags += ["--trust-network"] if member.trusts_network else []
         return subprocess.run(member.host.command(self.ours, "--check", *flags), capture_output=True, text=True, check=False)

@@ -8,11 +8,11 @@ import shutil
 import signal
 from pathlib import Path
 
-import generator
-from harness.checks import expect, wait_for
-from members import client_of, copy
-
-from client import expect_same
+from tests.etcd.differential.scenarios import generator
+from tests.harness.checks import expect
+from tests.harness.waiting import wait_for
+from tests.takeover.client import expect_same
+from tests.takeover.members import client_of, copy
 
 # etcd forgets a lease with a negative ID when it restarts.
 generator.LEASES[:] = [1, 2, 3]
@@ -137,11 +137,11 @@ def crash(cluster, seed):
 
 
 def crashes(cluster):
-    """SEEDS=FIRST-LAST selects the seeds."""
+    """SEEDS=FIRST-LAST,... selects the seeds."""
     cluster.add("abc")
-    first, last = map(int, os.environ.get("SEEDS", "3-4").split("-"))
+    spans = (map(int, span.split("-")) for span in os.environ.get("SEEDS", "3-4").split(","))
     replayed = 0
-    for seed in range(first, last + 1):
+    for seed in (it for first, last in spans for it in range(first, last + 1)):
         print(f"       seed {seed}")
         replayed += crash(cluster, seed)
     expect(replayed, "no database lagged behind its WAL")

@@ -1,31 +1,29 @@
 """Patroni (etcd3 over the JSON gateway) with two PostgreSQL instances on loopback: bootstrap, replica, failover when the
 primary and its Patroni are killed, the old primary's return, a planned switchover. Argument 1: the folder that pip
-installed Patroni into (readable by the user postgres). Run as root: everything it starts runs as postgres.
+installed Patroni into. Run as root: everything it starts runs as postgres.
 
 $KIT_HOSTS: all members of the store, in place of the endpoint. $KIT_DIES_WITH_PRIMARY: the process id of a member that
 is killed together with the first primary."""
-import base64, http.client, json, os, pwd, re, shutil, signal, socket, subprocess, sys, tempfile, time
-sys.path.insert(0, os.path.join(os.path.dirname(__file__), "..", "lib"))
-from canon import Canon, args
+import base64, http.client, json, os, pwd, re, shutil, signal, subprocess, sys, tempfile, time
+from tests.etcd.lib.canon import Canon, args
+from tests.harness.checks import CheckError
+from tests.harness.ports import Port
+from tests.harness.waiting import wait_for
 
 C = Canon()
 HOST, PORT, USER, PW = args()
-LIB = os.path.abspath(sys.argv[1])
 PGBIN = sorted(os.path.join("/usr/lib/postgresql", v, "bin") for v in os.listdir("/usr/lib/postgresql"))[-1]
 DIR = tempfile.mkdtemp(prefix="kit-patroni-")
+LIB = shutil.copytree(sys.argv[1], f"{DIR}/lib")  # postgres cannot read a cache in a home directory.
 OWNER = pwd.getpwnam("postgres")
 NS, SCOPE = "/kit/patroni/", "kit"
 TTL = 20
 
 
-def free_port():
-    s = socket.socket(); s.bind(("127.0.0.1", 0)); p = s.getsockname()[1]; s.close()
-    return p
-
-
 class Node:
     def __init__(s, name):
-        s.name, s.pg, s.rest, s.p = name, free_port(), free_port(), None
+        s.ports = Port(), Port()
+        s.name, s.pg, s.rest, s.p = name, s.ports[0].number, s.ports[1].number, None
         s.cfg = f"{DIR}/{name}.yml"
         auth = f"\n  username: {json.dumps(USER)}\n  password: {json.dumps(PW)}" if USER else ""
         open(s.cfg, "w").write(f"""
@@ -101,13 +99,13 @@ def keys():
     return {base64.b64decode(k["key"]).decode()[len(NS) + len(SCOPE) + 1:]: k for k in gw("/v3/kv/range", ALL).get("kvs", [])}
 
 
-def wait(label, f, limit):
+def wait(label, f):
     t = time.time()
-    while time.time() - t < limit:
-        if f():
-            C.line(f"{label}: yes"); return time.time() - t
-        time.sleep(0.25)
-    C.line(f"{label}: NO within {limit} s")
+    try:
+        wait_for(label, f, interval_s=0.5)
+        C.line(f"{label}: yes"); return time.time() - t
+    except CheckError as error:
+        C.line(f"{label}: NO: {error}")
     for n in nodes:
         print(f"-- {n.name} {n.role()}", open(f"{DIR}/{n.name}.log").read()[-1500:], file=sys.stderr)
     raise SystemExit(1)
@@ -118,31 +116,31 @@ one, two = nodes = Node("one"), Node("two")
 try:
     C.line("## patroni and postgresql")
     gw("/v3/kv/deleterange", ALL)
-    one.start(); wait("one bootstraps and is primary", lambda: one.role() == "primary", 60)
-    two.start(); wait("two is a streaming replica", lambda: one.streams_to(two), 60)
-    wait("two's member key", lambda: "members/two" in keys(), 20)
+    one.start(); wait("one bootstraps and is primary", lambda: one.role() == "primary")
+    two.start(); wait("two is a streaming replica", lambda: one.streams_to(two))
+    wait("two's member key", lambda: "members/two" in keys())
     k = keys()
     C.line(f"keys {sorted(k)}; leader is {base64.b64decode(k['leader']['value']).decode()}; leased {sorted(n for n, x in k.items() if int(x.get('lease', 0)))}")
     one.sql("create table t(x int)"); one.sql("insert into t values (1)")
-    wait("the row is on two", lambda: two.sql("select x from t") == "1", 10)
-    wait("two says that it is running", lambda: two.role() == "replica running", 20); time.sleep(3)
+    wait("the row is on two", lambda: two.sql("select x from t") == "1")
+    wait("two says that it is running", lambda: two.role() == "replica running"); time.sleep(3)
     c = http.client.HTTPConnection("127.0.0.1", one.rest, timeout=20)
     c.request("PATCH", "/config", json.dumps({"postgresql": {"parameters": {"work_mem": "5MB"}}})); c.getresponse().read()
-    wait("a change of configuration reaches both", lambda: one.sql("show work_mem") == "5MB" and two.sql("show work_mem") == "5MB", 20)
+    wait("a change of configuration reaches both", lambda: one.sql("show work_mem") == "5MB" and two.sql("show work_mem") == "5MB")
     failures = r"Traceback|watchprefix failed|KVCache.run"
     if member := os.environ.get("KIT_DIES_WITH_PRIMARY"):
         os.kill(int(member), signal.SIGKILL)
         failures = "Traceback"  # A watch on that member fails.
     one.kill()
-    took = wait("two takes over after one was killed", lambda: two.role() == "primary", TTL + 25)
+    took = wait("two takes over after one was killed", lambda: two.role() == "primary")
     C.line(f"no sooner than the lease allows and within ttl + 15 s: {took < TTL + 15}")
     C.line(f"leader is {base64.b64decode(keys()['leader']['value']).decode()}, row kept {two.sql('select x from t')}, writes {two.sql('insert into t values (2) returning x')}")
-    one.start(); wait("one comes back as a streaming replica", lambda: two.streams_to(one), 60)
-    wait("with both rows", lambda: one.sql("select count(*) from t") == "2", 15)
+    one.start(); wait("one comes back as a streaming replica", lambda: two.streams_to(one))
+    wait("with both rows", lambda: one.sql("select count(*) from t") == "2")
     c = http.client.HTTPConnection("127.0.0.1", two.rest, timeout=60)
     c.request("POST", "/switchover", json.dumps({"leader": "two", "candidate": "one"})); r = c.getresponse(); C.line(f"switchover: {r.status} {r.read().decode()}")
-    wait("one is primary again", lambda: one.role() == "primary", 30)
-    wait("two follows", lambda: one.streams_to(two), 40)
+    wait("one is primary again", lambda: one.role() == "primary")
+    wait("two follows", lambda: one.streams_to(two))
     for n in (two, one):
         n.p.terminate()
     for n in (two, one):

@@ -6,8 +6,9 @@ import hashlib
 import queue
 
 import grpc
-import wire
-from servers import WAIT_SECONDS_MAX, interrupted
+
+from tests.etcd.lib import wire
+from tests.harness.waiting import TIMEOUT_S, interrupted
 
 METHODS = {
     method: (f"/{service}/{method}", *messages.split())
@@ -74,7 +75,7 @@ class Stream:
         self.requests.put(None)
         return self
 
-    def receive(self, seconds=WAIT_SECONDS_MAX):
+    def receive(self, seconds=TIMEOUT_S):
         """Raises `queue.Empty` when nothing arrives in time."""
         return self.responses.get(timeout=seconds)
 
@@ -89,11 +90,11 @@ class Client:
     def __init__(self, server, transcript, threads):
         self.server, self.transcript, self.background = server, transcript, threads.submit
         self.resources = contextlib.ExitStack()
-        self.channel = self._connect(server.port)
+        self.channel = self._connect(server.etcd)
         self.metadata, self.compression, self.user = (), None, ""
 
-    def _connect(self, port):
-        return self.resources.enter_context(grpc.insecure_channel(f"127.0.0.1:{port}", OPTIONS))
+    def _connect(self, address):
+        return self.resources.enter_context(grpc.insecure_channel(address, OPTIONS))
 
     def _with(self, **attributes):
         other = copy.copy(self)
@@ -101,7 +102,7 @@ class Client:
         return other
 
     def through(self, port):
-        return self._with(channel=self._connect(port))
+        return self._with(channel=self._connect(f"127.0.0.1:{port}"))
 
     def with_token(self, user, token):
         return self._with(user=f"{user}: ", metadata=(("token", token),))
@@ -113,7 +114,7 @@ class Client:
         self.transcript.append((self.user + label, digested(request), digested(response)))
         return response
 
-    def ask(self, method, seconds=WAIT_SECONDS_MAX, **request):
+    def ask(self, method, seconds=TIMEOUT_S, **request):
         """Returns the response or `{"error": ...}`, and records nothing."""
         if interrupted.is_set():
             raise InterruptedError

@@ -4,7 +4,7 @@ import contextlib
 import math
 import socket
 
-from servers import WAIT_SECONDS_MAX
+from tests.harness.waiting import TIMEOUT_S
 
 
 class Proxy:
@@ -13,7 +13,7 @@ class Proxy:
     def __init__(self, client, request_bytes=math.inf, response_bytes=math.inf):
         self.sockets = []
         listener = socket.create_server(("127.0.0.1", 0))
-        listener.settimeout(WAIT_SECONDS_MAX)
+        listener.settimeout(TIMEOUT_S)
         self.client = client.through(listener.getsockname()[1])
         client.resources.callback(self.cut)
         client.background(self._serve, listener, request_bytes, response_bytes)
@@ -21,7 +21,7 @@ class Proxy:
     def _serve(self, listener, request_bytes, response_bytes):
         with listener:
             near, _ = listener.accept()
-        with near, socket.create_connection(("127.0.0.1", self.client.server.port)) as far:
+        with near, socket.create_connection(self.client.server.etcd.split(":")) as far:
             self.sockets = [near, far]
             requests = self.client.background(self._copy, near, far, request_bytes)
             self._copy(far, near, response_bytes)

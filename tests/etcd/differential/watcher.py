@@ -8,7 +8,7 @@ import contextlib
 import queue
 from collections import defaultdict
 
-from servers import wait_until
+from tests.harness.waiting import wait_for
 
 PROGRESS_ID = -1
 # A server ignores a progress request while a watch is behind, so it is repeated.
@@ -71,7 +71,7 @@ class Watcher:
                         return response
             return None
 
-        self.client.note(f"Watch progress {case}".strip(), wait_until("the watches have caught up", progress))
+        self.client.note(f"Watch progress {case}".strip(), wait_for("the watches to catch up", progress))
         self.record(case)
 
     def receive_after(self, revision):

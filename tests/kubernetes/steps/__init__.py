@@ -1,6 +1,15 @@
 """The steps, in order. Each raises on failure, or returns what it measured."""
 
-from steps import api, faults, load, membership, monitoring, moving, startup, tutorial
+from tests.kubernetes.steps import (
+    api,
+    faults,
+    load,
+    membership,
+    monitoring,
+    moving,
+    startup,
+    tutorial,
+)
 
 STEPS = {
     step.__name__: step

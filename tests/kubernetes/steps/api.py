@@ -2,15 +2,17 @@
 
 import itertools
 
-from harness import workload
-from harness.apiserver import (
+from tests.harness.checks import expect, expect_equal
+from tests.harness.threads import in_parallel
+from tests.harness.waiting import TIMEOUT_S, wait_for
+from tests.kubernetes.control_plane import workload
+from tests.kubernetes.control_plane.apiserver import (
     COMPACTION_INTERVAL_S,
     EVENT_TTL_S,
     ApiServer,
     resource_versions,
 )
-from harness.checks import TIMEOUT_S, expect, expect_equal, in_parallel, wait_for
-from harness.scenario import Scenario
+from tests.kubernetes.control_plane.scenario import Scenario
 
 KIB = 1024
 EVENTS = "/api/v1/namespaces/paging/events"

@@ -6,10 +6,12 @@ import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor, wait
 
-from harness import workload
-from harness.checks import TIMEOUT_S, expect_equal, in_parallel, wait_for
-from harness.process import run
-from harness.scenario import Scenario
+from tests.harness.checks import expect_equal
+from tests.harness.process import run
+from tests.harness.threads import in_parallel
+from tests.harness.waiting import TIMEOUT_S, wait_for
+from tests.kubernetes.control_plane import workload
+from tests.kubernetes.control_plane.scenario import Scenario
 
 STALL_S = 8
 
@@ -26,22 +28,22 @@ def watches_resume(scenario: Scenario):
 def kill(scenario: Scenario) -> str:
     """A crash of the leader loses no write and no watch."""
     store = scenario.store
-    with watches_resume(scenario), workload.under_load(scenario.api, "kill") as writers:
+    with watches_resume(scenario), workload.under_load(scenario.api, "kill") as writes:
         leader = store.leader()
         leader.server.stop(signal.SIGKILL)
         if store.others(leader):
-            writers.wait_progress()
+            writes.wait_progress()
         store.start_stopped()
-    return writers.summary()
+    return writes.summary()
 
 
 def rolling(scenario: Scenario) -> str:
     """A restart of each member in turn loses no write and no watch."""
-    with watches_resume(scenario), workload.under_load(scenario.api, "rolling") as writers:
+    with watches_resume(scenario), workload.under_load(scenario.api, "rolling") as writes:
         for member in scenario.store.members:
             member.restart(signal.SIGTERM)
-            writers.wait_progress()
-    return writers.summary()
+            writes.wait_progress()
+    return writes.summary()
 
 
 def apiserver(scenario: Scenario) -> str:

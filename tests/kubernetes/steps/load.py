@@ -7,18 +7,14 @@ import resource
 import signal
 import socket
 
-from harness import workload
-from harness.checks import (
-    expect,
-    expect_equal,
-    expect_throughout,
-    in_parallel,
-    wait_for,
-)
-from harness.idle_connections import IdleConnections
-from harness.metrics import sum_samples
-from harness.scenario import Scenario
-from harness.store import CLIENT_PORT
+from tests.harness.checks import expect, expect_equal
+from tests.harness.metrics import sum_samples
+from tests.harness.threads import in_parallel
+from tests.harness.waiting import expect_throughout, wait_for
+from tests.kubernetes.control_plane import workload
+from tests.kubernetes.control_plane.idle_connections import IdleConnections
+from tests.kubernetes.control_plane.scenario import Scenario
+from tests.kubernetes.control_plane.store import CLIENT_PORT
 
 KIB, MIB = 1 << 10, 1 << 20
 POD_NAMESPACES = 10

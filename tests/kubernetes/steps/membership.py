@@ -1,15 +1,10 @@
 """Members that join, and a member that loses its peers."""
 
-from harness import workload
-from harness.checks import (
-    CheckError,
-    NotApplicableError,
-    expect,
-    expect_equal,
-    wait_for,
-)
-from harness.scenario import Scenario
-from harness.store import Member, Store
+from tests.harness.checks import CheckError, NotApplicableError, expect, expect_equal
+from tests.harness.waiting import wait_for
+from tests.kubernetes.control_plane import workload
+from tests.kubernetes.control_plane.scenario import Scenario
+from tests.kubernetes.control_plane.store import Member, Store
 
 
 def read(store: Store, member: Member, key: str, *flags: str) -> str | None:
@@ -26,7 +21,7 @@ def grow(scenario: Scenario) -> str:
     store = scenario.store
     if len(store.members) > 1:
         raise NotApplicableError("requires --members 1")
-    with workload.under_load(scenario.api, "grow") as writers:
+    with workload.under_load(scenario.api, "grow") as writes:
         store.join()
         store.join()
     listed = store.query("member", "list")["members"]
@@ -37,9 +32,9 @@ def grow(scenario: Scenario) -> str:
     )
     for member in store.members:
         pairs = store.query("get", "--prefix", "/registry/configmaps/grow/", member=member)
-        expect(pairs["count"] >= len(writers.acknowledged), f"{member.name} lacks writes")
+        expect(pairs["count"] >= len(writes.acknowledged), f"{member.name} lacks writes")
     scenario.start_api()
-    return f"3 voters; {writers.summary()}"
+    return f"3 voters; {writes.summary()}"
 
 
 def partition(scenario: Scenario) -> str:
@@ -47,7 +42,7 @@ def partition(scenario: Scenario) -> str:
     scenario.need_three_members()
     store, key = scenario.store, "/test/partition"
     store.etcdctl("put", key, "old")
-    with workload.under_load(scenario.api, "partition") as writers:
+    with workload.under_load(scenario.api, "partition") as writes:
         isolated = store.leader()
         majority = store.others(isolated)
         with isolated.host.cut_off_from([member.host for member in majority]):
@@ -55,7 +50,7 @@ def partition(scenario: Scenario) -> str:
             expect_equal(read(store, isolated, key), None, "linearizable read without peers")
             wait_for("the readiness probe to fail", lambda: not isolated.is_ready())
             expect_equal(isolated.probe("/livez")[0], 200, "liveness probe without peers")
-            writers.wait_progress(5)
+            writes.wait_progress(5)
         isolated.wait_ready()
         wait_for("it to catch up", lambda: read(store, isolated, key, "--consistency=s") == "new")
-    return writers.summary()
+    return writes.summary()

@@ -3,11 +3,12 @@
 import contextlib
 import re
 
-from harness.checks import CheckError, expect, wait_for
-from harness.metrics import Prometheus
-from harness.process import Server
-from harness.scenario import Scenario
-from harness.store import CLIENT_PORT, Member
+from tests.harness.checks import CheckError, expect
+from tests.harness.metrics import Prometheus
+from tests.harness.process import spawn
+from tests.harness.waiting import wait_for
+from tests.kubernetes.control_plane.scenario import Scenario
+from tests.kubernetes.control_plane.store import CLIENT_PORT, Member
 
 GIB = 1 << 30
 SERIES = (
@@ -129,7 +130,7 @@ def streams(scenario: Scenario) -> str:
 
     lease = store.query("lease", "grant", "600")["ID"]
     clients = [
-        Server(store.etcdctl_command(*arguments, member=leader), scenario.directory / "etcdctl.log")
+        spawn(store.etcdctl_command(*arguments, member=leader), scenario.directory / "etcdctl.log")
         for arguments in (("lease", "keep-alive", f"{lease:x}"), ("watch", "/test/streams"))
     ]
     try:

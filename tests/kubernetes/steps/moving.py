@@ -3,17 +3,13 @@
 import contextlib
 import signal
 
-from harness import workload
-from harness.checks import (
-    NotApplicableError,
-    expect,
-    expect_equal,
-    in_parallel,
-    wait_for,
-)
-from harness.process import Server
-from harness.scenario import Scenario
-from harness.store import Store
+from tests.harness.checks import NotApplicableError, expect, expect_equal
+from tests.harness.process import spawn
+from tests.harness.threads import in_parallel
+from tests.harness.waiting import wait_for
+from tests.kubernetes.control_plane import workload
+from tests.kubernetes.control_plane.scenario import Scenario
+from tests.kubernetes.control_plane.store import Store
 
 OBJECTS = 200
 
@@ -82,8 +78,8 @@ def arrive(scenario: Scenario, target: Store) -> None:
         "--etcd-ca", pki / "etcd/ca.crt", "--etcd-cert", pki / "apiserver-etcd-client.crt",
         "--etcd-key", pki / "apiserver-etcd-client.key",
     ]  # fmt: skip
-    importer = Server(command, target.directory / "import.log")
-    importer.wait_ready(lambda: "copying changes" in importer.log.read_text())
+    importer = spawn(command, target.directory / "import.log")
+    importer.wait_logged("copying changes")
     workload.deploy(scenario.api, "during-import", 3)
     scenario.api.server.stop()
     importer.send_signal(signal.SIGINT)

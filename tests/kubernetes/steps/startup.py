@@ -2,11 +2,12 @@
 
 import ssl
 
-from harness import workload
-from harness.checks import expect_equal, in_parallel
-from harness.network import http_get
-from harness.scenario import Scenario
-from harness.store import CLIENT_PORT
+from tests.harness.checks import expect_equal
+from tests.harness.threads import in_parallel
+from tests.harness.web import http_get
+from tests.kubernetes.control_plane import workload
+from tests.kubernetes.control_plane.scenario import Scenario
+from tests.kubernetes.control_plane.store import CLIENT_PORT
 
 PROBES = ("/livez", "/readyz", "/health", "/health?serializable=true")
 

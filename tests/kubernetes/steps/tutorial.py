@@ -1,14 +1,15 @@
 """The commands of docs/tutorials/kubernetes.md, as printed."""
 
 import re
-from pathlib import Path
 
-from harness.checks import NotApplicableError, expect, wait_for
-from harness.network import Host
-from harness.process import Server
-from harness.scenario import Scenario
+from tests.harness import ROOT
+from tests.harness.checks import NotApplicableError, expect
+from tests.harness.network import Host
+from tests.harness.process import spawn
+from tests.harness.waiting import wait_for
+from tests.kubernetes.control_plane.scenario import Scenario
 
-PAGE = Path(__file__).resolve().parents[3] / "docs/tutorials/kubernetes.md"
+PAGE = ROOT / "docs/tutorials/kubernetes.md"
 
 
 def tutorial(scenario: Scenario) -> str:
@@ -27,7 +28,7 @@ def tutorial(scenario: Scenario) -> str:
     script = "\n".join(["set -e", 'PATH="$PWD/bin:$PATH"', *commands])
     # In a PID namespace of its own, the shell takes its servers with it even if it fails.
     command = Host(100).command("unshare", "--pid", "--mount-proc", "--kill-child", "bash", "-c")
-    shell = Server([*command, script], directory / "tutorial.log")
+    shell = spawn([*command, script], directory / "tutorial.log")
     try:
         wait_for("the tutorial to finish", lambda: not shell.is_running(), 240)
     finally:

@@ -3,11 +3,10 @@
 import hashlib
 import json
 import random
-import tomllib
-from http.client import HTTPConnection
-from typing import Any
 
-from nodes import ROOT, Site, address
+from tests.harness.node import access_key
+from tests.harness.web import Gateway
+from tests.releases.make.nodes import ROOT, Site, address
 
 # Longer strings are recorded as their SHA-256.
 STRING_LENGTH_MAX = 256
@@ -63,24 +62,12 @@ def write_all(site: Site) -> None:
         write_leases_and_password(site)
 
 
-def post(node: str, path: str, headers: dict[str, str], **body: object) -> Any:
-    """Call the JSON gateway of the etcd API."""
-    connection = HTTPConnection(address(node, 3))
-    connection.request("POST", f"/v3/{path}", json.dumps(body), headers)
-    response = json.load(connection.getresponse())
-    if "header" not in response:
-        raise RuntimeError(path, response)
-    return response
-
-
 def write_leases_and_password(site: Site) -> None:
     """Write what the command line cannot."""
-    root = tomllib.loads((site.root / ROOT).read_text())
-    login = {"name": root["access_key_id"], "password": root["secret_access_key"]}
-    headers = {"Authorization": post("a", "auth/authenticate", {}, **login)["token"]}
-    post("a", "auth/user/changepw", headers, name="alice", password="fixture")
+    gateway = Gateway(address("a", 3), access_key(site.root / ROOT))
+    gateway("auth/user/changepw", name="alice", password="fixture")
     for lease in [7, 8]:
-        post("a", "lease/grant", headers, ID=lease, TTL=lease * 100_000)
+        gateway("lease/grant", ID=lease, TTL=lease * 100_000)
     site.run("put leased value --lease 7")
 
 

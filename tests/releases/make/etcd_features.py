@@ -3,8 +3,11 @@
 import shutil
 import subprocess
 
-from contents import post, record, write_history
-from nodes import Site, address, wait_for
+from tests.harness import etcd
+from tests.harness.waiting import wait_for
+from tests.harness.web import Gateway
+from tests.releases.make.contents import record, write_history
+from tests.releases.make.nodes import Site, address
 
 # The source of an import uses the ports of node e.
 SOURCE = "e"
@@ -26,7 +29,7 @@ def change(site: Site, name: str, lines: list[str], *, user: str = "root:root") 
 def enable_authentication(site: Site, name: str) -> None:
     """Add leases, root, and alice with a role; then run `auth enable`."""
     for lease in [7, 8]:
-        post(name, "lease/grant", {}, ID=lease, TTL=lease * 100_000)
+        Gateway(address(name, 3))("lease/grant", ID=lease, TTL=lease * 100_000)
     lines = ["put leased value --lease=7", "user add root:root", "user grant-role root root"]
     lines += ["role add app", "role grant-permission app --prefix readwrite app/"]
     lines += ["user add alice:fixture", "user grant-role alice app", "auth enable"]
@@ -35,10 +38,7 @@ def enable_authentication(site: Site, name: str) -> None:
 
 def etcd_flags(name: str, data_dir: str) -> list[str]:
     """Return etcd's flags for a cluster of one member."""
-    client, peer = (f"http://{address(name, listener)}" for listener in (3, 1))
-    flags = f"--name={name} --data-dir={data_dir} --initial-cluster={name}={peer}"
-    flags += f" --listen-client-urls={client} --advertise-client-urls={client}"
-    return f"{flags} --listen-peer-urls={peer} --initial-advertise-peer-urls={peer}".split()
+    return etcd.arguments(etcd.member_flags(name, data_dir, address(name, 3), address(name, 1)))
 
 
 def start_source(site: Site) -> list[str]:

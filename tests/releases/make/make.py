@@ -1,6 +1,8 @@
+#!/usr/bin/env -S sh -c 'exec "${0%/*}/../../harness/python" "$0" "$@"'
+# needs: etcd etcdctl zstd
 """Write the fixtures with the released builds: make.py [COMMIT=BINARY]....
 
-The binaries must be debug builds, which have crash points. Needs zstd, etcd and etcdctl.
+The binaries must be debug builds, which have crash points.
 """
 
 import io
@@ -13,9 +15,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from contents import record, write_all, write_bulk, write_history
-from etcd_features import authenticated, imported, importing
-from nodes import Site, address, wait_for
+from tests.harness.waiting import wait_for
+from tests.releases.make.contents import record, write_all, write_bulk, write_history
+from tests.releases.make.etcd_features import authenticated, imported, importing
+from tests.releases.make.nodes import Site, address
 
 RELEASES = Path(__file__).resolve().parents[1]
 FIRST, SECOND, THIRD = "8844516", "9167f3d", "98a12fe"

@@ -1,14 +1,14 @@
 """Running the nodes and the command line of a released build."""
 
 import json
-import os
 import socket
 import subprocess
-import time
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
+
+from tests.harness.process import Server
+from tests.harness.waiting import wait_for
 
 # Members store each other's addresses, so the tests use the same ports (see ports.rs).
 FIRST_PORT = 9640
@@ -19,15 +19,6 @@ ROOT = "keys/root-credentials.toml"
 def address(name: str, listener: int = 0) -> str:
     """Return a node's address: 0 for clients, 1 for peers, 2 for HTTP, 3 for etcd."""
     return f"127.0.0.1:{FIRST_PORT + 1 + 4 * NAMES.index(name) + listener}"
-
-
-def wait_for(what: str, condition: Callable[[], object]) -> None:
-    """Poll until the condition is true."""
-    deadline = time.monotonic() + 120
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(what)
-        time.sleep(0.05)
 
 
 class Site(ExitStack):
@@ -57,14 +48,11 @@ class Site(ExitStack):
 
     def spawn(self, command: list[str], name: str) -> subprocess.Popen[bytes]:
         """Start a process that ends with the site at the latest."""
-        environment = os.environ | {"CHAINFIRE_HOLD_DIR": f"run/{name}"}
-        with (self.root / "run" / f"{name}.log").open("wb") as log:
-            process = subprocess.Popen(
-                command, cwd=self.root, env=environment, stdout=log, stderr=log
-            )
-        self.callback(process.wait)
-        self.callback(process.kill)
-        return process
+        server = Server(self.root / "run" / f"{name}.log")
+        server.log.unlink(missing_ok=True)
+        server.start(command, directory=self.root, variables={"CHAINFIRE_HOLD_DIR": f"run/{name}"})
+        self.callback(server.stop)
+        return server.process
 
     def start(self, names: str, *, wait: bool = True) -> None:
         """Start nodes, and wait until they serve."""

@@ -1,8 +1,8 @@
 """The Auth service, and what restricted users may do."""
 
-from grpc_client import prefix
-from servers import wait_until
-from watcher import Watcher
+from tests.etcd.differential.grpc_client import prefix
+from tests.etcd.differential.watcher import Watcher
+from tests.harness.waiting import wait_for
 
 from .generator import Generator
 
@@ -179,7 +179,7 @@ def token_life(client):
     idle, busy = log_in(client, "ann"), log_in(client, "root")
     busy.call("LeaseGrant", ID=1, TTL=7)
     busy.call("Put", key=b"clock", lease=1)
-    wait_until("the lease has expired", lambda: "kvs" not in busy.ask("Range", key=b"clock"))
+    wait_for("the lease to expire", lambda: "kvs" not in busy.ask("Range", key=b"clock"))
     busy.call("Range", "with a token in use", key=b"clock")
     idle.call("Range", "with an unused token", key=b"clock")
 

@@ -2,48 +2,48 @@
 
 import hashlib
 
-from servers import reserved_port
+from tests.harness.ports import Port
 
 from .generator import INT64_MAX
 
 
 def members(client):
-    with reserved_port() as first, reserved_port() as second:
-        ports = {"client": client.server.port, "peer": client.server.peer_port, "first": first, "second": second}
-        urls = {name: f"http://127.0.0.1:{port}" for name, port in ports.items()}
-        names = {url: name for name, url in urls.items()}
+    first, second = Port(), Port()
+    addresses = {"client": client.server.etcd, "peer": client.server.peer, "first": first.address, "second": second.address}
+    urls = {name: f"http://{address}" for name, address in addresses.items()}
+    names = {url: name for name, url in urls.items()}
 
-        def call(method, case="", **request):
-            """Ports differ between the servers, and so does the order by ID."""
-            # etcd 3.5 responds to a membership change before Raft counts it as applied, and drops another that
-            # arrives in between (etcd issue 14040). A linearizable read waits for Raft.
-            client.revision()
-            response = client.ask(method, **request)
-            for member in response.get("members", []) + [response.get("member", {})]:
-                for field in member.keys() & {"peerURLs", "clientURLs"}:
-                    member[field] = [names.get(url, url) for url in member[field]]
-            response.get("members", []).sort(key=lambda member: member["peerURLs"])
-            return client.note(f"{method} {case}".strip(), response, request)
+    def call(method, case="", **request):
+        """Ports differ between the servers, and so does the order by ID."""
+        # etcd 3.5 responds to a membership change before Raft counts it as applied, and drops another that
+        # arrives in between (etcd issue 14040). A linearizable read waits for Raft.
+        client.revision()
+        response = client.ask(method, **request)
+        for member in response.get("members", []) + [response.get("member", {})]:
+            for field in member.keys() & {"peerURLs", "clientURLs"}:
+                member[field] = [names.get(url, url) for url in member[field]]
+        response.get("members", []).sort(key=lambda member: member["peerURLs"])
+        return client.note(f"{method} {case}".strip(), response, request)
 
-        call("MemberList", linearizable=True)
-        own = call("MemberList")["members"][0]["ID"]
-        for bad in ([], [""], ["no url"], ["ftp://127.0.0.1:1"], ["http://127.0.0.1"], [urls["peer"]]):
-            call("MemberAdd", peerURLs=bad, isLearner=True)
-        for unknown in (0, 404, 2**64 - 1):
-            call("MemberRemove", "unknown", ID=unknown)
-            call("MemberPromote", "unknown", ID=unknown)
-            call("MemberUpdate", "unknown", ID=unknown, peerURLs=[urls["first"]])
-        call("MemberPromote", "of a voter", ID=own)
-        learner = call("MemberAdd", peerURLs=[urls["first"]], isLearner=True)["member"]["ID"]
-        call("MemberPromote", "too early", ID=learner)
-        client.call("MoveLeader", "to a learner", targetID=learner)
-        call("MemberUpdate", "to a URL in use", ID=learner, peerURLs=[urls["peer"]])
-        call("MemberUpdate", "of a learner", ID=learner, peerURLs=[urls["second"]])
-        call("MemberRemove", ID=learner)
-        call("MemberRemove", "again", ID=learner)
-        call("MemberRemove", "of the only voter", ID=own)
-        # Last, because etcd has no quorum afterwards.
-        call("MemberAdd", "of a voter", peerURLs=[urls["second"]])
+    call("MemberList", linearizable=True)
+    own = call("MemberList")["members"][0]["ID"]
+    for bad in ([], [""], ["no url"], ["ftp://127.0.0.1:1"], ["http://127.0.0.1"], [urls["peer"]]):
+        call("MemberAdd", peerURLs=bad, isLearner=True)
+    for unknown in (0, 404, 2**64 - 1):
+        call("MemberRemove", "unknown", ID=unknown)
+        call("MemberPromote", "unknown", ID=unknown)
+        call("MemberUpdate", "unknown", ID=unknown, peerURLs=[urls["first"]])
+    call("MemberPromote", "of a voter", ID=own)
+    learner = call("MemberAdd", peerURLs=[urls["first"]], isLearner=True)["member"]["ID"]
+    call("MemberPromote", "too early", ID=learner)
+    client.call("MoveLeader", "to a learner", targetID=learner)
+    call("MemberUpdate", "to a URL in use", ID=learner, peerURLs=[urls["peer"]])
+    call("MemberUpdate", "of a learner", ID=learner, peerURLs=[urls["second"]])
+    call("MemberRemove", ID=learner)
+    call("MemberRemove", "again", ID=learner)
+    call("MemberRemove", "of the only voter", ID=own)
+    # Last, because etcd has no quorum afterwards.
+    call("MemberAdd", "of a voter", peerURLs=[urls["second"]])
 
 
 def maintenance(client):

@@ -1,8 +1,8 @@
 """Connections that are cut in the middle of a request, a response or a wait."""
 
-from grpc_client import prefix
-from proxy import Proxy
-from watcher import Watcher
+from tests.etcd.differential.grpc_client import prefix
+from tests.etcd.differential.proxy import Proxy
+from tests.etcd.differential.watcher import Watcher
 
 from .recipes import grant, wait_for_keys
 

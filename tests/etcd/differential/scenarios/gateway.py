@@ -4,7 +4,7 @@ import contextlib
 import http.client
 import json
 
-from servers import WAIT_SECONDS_MAX
+from tests.harness.waiting import TIMEOUT_S
 
 KEY = "YQ=="
 CALLS = [
@@ -30,7 +30,7 @@ CALLS = [
 
 def calls(client):
     for path, request in CALLS:
-        connection = http.client.HTTPConnection("127.0.0.1", client.server.port, timeout=WAIT_SECONDS_MAX)
+        connection = http.client.HTTPConnection(client.server.etcd, timeout=TIMEOUT_S)
         with contextlib.closing(connection):
             connection.request("POST", f"/v3/{path}", json.dumps(request))
             response = connection.getresponse()

@@ -1,7 +1,7 @@
 """Large requests, responses and revisions."""
 
-from grpc_client import prefix
-from watcher import Watcher
+from tests.etcd.differential.grpc_client import prefix
+from tests.etcd.differential.watcher import Watcher
 
 BIG = prefix(b"big/")
 

@@ -1,6 +1,6 @@
 """The Lease service."""
 
-from watcher import Watcher
+from tests.etcd.differential.watcher import Watcher
 
 from .generator import INT64_MAX
 

@@ -1,11 +1,11 @@
 """The Lock and Election services."""
 
-from grpc_client import prefix
-from servers import wait_until
+from tests.etcd.differential.grpc_client import prefix
+from tests.harness.waiting import wait_for
 
 
 def wait_for_keys(client, name, count):
-    wait_until(f"{name} has {count} keys", lambda: client.ask("Range", **prefix(name + b"/")).get("count", 0) == count)
+    wait_for(f"{count} keys of {name}", lambda: client.ask("Range", **prefix(name + b"/")).get("count", 0) == count)
 
 
 def grant(client, *leases):

@@ -1,7 +1,7 @@
 """The Watch service."""
 
-from grpc_client import prefix
-from watcher import Watcher
+from tests.etcd.differential.grpc_client import prefix
+from tests.etcd.differential.watcher import Watcher
 
 from .generator import INT64_MAX, Generator
 

@@ -6,12 +6,11 @@ import urllib.parse
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from harness.checks import expect, wait_for
-from harness.network import http_get
-from harness.process import Server
-
-PROMETHEUS_PORT = 9090
-SAMPLE_TIMEOUT_S = 45
+from tests.harness.checks import expect
+from tests.harness.ports import Port
+from tests.harness.process import spawn
+from tests.harness.waiting import wait_for
+from tests.harness.web import Json, http_get
 
 
 def sum_samples(exposition: str, name: str, **labels: str) -> float:
@@ -22,37 +21,37 @@ def sum_samples(exposition: str, name: str, **labels: str) -> float:
 
 
 class Prometheus:
-    """Scrapes the client ports every second, with kubeadm's health check certificate."""
+    """Scrapes the targets of one job every second, and evaluates the rules as often."""
 
-    def __init__(self, directory: Path, pki: Path, urls: Sequence[str]) -> None:
-        job = {
-            "job_name": "etcd",
-            "scrape_interval": "1s",
-            "scheme": "https",
-            "tls_config": {
-                "ca_file": f"{pki}/etcd/ca.crt",
-                "cert_file": f"{pki}/etcd/healthcheck-client.crt",
-                "key_file": f"{pki}/etcd/healthcheck-client.key",
-            },
-            "static_configs": [
-                {"targets": [url.removeprefix("https://")], "labels": {"url": url}} for url in urls
-            ],
+    def __init__(self, directory: Path, job: Json, rule_files: Sequence[Path] = ()) -> None:
+        settings = {
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+            "rule_files": [str(file) for file in rule_files],
+            "scrape_configs": [job],
         }
         config = directory / "prometheus.json"
-        config.write_text(json.dumps({"scrape_configs": [job]}))
+        config.write_text(json.dumps(settings))
+        self.port = Port()
         command = [
             "prometheus", f"--config.file={config}", f"--storage.tsdb.path={directory}/prometheus",
-            f"--web.listen-address=127.0.0.1:{PROMETHEUS_PORT}",
+            f"--web.listen-address={self.port.address}",
         ]  # fmt: skip
-        self.server = Server(command, directory / "prometheus.log")
-        self.server.wait_ready(lambda: self.value("sum(up)") == len(urls))
+        self.server = spawn(command, directory / "prometheus.log")
+        targets = sum(len(group["targets"]) for group in job["static_configs"])
+        self.server.wait_ready(lambda: self.value("sum(up)") == targets)
+
+    def close(self) -> None:
+        self.server.stop()
+
+    def query(self, expression: str) -> list[Json]:
+        path = "/api/v1/query?" + urllib.parse.urlencode({"query": expression})
+        status, text = http_get("127.0.0.1", self.port.number, path)
+        expect(status == 200, f"status {status}: {text}")
+        return list(json.loads(text)["data"]["result"])
 
     def value(self, expression: str) -> float:
         """Evaluate an expression that must yield one sample."""
-        path = "/api/v1/query?" + urllib.parse.urlencode({"query": expression})
-        status, text = http_get("127.0.0.1", PROMETHEUS_PORT, path)
-        expect(status == 200, f"status {status}: {text}")
-        samples = json.loads(text)["data"]["result"]
+        samples = self.query(expression)
         expect(len(samples) == 1, f"{len(samples)} samples")
         return float(samples[0]["value"][1])
 
@@ -62,7 +61,7 @@ class Prometheus:
             expect(is_right(value), f"its value is {value}")
             return True
 
-        wait_for(expression, check, SAMPLE_TIMEOUT_S)
+        wait_for(expression, check)
 
     def wait_true(self, comparison: str) -> None:
         """Wait until a comparison, which filters in PromQL, leaves one sample."""

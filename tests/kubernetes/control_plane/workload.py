@@ -5,9 +5,13 @@ import http.client
 import itertools
 import secrets
 import threading
+from collections.abc import Iterator
 
-from harness.apiserver import ApiServer, resource_versions
-from harness.checks import POLL_INTERVAL_S, CheckError, expect, wait_for
+from tests.harness.checks import CheckError, expect, expect_equal
+from tests.harness.history import History
+from tests.harness.threads import repeating
+from tests.harness.waiting import POLL_INTERVAL_MAX_S, wait_for
+from tests.kubernetes.control_plane.apiserver import ApiServer, resource_versions
 
 CUSTOM_GROUP = "test.example"
 WRITERS = 4
@@ -91,7 +95,7 @@ class Informer:
         return self.version
 
     def follow(self) -> None:
-        while not self.stopped.wait(POLL_INTERVAL_S):
+        while not self.stopped.wait(POLL_INTERVAL_MAX_S):
             with contextlib.suppress(CheckError, OSError, ValueError, http.client.HTTPException):
                 version = self.version or self.relist()
                 for event in self.api.watch(self.collection, f"resourceVersion={version}"):
@@ -109,51 +113,23 @@ class Informer:
             self.mirror[item["metadata"]["name"]] = self.version
 
 
-class Writers:
-    """Creates ConfigMaps continuously, and records which creations were acknowledged."""
-
-    def __init__(self, api: ApiServer, collection: str) -> None:
-        self.api = api
-        self.collection = collection
-        self.acknowledged: list[str] = []
-        self.failed: list[str] = []
-        self.numbers = itertools.count()
-        self.stopped = threading.Event()
-        self.threads = [threading.Thread(target=self.write) for _ in range(WRITERS)]
-
-    def __enter__(self):
-        for thread in self.threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.stopped.set()
-        for thread in self.threads:
-            thread.join()
-
-    def write(self) -> None:
-        while not self.stopped.wait(0.1):
-            name = f"write-{next(self.numbers)}"
-            status = self.api.status_of("POST", self.collection, {"metadata": {"name": name}})
-            (self.acknowledged if status == 201 else self.failed).append(name)
-
-    def wait_progress(self, writes: int = 20) -> None:
-        target = len(self.acknowledged) + writes
-        wait_for(f"{writes} more writes", lambda: len(self.acknowledged) >= target)
-
-    def summary(self) -> str:
-        return f"{len(self.acknowledged)} writes acknowledged, none lost; {len(self.failed)} failed"
-
-
 @contextlib.contextmanager
-def under_load(api: ApiServer, namespace: str):
-    """Write and watch during the block. Afterwards, no acknowledged write may be missing."""
+def under_load(api: ApiServer, namespace: str) -> Iterator[History[str]]:
+    """Create and watch ConfigMaps during the block. Afterwards, no acknowledged one may be missing."""
     collection = api.create_namespace(namespace) + "/configmaps"
+    writes: History[str] = History()
+    numbers = itertools.count()
+
+    def create() -> str:
+        name = f"write-{next(numbers)}"
+        expect_equal(api.status_of("POST", collection, {"metadata": {"name": name}}), 201, name)
+        return name
+
     with Informer(api, collection) as informer:
-        with Writers(api, collection) as writers:
-            writers.wait_progress()
-            yield writers
-            writers.wait_progress()
+        with repeating(*[lambda: writes.record(create)] * WRITERS, interval_s=0.1):
+            writes.wait_progress()
+            yield writes
+            writes.wait_progress()
         informer.wait_current()
-        lost = set(writers.acknowledged) - set(informer.mirror)
+        lost = set(writes.results()) - set(informer.mirror)
         expect(not lost, f"acknowledged writes were lost: {sorted(lost)}")

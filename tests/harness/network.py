@@ -1,20 +1,17 @@
 """A bridge, and one network namespace on it for each host.
 
-Each member has a host, so it can use kubeadm's ports unchanged. The clients, including the
-control plane, run beside the bridge and always reach every host.
+Each member has a host, so it can use the default ports. Clients run beside the bridge and always reach
+every host. The caller must be in a sandbox.
 """
 
 import contextlib
-import http.client
 import os
-import ssl
 import subprocess
 from collections.abc import Iterator, Sequence
 
-import launch
-
-from harness.checks import TIMEOUT_S, expect
-from harness.process import run
+from tests.harness.checks import expect
+from tests.harness.process import LIBC, run
+from tests.harness.web import http_get
 
 # From the range for documentation; kubeadm rejects loopback addresses.
 BRIDGE_ADDRESS = "192.0.2.254"
@@ -33,21 +30,6 @@ def create_bridge() -> None:
     run("ip", "-batch", "-", input=commands)
 
 
-def http_get(address: str, port: int, path: str, tls: ssl.SSLContext | None = None):
-    """Return the status and the body. The status is 0 if there is no response."""
-    if tls:
-        connection = http.client.HTTPSConnection(address, port, timeout=TIMEOUT_S, context=tls)
-    else:
-        connection = http.client.HTTPConnection(address, port, timeout=TIMEOUT_S)
-    with contextlib.closing(connection):
-        try:
-            connection.request("GET", path)
-            response = connection.getresponse()
-            return response.status, response.read().decode()
-        except (OSError, http.client.HTTPException) as error:
-            return 0, repr(error)
-
-
 class Host:
     """A network namespace with the address 192.0.2.NUMBER."""
 
@@ -57,11 +39,13 @@ class Host:
         self.holder = subprocess.Popen(
             ["unshare", "--net", "sh", "-c", "echo; exec sleep infinity"], stdout=subprocess.PIPE
         )
+        assert self.holder.stdout
         self.holder.stdout.readline()
+        self.link = f"host{number}"
         self.namespace = f"/proc/{self.holder.pid}/ns/net"
         outside = f"""
-            link add name host{number} type veth peer name eth0 netns {self.holder.pid}
-            link set host{number} master bridge0 up
+            link add name {self.link} type veth peer name eth0 netns {self.holder.pid}
+            link set {self.link} master bridge0 up
         """
         inside = f"""
             link set lo up
@@ -78,11 +62,11 @@ class Host:
     def get_local(self, port: int, path: str) -> tuple[int, str]:
         """Send a request to the host's loopback address, as its kubelet would."""
         with open("/proc/thread-self/ns/net") as ours, open(self.namespace) as theirs:
-            expect(launch.LIBC.setns(theirs.fileno(), CLONE_NEWNET) == 0, "setns failed")
+            expect(LIBC.setns(theirs.fileno(), CLONE_NEWNET) == 0, "setns failed")
             try:
                 return http_get("127.0.0.1", port, path)
             finally:
-                if launch.LIBC.setns(ours.fileno(), CLONE_NEWNET) != 0:
+                if LIBC.setns(ours.fileno(), CLONE_NEWNET) != 0:
                     os.abort()
 
     def accepted_connections(self) -> int:
@@ -96,15 +80,24 @@ class Host:
             rows = [line.split() for line in file]
         return sum(row[1].endswith(f":{port:04X}") and row[3] == established for row in rows)
 
+    def drop_packets_to(self, other: "Host") -> None:
+        """Drop them silently, by sending them to a MAC that nobody has."""
+        entry = (other.address, "dev", "eth0", "lladdr", UNUSED_MAC, "nud", "permanent")
+        run(*self.command("ip", "neighbour", "replace", *entry))
+
     @contextlib.contextmanager
     def cut_off_from(self, others: Sequence["Host"]) -> Iterator[None]:
-        """Silently drop packets in both directions, by sending them to a MAC that nobody has."""
         pairs = [pair for other in others for pair in ((self, other), (other, self))]
         try:
             for source, target in pairs:
-                entry = (target.address, "dev", "eth0", "lladdr", UNUSED_MAC, "nud", "permanent")
-                run(*source.command("ip", "neighbour", "replace", *entry))
+                source.drop_packets_to(target)
             yield
         finally:
             for source, target in pairs:
                 run(*source.command("ip", "neighbour", "delete", target.address, "dev", "eth0"))
+
+    def limit_link(self, bytes_per_second: int) -> None:
+        """The limit applies to each direction."""
+        shape = ["root", "tbf", "rate", f"{bytes_per_second}bps", "burst", "16k", "latency", "200ms"]
+        run("tc", "qdisc", "add", "dev", self.link, *shape)
+        run(*self.command("tc", "qdisc", "add", "dev", "eth0", *shape))

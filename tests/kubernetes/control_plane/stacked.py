@@ -2,8 +2,14 @@
 
 import secrets
 
-from harness.checks import expect, expect_equal
-from harness.node import API_NAME, API_PORT, CRI_SOCKET, MIRROR_PODS, Node
+from tests.harness.checks import expect, expect_equal
+from tests.kubernetes.control_plane.node import (
+    API_NAME,
+    API_PORT,
+    CRI_SOCKET,
+    MIRROR_PODS,
+    Node,
+)
 
 CONFIG_MAPS = "/api/v1/namespaces/kube-system/configmaps"
 

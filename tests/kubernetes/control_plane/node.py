@@ -8,11 +8,12 @@ from pathlib import Path
 
 import yaml
 
-from harness.apiserver import ApiServer
-from harness.checks import TIMEOUT_S, CheckError, expect, wait_for
-from harness.container import Container, Image
-from harness.network import Host
-from harness.process import Server, run
+from tests.harness.checks import CheckError, expect
+from tests.harness.container import Container, Image
+from tests.harness.network import Host
+from tests.harness.process import run, spawn
+from tests.harness.waiting import TIMEOUT_S, wait_for
+from tests.kubernetes.control_plane.apiserver import ApiServer
 
 API_NAME, API_PORT = "control-plane.test", 6443
 CRI_SOCKET = "unix:///unused.sock"
@@ -49,7 +50,7 @@ class Node:
         text = yaml.safe_dump_all(version | part for part in configuration)
         (self.root / "kubeadm.yaml").write_text(text)
         words = ["kubeadm", *command.split(), "--config=/kubeadm.yaml", f"--rootfs={self.root}"]
-        kubeadm = Server(self.host.command(*words), self.log("kubeadm"))
+        kubeadm = spawn(self.host.command(*words), self.log("kubeadm"))
 
         def has_finished() -> bool:
             if command != "reset":

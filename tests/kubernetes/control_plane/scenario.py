@@ -5,12 +5,12 @@ import signal
 from functools import cached_property
 from pathlib import Path
 
-from harness.apiserver import ApiServer
-from harness.kubeadm import Kubeadm
-from harness.metrics import Prometheus
-from harness.network import BRIDGE_ADDRESS
-from harness.process import Server
-from harness.store import Store
+from tests.harness.metrics import Prometheus
+from tests.harness.network import BRIDGE_ADDRESS
+from tests.harness.process import Server
+from tests.kubernetes.control_plane.apiserver import ApiServer
+from tests.kubernetes.control_plane.kubeadm import Kubeadm
+from tests.kubernetes.control_plane.store import Store
 
 
 class Scenario:
@@ -41,14 +41,27 @@ class Scenario:
 
     @cached_property
     def prometheus(self) -> Prometheus:
+        """Scrapes the client ports with kubeadm's health check certificate."""
         self.need_three_members()
-        return Prometheus(self.directory, self.pki, [member.url for member in self.store.members])
+        job = {
+            "job_name": "etcd",
+            "scheme": "https",
+            "tls_config": {
+                "ca_file": f"{self.pki}/etcd/ca.crt",
+                "cert_file": f"{self.pki}/etcd/healthcheck-client.crt",
+                "key_file": f"{self.pki}/etcd/healthcheck-client.key",
+            },
+            "static_configs": [
+                {"targets": [member.url.removeprefix("https://")], "labels": {"url": member.url}}
+                for member in self.store.members
+            ],
+        }
+        return Prometheus(self.directory, job)
 
     def recover(self) -> None:
         """Start whatever a failed step left stopped, so that later steps fail only on their own."""
         for member in self.store.members:
-            if member.server:
-                member.server.send_signal(signal.SIGCONT)
+            member.server.send_signal(signal.SIGCONT)
         self.store.start_stopped()
         if self.api.status_of("GET", "/livez/ping") != 200:
             self.start_api()

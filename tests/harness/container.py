@@ -11,12 +11,14 @@ import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
-from harness.checks import wait_for
-from harness.network import Host
-from harness.process import Server, run
+from tests.harness import ROOT
+from tests.harness.network import Host
+from tests.harness.process import Server, run
+from tests.harness.waiting import wait_for
 
-SCRIPTS = Path(__file__).resolve().parents[3] / "deploy/container"
+SCRIPTS = ROOT / "deploy/container"
 
 
 @dataclass
@@ -24,7 +26,7 @@ class Image:
     """A root file system and its OCI configuration."""
 
     root: Path
-    config: dict
+    config: dict[str, Any]
 
 
 def build_etcd_image(binary: str, directory: Path) -> Image:
@@ -32,11 +34,11 @@ def build_etcd_image(binary: str, directory: Path) -> Image:
     storage.write_text(
         f'[storage]\ndriver = "vfs"\ngraphroot = "{directory}/graph"\nrunroot = "{directory}/run"\n'
     )
-    env = os.environ | {"CONTAINERS_STORAGE_CONF": str(storage), "TMPDIR": str(directory)}
-    run(SCRIPTS / "build-etcd", "under-test", binary, env=env)
-    name = run("buildah", "from", "--pull-never", "under-test", env=env).strip()
-    config = json.loads(run("buildah", "inspect", name, env=env))["OCIv1"]["config"]
-    return Image(Path(run("buildah", "mount", name, env=env).strip()), config)
+    variables = {"CONTAINERS_STORAGE_CONF": str(storage), "TMPDIR": str(directory)}
+    run(SCRIPTS / "build-etcd", "under-test", binary, variables=variables)
+    name = run("buildah", "from", "--pull-never", "under-test", variables=variables).strip()
+    config = json.loads(run("buildah", "inspect", name, variables=variables))["OCIv1"]["config"]
+    return Image(Path(run("buildah", "mount", name, variables=variables).strip()), config)
 
 
 def image_of_program(name: str, directory: Path) -> Image:
@@ -53,7 +55,7 @@ class Container:
         self.config = image.config
         self.log = log
         self.root = Path(tempfile.mkdtemp(prefix="container-", dir=log.parent))
-        self.server: Server | None = None
+        self.server = Server(log)
         run("cp", "--archive", "--link", f"{image.root}/.", self.root)
         (self.root / "proc").mkdir(exist_ok=True)
         run("mount", "-t", "proc", "proc", self.root / "proc")
@@ -82,7 +84,7 @@ class Container:
         if not entry_point:
             entry_point = self.config.get("Entrypoint", ())
             arguments = arguments or self.config["Cmd"]
-        self.server = Server([*self.prefix, *entry_point, *arguments], self.log)
+        self.server.start([*self.prefix, *entry_point, *arguments], directory=self.log.parent)
 
     def execute(self, *command: object) -> str:
         return run(*self.prefix, *command).strip()

@@ -1,77 +1,24 @@
 """A real etcd with a random history, and a Chainfire cluster to import it into."""
 
-import base64
 import contextlib
 import hashlib
 import json
 import subprocess
 import tempfile
 import threading
-import time
-import tomllib
-import urllib.error
-import urllib.request
-from pathlib import Path
 
-import launch
+from tests.harness.node import Node, access_key, serving
+from tests.harness.process import environment
+from tests.harness.waiting import TIMEOUT_S, wait_for
+from tests.harness.web import EVERYTHING, Gateway, b64
 
-PATIENCE_S = 120
 IMPORT_TIMEOUT_S = 900
 PASSWORDS = {"root": "password", "app@example.org": "päss word", "long": "p" * 72}
-OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-def b64(data):
-    return base64.b64encode(data).decode()
-
-
-EVERYTHING = {"key": b64(b"\0"), "range_end": b64(b"\0")}
-
-
-def eventually(what, condition):
-    until = time.monotonic() + PATIENCE_S
-    while time.monotonic() < until:
-        with contextlib.suppress(OSError, RefusedError):
-            if found := condition():
-                return found
-        time.sleep(0.02)
-    raise AssertionError(f"timed out: {what}")
-
-
-class RefusedError(Exception):
-    """The server's error."""
-
-
-class Api:
-    """etcd's JSON API at one address."""
-
+class Api(Gateway):
     def __init__(self, address, user=None, password=None):
-        self.address, self.headers = address, {}
-        if user:
-            login = self("auth/authenticate", name=user, password=password or PASSWORDS[user])
-            self.headers = {"Authorization": login["token"]}
-
-    def open(self, path, body):
-        url = f"http://{self.address}/v3/{path}"
-        request = urllib.request.Request(url, json.dumps(body).encode(), self.headers)
-        try:
-            return OPENER.open(request, timeout=PATIENCE_S)
-        except urllib.error.HTTPError as error:
-            raise RefusedError(f"{path}: {error.read().decode()}") from None
-
-    def __call__(self, path, **body):
-        with self.open(path, body) as response:
-            return json.load(response)
-
-    def refusal(self, path, **body):
-        try:
-            self(path, **body)
-        except RefusedError as error:
-            return str(error)
-        raise AssertionError(f"{path} was not refused")
-
-    def revision(self):
-        return int(self("kv/range", key=b64(b"?"))["header"]["revision"])
+        super().__init__(address, user and (user, password or PASSWORDS[user]))
 
     def leases(self):
         return sorted(int(lease["ID"]) for lease in self("lease/leases").get("leases", []))
@@ -79,7 +26,7 @@ class Api:
     def events(self, start):
         """Every event from a revision to the current one."""
         found, last = [], self.revision()
-        with self.open("watch", {"create_request": {**EVERYTHING, "start_revision": start}}) as lines:
+        with self.post("watch", {"create_request": {**EVERYTHING, "start_revision": start}}) as lines:
             while not found or int(found[-1]["kv"]["mod_revision"]) < last:
                 result = json.loads(lines.readline())["result"]
                 assert not result.get("canceled"), result
@@ -107,23 +54,15 @@ class Etcd:
     """A real etcd, and the random history that it is given."""
 
     def __init__(self, program, directory, rng):
-        self.node, self.rng = launch.Node("etcd", directory), rng
-        client, peer = f"http://{self.node.etcd}", f"http://{self.node.peer}"
-        self.command = [
-            program, "--data-dir", self.node.data, "--bcrypt-cost", "4",
-            "--max-txn-ops", "10000", "--max-request-bytes", "8000000",
-            "--listen-client-urls", client, "--advertise-client-urls", client,
-            "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-            "--initial-cluster", f"default={peer}",
-        ]  # fmt: skip
+        self.node, self.rng = Node("etcd", directory), rng
+        self.program = program
         self.keys = [rng.randbytes(rng.choice([1, 3, 20, 1974])) for _ in range(60)]
         self.keys = [key for key in self.keys if not b"lock".startswith(key[:4])]
         self.leases = []
 
     def start(self, *flags, user="root"):
-        self.node.start([*self.command, *flags])
-        self.api = eventually("etcd starts", lambda: Api(self.node.etcd, user))
-        eventually("etcd serves", self.api.revision)
+        self.node.start_etcd([self.program], *flags, bcrypt_cost=4, max_txn_ops=10_000, max_request_bytes=8_000_000)
+        self.api = wait_for("etcd to serve", lambda: Api(self.node.etcd, user))
 
     def put(self, key, size):
         lease = self.rng.choice([0, 0, *self.leases])
@@ -182,9 +121,7 @@ class Etcd:
         self.api("kv/compaction", revision=self.api.revision(), physical=True)
 
     def save(self, path):
-        with self.api.open("maintenance/snapshot", {}) as lines:
-            blobs = [json.loads(line)["result"].get("blob", "") for line in lines]
-        path.write_bytes(b"".join(map(base64.b64decode, blobs)))
+        path.write_bytes(b"".join(self.api.snapshot()))
         return path
 
 
@@ -197,13 +134,12 @@ class Store:
 
     def api(self):
         """Logs in with root's access key."""
-        key = tomllib.loads(Path(self.base[-1]).read_text())
-        return Api(self.address, key["access_key_id"], key["secret_access_key"])
+        return Api(self.address, *access_key(self.base[-1]))
 
     def run(self, *arguments, code=0):
         done = subprocess.run(
-            [*self.base, *map(str, arguments)], env=launch.environment(), text=True, check=False,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=PATIENCE_S,
+            [*self.base, *map(str, arguments)], env=environment(), text=True, check=False,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=TIMEOUT_S,
         )  # fmt: skip
         assert done.returncode == code, (arguments, done.returncode, done.stdout)
         return done.stdout
@@ -212,7 +148,7 @@ class Store:
     def importing(self, arguments, until):
         """An import that has printed a line which starts with `until`."""
         with subprocess.Popen(
-            [*self.base, "import", *map(str, arguments)], env=launch.environment(), text=True,
+            [*self.base, "import", *map(str, arguments)], env=environment(), text=True,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         ) as process:  # fmt: skip
             # Reads of its output have no timeout of their own.
@@ -242,7 +178,7 @@ class Store:
 
 @contextlib.contextmanager
 def new_store(binary, names=("a",), flags=()):
-    with tempfile.TemporaryDirectory() as top, launch.serving(binary, top, names, *flags) as nodes:
+    with tempfile.TemporaryDirectory() as top, serving(binary, top, names, *flags) as nodes:
         keys = top if len(nodes) > 1 else nodes[0].data
         endpoints = ",".join(node.client for node in nodes)
         yield Store(binary, endpoints, f"{keys}/root-credentials.toml", nodes[0].etcd, nodes)

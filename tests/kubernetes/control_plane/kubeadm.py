@@ -1,13 +1,12 @@
 """Certificates and etcd command lines, as kubeadm generates them."""
 
 import json
-import os
 import re
 import shutil
 from pathlib import Path
 
-from harness.network import BRIDGE_ADDRESS
-from harness.process import run
+from tests.harness.network import BRIDGE_ADDRESS
+from tests.harness.process import run
 
 
 class Kubeadm:
@@ -61,5 +60,5 @@ class Kubeadm:
         version = {"apiVersion": "kubeadm.k8s.io/v1beta4"}
         config = self.directory / "kubeadm.yaml"
         config.write_text("\n---\n".join(json.dumps(version | part) for part in (node, cluster)))
-        environment = os.environ | {"KUBEADM_INIT_DRYRUN_DIR": str(self.directory / "manifests")}
-        run("kubeadm", "init", "phase", *phase, "--config", config, env=environment)
+        variables = {"KUBEADM_INIT_DRYRUN_DIR": str(self.directory / "manifests")}
+        run("kubeadm", "init", "phase", *phase, "--config", config, variables=variables)

@@ -7,10 +7,13 @@ import signal
 import ssl
 from pathlib import Path
 
-from harness.checks import expect, in_parallel, wait_for
-from harness.kubeadm import Kubeadm
-from harness.network import Host
-from harness.process import Server, run
+from tests.harness.checks import expect
+from tests.harness.etcd import initial_cluster
+from tests.harness.network import Host
+from tests.harness.process import Server, run
+from tests.harness.threads import in_parallel
+from tests.harness.waiting import wait_for
+from tests.kubernetes.control_plane.kubeadm import Kubeadm
 
 CLIENT_PORT, PEER_PORT, METRICS_PORT = 2379, 2380, 2381
 
@@ -31,14 +34,13 @@ class Member:
         self.host = Host(number)
         self.url = f"https://{self.host.address}:{CLIENT_PORT}"
         self.peer_url = f"https://{self.host.address}:{PEER_PORT}"
-        self.log = directory / f"{self.name}.log"
         self.kubeadm = Kubeadm(directory / self.name, self.host.address)
         self.kubeadm.create_member_certificates(cluster_pki)
         self.command: list[object] = []
-        self.server: Server | None = None
+        self.server = Server(directory / f"{self.name}.log")
 
     def start(self) -> None:
-        self.server = Server(self.host.command(*self.command), self.log)
+        self.server.start(self.host.command(*self.command), directory=self.server.log.parent)
 
     def probe(self, path: str) -> tuple[int, str]:
         return self.host.get_local(METRICS_PORT, path)
@@ -87,11 +89,11 @@ class Store:
         member.command = [self.directory / program, *flags]
 
     def initial_cluster(self) -> str:
-        return ",".join(f"{member.name}={member.peer_url}" for member in self.members)
+        return initial_cluster({member.name: member.peer_url for member in self.members})
 
     def start_stopped(self) -> None:
         for member in self.members:
-            if not (member.server and member.server.is_running()):
+            if not member.server.is_running():
                 member.start()
         for member in self.members:
             member.wait_ready()

@@ -10,10 +10,11 @@ import threading
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from harness.checks import TIMEOUT_S, expect
-from harness.metrics import sum_samples
-from harness.network import BRIDGE_ADDRESS
-from harness.process import Server
+from tests.harness.checks import expect
+from tests.harness.metrics import sum_samples
+from tests.harness.network import BRIDGE_ADDRESS
+from tests.harness.process import Server, spawn
+from tests.harness.waiting import TIMEOUT_S
 
 # Shorter than the defaults (1 hour and 5 minutes), so that both happen during a run.
 EVENT_TTL_S = 40
@@ -37,12 +38,11 @@ class ApiServer:
         self.token = secrets.token_hex(16)
         self.tls = ssl.create_default_context(cafile=pki / "ca.crt")
         self.per_thread = threading.local()
-        self.server: Server | None = None
+        self.server = Server(directory / f"apiserver-{port}.log")
 
     def start(self, endpoints: Sequence[str]) -> None:
         """Start the server, in place of the running one if there is one."""
-        if self.server:
-            self.server.stop()
+        self.server.stop()
         self.per_thread = threading.local()
         tokens = self.directory / f"tokens-{self.port}.csv"
         tokens.write_text(f"{self.token},admin,admin,system:masters\n")
@@ -66,7 +66,7 @@ class ApiServer:
             "service-cluster-ip-range": "10.96.0.0/12",
         }
         command = ["kube-apiserver", *(f"--{name}={value}" for name, value in flags.items())]
-        self.server = Server(command, self.directory / f"apiserver-{self.port}.log")
+        self.server.start(command, directory=self.directory)
         self.server.wait_ready(lambda: self.status_of("GET", "/readyz") == 200)
 
     def start_controllers(self) -> list[Server]:
@@ -97,7 +97,7 @@ class ApiServer:
             f"--root-ca-file={self.pki}/ca.crt", f"--flex-volume-plugin-dir={self.directory}/flex",
         ]  # fmt: skip
         return [
-            Server(command, self.directory / f"{command[0]}.log")
+            spawn(command, self.directory / f"{command[0]}.log")
             for command in (manager, ["kube-scheduler", *common])
         ]
 

@@ -6,7 +6,8 @@ import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
 
-from harness.checks import TIMEOUT_S, expect
+from tests.harness.checks import expect
+from tests.harness.waiting import TIMEOUT_S
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 HEADER_BYTES = 9

@@ -1,0 +1,1 @@
+"""The programs of Kubernetes, the store under them, and their clients."""

@@ -1,1 +1,0 @@
-"""The programs that the steps start, and clients for them."""
