@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_expires_only_after_a_whole_life_without_use() {
+    fn a_token_expires_only_after_a_full_ttl_without_use() {
         let tokens = Tokens::new(Duration::from_secs(100));
         let expires = tokens.expiry(0);
         let is_valid =

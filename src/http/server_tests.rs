@@ -87,13 +87,13 @@ async fn partial_requests_block_neither_other_clients_nor_shutdown() {
         silent.push(send(address, b"GET /li").await);
     }
     assert!(get(address, "/livez").await.ends_with("ok\n"));
-    assert_eq!(rest(silent.remove(0)).await, "", "the oldest gave way");
+    assert_eq!(rest(silent.remove(0)).await, "", "the oldest was evicted");
     let refused = "chainfire_refused_connections_total{listener=\"http\",reason=\"crowded\"} ";
     assert!(metrics.render().contains(refused));
     // Waiting for these connections would take the whole timeout for a request head.
     let stopped =
         tokio::time::timeout(Duration::from_millis(config.idle_timeout_ms), server.stop());
-    stopped.await.expect("strangers are not waited for");
+    stopped.await.expect("unauthenticated connections do not delay the stop");
 }
 
 #[tokio::test]

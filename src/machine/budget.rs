@@ -42,7 +42,7 @@ impl ResponseBudget {
 
     /// The budget of a read that cannot be truncated: a transaction, or a range that must be
     /// sorted.
-    pub(super) fn of_whole(max: usize) -> Self {
+    pub(super) fn untruncated(max: usize) -> Self {
         Self { max, used: 0, may_truncate: false }
     }
 

@@ -232,7 +232,7 @@ impl<V: StateView> StateView for Draft<'_, V> {
         }
         match &self.writes[revision.sub as usize] {
             Change::Put { value, .. } => Ok(value.clone()),
-            other => unreachable!("a version of this draft names a put, not {other:?}"),
+            other => unreachable!("a version of this draft refers to a put, not {other:?}"),
         }
     }
 

@@ -56,7 +56,7 @@ pub(super) fn fingerprint(command: &LogCommand) -> u64 {
 
 fn of(request: &impl serde::Serialize) -> u64 {
     postcard::serialize_with_flavor(request, Mixer::default())
-        .expect("a mixer takes every byte and no field refuses to be serialised")
+        .expect("the mixer accepts all input, and every request can be serialized")
 }
 
 /// How many bytes are collected before they are mixed in; a multiple of eight.

@@ -32,7 +32,7 @@ pub fn range<V: StateView>(
     request: &RangeRequest,
 ) -> Result<Result<RangeResponse, OperationError>, V::Error> {
     let response = range_within(view, request, Visits::unlimited())?;
-    Ok(response.unwrap_or_else(|| unreachable!("nobody can abandon it")))
+    Ok(response.unwrap_or_else(|| unreachable!("an unlimited read is never abandoned")))
 }
 
 /// Like [`range`], but `visits` may stop it. Returns none when it was abandoned.
@@ -65,7 +65,7 @@ pub fn sorted_range_within<V: StateView>(
     if let Err(refusal) = validate_range(request) {
         return Ok(Some(Err(refusal)));
     }
-    let mut budget = Budget { response: ResponseBudget::of_whole(bytes_max), visits };
+    let mut budget = Budget { response: ResponseBudget::untruncated(bytes_max), visits };
     settle(evaluate(view, request, &mut budget))
 }
 

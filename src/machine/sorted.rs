@@ -108,8 +108,8 @@ impl Best {
             if offered != Ordering::Less {
                 return;
             }
-            if let Some(gone) = self.heap.pop() {
-                self.held_bytes -= pair_bytes(&gone.key, &gone.value);
+            if let Some(evicted) = self.heap.pop() {
+                self.held_bytes -= pair_bytes(&evicted.key, &evicted.value);
             }
         }
         self.held_bytes += pair_bytes(key, &value);

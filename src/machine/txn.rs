@@ -35,7 +35,7 @@ pub fn read_txn<V: StateView>(
         return Ok(Err(OperationError::NotReadOnly));
     }
     let response = evaluate_txn(view, request, TXN_ANSWER_BYTES_MAX, Visits::unlimited())?;
-    Ok(response.unwrap_or_else(|| unreachable!("nobody can abandon it")))
+    Ok(response.unwrap_or_else(|| unreachable!("an unlimited read is never abandoned")))
 }
 
 /// Returns the response that a valid transaction gets in this view, and discards its writes. The
@@ -49,7 +49,7 @@ pub fn evaluate_txn<V: StateView>(
     bytes_max: usize,
     visits: Visits<'_>,
 ) -> Result<Option<Result<TxnResponse, OperationError>>, V::Error> {
-    let mut budget = Budget { response: ResponseBudget::of_whole(bytes_max), visits };
+    let mut budget = Budget { response: ResponseBudget::untruncated(bytes_max), visits };
     settle(txn(&mut Draft::new(view), request, &mut budget, &mut Scans::Plain))
 }
 

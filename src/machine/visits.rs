@@ -182,7 +182,7 @@ mod tests {
         assert!(visits.key(b"k", false).is_continue());
         assert!(check(&visits).is_ok());
         assert!(visits.key(b"k", true).is_break());
-        assert!(visits.key(b"k", false).is_break(), "what has ended stays so");
+        assert!(visits.key(b"k", false).is_break(), "a stopped scan stays stopped");
         let refused = Err(OperationError::TooManyKeysVisited { max: 2 });
         assert_eq!(super::super::failure::settle(check(&visits)), Ok(Some(refused)));
     }

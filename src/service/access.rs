@@ -341,7 +341,7 @@ mod tests {
         let reply = list(&tables, &AccessRequest::Keys(of("001"))).unwrap();
         let bytes = postcard::to_stdvec(&reply).unwrap();
         assert!(!bytes.windows(6).any(|window| window == b"5ealed"), "{reply:?}");
-        let AccessResponse::Keys(page) = reply else { panic!("keys were asked for") };
+        let AccessResponse::Keys(page) = reply else { panic!("expected a page of keys") };
         assert_eq!(page.records.len(), 1);
         for request in [AccessRequest::Keys(of("no")), AccessRequest::Users(of("no"))] {
             let refused = list(&tables, &request).unwrap_err();

@@ -21,7 +21,7 @@ use super::rate_limit::{NotAdmitted, Pace, RateLimiter};
 use crate::budget::Budget;
 use crate::rpc::message::{Effect, ServiceRequest};
 
-/// The number of users from which on the shares of idle users are evicted.
+/// The table size at which the shares of idle users start to be evicted.
 const SHARES_KEPT: usize = 64;
 
 /// The budgets of a node, or of one connection.
@@ -30,7 +30,7 @@ pub struct Admission {
     requests: Budget,
     bytes: Budget,
     /// The rate limit of each user.
-    pace: Pace,
+    rate_limit: Pace,
     /// The share of each user. Users without a connection or request are evicted periodically.
     shares: Mutex<HashMap<String, Arc<Share>>>,
 }
@@ -71,12 +71,12 @@ impl Admission {
     /// Creates unused budgets.
     pub fn new(requests_max: usize, bytes_max: usize) -> Self {
         let (requests, bytes) = (Budget::new(requests_max), Budget::new(bytes_max));
-        Self { requests, bytes, pace: Pace::default(), shares: Mutex::default() }
+        Self { requests, bytes, rate_limit: Pace::default(), shares: Mutex::default() }
     }
 
     /// Sets the rate limit of each user.
-    pub fn with_pace(self, pace: Pace) -> Self {
-        Self { pace, ..self }
+    pub fn with_pace(self, rate_limit: Pace) -> Self {
+        Self { rate_limit, ..self }
     }
 
     /// Returns the share of a user, which all of its connections and requests use.
@@ -203,7 +203,7 @@ impl ConnectionAdmission {
             return Err(NotAdmitted::FULL);
         }
         let limiter = match share {
-            Some(share) => share.limiter.take(self.node.pace, cost.requests, cost.bytes),
+            Some(share) => share.limiter.take(self.node.rate_limit, cost.requests, cost.bytes),
             None => Ok(()),
         };
         let taken = limiter
@@ -233,7 +233,7 @@ impl Permit {
             share.bytes.give_back(self.cost.bytes);
             share
                 .limiter
-                .add_bytes(self.admission.node.pace, bytes.saturating_sub(self.cost.bytes));
+                .add_bytes(self.admission.node.rate_limit, bytes.saturating_sub(self.cost.bytes));
         }
         self.cost.bytes = bytes;
     }
@@ -269,8 +269,8 @@ mod tests {
     fn a_connection_gets_its_own_share_and_no_more() {
         let node = node();
         let connection = connection(&node);
-        let first = connection.admit(None, cost(1)).expect("room for one");
-        let _second = connection.admit(None, cost(1)).expect("room for two");
+        let first = connection.admit(None, cost(1)).expect("admitted");
+        let _second = connection.admit(None, cost(1)).expect("admitted");
         assert!(connection.admit(None, cost(1)).is_err(), "no request left");
         drop(first);
         assert!(connection.admit(None, cost(60)).is_err(), "no byte left");
@@ -282,10 +282,10 @@ mod tests {
     fn connections_share_the_node() {
         let node = node();
         let (one, other) = (connection(&node), connection(&node));
-        let _first = one.admit(None, cost(60)).expect("room");
+        let _first = one.admit(None, cost(60)).expect("within the budget");
         assert!(other.admit(None, cost(41)).is_err(), "the node's bytes are spent");
-        let _second = other.admit(None, cost(20)).expect("room");
-        let _third = other.admit(None, cost(20)).expect("room");
+        let _second = other.admit(None, cost(20)).expect("within the budget");
+        let _third = other.admit(None, cost(20)).expect("within the budget");
         assert!(one.admit(None, cost(0)).is_err(), "the node's requests are spent");
         assert_eq!((node.requests(), node.bytes()), (3, 100));
         assert_eq!((one.own.requests(), one.own.bytes()), (1, 60), "a refusal takes nothing");
@@ -325,7 +325,7 @@ mod tests {
     fn an_estimate_is_corrected_even_beyond_the_budget() {
         let node = node();
         let connection = connection(&node);
-        let mut permit = connection.admit(None, cost(10)).expect("room");
+        let mut permit = connection.admit(None, cost(10)).expect("within the budget");
         permit.correct(500);
         assert_eq!((node.bytes(), connection.own.bytes()), (500, 500));
         assert!(connection.admit(None, cost(1)).is_err());
@@ -338,7 +338,7 @@ mod tests {
     #[test]
     fn dropping_a_reservation_releases_it() {
         let budget = Budget::new(100);
-        let reserved = budget.try_reserve(90).expect("room");
+        let reserved = budget.try_reserve(90).expect("within the budget");
         assert!(budget.try_reserve(11).is_none());
         drop(reserved);
         assert!(budget.try_reserve(100).is_some());
@@ -350,7 +350,7 @@ mod tests {
         let connection = connection(&node);
         let permits: Vec<_> = (0..5)
             .map(|_| connection.admit(None, Cost { refusable: false, ..cost(1_000) }))
-            .map(|admitted| admitted.expect("let in"))
+            .map(|admitted| admitted.expect("admitted"))
             .collect();
         assert!(connection.admit(None, cost(0)).is_err());
         drop(permits);

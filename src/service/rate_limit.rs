@@ -50,20 +50,20 @@ impl RateLimiter {
     /// Counts a request. Refuses it, and counts nothing, when the user is too far ahead.
     pub(super) fn take(
         &self,
-        pace: Pace,
+        rate_limit: Pace,
         requests: usize,
         bytes: usize,
     ) -> Result<(), NotAdmitted> {
-        if pace == Pace::default() {
+        if rate_limit == Pace::default() {
             return Ok(());
         }
-        self.take_at(monotonic(), pace, requests, bytes)
+        self.take_at(monotonic(), rate_limit, requests, bytes)
     }
 
     fn take_at(
         &self,
         now: Instant,
-        pace: Pace,
+        rate_limit: Pace,
         requests: usize,
         bytes: usize,
     ) -> Result<(), NotAdmitted> {
@@ -76,16 +76,16 @@ impl RateLimiter {
             return Err(NotAdmitted { retry_after_ms });
         }
         let [by_requests, by_bytes] = &mut *until;
-        advance(by_requests, now, requests, pace.requests_per_second);
-        advance(by_bytes, now, bytes, pace.bytes_per_second);
+        advance(by_requests, now, requests, rate_limit.requests_per_second);
+        advance(by_bytes, now, bytes, rate_limit.bytes_per_second);
         Ok(())
     }
 
     /// Counts bytes that were unknown at admission.
-    pub(super) fn add_bytes(&self, pace: Pace, bytes: usize) {
-        if pace.bytes_per_second > 0 && bytes > 0 {
+    pub(super) fn add_bytes(&self, rate_limit: Pace, bytes: usize) {
+        if rate_limit.bytes_per_second > 0 && bytes > 0 {
             let mut until = self.0.lock();
-            advance(&mut until[1], monotonic(), bytes, pace.bytes_per_second);
+            advance(&mut until[1], monotonic(), bytes, rate_limit.bytes_per_second);
         }
     }
 }
@@ -104,24 +104,32 @@ mod tests {
     #[test]
     fn a_burst_passes_and_then_the_rate_limit_applies() {
         let (limiter, begin) = (RateLimiter::default(), monotonic());
-        let pace = Pace { requests_per_second: 100, bytes_per_second: 0 };
+        let rate_limit = Pace { requests_per_second: 100, bytes_per_second: 0 };
         let served = |now| {
-            (0..10_000).take_while(|_| limiter.take_at(now, pace, 1, 1 << 30).is_ok()).count()
+            (0..10_000).take_while(|_| limiter.take_at(now, rate_limit, 1, 1 << 30).is_ok()).count()
         };
         assert_eq!(served(begin), 101);
-        let refused = limiter.take_at(begin, pace, 1, 1).expect_err("too fast");
+        let refused = limiter.take_at(begin, rate_limit, 1, 1).expect_err("too fast");
         assert_eq!(refused, NotAdmitted { retry_after_ms: 10 });
         assert_eq!(served(begin + Duration::from_millis(500)), 50);
-        assert_eq!(served(begin + Duration::from_secs(3_600)), 101, "rest is not saved up");
+        assert_eq!(
+            served(begin + Duration::from_secs(3_600)),
+            101,
+            "idle time does not accumulate"
+        );
     }
 
     #[test]
     fn bytes_have_their_own_rate_limit() {
         let (limiter, now) = (RateLimiter::default(), monotonic());
-        let pace = Pace { requests_per_second: 0, bytes_per_second: 1_000 };
-        limiter.take_at(now, pace, 1, 5_000).expect("a large one passes when nothing came before");
-        let refused = limiter.take_at(now, pace, 1, 0).expect_err("too fast");
+        let rate_limit = Pace { requests_per_second: 0, bytes_per_second: 1_000 };
+        limiter
+            .take_at(now, rate_limit, 1, 5_000)
+            .expect("a large one passes when nothing came before");
+        let refused = limiter.take_at(now, rate_limit, 1, 0).expect_err("too fast");
         assert_eq!(refused, NotAdmitted { retry_after_ms: 4_000 });
-        limiter.take_at(now + Duration::from_secs(4), pace, 1, 0).expect("as it was told");
+        limiter
+            .take_at(now + Duration::from_secs(4), rate_limit, 1, 0)
+            .expect("the delay has passed");
     }
 }

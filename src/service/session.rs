@@ -51,7 +51,7 @@ pub struct Session {
     pub(super) backend: Arc<Backend>,
     /// The user on whose behalf it calls.
     pub(super) identity: Arc<CallerIdentity>,
-    /// Limits how many reads over many keys this caller may have under way or waiting to be sent.
+    /// Limits how many reads over many keys this caller may have running or waiting to be sent.
     pub(super) long_reads: Arc<Semaphore>,
     /// Whether serializable reads are served even after a long time without a leader.
     reads_stale: bool,

@@ -170,8 +170,8 @@ impl Access {
         if let Some(password) = &options.root_password {
             let root = self.users.entry(ROOT.to_owned()).or_insert_with(|| UserRecord::new(ROOT));
             root.password = bcrypt_hash(password.expose().as_bytes());
-            if let Err(place) = root.roles.binary_search(&root.name) {
-                root.roles.insert(place, ROOT.to_owned());
+            if let Err(index) = root.roles.binary_search(&root.name) {
+                root.roles.insert(index, ROOT.to_owned());
             }
         }
         let administrators = self.users.values_mut().filter(|user| user.is_root());

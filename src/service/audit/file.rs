@@ -131,14 +131,14 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("audit.log");
         let config = AuditConfig { file_bytes_max: 10, ..AuditConfig::default() };
-        let mut file = AuditFile::open(path.clone(), &config).expect("made");
+        let mut file = AuditFile::open(path.clone(), &config).expect("created");
         for lines in [b"one\n", b"two\n", b"six\n", b"ten\n", b"end\n"] {
             file.append(lines).expect("appended");
         }
-        assert_eq!(fs::read(&path).expect("there"), b"end\n");
-        assert_eq!(fs::read(rotated_path(&path)).expect("there"), b"six\nten\n");
+        assert_eq!(fs::read(&path).expect("readable"), b"end\n");
+        assert_eq!(fs::read(rotated_path(&path)).expect("readable"), b"six\nten\n");
         // Lines longer than the limit are still written.
         file.append(&[b'x'; 32]).expect("appended");
-        assert_eq!(fs::read(&path).expect("there"), [b'x'; 32]);
+        assert_eq!(fs::read(&path).expect("readable"), [b'x'; 32]);
     }
 }

@@ -68,8 +68,8 @@ mod tests {
     fn a_collector_receives_lines_and_a_slow_one_is_disconnected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("socket");
-        let mut nobody = AuditSocket::new(path.clone());
-        nobody.send(b"lost\n");
+        let mut unconnected = AuditSocket::new(path.clone());
+        unconnected.send(b"lost\n");
         let listener = UnixListener::bind(&path).unwrap();
         let mut socket = AuditSocket::new(path);
         socket.send(b"one\n");
