@@ -5,12 +5,12 @@ use openraft::EntryPayload;
 use super::{EncodedCommands, RaftEntry, RaftLogId, RaftMembership, RaftVote};
 use crate::types::{LogEntry, LogEntryPayload, LogId, MembershipConfig, Vote};
 
-/// Converts openraft's log id to ours.
+/// Converts openraft's log ID to ours.
 pub fn log_id_from_openraft(log_id: &RaftLogId) -> LogId {
     LogId { term: log_id.committed_leader_id().term, index: log_id.index }
 }
 
-/// Converts our log id to openraft's.
+/// Converts our log ID to openraft's.
 pub fn log_id_to_openraft(log_id: &LogId) -> RaftLogId {
     RaftLogId::new_term_index(log_id.term, log_id.index)
 }

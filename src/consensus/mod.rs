@@ -2,8 +2,8 @@
 //!
 //! openraft's API is young and its types change between releases. Only three modules use them:
 //! `storage`, which implements its log and state machine traits, `actors/raft`, which runs it, and
-//! this one. Disks and wires carry [`types::consensus`](crate::types::consensus), never a type of
-//! openraft's.
+//! this one. Data on disk and on the wire uses [`types::consensus`](crate::types::consensus), never
+//! openraft's types.
 
 mod convert;
 
@@ -23,9 +23,9 @@ pub use convert::{
     membership_from_openraft, membership_to_openraft, vote_from_openraft, vote_to_openraft,
 };
 
-/// The commands of an entry in their log encoding, as [`join_commands`] puts them together. The leader
-/// encodes them once; the log, all replication streams and the state machine share these bytes without
-/// copying them.
+/// The commands of an entry in their log encoding, as produced by [`join_commands`]. The leader
+/// encodes them once. The log, all replication streams and the state machine share these bytes
+/// without copying them.
 ///
 /// [`join_commands`]: crate::types::entry_commands::join_commands
 #[derive(Clone, PartialEq, Eq)]
@@ -43,7 +43,8 @@ impl fmt::Display for EncodedCommands {
     }
 }
 
-/// The responses to the commands of one applied entry, in their order; none for entries without commands.
+/// The responses to the commands of one applied entry, in order. It is empty for an entry without
+/// commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApplyResponse(pub Vec<Result<OperationResponse, OperationError>>);
 
@@ -53,8 +54,8 @@ impl fmt::Display for ApplyResponse {
     }
 }
 
-/// openraft's type parameters: standard Raft (one leader a term), our node ids and addresses, encoded
-/// commands as input, responses as output.
+/// openraft's type parameters: standard Raft (one leader per term), our node IDs and addresses,
+/// encoded commands as input, and responses as output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TypeConfig;
 
@@ -80,11 +81,12 @@ impl RaftTypeConfig for TypeConfig {
     type ErrorSource = BoxedErrorSource;
 }
 
-/// Whom consensus tells what became of a proposal. It is dropped untold when consensus stops.
+/// A callback that receives the outcome of a proposal. It is dropped without being called if
+/// consensus stops.
 pub struct Told<T>(Box<dyn FnOnce(T) + Send>);
 
 impl<T> Told<T> {
-    /// Has `tell` called with the outcome, in the task that applies the entry: it must not take long.
+    /// Wraps `callback`. It runs in the task that applies the entry, so it must be quick.
     pub fn new(tell: impl FnOnce(T) + Send + 'static) -> Self {
         Self(Box::new(tell))
     }
@@ -96,7 +98,7 @@ impl<T: Send + 'static> Responder<TypeConfig, T> for Told<T> {
     }
 }
 
-/// openraft's log id under [`TypeConfig`].
+/// openraft's log ID under [`TypeConfig`].
 pub type RaftLogId = openraft::alias::LogIdOf<TypeConfig>;
 /// openraft's vote under [`TypeConfig`].
 pub type RaftVote = openraft::alias::VoteOf<TypeConfig>;
@@ -104,5 +106,5 @@ pub type RaftVote = openraft::alias::VoteOf<TypeConfig>;
 pub type RaftEntry = openraft::alias::EntryOf<TypeConfig>;
 /// openraft's membership under [`TypeConfig`].
 pub type RaftMembership = openraft::Membership<NodeId, PeerAddress>;
-/// openraft's membership with the log id it was written at, under [`TypeConfig`].
+/// openraft's membership with the ID of the entry that holds it, under [`TypeConfig`].
 pub type RaftStoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;

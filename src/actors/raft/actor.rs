@@ -1,11 +1,11 @@
-//! The actor that owns the loops of consensus, and hands leadership over.
+//! The actor that owns the consensus loops and transfers leadership at shutdown.
 //!
 //! Requests never pass through it: they use the [`RaftHandle`].
 //!
 //! # On failure
-//! The actor and all its loops restart, and read everything again from openraft. Writes that were
-//! being submitted end as unknown. openraft itself cannot be restarted in place: when it stops, the
-//! supervisor stops the node.
+//! The actor and all its loops restart, and read their state from openraft again. Writes that were
+//! being submitted fail with an unknown outcome. openraft itself cannot be restarted in place, so
+//! the supervisor stops the node if it stops.
 
 use std::time::Duration;
 
@@ -18,26 +18,26 @@ use super::start::Parts;
 use crate::config::RaftConfig;
 use crate::runtime::Tasks;
 
-/// How long a hand-over of leadership may take.
+/// The timeout of a leadership transfer.
 const HAND_OVER_MAX: Duration = Duration::from_secs(3);
 
-/// What the raft actor is told.
+/// The messages of the raft actor.
 pub enum RaftMessage {
-    /// Give leadership to another voter, if this node has it. Sent by the supervisor when the node
-    /// stops; replies once another node leads, or nobody could be found.
+    /// Transfers leadership to another voter, if this node is the leader. The supervisor sends this
+    /// at shutdown. The reply is sent once another node leads or the attempt has failed.
     HandOver(oneshot::Sender<()>),
-    /// Fail, to prove supervision.
+    /// Panics, to test supervision.
     #[cfg(test)]
     Panic,
 }
 
-/// What the actor starts with, and owns.
+/// The arguments of the raft actor.
 pub struct RaftArgs {
-    /// Consensus.
+    /// The running consensus.
     pub raft: RaftHandle,
-    /// How much log to keep.
+    /// The Raft settings, including log retention.
     pub config: RaftConfig,
-    /// Its tasks.
+    /// The actor's tasks.
     pub tasks: Tasks,
 }
 
@@ -98,7 +98,7 @@ impl Actor for RaftActor {
                 let raft = state.raft.clone();
                 state.tasks.run_job("hand-over", async move {
                     hand_over(&raft.parts).await;
-                    // The node waits with a limit of its own and may be gone.
+                    // The supervisor has its own timeout and may have stopped waiting.
                     let _ = reply.send(());
                 });
             }
@@ -109,7 +109,7 @@ impl Actor for RaftActor {
     }
 }
 
-/// Gives leadership to the live voter with the longest log, and waits until it has it.
+/// Transfers leadership to the live voter with the longest log, and waits for it to take over.
 async fn hand_over(parts: &Parts) {
     let successors = parts.members.view().successors(parts.engine.node().node_id);
     let Some(&successor) = successors.first() else { return };

@@ -7,23 +7,24 @@ use openraft::{Config, SnapshotPolicy};
 use super::error::ConsensusError;
 use crate::config::RaftConfig;
 
-/// A follower further behind than this would be given a snapshot. We keep the log instead: see
-/// `retention`.
+/// openraft would send a snapshot to a follower that lags by more than this. We retain the log
+/// instead (see `retention`).
 const REPLICATION_LAG_MAX: u64 = u64::MAX;
-/// How long one snapshot transfer may take. Stalls are noticed much sooner, chunk by chunk.
+/// The timeout of a whole snapshot transfer. Stalls are detected much sooner, chunk by chunk.
 const SNAPSHOT_TRANSFER_MAX_MS: u64 = 3_600_000;
 
-/// openraft's configuration for a node of ours.
+/// Returns openraft's configuration for a Chainfire node.
 pub(super) fn openraft_config(
     raft: &RaftConfig,
     enable_elect: bool,
 ) -> Result<Arc<Config>, ConsensusError> {
     let config = Config {
         cluster_name: "chainfire".to_owned(),
-        // openraft waits no longer than its interval for the answer to a heartbeat. Ours go out
-        // more often: see `heartbeat`.
+        // openraft uses this interval as the timeout of a heartbeat. We send our own heartbeats
+        // more often (see `election::leading`).
         heartbeat_interval: raft.round_trip_max_ms,
-        // openraft's own elections only stand behind ours, which follow the link: see `failover`.
+        // openraft's election timer is only a fallback for ours, which adapts to the network (see
+        // `election::failover`).
         election_timeout_min: raft.election_timeout_min_ms.max(raft.round_trip_max_ms * 3 / 2),
         election_timeout_max: raft.lease_ms(),
         install_snapshot_timeout: SNAPSHOT_TRANSFER_MAX_MS,
@@ -31,19 +32,21 @@ pub(super) fn openraft_config(
         max_append_entries: Some(raft.log_write_entries_max),
         api_batch_capacity: raft.request_batch_max,
         replication_lag_threshold: REPLICATION_LAG_MAX,
-        // Snapshots and purging are ours: openraft would build a snapshot of a large state as often
-        // as of a small one, and purge what the state does not have on its disk yet.
+        // We schedule snapshots and purging ourselves. openraft would snapshot a large state as
+        // often as a small one, and would purge entries that the state has not flushed yet.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         quorum_loss_probe_interval: Some(raft.quorum_loss_probe_interval_ms),
-        // A node that was away must not depose a healthy leader when it returns.
+        // A partitioned node must not depose a healthy leader when it returns.
         enable_pre_vote: Some(true),
         enable_elect,
-        // A follower that lost entries responds with a conflict below what it had acknowledged. The
-        // leader then looks again for the point where their logs agree; without this setting it
-        // would repeat the same append for ever. What a quorum accepted stays accepted.
+        // A follower that lost entries responds with a conflict below the index that it had
+        // acknowledged. The leader then searches again for the point where their logs match.
+        // Without this setting it would repeat the same append indefinitely. Committed entries stay
+        // committed.
         allow_log_reversion: Some(true),
-        // A restarted leader has to win again: its state may be behind what it acknowledged.
+        // A restarted leader must be elected again, because its state may be behind what it
+        // acknowledged.
         enable_leader_restore: Some(false),
         ..Config::default()
     };

@@ -1,6 +1,6 @@
-//! openraft with the stores and connections under it: what every folder here builds on.
+//! openraft with its stores and connections. All other consensus modules build on this.
 //!
-//! The engine is made once, when consensus starts, and outlives a restart of the raft actor. When
+//! The engine is created once, when consensus starts, and survives restarts of the raft actor. If
 //! openraft itself stops, every call returns an error and the node stops.
 
 use std::sync::Arc;
@@ -21,34 +21,34 @@ use crate::storage::log::LogStore;
 use crate::storage::state::StateStore;
 use crate::types::{ClusterId, LogId, NodeId, RequestError, StoreRegistry, Vote};
 
-/// How long a request waits for a leader before it is told that there is none.
+/// How long a request waits for a leader before it fails.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The part of a request's time that is kept so that a refusal still reaches the client.
+/// The time reserved before a request's deadline, so that an error still reaches the client.
 const ANSWER_MARGIN: Duration = Duration::from_millis(50);
-/// The pause before looking for a leader again when none was announced.
+/// The interval for polling for a leader when no change is announced.
 const LEADER_POLL: Duration = Duration::from_millis(25);
 
 /// All of openraft's metrics.
 pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
 /// openraft with our types.
 pub(super) type Raft = openraft::Raft<TypeConfig, Machine>;
-/// openraft's slowly changing metrics: who leads, who is a member.
+/// openraft's slowly changing metrics, such as the leader and the membership.
 pub(super) type ServerMetrics = openraft::metrics::RaftServerMetrics<TypeConfig>;
-/// Follows these metrics.
+/// A subscription to [`ServerMetrics`].
 pub(super) type ServerWatch = openraft::alias::WatchReceiverOf<TypeConfig, ServerMetrics>;
 
-/// Who this node is.
+/// The identity of this node.
 #[derive(Clone, Debug)]
 pub struct NodeDescription {
-    /// Its id.
+    /// The node's ID.
     pub node_id: NodeId,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its cluster.
+    /// The ID of its cluster.
     pub cluster_id: ClusterId,
 }
 
-/// See the module.
+/// A running openraft instance, with its log, state and peer connections.
 pub struct Engine {
     node: NodeDescription,
     trust: Trust,
@@ -59,14 +59,14 @@ pub struct Engine {
     peers: PeerConnections,
 }
 
-/// Where a request for the leader has to go.
+/// The destination of a request for the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Leadership {
     /// This node leads.
     Local,
-    /// Another node does.
+    /// Another node leads.
     Remote { node_id: NodeId, addr: String },
-    /// Nobody is known to.
+    /// No leader is known.
     Unknown,
 }
 
@@ -110,7 +110,7 @@ impl Engine {
         &self.peers
     }
 
-    /// A copy of openraft's metrics: holding the original would block its core.
+    /// Returns a copy of openraft's metrics. Holding a borrow would block its core task.
     pub(super) fn metrics(&self) -> Metrics {
         self.raft.metrics().borrow_watched().clone()
     }
@@ -128,7 +128,7 @@ impl Engine {
         }
     }
 
-    /// The vote by which this node leads; none when it does not.
+    /// Returns the vote by which this node leads, or `None` if it is not the leader.
     pub(super) fn leading_vote(&self) -> Option<Vote> {
         let metrics = self.metrics();
         let vote = vote_from_openraft(&metrics.vote);
@@ -136,23 +136,23 @@ impl Engine {
         (leads && vote.committed && vote.node_id == self.node.node_id).then_some(vote)
     }
 
-    /// The last entry this node has applied.
+    /// Returns the ID of the last applied entry.
     pub(super) fn applied_log_id(&self) -> Option<LogId> {
         self.state.applied().borrow().log_id
     }
 
-    /// The replicated time of the last command that this node has applied, in milliseconds.
+    /// Returns the replicated time of the last applied command, in milliseconds.
     pub(super) fn applied_time_ms(&self) -> u64 {
         self.state.applied().borrow().leader_time_ms
     }
 
-    /// When to stop looking for a leader.
+    /// Returns when a request with this deadline stops waiting for a leader.
     pub(super) fn give_up_at(&self, deadline: Instant) -> Instant {
         let latest = deadline.checked_sub(ANSWER_MARGIN).unwrap_or(deadline);
         latest.min(Instant::now() + LEADER_WAIT_MAX)
     }
 
-    /// Waits shortly for a new leader. Fails once `give_up` has passed.
+    /// Waits briefly for a new leader. Fails once `give_up` has passed.
     pub(super) async fn await_leader(
         &self,
         give_up: Instant,
@@ -172,17 +172,17 @@ impl Engine {
         }
     }
 
-    /// The leader this node knows.
+    /// Returns the leader that this node knows of.
     pub(super) fn leader_id(&self) -> Option<NodeId> {
         self.server.borrow_watched().current_leader
     }
 
-    /// Whether this node leads, as far as it knows.
+    /// Returns whether this node believes that it is the leader.
     pub(super) fn leads(&self) -> bool {
         self.leader_id() == Some(self.node.node_id)
     }
 
-    /// Where a request for the leader has to go, as far as this node knows.
+    /// Returns where to send a request for the leader, as far as this node knows.
     pub(super) fn leadership(&self) -> Leadership {
         let server = self.server.borrow_watched();
         match server.current_leader {
@@ -195,13 +195,13 @@ impl Engine {
         }
     }
 
-    /// What the cluster remembers of its nodes, as this node has applied it.
+    /// Returns the node registry as this node has applied it.
     pub(super) fn node_registry(&self) -> Arc<StoreRegistry> {
         Arc::clone(&self.state.node_registry().borrow())
     }
 
-    /// What whoever met this error in a view tells its caller: another node can answer. A state
-    /// that is not what was written is distrusted from now on.
+    /// Converts an error from a view into a retryable error, because another node can serve the
+    /// request. If the error shows corruption, the state becomes untrusted.
     pub(super) fn unreadable(&self, error: &StorageError) -> RequestError {
         tracing::error!(%error, "the state cannot be read");
         self.state.note_damage(error);
@@ -209,7 +209,7 @@ impl Engine {
     }
 }
 
-/// When a quorum last answered this node, which leads; none = not yet.
+/// Returns when a quorum last acknowledged this leader, or `None` if none has yet.
 pub(super) fn quorum_heard_at(
     metrics: &Metrics,
     now: std::time::Instant,
@@ -217,7 +217,7 @@ pub(super) fn quorum_heard_at(
     let mut voters = metrics.membership_config.membership().voter_ids();
     let is_sole_voter = voters.next() == Some(metrics.id) && voters.next().is_none();
     if is_sole_voter {
-        // Its own vote is the quorum's.
+        // A single voter is its own quorum.
         return Some(now);
     }
     metrics.last_quorum_acked.and_then(|acked| now.checked_sub(acked.into_inner().elapsed()))

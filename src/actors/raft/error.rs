@@ -1,18 +1,18 @@
-//! Why consensus did not start.
+//! The errors of starting consensus.
 
-/// Why consensus did not start.
+/// The reason why consensus did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ConsensusError {
     /// The timings contradict each other.
     #[error("the raft configuration is invalid: {0}")]
     Config(String),
-    /// The storage could not be read, or what it holds makes no sense.
+    /// The storage is unreadable or inconsistent.
     #[error("consensus could not start: {0}")]
     Start(String),
-    /// The node is no member any more, so nobody helps it to repair its state.
+    /// The node is no longer a member, so no peer will help it heal.
     #[error("{}", crate::actors::ExitReason::Removed)]
     Removed,
-    /// The first membership was refused.
+    /// The initial membership was rejected.
     #[error("the cluster could not be initialised: {0}")]
     Initialize(String),
 }

@@ -1,4 +1,4 @@
-//! Proposals and reads: what services and most actors need of consensus.
+//! The consensus interface that services and most actors use: proposals and reads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::types::{
     StoreRegistry,
 };
 
-/// Consensus, for whoever has a request.
+/// The handle through which requests use consensus.
 ///
 /// The handle is immutable and cheap to clone, and using it involves no mailbox.
 #[derive(Clone)]
@@ -32,17 +32,17 @@ pub struct RaftHandle {
 }
 
 impl RaftHandle {
-    /// Who this node is.
+    /// Returns this node's identity.
     pub fn node(&self) -> &NodeDescription {
         self.parts.engine.node()
     }
 
-    /// Whether this node trusts what it holds.
+    /// Returns whether this node's data is trusted.
     pub fn trust(&self) -> &Trust {
         self.parts.engine.trust()
     }
 
-    /// Proposes a write on any node and returns what the state machine answers.
+    /// Proposes a write on any node, and returns the state machine's response.
     ///
     /// # Errors
     /// [`RequestError::OutcomeUnknown`] when the write may have been applied; any other error means
@@ -67,70 +67,71 @@ impl RaftHandle {
     /// Returns once this node's state reflects every write acknowledged before the call.
     ///
     /// # Errors
-    /// When no quorum confirms it in time, and while this node does not trust its state.
+    /// Fails if no quorum confirms the read index in time, or while this node is untrusted.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<(), RequestError> {
         self.parts.reads.read_barrier(deadline).await
     }
 
-    /// The state as this node has applied it at this moment.
+    /// Returns a view of the state that this node has applied so far.
     ///
     /// # Errors
-    /// While this node does not trust its state, and when it cannot be read.
+    /// Fails while this node is untrusted, or if the state cannot be read.
     pub fn view(&self) -> Result<View, RequestError> {
         self.parts.engine.trust().check_serves()?;
         self.parts.engine.state().view().map_err(|error| self.unreadable(&error))
     }
 
-    /// Turns an error that a view returned into one for the caller: another node can answer. A
-    /// state that is damaged is distrusted from now on.
+    /// Converts an error from a view into a retryable error, because another node can serve the
+    /// request. If the error shows corruption, the state becomes untrusted.
     pub fn unreadable(&self, error: &StorageError) -> RequestError {
         self.parts.engine.unreadable(error)
     }
 
-    /// Follows what this node has applied: the last entry, its revision and its replicated time.
+    /// Subscribes to the last applied entry, with its revision and replicated time.
     pub fn applied(&self) -> watch::Receiver<Applied> {
         self.parts.engine.state().applied()
     }
 
-    /// Says that somebody waits for what is applied, until the result is dropped. The leader tells
-    /// this node of each commit at once meanwhile, and else within a few milliseconds.
+    /// Registers a waiter for applied entries until the result is dropped. While there is a waiter,
+    /// the leader sends this node each new commit index immediately. Otherwise it sends it within a
+    /// few milliseconds.
     pub fn await_commits(&self) -> Reservation {
         self.parts.replication.await_commits()
     }
 
-    /// The replicated time of the last command that this node has applied, in milliseconds.
+    /// Returns the replicated time of the last applied command, in milliseconds.
     pub fn applied_time_ms(&self) -> u64 {
         self.parts.engine.applied_time_ms()
     }
 
-    /// The replicated time in milliseconds: what a command carries that is proposed here now.
+    /// Returns the replicated time in milliseconds, which a command proposed now would carry.
     pub fn replicated_time_ms(&self) -> u64 {
         self.parts.clock.replicated_time_ms()
     }
 
-    /// How far the replicated clock has moved past the last applied command, in milliseconds; 0 on
-    /// a node that does not lead. A change of leaders loses this time. Whoever has something to
-    /// expire proposes a command in time to keep it.
+    /// Returns how far the replicated clock has advanced past the last applied command, in
+    /// milliseconds. It is 0 on a follower. A leader change loses this time, so a component with
+    /// deadlines proposes a command regularly to preserve it.
     pub fn unwritten_time_ms(&self) -> u64 {
         self.parts.clock.unwritten_ms()
     }
 
-    /// The leader this node knows.
+    /// Returns the leader that this node knows of.
     pub fn leader_id(&self) -> Option<NodeId> {
         self.parts.engine.leader_id()
     }
 
-    /// For how long this node has been without a sign that the cluster has a leader.
+    /// Returns the time since this node last had evidence that the cluster has a leader.
     pub fn without_leader(&self) -> Duration {
         self.parts.election.without_leader()
     }
 
-    /// Whether this node leads, as far as it knows.
+    /// Returns whether this node believes that it is the leader.
     pub fn leads(&self) -> bool {
         self.parts.engine.leads()
     }
 
-    /// Follows whether this node leads.
+    /// Subscribes to changes of this node's leadership.
     pub fn leadership(&self) -> LeadershipWatch {
         LeadershipWatch {
             node_id: self.parts.engine.node().node_id,
@@ -138,28 +139,29 @@ impl RaftHandle {
         }
     }
 
-    /// Whether this node is a member, and no join of it is under way, as far as it has applied.
+    /// Returns whether this node is a member and its join has finished, according to its applied
+    /// state.
     pub fn has_joined(&self) -> bool {
         self.parts.members.has_joined()
     }
 
-    /// Whether the member list has this node's addresses.
+    /// Returns whether the member list has this node's addresses.
     pub fn is_published(&self) -> bool {
         self.parts.members.published(self.node().node_id).is_some()
     }
 
-    /// Counts of the proposals that this node made as a leader.
+    /// Returns statistics on the proposals that this node made as the leader.
     pub fn proposals(&self) -> Proposals {
         self.parts.writes.proposals()
     }
 
-    /// Where slow requests are told of.
+    /// Returns the log of slow requests.
     pub fn slow_log(&self) -> &SlowLog {
         self.parts.writes.slow_log()
     }
 
-    /// The last entry after which all members that answered held the same state, and whether they
-    /// lately did not and no majority held one state. Of meaning on the leader.
+    /// Returns the last index at which all responding members had the same state hash, and whether
+    /// the latest comparison found no majority. It is meaningful only on the leader.
     pub fn compared(&self) -> (u64, bool) {
         self.parts.integrity.compared()
     }
@@ -174,12 +176,12 @@ impl RaftHandle {
         self.parts.reads.read_barrier(deadline).await
     }
 
-    /// Returns the revision to compact at, if history has to give way for space.
+    /// Returns the revision to compact at, if history must be compacted to free space.
     pub(in crate::actors) fn revision_to_compact_for_space(&self) -> Option<u64> {
         self.parts.engine.state().revision_to_compact(self.parts.writes.history_limit())
     }
 
-    /// Whether compacted history is still to be removed from this node's disk.
+    /// Returns whether compacted history has yet to be removed from this node's disk.
     pub fn is_compacting(&self) -> bool {
         self.parts.engine.state().is_compacting()
     }
@@ -189,7 +191,7 @@ impl RaftHandle {
         self.parts.engine.state().compact_revision()
     }
 
-    /// Returns what delays the removal of compacted history on this node.
+    /// Returns the pins that delay the removal of compacted history on this node.
     pub fn history_pins(&self) -> &HistoryPins {
         self.parts.engine.state().pins()
     }
@@ -199,7 +201,7 @@ impl RaftHandle {
         self.parts.engine.state().remove_unpinned();
     }
 
-    /// Follows what the cluster remembers about its nodes.
+    /// Subscribes to the node registry.
     pub fn node_registry(&self) -> watch::Receiver<Arc<StoreRegistry>> {
         self.parts.engine.state().node_registry()
     }
@@ -209,7 +211,7 @@ impl RaftHandle {
         self.parts.engine.node_registry().written_format()
     }
 
-    /// Returns the node registry as it is now.
+    /// Returns the current node registry.
     pub fn registry(&self) -> Arc<StoreRegistry> {
         self.parts.engine.node_registry()
     }
@@ -229,37 +231,37 @@ impl RaftHandle {
         futures_util::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// How much room this node has.
+    /// Returns this node's disk usage and limits.
     pub fn space(&self) -> SpaceUse {
         self.parts.writes.space()
     }
 }
 
-/// What the state tells those who follow it.
+/// Accessors for the values that the state publishes.
 impl RaftHandle {
-    /// The main revision that this node has applied.
+    /// Returns the main revision that this node has applied.
     pub fn applied_revision(&self) -> u64 {
         self.parts.engine.state().applied().borrow().revision
     }
 
-    /// Users, roles and keys as this node has applied them. Whoever sees a change sees those that were
-    /// applied before it.
+    /// Returns the users, roles and access keys that this node has applied. A caller that sees a
+    /// change also sees all changes applied before it.
     pub fn access(&self) -> Arc<AccessTables> {
         self.parts.engine.state().access_now()
     }
 
-    /// Follows the deletes that are visible and not written out yet.
+    /// Subscribes to the staged deletes, which are visible but not yet written to disk.
     pub fn staged_deletes(&self) -> watch::Receiver<StagedDeletes> {
         self.parts.engine.state().staged_deletes()
     }
 
-    /// Whether there is any lease.
+    /// Returns whether any lease exists.
     pub fn has_leases(&self) -> bool {
         self.parts.engine.state().leases() > 0
     }
 
-    /// Up to `limit` leases whose time is up for sure by the clock of this node, which leads, with the
-    /// deadline of each.
+    /// Returns up to `limit` leases that have certainly expired by this leader's clock, each with
+    /// its deadline.
     pub fn due_leases(&self, limit: usize) -> Vec<(LeaseId, u64)> {
         let mut due = self.parts.engine.state().due_leases(self.replicated_time_ms(), limit);
         if due.is_empty() {
@@ -274,21 +276,21 @@ impl RaftHandle {
         due
     }
 
-    /// Up to `limit` leases with a larger name than `after`, ascending.
+    /// Returns up to `limit` lease IDs greater than `after`, in ascending order.
     pub fn lease_ids(&self, after: LeaseId, limit: usize) -> Vec<LeaseId> {
         self.parts.engine.state().lease_ids(after, limit)
     }
 }
 
-/// Follows whether a node leads.
+/// A subscription to a node's leadership.
 pub struct LeadershipWatch {
     node_id: NodeId,
     server: ServerWatch,
 }
 
 impl LeadershipWatch {
-    /// Returns when the node leads, or no longer does, as `leads` asks; at once if that is so
-    /// already. Returns false when consensus has stopped.
+    /// Waits until the node's leadership equals `leads`, which may already be the case. Returns
+    /// false if consensus has stopped.
     pub async fn until(&mut self, leads: bool) -> bool {
         while (self.server.borrow_and_update().current_leader == Some(self.node_id)) != leads {
             if self.server.changed().await.is_err() {

@@ -1,8 +1,8 @@
-//! The state as consensus sees it: its part on the disk counts as a snapshot.
+//! Adapts the state store to openraft. The flushed state serves as openraft's snapshot.
 //!
-//! openraft purges the log only behind a snapshot. So it is told of a snapshot without data, and the
-//! state is exported when a follower needs it (`replication/network`). The export may be newer than what
-//! openraft was told: the follower then gets some entries that it has already.
+//! openraft purges only entries that a snapshot covers. So it is given a snapshot without data, and
+//! the state is exported only when a follower needs it (`replication/network`). The export may be
+//! newer than that snapshot, in which case the follower receives some entries that it already has.
 
 use std::io;
 
@@ -15,10 +15,10 @@ use crate::consensus::{RaftLogId, TypeConfig};
 use crate::storage::log::LogStore;
 use crate::storage::state::{Prepared, StateStore};
 
-/// A snapshot, which has data only when it was received.
+/// A snapshot, which has data only if it was received from a peer.
 pub(super) type Snapshot = SnapshotOf<TypeConfig, Option<Prepared>>;
 
-/// See the module.
+/// The state machine that openraft drives.
 pub struct Machine {
     state: StateStore,
     log: LogStore,
@@ -48,7 +48,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
         self.state.apply(entries).await
     }
 
-    /// Read here, between two batches of entries, so that it is not ahead of what openraft knows.
+    /// The position is read here, between two batches of entries, so that it is not ahead of what
+    /// openraft knows to be applied.
     async fn get_snapshot_builder(&mut self) -> Durable {
         Durable(Some(self.state.durable_meta().map_err(io::Error::from)))
     }
@@ -75,7 +76,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-/// The position of the state on the disk.
+/// A snapshot builder that returns only the position of the flushed state.
 pub struct Durable(Option<io::Result<SnapshotMetaOf<TypeConfig>>>);
 
 impl RaftSnapshotBuilder<TypeConfig> for Durable {

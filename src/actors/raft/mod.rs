@@ -1,4 +1,4 @@
-//! Consensus: starting it, keeping it healthy, and the handles through which it is used.
+//! Consensus: its startup, its background loops, and the handles through which it is used.
 //!
 //! Each folder owns one type with private state, and imports only folders below it:
 //!
@@ -13,8 +13,8 @@
 //! | `integrity` | `Integrity` | comparing the members' states |
 //! | `clock` | `Timekeeper` | the replicated clock |
 //!
-//! All of them build on `engine` and `machine`. `start` puts them together, and `actor` owns their loops. Services
-//! and most actors use [`RaftHandle`], and peers [`RaftPeers`].
+//! All of them build on `engine` and `machine`. `start` assembles them, and `actor` owns their
+//! loops. Services and most actors use [`RaftHandle`], and peers use [`RaftPeers`].
 
 mod actor;
 mod clock;

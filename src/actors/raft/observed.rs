@@ -1,4 +1,4 @@
-//! What `tests/simulation` observes in a running node. Other builds contain none of it.
+//! Accessors through which `tests/simulation` observes a running node. Other builds omit them.
 
 use super::RaftHandle;
 use crate::types::NodeId;

@@ -1,4 +1,4 @@
-//! The peers' protocol: what the other nodes of the cluster call on this one.
+//! Handles the consensus requests that other nodes send to this one.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::rpc::peer::{
 };
 use crate::types::{Distrust, LogId, NodeId, NodeStatus, RequestError, Vote};
 
-/// Consensus, for the peers.
+/// The consensus interface for peers.
 ///
 /// The handle is immutable and cheap to clone, and using it involves no mailbox.
 #[derive(Clone)]
@@ -22,24 +22,25 @@ pub struct RaftPeers {
 }
 
 impl RaftPeers {
-    /// Takes a leader's entries, or its heartbeat.
+    /// Handles an append or a heartbeat from the leader.
     ///
     /// # Errors
-    /// While a snapshot is installed, and when consensus has stopped.
+    /// Fails while a snapshot is being installed, if the disk is full or stalled, or if consensus
+    /// has stopped.
     pub async fn append(&self, request: AppendRequest) -> Result<AppendResponse, PeerRefusal> {
         self.parts.election.heard(&request.vote);
         self.parts.replication.append(request).await
     }
 
-    /// Votes for a candidate, or not.
+    /// Grants or rejects a vote.
     ///
     /// # Errors
-    /// While this node does not trust what it holds, and when consensus has stopped.
+    /// Fails while this node is untrusted, or if consensus has stopped.
     pub async fn vote(&self, request: VoteRequest) -> Result<VoteResponse, PeerRefusal> {
         self.parts.election.vote(request).await
     }
 
-    /// Tells a node whether it would get this node's vote if it stood for election.
+    /// Returns whether a candidate would get this node's vote.
     ///
     /// # Errors
     /// As for [`vote`](Self::vote).
@@ -47,7 +48,7 @@ impl RaftPeers {
         self.parts.election.pre_vote(request).await
     }
 
-    /// Takes over leadership from the leader that asks for it. Returns whether this node tries.
+    /// Takes over leadership at the leader's request. Returns whether this node will try.
     ///
     /// # Errors
     /// As for [`vote`](Self::vote).
@@ -58,10 +59,12 @@ impl RaftPeers {
         self.parts.election.transfer_leader(request).await
     }
 
-    /// Proposes a write that a peer forwards. This node must lead; it never forwards.
+    /// Proposes a write that a peer has forwarded. This node must be the leader, and never forwards
+    /// it again.
     ///
     /// # Errors
-    /// `Unavailable` when it does not lead; `OutcomeUnknown` when the write may have been applied.
+    /// Returns `Unavailable` if this node is not the leader, and `OutcomeUnknown` if the write may
+    /// have been applied.
     pub async fn propose(
         &self,
         caller: NodeId,
@@ -74,11 +77,11 @@ impl RaftPeers {
             .await
     }
 
-    /// Confirms with a quorum that this node leads, and returns the entry that a node must have
-    /// applied before it answers a linearizable read.
+    /// Confirms this node's leadership with a quorum, and returns the read index. The caller must
+    /// apply that entry before it serves a linearizable read.
     ///
     /// # Errors
-    /// When this node does not lead, or no quorum answers in time.
+    /// Fails if this node is not the leader, or no quorum responds in time.
     pub async fn read_index(
         &self,
         caller: NodeId,
@@ -87,38 +90,39 @@ impl RaftPeers {
         self.parts.replication.awaited_by(caller, self.parts.reads.read_index_local(deadline)).await
     }
 
-    /// How this node voted last; none before its first vote.
+    /// Returns this node's last vote, or `None` if it has never voted.
     ///
     /// # Errors
-    /// While this node does not trust what it holds.
+    /// Fails while this node is untrusted.
     pub fn last_vote(&self) -> Result<Option<Vote>, PeerRefusal> {
         self.parts.election.last_vote()
     }
 
-    /// What this node says of itself.
+    /// Returns this node's status.
     pub fn status(&self) -> NodeStatus {
         RaftHandle { parts: self.parts.clone() }.status()
     }
 
-    /// Whether this node has ever been part of a cluster.
+    /// Returns whether this node has ever been part of a cluster.
     ///
     /// # Errors
-    /// When consensus has stopped.
+    /// Fails if consensus has stopped.
     pub async fn is_founded(&self) -> Result<bool, ConsensusError> {
         self.parts.members.is_founded().await
     }
 
-    /// The hash of this node's state after the entry `index`.
+    /// Returns this node's state hash at `index`.
     pub fn state_hash(&self, index: u64) -> HashReport {
         self.parts.integrity.hash_report(index)
     }
 
-    /// The leader says that this node's state differs from the majority's after the entry `index`.
+    /// Marks this node as untrusted, because the leader reports that its state hash at `index`
+    /// differs from the majority's.
     pub fn state_differs(&self, index: u64) {
         self.parts.engine.trust().distrust(Distrust::StateDiffers { index });
     }
 
-    /// The last connection that a peer had opened to this node has ended.
+    /// Records that the last connection from `peer` to this node has closed.
     pub fn disconnected(&self, peer: NodeId) {
         self.parts.election.peer_disconnected(peer);
     }

@@ -1,4 +1,4 @@
-//! Starting consensus over an opened storage.
+//! Starts consensus on top of the opened storage.
 
 use std::sync::Arc;
 
@@ -26,15 +26,15 @@ use crate::storage::log::LogStore;
 use crate::storage::state::StateStore;
 use crate::telemetry::SlowLog;
 
-/// What consensus stands on.
+/// Everything that is needed to start consensus.
 pub struct ConsensusParts {
-    /// Who this node is.
+    /// This node's identity.
     pub node: NodeDescription,
-    /// The newest format of commands that it reads.
+    /// The newest command format that this node can read.
     pub command_format: u8,
-    /// Where slow requests are told of.
+    /// The log of slow requests.
     pub slow: Arc<SlowLog>,
-    /// Its timings.
+    /// The Raft settings.
     pub config: RaftConfig,
     /// The log.
     pub log: LogStore,
@@ -42,28 +42,28 @@ pub struct ConsensusParts {
     pub state: StateStore,
     /// The connections to peers.
     pub peers: PeerConnections,
-    /// How fast snapshots are sent.
+    /// Limits the rate at which snapshots are sent.
     pub rate_limiter: RateLimiter,
-    /// Whether the node trusts what it holds.
+    /// Whether the node's data is trusted.
     pub trust: Trust,
     /// The raft actor's tasks.
     pub tasks: Tasks,
 }
 
-/// Running consensus: one handle for each kind of user, who is given no other.
+/// The running consensus. Each kind of user gets only its own handle.
 #[derive(Clone)]
 pub struct Consensus {
     /// Proposals and reads.
     pub raft: RaftHandle,
-    /// The members.
+    /// The members, and membership changes.
     pub members: RaftMembers,
-    /// What peers call.
+    /// Requests from peers.
     pub peers: RaftPeers,
-    /// What the transfer of snapshots needs.
+    /// Snapshot transfers.
     pub snapshots: RaftSnapshots,
 }
 
-/// One value of each folder. Only the handles and the actor see them all.
+/// One component from each submodule. Only the handles and the actor see them all.
 pub(super) struct Parts {
     pub(super) engine: Arc<Engine>,
     pub(super) writes: Arc<Writes>,
@@ -82,7 +82,7 @@ impl Consensus {
         self.raft.parts.engine.stopped().await
     }
 
-    /// Stops consensus for good.
+    /// Stops consensus permanently.
     pub(in crate::actors) async fn stop(&self) {
         let Parts { engine, writes, .. } = &*self.raft.parts;
         writes.close();
@@ -92,8 +92,8 @@ impl Consensus {
     }
 }
 
-/// Starts consensus. It takes part in the cluster from here on, and serves requests once the raft
-/// actor runs.
+/// Starts consensus. The node takes part in the cluster from here on, and serves requests once the
+/// raft actor runs.
 pub async fn start(parts: ConsensusParts) -> Result<Consensus, ConsensusError> {
     let config = openraft_config(&parts.config, parts.trust.may(Duty::Votes))?;
     let acknowledged = AllAcknowledged::default();

@@ -1,4 +1,4 @@
-//! What a node says of itself.
+//! The status that a node reports about itself.
 
 use std::sync::Arc;
 
@@ -8,27 +8,27 @@ use super::handle::RaftHandle;
 use crate::clock::wall;
 use crate::types::{DeleteProgress, NodeId, NodeRole, NodeStatus, StagedDelete};
 
-/// A reading of [`RaftHandle::progress`]. Indexes are 0 when there is nothing yet.
+/// The result of [`RaftHandle::progress`]. An index is 0 if there is no such entry yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The leader that this node knows; none when it has not heard of it for a few seconds.
+    /// The known leader, or `None` if this node has not heard from it for a few seconds.
     pub leader_id: Option<NodeId>,
-    /// This node's part in consensus.
+    /// This node's Raft role.
     pub role: NodeRole,
     /// Its current term.
     pub term: u64,
-    /// The last entry in its log.
+    /// The last index in its log.
     pub last_log_index: u64,
-    /// The last entry its log no longer has.
+    /// The last purged index.
     pub purged_index: u64,
-    /// The last entry it knows to be committed.
+    /// The commit index that it knows of.
     pub committed_index: u64,
-    /// The last entry it has applied.
+    /// The last applied index.
     pub applied_index: u64,
 }
 
 impl RaftHandle {
-    /// How far consensus is.
+    /// Returns this node's role, term and log positions.
     pub fn progress(&self) -> Progress {
         let metrics = self.parts.engine.metrics();
         let applied = self.parts.engine.state().applied().borrow().log_id;
@@ -44,11 +44,11 @@ impl RaftHandle {
         }
     }
 
-    /// What this node says of itself.
+    /// Returns this node's status.
     pub fn status(&self) -> NodeStatus {
         let progress = self.progress();
         let applied = *self.parts.engine.state().applied().borrow();
-        // A size that cannot be read is 0.
+        // An unreadable size is reported as 0.
         let log_size_bytes = self.parts.engine.log().stats().map_or(0, |stats| stats.file_bytes);
         let state_size_bytes =
             self.parts.engine.state().stats().map_or(0, |stats| stats.file_bytes);
@@ -75,7 +75,7 @@ impl RaftHandle {
         }
     }
 
-    /// Deletes of many keys that are being written out, as this node has applied them.
+    /// Returns the progress of the staged deletes, as this node has applied them.
     fn deletes(&self) -> Vec<DeleteProgress> {
         let deletes = self.parts.engine.state().staged_deletes();
         let open = Arc::clone(&deletes.borrow().open);

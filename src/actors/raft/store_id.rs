@@ -11,14 +11,14 @@ use crate::rpc::peer::ForwardedWrite;
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::{LogOperation, StoreId, StoreRegistry};
 
-/// How long one proposal may take.
+/// The timeout of one proposal.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 /// The pause between two attempts while the store has no ID.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl RaftHandle {
-    /// Proposes a random ID whenever this node leads a store without one. The first that is applied
-    /// stays. Ends with the state.
+    /// Proposes a random ID whenever this node leads a store without one. The first ID that is
+    /// applied wins. Runs until the state store closes.
     pub(super) async fn initialize_store(self) {
         let mut registry = self.node_registry();
         let lacks_id = |registry: &Arc<StoreRegistry>| {

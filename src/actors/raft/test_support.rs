@@ -1,4 +1,4 @@
-//! What the tests of whole nodes do to consensus.
+//! Consensus operations for tests of whole nodes.
 
 use openraft::async_runtime::WatchReceiver as _;
 
@@ -10,12 +10,12 @@ use crate::storage::SnapshotFile;
 use crate::types::{NodeId, PeerAddress, Vote};
 
 impl RaftHandle {
-    /// What peers call.
+    /// Returns the interface for peers.
     pub(crate) fn peers(&self) -> RaftPeers {
         RaftPeers { parts: self.parts.clone() }
     }
 
-    /// The vote by which this node leads.
+    /// Returns the vote by which this node leads.
     pub(crate) fn leading_vote_of_test(&self) -> Option<Vote> {
         self.parts.engine.leading_vote()
     }
@@ -30,14 +30,14 @@ impl RaftHandle {
         self.parts.snapshots.install(vote, prepared).await
     }
 
-    /// Adds a learner at once, as it is.
+    /// Adds a learner immediately, without seeding it.
     pub(crate) async fn add_learner_as_it_is(&self, node_id: NodeId, peer_addr: String) {
         let address = PeerAddress { name: format!("n{node_id}"), peer_addr };
         let added = self.parts.engine.raft().add_learner(node_id, address, false).await;
         added.expect("the learner is taken");
     }
 
-    /// Has the log purged up to the snapshot that is written now.
+    /// Takes a snapshot, purges the log up to it, and returns its last index.
     pub(crate) async fn purge_behind_a_snapshot(&self) -> u64 {
         let file = self.parts.engine.state().export(|_| false).await.expect("written");
         self.parts.engine.raft().trigger().snapshot().await.expect("running");

@@ -1,4 +1,4 @@
-//! Keeps the replicated clock of this node going, and reads it.
+//! Advances and reads this node's replicated clock.
 
 mod replicated;
 
@@ -34,7 +34,7 @@ impl Timekeeper {
         self.clock.unwritten_ms(self.engine.applied_time_ms())
     }
 
-    /// The replicated clock, in milliseconds: what a command is given that is proposed here now.
+    /// Returns the replicated time in milliseconds, which a command proposed now would carry.
     pub fn replicated_time_ms(&self) -> u64 {
         let now = monotonic();
         if self.clock.is_late(now) {
@@ -43,7 +43,7 @@ impl Timekeeper {
         self.clock.now_ms(self.engine.applied_time_ms())
     }
 
-    /// Counts the replicated time in which this node leads. Run by the raft actor.
+    /// Advances the replicated time while this node is the leader. Run by the raft actor.
     pub async fn keep_time(self: Arc<Self>) {
         let mut interval = interval(TICK);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);

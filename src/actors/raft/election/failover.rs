@@ -1,28 +1,28 @@
-//! Standing for election as soon as the leader is dead, or must be taken to be.
+//! Starts an election as soon as the leader is dead or must be presumed dead.
 //!
-//! openraft's own timer waits for the leader's lease and then for a timeout of its own, and both
-//! are long enough for the longest round trip. This file goes by what the node hears:
+//! openraft's own timer waits for the leader's lease and then for an election timeout, and both are
+//! sized for the longest round trip. This module instead reacts to what the node observes:
 //!
 //! ```text
-//!   the leader was not heard for longer than `silence` allows  ------------------+
-//!                                                                                v
-//!   its connections ended -> its port refuses a new one: its process is gone -> stand for election
-//!                                                                                ^
-//!   this node led until it was restarted ----------------------------------------+
+//!   the leader is silent for longer than `Silence` allows ----------------------+
+//!                                                                               v
+//!   its connections closed -> its port refuses a new one: its process died -> campaign
+//!                                                                               ^
+//!   this node was the leader until it restarted --------------------------------+
 //! ```
 //!
-//! A node that stands for election first ends the leader's lease on itself, then asks the others
-//! for pre-votes. Only a quorum of pre-votes begins an election. A node that is asked refuses while
-//! it hears the leader; otherwise it ends the lease as well. A leader that asks for votes leads no
-//! longer: it was restarted faster than the others could notice.
+//! A node that campaigns first expires the leader's lease locally, and then requests pre-votes.
+//! Only a quorum of pre-votes starts an election. A voter rejects the request while it hears from
+//! the leader, and otherwise expires the lease as well. A leader that requests votes is no longer
+//! leading: it restarted faster than the others could notice.
 //!
 //! # What must stay true
-//! - Nothing here decides who leads. Votes do: openraft grants one a term, and writes it down
-//!   before it responds. Reads ask a quorum each time and rely on no lease. So a wrong guess costs
-//!   a term at worst, never a write or a read (ADR 0018).
-//! - A node that does not trust what it holds does not stand for election.
-//! - After each try that brings no leader a candidate waits longer, so that candidates do not keep
-//!   each other from winning, however slow their disks are.
+//! - Nothing here decides who leads; only votes do. openraft grants one vote per term, and persists
+//!   it before responding. Each read checks with a quorum and relies on no lease. So a wrong guess
+//!   costs a term at worst, never a write or a read (ADR 0018).
+//! - An untrusted node does not campaign.
+//! - A candidate backs off further after each attempt that elects no leader, so that candidates do
+//!   not keep splitting the vote, however slow their disks are.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,28 +44,28 @@ use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{Lane, VoteRequest};
 use crate::types::{NodeId, Vote};
 
-/// The pauses between two tries of the port of a leader whose connections ended, the first and the
-/// longest. A process that ends closes them before its port, on a busy machine long before.
+/// The initial and the maximum pause between probes of a disconnected leader's port. An exiting
+/// process closes its connections before its listener, and on a busy machine long before.
 const PROBE_PAUSE: Duration = Duration::from_millis(25);
 const PROBE_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// A log whose writes take longer is too slow for the fixed timeouts of openraft.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
-/// How long a candidate saves its vote before it asks for others all the same.
+/// How long a candidate waits for its own vote to be saved before it requests votes anyway.
 const EARLY_AFTER: Duration = Duration::from_millis(30);
 
-/// How many turns of a voter a candidate has until another one stands.
+/// How many turns (see `Silence::turn`) a candidate gets to win before this node campaigns.
 const CANDIDATE_ROUNDS: u32 = 3;
 
-/// The leader that this node follows, and the vote it follows it by.
+/// Returns the leader that this node follows, and the committed vote for it.
 fn followed(server: &ServerMetrics, me: NodeId) -> Option<(NodeId, RaftVote)> {
     let leader = server.vote.leader_id().voted_for;
     (server.vote.is_committed() && leader != me).then_some((leader, server.vote))
 }
 
 impl Election {
-    /// Whether this node refuses `candidate` its vote because it hears its leader. If it does not
-    /// hear it, it ends the leader's lease, so that the votes alone decide.
+    /// Returns whether to reject `candidate` because this node still hears from its leader.
+    /// Otherwise it expires the leader's lease, so that the votes alone decide.
     pub(super) async fn honours_leader(&self, candidate: &Vote) -> bool {
         let me = self.engine.node().node_id;
         let server = self.engine.server().borrow_watched().clone();
@@ -78,15 +78,15 @@ impl Election {
         false
     }
 
-    /// Ends the lease of `leader` on this node. openraft does the same when a leader transfers its
-    /// leadership to a third node: the lease of that one vote ends, and nothing else.
+    /// Expires the lease of `leader` on this node. It uses openraft's handling of a leadership
+    /// transfer to a third node, which expires the lease of that one vote and does nothing else.
     async fn end_lease(&self, vote: RaftVote, leader: NodeId) {
         let request = TransferLeaderRequest::new(vote, leader, None);
         // An error means that consensus has stopped, which the supervisor reports.
         let _ = self.engine.raft().handle_transfer_leader(request).await;
     }
 
-    /// Stands for election when the leader is silent or gone. Ends with consensus.
+    /// Campaigns whenever the leader is silent or dead. Runs until consensus stops.
     pub async fn stand_when_leaderless(self: Arc<Self>) {
         let timings = self.timings;
         let mut server = self.engine.server().clone();
@@ -100,7 +100,8 @@ impl Election {
             let seen = server.borrow_and_update().clone();
             let leads = seen.state == ServerState::Leader;
             if std::mem::replace(&mut led, leads) && !leads {
-                // The silence begins now: who just gave leadership away must not stand against its successor.
+                // Restart the timer, so that a leader that has just stepped down does not campaign
+                // against its successor.
                 self.silence.lock().begin(monotonic());
             }
             if *seen.vote.leader_id() != voted.0 {
@@ -113,9 +114,9 @@ impl Election {
                 voted.1 = monotonic();
                 continue;
             }
-            // The other side of that election needs as long for its vote, and may have to finish a write.
-            // A candidate that has not won waits longer than its voters. Otherwise it would always stand
-            // first, even if its log is too short for the healthy ones.
+            // The other side of that election needs as long to save its vote, and may have to
+            // finish a write first. An unsuccessful candidate waits longer than its voters.
+            // Otherwise it would always campaign first, even if its log is too short to win.
             let has_stood =
                 voted.0.voted_for == self.engine.node().node_id && !seen.vote.is_committed();
             let writes = if has_stood { 4 } else { 2 };
@@ -129,7 +130,7 @@ impl Election {
                 continue;
             }
             if tries > 0 {
-                // A leader was heard since.
+                // A leader has been heard since the last attempt.
                 (tries, drawn) = (0, timings.draw(entropy::draw()));
             }
             let is_due = async {
@@ -146,8 +147,8 @@ impl Election {
         }
     }
 
-    /// Has openraft stand for election only while this node trusts what it holds, and while its timeouts
-    /// suit the disk. Ends with consensus.
+    /// Enables openraft's own elections only while this node is trusted and its disk is fast enough
+    /// for openraft's timeouts. Runs until consensus stops.
     pub async fn stand_while_trusted(self: Arc<Self>) {
         let (trust, log, mut server) =
             (self.engine.trust(), self.engine.log(), self.engine.server().clone());
@@ -164,11 +165,12 @@ impl Election {
         }
     }
 
-    /// Asks for votes while a slow disk still saves this candidate's own.
+    /// Requests votes while a slow disk is still saving this candidate's own vote.
     ///
-    /// openraft asks only afterwards, and does not wait for a voter's disk as slow as this one. Asked
-    /// early, the voters have saved their votes by then. The responses are ignored: only those to
-    /// openraft's own requests count, and it counts its own vote when that is on the disk.
+    /// openraft requests votes only afterwards, and times out on voters whose disks are equally
+    /// slow. An early request lets the voters save their votes in the meantime. Its responses are
+    /// ignored: only openraft's own requests count, and openraft counts its own vote once that is
+    /// on disk.
     pub async fn request_votes_early(self: Arc<Self>) {
         let (me, mut saving) = (self.engine.node().node_id, self.engine.log().saving_vote());
         while saving.changed().await.is_ok() {
@@ -184,7 +186,8 @@ impl Election {
             }
             let (vote, last_log_id) =
                 (vote_from_openraft(&vote), last.as_ref().map(log_id_from_openraft));
-            // Without this mark, the old leader and those who still hear it refuse.
+            // Without this flag, the old leader and the voters that still hear from it reject the
+            // request.
             let leadership_transfer = *self.transfer_term.lock() == Some(vote.term);
             let request = VoteRequest { vote, last_log_id, leadership_transfer };
             let members = self.engine.server().borrow_watched().membership_config.clone();
@@ -201,8 +204,8 @@ impl Election {
         }
     }
 
-    /// When to stand for election; none = not while things stay as they are. `voted_at`: since when
-    /// this node has its vote.
+    /// Returns when to campaign, or `None` if there is no reason to in the current state.
+    /// `voted_at` is when this node's vote last changed.
     fn due(&self, server: &ServerMetrics, drawn: Duration, voted_at: Instant) -> Option<Instant> {
         let me = self.engine.node().node_id;
         let is_voter = server.membership_config.membership().voter_ids().any(|voter| voter == me);
@@ -218,10 +221,10 @@ impl Election {
             Some((leader, _)) => {
                 Some(silence.honoured_until(leader, drawn).unwrap_or_else(monotonic))
             }
-            // Nobody leads, and until a leader is heard, this node stands again and again. Another
-            // candidate gets the time to win. That it has this node's vote does not mean that it
-            // still stands: who is refused takes over the vote of who refused. (Founders have a
-            // vote of term 0.)
+            // There is no leader, so this node campaigns repeatedly until it hears from one.
+            // Another candidate gets time to win first. Holding this node's vote does not prove
+            // that it is still campaigning, because a rejected candidate adopts the vote of the
+            // node that rejected it. (Initial members start with a vote of term 0.)
             None if vote.term > 0 && silence.nobody_leads() => match vote.voted_for == me {
                 true => Some(monotonic()),
                 false => Some(voted_at + silence.turn(CANDIDATE_ROUNDS)),
@@ -239,7 +242,7 @@ impl Election {
         let _ = self.engine.raft().trigger().elect(true).await;
     }
 
-    /// Stands at once when this node is the only voter.
+    /// Campaigns immediately if this node is the only voter.
     async fn stand_alone(&self) {
         let me = self.engine.node().node_id;
         let server = self.engine.server().borrow_watched().clone();
@@ -250,9 +253,9 @@ impl Election {
         }
     }
 
-    /// Finds out whether the leader's process is gone, after one of its connections ended. If so,
-    /// this node waits for its turn among the voters and then stands for election. It looks until the
-    /// leader is heard again, or was silent until `due`.
+    /// Checks whether the leader's process has died after one of its connections closed. If so,
+    /// waits for this node's turn among the voters to campaign. Probing stops when the leader is
+    /// heard again, or at `due`.
     async fn look_after_leader(&self, server: &ServerMetrics, due: Option<Instant>) {
         let me = self.engine.node().node_id;
         let Some((leader, _)) = followed(server, me) else { return };

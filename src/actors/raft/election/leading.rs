@@ -1,11 +1,12 @@
-//! What a leader does to stay one, and to stop being one.
+//! The leader's side of elections: heartbeats and leadership transfers.
 //!
-//! openraft waits for the response to a heartbeat no longer than its own heartbeat interval. So
-//! that interval must be the longest round trip with which the cluster works, which is too long to
-//! notice a dead leader. The heartbeats in between are sent from here. openraft sends one heartbeat
-//! at a time to each peer: when the round trip is longer than the interval, they go out once a
-//! round trip. Each carries the time at which it was requested, so that a response never confirms
-//! more than was asked.
+//! openraft uses its heartbeat interval as the timeout of a heartbeat. That interval must therefore
+//! be the longest supported round trip, which is too long for detecting a dead leader. This module
+//! sends the heartbeats in between.
+//!
+//! openraft has at most one heartbeat in flight per peer, so if the round trip exceeds the
+//! interval, heartbeats go out once per round trip. Each carries the time at which it was
+//! requested, so that a response never confirms leadership beyond that time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use super::Election;
 use crate::consensus::{log_id_to_openraft, vote_to_openraft};
 use crate::types::{LogId, NodeId, Vote};
 
-/// When a member that does not take over leadership is asked again.
+/// The pause before a transfer request is repeated to a member that has not taken over.
 const TRANSFER_AGAIN: Duration = Duration::from_secs(2);
 
 /// A leadership transfer from this node.
@@ -30,7 +31,7 @@ pub(super) struct Transfer {
 }
 
 impl Election {
-    /// Sends heartbeats while this node leads. Ends with consensus.
+    /// Sends heartbeats while this node leads. Runs until consensus stops.
     pub async fn send_heartbeats(self: Arc<Self>) {
         let mut ticks = interval(self.timings.heartbeat());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -43,7 +44,7 @@ impl Election {
         }
     }
 
-    /// Steps down if a transfer has brought no election.
+    /// Steps down if a leadership transfer has not led to an election.
     ///
     /// openraft cannot cancel a transfer: the leader refuses requests for the rest of its term. If
     /// no other member can be elected, that term would never end.
@@ -55,8 +56,8 @@ impl Election {
             return;
         }
         tracing::warn!(successor = to, "the leadership transfer timed out; stepping down");
-        // Only a higher vote makes openraft step down. Nobody counts this one: the successor must
-        // still request it, and its log is compared then.
+        // Only a higher vote makes openraft step down. This one counts in no election: the
+        // successor must still request it, and its log is compared then.
         let vote = vote_to_openraft(&Vote { term: term + 1, node_id: to, committed: false });
         let end_of_term = log_id_to_openraft(&LogId { term, index: u64::MAX });
         let mut request = VoteRequest::new(vote, Some(end_of_term));
@@ -65,7 +66,7 @@ impl Election {
         let _ = self.engine.raft().vote(request).await;
     }
 
-    /// Returns when this node knows of another leader.
+    /// Waits until this node knows of another leader.
     async fn another_leads(&self) {
         let (me, mut server) = (self.engine.node().node_id, self.engine.server().clone());
         while server.borrow_and_update().current_leader.is_none_or(|leader| leader == me) {
@@ -89,7 +90,7 @@ impl Election {
     /// Asks `to` to take over, and waits until another node leads.
     pub async fn hand_over_to(&self, to: NodeId, deadline: Instant) -> bool {
         let term = self.engine.leading_vote().map(|vote| vote.term);
-        // The message that asks the member to stand may get lost, and there is only one.
+        // openraft sends the transfer request only once, and it may be lost.
         while Instant::now() < deadline {
             if let Some(vote) = self.engine.leading_vote() {
                 // A node that was elected again keeps serving.

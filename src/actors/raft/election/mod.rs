@@ -1,7 +1,7 @@
-//! Who leads.
+//! Leader election.
 //!
-//! `failover` stands for election when the leader is silent for longer than `timings` allows, and
-//! `votes` answers candidates. `leading` is the leader's part: heartbeats, and handing over.
+//! `failover` campaigns when the leader is silent for longer than `timings` allows, and `votes`
+//! responds to candidates. `leading` is the leader's side: heartbeats and leadership transfers.
 
 mod failover;
 mod leading;
@@ -22,23 +22,23 @@ use crate::clock::monotonic;
 use crate::config::RaftConfig;
 use crate::types::{NodeId, Vote};
 
-/// This node's part in elections, and what it hears of its leader.
+/// This node's election state, including when it last heard from its leader.
 pub struct Election {
     engine: Arc<Engine>,
     timings: Timings,
     silence: Mutex<Silence>,
-    /// The leader whose connection ended last.
+    /// The leader whose connection closed most recently.
     disconnected: Mutex<Option<NodeId>>,
-    /// Notified when that happens.
+    /// Notified when `disconnected` is set.
     connection_ended: Notify,
     /// The term that the last leadership transfer asked this node to lead.
     transfer_term: Mutex<Option<u64>>,
-    /// The leadership transfer that this node began last.
+    /// The last leadership transfer that this node started.
     outgoing: Mutex<Option<leading::Transfer>>,
 }
 
 impl Election {
-    /// Nothing was heard yet.
+    /// Creates the state of a node that has not heard from a leader yet.
     pub fn new(engine: Arc<Engine>, config: &RaftConfig) -> Self {
         let timings = Timings::new(config);
         let silence = Mutex::new(Silence::new(timings, monotonic()));
@@ -46,7 +46,8 @@ impl Election {
         Self { engine, timings, silence, disconnected, connection_ended, transfer_term, outgoing }
     }
 
-    /// An append with this vote has arrived. One of a deposed leader is no sign of the current one.
+    /// Records that an append with this vote has arrived. Appends from a deposed leader are
+    /// ignored.
     pub fn heard(&self, vote: &Vote) {
         let term = self.engine.server().borrow_watched().vote.leader_id().term;
         if vote.term >= term {
@@ -54,13 +55,13 @@ impl Election {
         }
     }
 
-    /// How long no leader was heard. Of no meaning on the leader.
+    /// Returns the time since this node last heard from a leader. It is meaningless on the leader.
     pub fn unheard(&self) -> Duration {
         monotonic().saturating_duration_since(self.silence.lock().heard_at())
     }
 
-    /// For how long this node has been without a sign that the cluster has a leader. A leader needs one
-    /// from a quorum.
+    /// Returns the time since this node last had evidence that the cluster has a leader. On the
+    /// leader, that evidence is an acknowledgement by a quorum.
     pub fn without_leader(&self) -> Duration {
         let now = monotonic();
         let metrics = self.engine.raft().metrics();
@@ -72,12 +73,12 @@ impl Election {
         now.saturating_duration_since(by_quorum.unwrap_or_else(|| self.silence.lock().heard_at()))
     }
 
-    /// Whether there was a sign of a leader within the longest silence that a node waits for.
+    /// Returns whether there was evidence of a leader within the maximum election timeout.
     pub fn is_led(&self) -> bool {
         self.without_leader() <= self.timings.limit_max()
     }
 
-    /// The last connection of this peer to this node has ended.
+    /// Records that the last connection from `peer` to this node has closed.
     pub fn peer_disconnected(&self, peer: NodeId) {
         if self.engine.leader_id() == Some(peer) {
             *self.disconnected.lock() = Some(peer);

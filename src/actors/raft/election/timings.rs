@@ -1,29 +1,29 @@
-//! How long a follower waits for a leader that it does not hear. Pure.
+//! Computes the adaptive election timeout. Pure.
 //!
-//! A leader that is near is heard at every heartbeat: a few hundred milliseconds of silence mean
-//! that it is dead. One that is far away is heard once a round trip: there the same silence is one
-//! late message. So a follower measures the usual pause between two messages of its leader and how
-//! much it varies, and waits for a few such pauses.
+//! A nearby leader is heard at every heartbeat, so a few hundred milliseconds of silence mean that
+//! it is dead. A distant leader is heard once per round trip, so the same silence is just one late
+//! message. A follower therefore measures the mean and the deviation of the pause between its
+//! leader's messages, and waits for a few such pauses.
 //!
 //! # What must stay true
-//! - The limit is at least the time drawn from the configuration, and at most
+//! - The timeout is at least the value drawn from the configured range, and at most
 //!   [`Timings::limit_max`].
-//! - A longer pause is an outage and does not change the measured pause.
-//! - A leader whose process is known to be gone is not waited for, until it is heard again.
+//! - A pause longer than that maximum is an outage, and does not affect the measurement.
+//! - A follower does not wait for a leader whose process is known to be dead, until it hears from
+//!   that leader again.
 
 use std::time::{Duration, Instant};
 
 use crate::config::RaftConfig;
 use crate::types::NodeId;
 
-/// For how many of its usual pauses a follower waits for its leader.
+/// The election timeout, as a multiple of the usual pause between the leader's messages.
 const PAUSES: u32 = 4;
 
-/// The time between two candidates in a cluster whose nodes are near, where a round of votes takes
-/// a few milliseconds and two syncs.
+/// The duration of a round of votes on a local network, which is a few milliseconds plus two syncs.
 const ROUND_NEAR: Duration = Duration::from_millis(40);
 
-/// What the configuration says.
+/// The configured timings.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timings {
     heartbeat: Duration,
@@ -33,17 +33,16 @@ pub(super) struct Timings {
 }
 
 impl Timings {
-    /// The longest silence of a leader that a node still waits for.
+    /// Returns the maximum election timeout.
     pub(super) fn limit_max(&self) -> Duration {
         self.lease * 2
     }
 
-    /// The time between two heartbeats.
+    /// Returns the interval between two heartbeats.
     pub(super) fn heartbeat(&self) -> Duration {
         self.heartbeat
     }
 
-    /// Of this configuration.
     pub(super) fn new(config: &RaftConfig) -> Self {
         Self {
             heartbeat: config.heartbeat(),
@@ -53,28 +52,28 @@ impl Timings {
         }
     }
 
-    /// A node's own silence limit near by; `chance` lies in 0..1.
+    /// Returns a randomized election timeout for a nearby leader. `chance` lies in 0..1.
     pub(super) fn draw(&self, chance: f64) -> Duration {
         self.drawn_min + (self.drawn_max - self.drawn_min).mul_f64(chance.clamp(0.0, 1.0))
     }
 }
 
-/// When one follower heard its leader, and how often it usually does.
+/// Tracks when a follower last heard from its leader, and how often it usually does.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Silence {
     timings: Timings,
     heard_at: Instant,
-    /// Whether a leader was heard since the node started, or led itself.
+    /// Whether a leader has been heard since this node started or was last the leader.
     was_heard: bool,
-    /// The usual pause between two signs of life, and how much it differs.
+    /// The moving average of the pause between the leader's messages, and its deviation.
     pause: Duration,
     deviation: Duration,
-    /// The leader whose process is known to be gone.
+    /// The leader whose process is known to be dead.
     gone: Option<NodeId>,
 }
 
 impl Silence {
-    /// Nothing was heard yet; the silence begins now.
+    /// Starts the timer at `now`, with no leader heard yet.
     pub(super) fn new(timings: Timings, now: Instant) -> Self {
         let pause = timings.heartbeat;
         Self {
@@ -87,7 +86,7 @@ impl Silence {
         }
     }
 
-    /// The leader was heard.
+    /// Records a message from the leader.
     pub(super) fn heard(&mut self, now: Instant) {
         let pause = now.saturating_duration_since(self.heard_at);
         if pause < self.timings.limit_max() {
@@ -99,29 +98,30 @@ impl Silence {
         self.gone = None;
     }
 
-    /// Starts the silence now: the node itself led until this moment.
+    /// Restarts the timer, because this node was the leader until `now`.
     pub(super) fn begin(&mut self, now: Instant) {
         self.heard_at = now;
         self.was_heard = false;
         self.gone = None;
     }
 
-    /// The process of this leader is gone.
+    /// Records that the process of this leader is dead.
     pub(super) fn leader_gone(&mut self, leader: NodeId) {
         self.gone = Some(leader);
     }
 
-    /// Whether the process of the last leader is gone, and no other leader was heard.
+    /// Returns whether the last leader's process is dead and no leader has been heard since.
     pub(super) fn nobody_leads(&self) -> bool {
         self.gone.is_some()
     }
 
-    /// When the leader was last heard.
+    /// Returns when the leader was last heard.
     pub(super) fn heard_at(&self) -> Instant {
         self.heard_at
     }
 
-    /// Until when a node that has drawn `drawn` waits for `leader`; none = it does not wait.
+    /// Returns the election deadline of a node whose randomized timeout is `drawn`, or `None` if
+    /// `leader` is known to be dead.
     pub(super) fn honoured_until(&self, leader: NodeId, drawn: Duration) -> Option<Instant> {
         if self.gone == Some(leader) {
             return None;
@@ -130,27 +130,28 @@ impl Silence {
         Some(self.heard_at + drawn.max(far).min(self.timings.limit_max()))
     }
 
-    /// Whether this node refuses to vote because it hears `leader`. The shortest limit counts here,
-    /// so that a candidate that waited longer finds nobody who still waits. A leader that this node
-    /// has not heard since it started does not count: the whole cluster may have been restarted.
+    /// Returns whether this node rejects votes because it still hears from `leader`. This uses the
+    /// shortest timeout, so that no voter is still waiting when a candidate's timeout expires. A
+    /// leader that has not been heard since this node started does not count, because the whole
+    /// cluster may have been restarted.
     pub(super) fn is_honoured(&self, leader: NodeId, now: Instant) -> bool {
         self.was_heard
             && self.honoured_until(leader, self.timings.drawn_min).is_some_and(|until| now < until)
     }
 
-    /// About how long it takes until the others have answered and synced.
+    /// Estimates how long the other voters take to sync and respond.
     fn round(&self) -> Duration {
-        // Heard once a heartbeat or more often, it is near, or at least not known to be far.
+        // A leader that is heard at least once per heartbeat is not known to be distant.
         if self.pause > self.timings.heartbeat * 3 / 2 { self.pause } else { ROUND_NEAR }
     }
 
-    /// How long the voter of this rank waits, so that the voters before it can be elected.
+    /// Returns how long the voter of this rank waits, so that the voters before it can be elected.
     pub(super) fn turn(&self, rank: u32) -> Duration {
         self.round() * 5 / 2 * rank
     }
 
-    /// How long to wait after the `tries`-th try in a row (from 0) that brought no leader: longer
-    /// each time, and never the same for two nodes. `chance` lies in 0..1.
+    /// Returns the backoff after the `tries`-th consecutive attempt (counted from 0) that elected
+    /// no leader. It grows each time and has jitter. `chance` lies in 0..1.
     pub(super) fn retry(&self, tries: u32, chance: f64) -> Duration {
         let round = self.round() * 5 / 2 * (1 << tries.min(8));
         round.min(self.timings.lease).mul_f64(1.0 + chance.clamp(0.0, 1.0))
@@ -167,7 +168,7 @@ mod tests {
         Duration::from_millis(milliseconds)
     }
 
-    /// A follower that has heard its leader so often, with these pauses in turn.
+    /// Returns a follower that has received 200 messages from its leader, cycling through `pauses`.
     fn after(pauses: &[Duration]) -> (Silence, Instant) {
         let mut now = crate::clock::monotonic();
         let mut silence = Silence::new(Timings::new(&RaftConfig::default()), now);
@@ -235,7 +236,7 @@ mod tests {
     fn whoever_draws_longest_still_stands_before_the_others_give_up_waiting() {
         let timings = Timings::new(&RaftConfig::default());
         assert_eq!((timings.draw(0.0), timings.draw(1.0)), (ms(600), ms(1_000)));
-        // openraft's own elections stand behind ours.
+        // openraft's own timer expires after ours.
         assert!(timings.draw(1.0) <= timings.lease);
     }
 

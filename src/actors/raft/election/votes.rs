@@ -1,5 +1,5 @@
-//! What candidates and leaders ask of this node: votes, and transfers of leadership. Each call is
-//! translated, given to openraft, and its response translated back.
+//! Handles vote requests and leadership transfers from peers. Each request is converted for
+//! openraft, and its response is converted back.
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft;
@@ -15,17 +15,17 @@ use crate::rpc::peer::{PeerRefusal, TransferLeaderRequest, VoteRequest, VoteResp
 use crate::types::{Distrust, LogId, Vote};
 
 impl Election {
-    /// Votes for a candidate, or refuses.
+    /// Grants or rejects a vote.
     pub async fn vote(&self, request: VoteRequest) -> Result<VoteResponse, PeerRefusal> {
         self.check_votes_for(request.last_log_id)?;
-        // A leader that transfers its leadership allows the vote itself.
+        // During a leadership transfer, the leader itself has allowed the election.
         if !request.leadership_transfer && self.honours_leader(&request.vote).await {
             return Ok(self.vote_refused());
         }
         self.engine.raft().vote(vote_request(request)).await.map_err(stopped).map(vote_response)
     }
 
-    /// Tells a node whether it would get this node's vote.
+    /// Returns whether a candidate would get this node's vote.
     pub async fn pre_vote(&self, request: VoteRequest) -> Result<VoteResponse, PeerRefusal> {
         self.check_votes_for(request.last_log_id)?;
         if self.honours_leader(&request.vote).await {
@@ -34,15 +34,16 @@ impl Election {
         self.engine.raft().pre_vote(vote_request(request)).await.map_err(stopped).map(vote_response)
     }
 
-    /// Takes over when the leader asks for it. Returns whether this node tries.
+    /// Takes over at the leader's request. Returns whether this node will try.
     pub async fn transfer_leader(
         &self,
         request: TransferLeaderRequest,
     ) -> Result<bool, PeerRefusal> {
         self.check_votes()?;
         if request.to != self.engine.node().node_id {
-            // openraft would end the leader's lease here as well, and this node would stand against the
-            // successor at once. It need not: a vote for a successor does not ask for the lease.
+            // openraft would expire the leader's lease here too, and this node would immediately
+            // campaign against the successor. That is unnecessary, because a vote for a successor
+            // ignores the lease.
             return Ok(true);
         }
         *self.transfer_term.lock() = request.from.term.checked_add(1);
@@ -60,8 +61,9 @@ impl Election {
         VoteResponse { vote, vote_granted: false, last_log_id: None }
     }
 
-    /// A node whose log lost entries may vote for a candidate whose log ends where its own did, or
-    /// later: that is the vote it would have given.
+    /// Checks that this node may vote for the candidate. A node whose log lost entries may still
+    /// vote for a candidate whose log reaches at least as far as its own did, because it would have
+    /// granted that vote before the loss.
     fn check_votes_for(&self, candidate: Option<LogId>) -> Result<(), PeerRefusal> {
         let Err(refusal) = self.check_votes() else { return Ok(()) };
         let reasons = self.engine.trust().reasons();
@@ -74,14 +76,14 @@ impl Election {
         }
     }
 
-    /// How this node voted last; none before its first vote. Refused while it must not vote: then it may
-    /// have forgotten a later vote.
+    /// Returns this node's last vote, or `None` if it has never voted. Fails while the node must
+    /// not vote, because it may then have lost a later vote.
     pub fn last_vote(&self) -> Result<Option<Vote>, PeerRefusal> {
         self.check_votes()?;
         Ok(self.engine.log().last_vote())
     }
 
-    /// Refuses to vote while this node does not trust what it holds.
+    /// Fails if this node is untrusted and must not vote.
     fn check_votes(&self) -> Result<(), PeerRefusal> {
         let trust = self.engine.trust();
         match trust.may(Duty::Votes) {

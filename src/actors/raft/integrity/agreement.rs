@@ -1,21 +1,21 @@
-//! Which of the members' states is right, by the hashes that they give: pure.
+//! Decides from the members' state hashes which state is correct. Pure.
 
 use std::collections::BTreeMap;
 
 use crate::types::{NodeId, StateHash};
 
-/// What the hashes of some members say.
+/// The result of comparing state hashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// All are the same.
+    /// All hashes are equal.
     Agree,
-    /// These differ from the majority.
+    /// These members differ from the majority.
     Differ(Vec<NodeId>),
-    /// They differ, and none is held by more than half.
+    /// The hashes differ, and none has a majority.
     NoMajority,
 }
 
-/// Who differs from the majority of those that answered.
+/// Finds the members that differ from the majority of those that responded.
 pub(super) fn compare(hashes: &BTreeMap<NodeId, StateHash>) -> Verdict {
     let holders = |hash: &StateHash| hashes.values().filter(|held| *held == hash).count();
     let majority = hashes.values().find(|hash| 2 * holders(hash) > hashes.len());
@@ -27,8 +27,8 @@ pub(super) fn compare(hashes: &BTreeMap<NodeId, StateHash>) -> Verdict {
     if differing.is_empty() { Verdict::Agree } else { Verdict::Differ(differing) }
 }
 
-/// Whether a state is the right one, by what others held at the same entry: more of them held it
-/// than held another, or nobody says.
+/// Returns whether the other members' hashes at the same index support `state`. They do if more of
+/// them match than differ, or if there are none.
 pub fn is_held(state: StateHash, others: impl IntoIterator<Item = StateHash>) -> bool {
     let (mut same, mut different) = (0, 0);
     for other in others {

@@ -1,18 +1,20 @@
-//! Members compare their states. The leader asks every member for the hash of its state after one
-//! entry. A member that differs from the majority is told so; it stops serving and repairs itself.
+//! Detects divergence between members. The leader requests every member's state hash at one log
+//! index. A member that differs from the majority is notified, stops serving, and heals.
 //!
-//! Snapshots are compared as well: a node asks the others before it gives its state away, and a
-//! node that receives a snapshot asks what the others held after its last entry.
+//! Snapshots are checked as well. A node compares its hash with the others before it serves a
+//! snapshot. A node that receives a snapshot compares it with the members' hashes at its last
+//! index.
 //!
 //! # What must stay true
-//! - Only states after the same entry are compared. A member that is behind is asked again; one
-//!   that is too far behind is left for the next round.
-//! - Without a majority among those that answered, nobody is told anything, because it cannot be
-//!   known which state is right. An error in the log asks the operator to decide.
-//! - An idle cluster compares once, and again when something was applied.
-//! - A leader that does not trust its own state compares nothing.
-//! - No snapshot passes on a state that at least as many members contradict as confirm. When nobody
-//!   answers (a single node, or the last one that is left) there is nothing to compare with.
+//! - Only states at the same index are compared. A lagging member is queried again, and one that
+//!   lags too far is left for the next round.
+//! - If the responses have no majority, no member is notified, because the correct state cannot be
+//!   determined. An error in the log asks the operator to decide.
+//! - An idle cluster compares once, and not again until an entry is applied.
+//! - An untrusted leader does not compare.
+//! - No snapshot is served of a state that at least as many members contradict as confirm. If no
+//!   member responds (on a single node, or on the last surviving one), there is nothing to compare
+//!   with.
 
 mod agreement;
 
@@ -32,16 +34,16 @@ use crate::rpc::peer::{HashReport, Lane, PeerConnection, PeerRefusal};
 use crate::storage::snapshot::SnapshotHeader;
 use crate::types::{Distrust, NodeId, PeerAddress, RequestError, StateHash};
 
-/// How often the leader compares.
+/// How often the leader compares state hashes.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause before a member that has not applied the entry yet is asked again; each is twice as
-/// long as the one before.
+/// The initial pause before a member that has not applied the entry yet is queried again. It
+/// doubles each time.
 const BEHIND_PAUSE: Duration = Duration::from_millis(10);
-/// How often a member is asked in one round.
+/// The maximum number of queries to one member in a round.
 const ASKED_MAX: u32 = 7;
 
-/// The hash of a member's state after the entry `index`; none when it does not say, or does not
-/// trust it anyway.
+/// Fetches a member's state hash at `index`. Returns `None` if the member cannot provide it or is
+/// untrusted.
 pub async fn ask_hash(peer: &PeerConnection, index: u64) -> Option<StateHash> {
     let mut pause = BEHIND_PAUSE;
     for _ in 0..ASKED_MAX {
@@ -59,9 +61,9 @@ pub async fn ask_hash(peer: &PeerConnection, index: u64) -> Option<StateHash> {
 /// Compares this node's state with those of the other members.
 pub struct Integrity {
     engine: Arc<Engine>,
-    /// The last entry after which every member that answered held the same state.
+    /// The last index at which every responding member had the same state hash.
     agreed_index: AtomicU64,
-    /// Whether states differed and no majority held one of them.
+    /// Whether the last comparison found differing hashes and no majority.
     no_majority: AtomicBool,
 }
 
@@ -70,20 +72,20 @@ impl Integrity {
         Self { engine, agreed_index: AtomicU64::new(0), no_majority: AtomicBool::new(false) }
     }
 
-    /// The last entry after which all agreed, and whether lately no majority held one state.
+    /// Returns the last index at which all hashes matched, and whether the last comparison found no
+    /// majority.
     pub fn compared(&self) -> (u64, bool) {
         (self.agreed_index.load(Relaxed), self.no_majority.load(Relaxed))
     }
 
-    /// What this node's state is after the entry `index`.
+    /// Returns this node's state hash at `index`.
     pub fn hash_report(&self, index: u64) -> HashReport {
         let applied = self.engine.applied_log_id().map_or(0, |applied| applied.index);
         let trusted = self.engine.trust().may(Duty::Gives);
         HashReport { hash: self.engine.state().hash_at(index), applied, trusted }
     }
 
-    /// Compares the members' states for as long as the handle's consensus runs. Run by the raft
-    /// actor.
+    /// Compares the members' states periodically. Run by the raft actor.
     pub async fn compare_states(self: Arc<Self>) {
         let mut interval = interval(COMPARE_INTERVAL);
         interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -101,7 +103,7 @@ impl Integrity {
         }
     }
 
-    /// One round. Returns whether every member answered and all agreed.
+    /// Runs one round. Returns whether every member responded and all hashes matched.
     async fn compare_after(&self, index: u64) -> bool {
         let me = self.engine.node().node_id;
         let Some(mine) = self.engine.state().hash_at(index) else { return false };
@@ -114,11 +116,12 @@ impl Integrity {
         verdict == Verdict::Agree && all_answered
     }
 
-    /// Makes sure that no majority of the others, as far as they can be asked, holds another state than
-    /// this node: before it is given to anybody. Returns false when nobody can tell which is right.
+    /// Compares this node's state with those of the reachable members, before a snapshot of it is
+    /// served. Returns false if there is no majority, so that the correct state cannot be
+    /// determined.
     ///
     /// # Errors
-    /// This node trusts its own state no longer.
+    /// Fails if this node is untrusted, which includes differing from the majority.
     pub async fn is_agreed(&self) -> Result<bool, RequestError> {
         self.engine.trust().check_gives()?;
         let me = self.engine.node().node_id;
@@ -131,14 +134,14 @@ impl Integrity {
                 self.engine.trust().distrust(Distrust::StateDiffers { index });
                 self.engine.trust().check_gives().map(|()| false)
             }
-            // Whoever differs is told by the leader.
+            // The leader notifies the members that differ.
             Verdict::Agree | Verdict::Differ(_) => Ok(true),
             Verdict::NoMajority => Ok(false),
         }
     }
 
-    /// Makes sure that a snapshot is of the state that the members it names held after its last
-    /// entry, as far as they can be asked and still know.
+    /// Checks a snapshot's hash against those of its members at its last index, as far as they are
+    /// reachable and still have that hash.
     pub async fn check_held(&self, snapshot: &SnapshotHeader) -> Result<(), PeerRefusal> {
         let index = snapshot.last_log_id.map_or(0, |last| last.index);
         let answered = self.ask_hashes(&snapshot.membership.nodes, index).await;
@@ -155,7 +158,7 @@ impl Integrity {
         nodes.map(|(node, address)| (*node, address.clone())).collect()
     }
 
-    /// What the states of these nodes were after an entry, but for this one's.
+    /// Fetches the state hashes at `index` from all of `nodes` except this one.
     async fn ask_hashes(
         &self,
         nodes: &BTreeMap<NodeId, PeerAddress>,
@@ -197,7 +200,7 @@ impl Integrity {
         let server = self.engine.server().borrow_watched().clone();
         let Some(address) = server.membership_config.get_node(&node) else { return };
         let peer = self.engine.peers().peer(node, &address.peer_addr, Lane::Control);
-        // One that is not told now is told in the next round.
+        // If this fails, the next round notifies the member.
         if let Err(error) = peer.state_differs(index, peer.quick_limit()).await {
             tracing::warn!(node, %error, "cannot notify a member of its state hash mismatch");
         }

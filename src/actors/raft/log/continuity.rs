@@ -1,10 +1,9 @@
-//! Whether this node's log continues a state that another node holds.
+//! Checks whether this node's log continues another node's state.
 //!
-//! A state ends at one entry of a log. A log continues it if it has that very entry, with the same
-//! index and the same term, or begins right after it. Entries of any other log would turn the state
-//! into one that no member has. The index alone is not enough: a directory copied from a member
-//! with another history, or from a cluster before it was restored, may end at an index that the log
-//! has as well.
+//! A state ends at one log entry. A log continues it if it contains that entry, with the same index
+//! and term, or begins right after it. Applying any other log would produce a state that no member
+//! has. The index alone is not enough, because a directory copied from a member with another
+//! history, or from a cluster before a restore, may end at an index that the log also contains.
 
 use openraft::storage::RaftLogReader as _;
 
@@ -12,47 +11,47 @@ use super::RaftSnapshots;
 use crate::consensus::log_id_from_openraft;
 use crate::types::LogId;
 
-/// Why the log does not go on behind a state.
+/// The reason why the log does not continue a state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::actors) enum LogGap {
-    /// The log begins later.
+    /// The entries after the state have been purged.
     #[error("it ends at entry {index}, and the log begins behind entry {purged}")]
     Removed {
-        /// Where the state ends.
+        /// The state's last index.
         index: u64,
-        /// The last entry the log no longer has.
+        /// The last purged index.
         purged: u64,
     },
-    /// The log is shorter.
+    /// The log ends before the state does.
     #[error("it ends at entry {index}, and the log of its cluster at entry {last}")]
     Beyond {
-        /// Where the state ends.
+        /// The state's last index.
         index: u64,
-        /// The last entry of the log; 0 when there is none.
+        /// The last index of the log, or 0 if it is empty.
         last: u64,
     },
-    /// The log has another entry there.
+    /// The log has an entry of another term at that index.
     #[error("its entry {index} is of term {theirs}, and that of the log of term {ours}")]
     Other {
-        /// Where the state ends.
+        /// The state's last index.
         index: u64,
-        /// The term there in the log.
+        /// The term of that entry in the log.
         ours: u64,
-        /// The term there in the state.
+        /// The term of that entry in the state.
         theirs: u64,
     },
-    /// The log could not be read there.
+    /// The log could not be read at that index.
     #[error("entry {index} could not be looked up in the log: {reason}")]
     Unreadable {
-        /// Where the state ends.
+        /// The state's last index.
         index: u64,
-        /// Why.
+        /// The read error.
         reason: String,
     },
 }
 
 impl RaftSnapshots {
-    /// Whether this node's log goes on behind a state whose last entry is `held`.
+    /// Checks that this node's log continues a state whose last entry is `held`.
     pub(in crate::actors) async fn continues(&self, held: LogId) -> Result<(), LogGap> {
         let metrics = self.engine.metrics();
         let purged = metrics.purged.as_ref().map(log_id_from_openraft);
@@ -66,13 +65,13 @@ impl RaftSnapshots {
             read.map_err(|error| LogGap::Unreadable { index, reason: error.to_string() })?;
         match entries.first().map(|entry| log_id_from_openraft(&entry.log_id)) {
             Some(ours) => same_term(held, ours),
-            // It was purged since.
+            // The entry has just been purged.
             None => Err(LogGap::Removed { index, purged: index }),
         }
     }
 }
 
-/// What the ends of a log decide; none when the entry itself must be looked at.
+/// Decides from the bounds of the log alone. Returns `None` if the entry must be read.
 fn decided_by_ends(
     held: LogId,
     purged: Option<LogId>,

@@ -1,20 +1,20 @@
-//! Installing a snapshot: on a node that is not a member yet, and on a follower that fell so far
-//! behind that the leader's log no longer has the entries it needs.
+//! Installs a snapshot on a joining node, or on a follower that needs entries that the leader has
+//! purged.
 //!
-//! openraft stops for good in three cases: when a snapshot breaks its contract, when the state
-//! machine fails, and when a snapshot purges entries that are being applied at that moment (its
-//! issue 2116). So everything is checked before openraft learns of the snapshot:
+//! openraft stops permanently in three cases: when a snapshot breaks its contract, when the state
+//! machine fails, and when a snapshot purges entries that are being applied (openraft issue 2116).
+//! So everything is checked before openraft sees the snapshot:
 //!
-//! 1. The vote is not older than this node's, and the snapshot not newer than the vote. The members
-//!    held the same state.
+//! 1. The vote is not older than this node's, and the snapshot is not newer than the vote. The
+//!    members' state hashes match the snapshot's.
 //! 2. The new state is loaded beside the current one, and verified.
-//! 3. The node is drained: new appends are refused, those under way reach the disk, and no entry is
-//!    being applied.
+//! 3. The node is drained: new appends are rejected, those in flight reach the disk, and no entry
+//!    is being applied.
 //! 4. openraft switches to the new state by one rename.
 //!
 //! # On failure
-//! Before the last step nothing has changed. A failure in
-//! the last step is a failure of the storage and stops the node.
+//! Nothing changes before the last step. A failure in the last step is a storage failure, and stops
+//! the node.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -32,7 +32,7 @@ use crate::storage::SnapshotHeader;
 use crate::storage::state::Prepared;
 use crate::types::{LogId, Vote};
 
-/// How long draining may take. The sender tries again after that.
+/// The timeout for draining. The sender retries after it.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// How long openraft may leave committed entries unapplied before it counts as drained.
 const IDLE_MAX: Duration = Duration::from_secs(1);
@@ -48,7 +48,7 @@ impl RaftSnapshots {
         self.integrity.check_held(header).await
     }
 
-    /// Refuses a vote when this node has seen a newer one.
+    /// Rejects a vote that is not committed, or is older than one that this node has seen.
     pub(in crate::actors) fn check_vote(&self, vote: &Vote) -> Result<(), PeerRefusal> {
         let known = self.engine.raft().metrics().borrow_watched().vote;
         if !vote.committed {
@@ -60,7 +60,7 @@ impl RaftSnapshots {
         }
     }
 
-    /// Refuses a snapshot at which openraft would stop.
+    /// Rejects a snapshot that would make openraft stop.
     fn check_snapshot(&self, vote: &Vote, last: Option<LogId>) -> Result<(), PeerRefusal> {
         self.check_vote(vote)?;
         let metrics = self.engine.metrics();
@@ -87,7 +87,7 @@ impl RaftSnapshots {
         prepared: Prepared,
     ) -> Result<Vote, PeerRefusal> {
         let meta = prepared.header().meta().map_err(|error| invalid(&error.to_string()))?;
-        // Waits for appends under way and turns away new ones.
+        // This waits for the appends in flight and rejects new ones.
         let closed = timeout(DRAIN_MAX, self.replication.suspend_appends()).await;
         let Ok(_closed) = closed else { return Err(PeerRefusal::Busy) };
         crash_point("install.drain");
@@ -103,20 +103,19 @@ impl RaftSnapshots {
         if known == vote { Ok(known) } else { Err(PeerRefusal::StaleVote { known }) }
     }
 
-    /// Returns when every append that openraft was given is on the disk, and nothing more will be
-    /// applied.
+    /// Waits until every append submitted to openraft is on disk, and nothing more will be applied.
     async fn drained(&self) {
         let (raft, log) = (self.engine.raft(), self.engine.log());
         loop {
-            // An append goes on when its caller has gone. openraft answers this question after every
-            // append that came before it; the log then writes what openraft gave it.
+            // An append continues even if its caller is gone. openraft handles this call after all
+            // earlier appends, and the log then syncs them.
             if raft.with_raft_state(|_| ()).await.is_err() {
                 return;
             }
             log.flushed().await;
             let was_idle = self.is_idle();
-            // openraft itself says what is committed. Its metrics come later than the response to an
-            // append, and the entries that it committed may be being applied.
+            // Read the commit index from openraft's core. Its metrics lag behind the response to an
+            // append, whose committed entries may already be being applied.
             let Ok(committed) =
                 raft.with_raft_state(|state| state.local_committed().cloned()).await
             else {
@@ -128,15 +127,16 @@ impl RaftSnapshots {
                     && metrics.changed().await.is_ok()
                 {}
             };
-            // After a change of the leader, openraft applies no entry until the new leader has
-            // confirmed it. A leader that sends a snapshot never does.
+            // After a leader change, openraft applies no entry until the new leader has confirmed
+            // it. A leader that is sending a snapshot never does.
             if timeout(IDLE_MAX, applied).await.is_ok() || was_idle && self.is_idle() {
                 return;
             }
         }
     }
 
-    /// Returns whether every entry that openraft has passed on is applied, and it waits for no vote.
+    /// Returns whether every entry that openraft has reported as committed is applied, and no vote
+    /// is being saved.
     fn is_idle(&self) -> bool {
         let applied = self.engine.metrics().last_applied.map_or(0, |log_id| log_id.index);
         let log = self.engine.log();

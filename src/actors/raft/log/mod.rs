@@ -1,8 +1,8 @@
-//! The log and the snapshots that replace its beginning.
+//! The log, and the snapshots that replace its purged prefix.
 //!
-//! `retention` decides how much log is kept, and `upkeep` does it.
-//! `install` replaces log and state by a received snapshot. `continuity` tells whether the log
-//! continues another node's state.
+//! `retention` decides how much log to retain, and `upkeep` purges the rest. `install` replaces the
+//! log and the state with a received snapshot. `continuity` checks whether the log continues
+//! another node's state.
 
 mod continuity;
 mod install;
@@ -23,7 +23,7 @@ use crate::storage::StorageError;
 use crate::storage::state::StateStore;
 use crate::types::{LogId, NodeId, RequestError, Vote};
 
-/// Consensus, for the transfer of snapshots between nodes.
+/// The consensus interface for snapshot transfers between nodes.
 ///
 /// The handle is immutable and cheap to clone, and using it involves no mailbox.
 #[derive(Clone)]
@@ -32,7 +32,7 @@ pub struct RaftSnapshots {
     integrity: Arc<Integrity>,
     replication: Arc<Replication>,
     outbox: Outbox,
-    /// The last entry that the archive has.
+    /// The last archived index.
     archived: Arc<Mutex<Option<u64>>>,
 }
 
@@ -46,12 +46,12 @@ impl RaftSnapshots {
         Self { engine, integrity, replication, outbox, archived: Arc::default() }
     }
 
-    /// Keeps the later entries for the archive, up to the log's size limit.
+    /// Retains the entries after `index` for the archive, up to the log's size limit.
     pub(in crate::actors) fn hold_log_after(&self, index: u64) {
         *self.archived.lock() = Some(index);
     }
 
-    /// Returns some entries from the start of a range; none if the first is not in the log.
+    /// Returns some entries from the start of a range, or none if the first is not in the log.
     #[cfg(feature = "archive")]
     pub(in crate::actors) async fn read_log(
         &self,
@@ -71,49 +71,49 @@ impl RaftSnapshots {
         consecutive.map(|(entry, _)| crate::consensus::entry_from_openraft(entry)).collect()
     }
 
-    /// Who this node is.
+    /// Returns this node's identity.
     pub(in crate::actors) fn node(&self) -> &NodeDescription {
         self.engine.node()
     }
 
-    /// Whether this node trusts what it holds.
+    /// Returns whether this node's data is trusted.
     pub(in crate::actors) fn trust(&self) -> &Trust {
         self.engine.trust()
     }
 
-    /// The state and its snapshots.
+    /// Returns the state store, which also exports and loads snapshots.
     pub(in crate::actors) fn state(&self) -> &StateStore {
         self.engine.state()
     }
 
-    /// Turns an error of the state into one for the caller; see
+    /// Converts a storage error into one for the caller; see
     /// [`RaftHandle::unreadable`](super::RaftHandle::unreadable).
     pub(in crate::actors) fn unreadable(&self, error: &StorageError) -> RequestError {
         self.engine.unreadable(error)
     }
 
-    /// The last entry that this node has applied.
+    /// Returns the ID of the last applied entry.
     pub(in crate::actors) fn applied_log_id(&self) -> Option<LogId> {
         self.engine.applied_log_id()
     }
 
-    /// The last entry that this node's log no longer has.
+    /// Returns the last purged index.
     pub(in crate::actors) fn purged_index(&self) -> Option<u64> {
         self.engine.metrics().purged.map(|log_id| log_id.index)
     }
 
-    /// This node's vote, whether it was given to itself or to another.
+    /// Returns this node's current vote, whether for itself or for another node.
     pub(in crate::actors) fn vote_now(&self) -> Vote {
         vote_from_openraft(&self.engine.metrics().vote)
     }
 
-    /// The vote by which this node leads; none when it does not.
+    /// Returns the vote by which this node leads, or `None` if it is not the leader.
     pub(in crate::actors) fn leading_vote(&self) -> Option<Vote> {
         self.engine.leading_vote()
     }
 
-    /// Makes sure that the other members hold the state that this node holds, before a member begins
-    /// with it.
+    /// Checks that the other members have the same state as this node, before it seeds another
+    /// node.
     pub(in crate::actors) async fn check_agrees(&self) -> Result<(), RequestError> {
         if self.integrity.is_agreed().await? {
             return Ok(());
@@ -122,23 +122,23 @@ impl RaftSnapshots {
         Err(RequestError::Unavailable { reason })
     }
 
-    /// Makes sure that no majority contradicts this node, before people save its state. When nobody can
-    /// tell which state is right, they save that of each member to find out.
+    /// Checks that no majority contradicts this node, before an operator saves a snapshot. A lack
+    /// of any majority is allowed, because operators then save each member's state to compare them.
     pub(in crate::actors) async fn check_not_contradicted(&self) -> Result<(), RequestError> {
         self.integrity.is_agreed().await.map(drop)
     }
 
-    /// On the leader: the voters that answered lately, the one with the longest log first.
+    /// On the leader, returns the voters that responded recently, longest log first.
     pub(in crate::actors) fn live_followers(&self) -> Vec<LiveFollower> {
         self.replication.live_followers()
     }
 
-    /// A connection to any node, a member or not.
+    /// Returns a connection to any node, whether or not it is a member.
     pub(in crate::actors) fn connection(&self, node_id: NodeId, peer_addr: &str) -> PeerConnection {
         self.engine.peers().peer(node_id, peer_addr, Lane::Snapshot)
     }
 
-    /// The snapshots that this node is sending.
+    /// Returns the snapshots that this node is sending.
     pub(in crate::actors) fn outbox(&self) -> &Outbox {
         &self.outbox
     }

@@ -1,49 +1,48 @@
-//! How much log to keep. Pure.
+//! Decides how much log to retain. Pure.
 //!
-//! The log is the only cheap way to bring a follower up to date, and openraft cannot safely give a
-//! snapshot to a live follower under load (its issue 2116). So entries stay until every
-//! follower has them, with a margin, and for as long as a join or the archive holds them. When the log reaches its
-//! limit in bytes, followers and joins that need older entries are given up.
+//! The log is the only cheap way for a follower to catch up, and openraft cannot safely send a
+//! snapshot to a live follower under load (openraft issue 2116). So entries are retained, with a
+//! margin, until every follower has them and no join or archive needs them. When the log reaches
+//! its size limit, it is purged even if followers or joins still need the entries.
 //!
 //! # What must stay true
 //! - Purging needs no disk space.
-//! - Never purge past what the state has on its own disk: after a crash those entries are applied
-//!   again.
+//! - Never purge past the last entry that the state has flushed, because later entries are replayed
+//!   after a crash.
 
-/// The most log that is kept although nobody is known to lack it.
+/// The maximum size of the tail, which is retained even if no member is known to need it.
 const TAIL_BYTES_MAX: u64 = 64 << 20;
 
-/// In the margin of kept entries, a larger entry counts as several.
+/// An entry larger than this counts as several in the margin.
 const KEPT_ENTRY_BYTES: u64 = 8 << 10;
 
-/// What the decision rests on. Indexes are of the last entry that ...
+/// The inputs of the decision.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RetentionInput {
-    /// ... the state has on its disk.
+    /// The last index that the state has flushed.
     pub(super) durable: Option<u64>,
-    /// ... was purged.
+    /// The last purged index.
     pub(super) purged: Option<u64>,
-    /// ... each follower is known to have; empty unless this node leads.
+    /// The match index of each follower. Empty unless this node leads.
     pub(super) followers: Vec<Option<u64>>,
-    /// ... a join or the archive has; none if neither needs the log.
+    /// The last index that a join or the archive has, or `None` if neither needs the log.
     pub(super) held: Option<u64>,
-    /// The last entry in the log.
+    /// The last index in the log.
     pub(super) last: Option<u64>,
-    /// Bytes the entries take.
+    /// The size of the log.
     pub(super) log_bytes: u64,
-    /// Bytes at which followers are given up.
+    /// The size above which the log is no longer retained for followers.
     pub(super) log_bytes_max: u64,
-    /// Bytes the state takes: about what a snapshot costs to send.
+    /// The size of the state, which approximates the cost of sending a snapshot.
     pub(super) state_bytes: u64,
     /// The length that the log of a small state reaches before it is purged.
     pub(super) snapshot_every_entries: u64,
 
-    /// Entries kept behind everybody's need, so that a follower that was away for a moment finds
-    /// them.
+    /// The margin: extra entries that are retained so that a briefly absent follower can catch up.
     pub(super) kept_entries: u64,
 }
 
-/// The index up to which to purge (inclusive), or none when there is nothing worth purging.
+/// Returns the index up to which to purge (inclusive), or `None` if nothing is worth purging.
 pub(super) fn purge_up_to(input: &RetentionInput) -> Option<u64> {
     let mut up_to = unneeded(input)?;
     if input.log_bytes <= input.log_bytes_max {
@@ -55,13 +54,14 @@ pub(super) fn purge_up_to(input: &RetentionInput) -> Option<u64> {
     }
 }
 
-/// Returns the number of entries that are kept beyond every need.
+/// Returns the number of extra entries to retain.
 fn margin(input: &RetentionInput) -> u64 {
     input.kept_entries.min(input.kept_entries.saturating_mul(KEPT_ENTRY_BYTES) / entry_bytes(input))
 }
 
-/// Only the leader knows what the others lack, so every member keeps a tail. It grows to the size of the
-/// state, beyond which a snapshot is cheaper to send, within limits. Then its older half goes.
+/// Returns the end of the older half of the tail, once the tail is full. Every member retains a
+/// tail, because only the leader knows what the others lack. Within limits, the tail grows to the
+/// size of the state, beyond which a snapshot is cheaper to send.
 fn older_half(input: &RetentionInput) -> Option<u64> {
     let bytes_min = input.snapshot_every_entries.saturating_mul(entry_bytes(input));
     let bytes_max =
@@ -70,8 +70,8 @@ fn older_half(input: &RetentionInput) -> Option<u64> {
     input.last.filter(|_| input.log_bytes >= bytes_max)?.checked_sub(newer_half)
 }
 
-/// The last entry that nobody lacks: not the state on its disk, and below the cap no follower and
-/// no join. Above it, the last one that has to go.
+/// Returns the last index that the flushed state, the followers and the joins no longer need. Above
+/// the size limit, returns the last flushed index that must be purged regardless.
 fn unneeded(input: &RetentionInput) -> Option<u64> {
     let mut up_to = input.durable?;
     if input.log_bytes > input.log_bytes_max {
@@ -86,7 +86,8 @@ fn unneeded(input: &RetentionInput) -> Option<u64> {
     Some(up_to)
 }
 
-/// What to give up to come back to three quarters of the cap, by the average size of an entry.
+/// Returns the index to purge to, so that the log shrinks to three quarters of its limit. It is
+/// estimated from the average entry size.
 fn over_the_cap(input: &RetentionInput) -> Option<u64> {
     let first = input.purged.map_or(0, |purged| purged + 1);
     let entries = input.last?.checked_sub(first)? + 1;
@@ -94,7 +95,7 @@ fn over_the_cap(input: &RetentionInput) -> Option<u64> {
     Some(first + (excess / entry_bytes(input)).min(entries - 1))
 }
 
-/// The average size of an entry in the log, at least 1.
+/// Returns the average size of an entry in the log, at least 1.
 fn entry_bytes(input: &RetentionInput) -> u64 {
     let first = input.purged.map_or(0, |purged| purged + 1);
     let entries = input.last.map_or(0, |last| (last + 1).saturating_sub(first));

@@ -1,4 +1,4 @@
-//! Purges the log, as `retention` decides, and converts it when an upgrade is finished.
+//! Purges the log as `retention` decides, and converts its format once an upgrade is finished.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::runtime::blocking;
 use crate::storage::log::LogStats;
 use crate::types::command_format::COMMAND_FORMAT_4;
 
-/// How often the log's length is looked at.
+/// How often the size of the log is checked.
 const RETENTION_INTERVAL: Duration = Duration::from_millis(1_000);
 
 /// The pause between two attempts to convert the log.
@@ -40,7 +40,7 @@ impl RaftSnapshots {
         }
     }
 
-    /// Purges the log where that is due.
+    /// Purges the log whenever retention allows it.
     pub(in crate::actors::raft) async fn purge_log(self, config: RaftConfig) {
         let mut bytes_before = 0;
         loop {
@@ -56,15 +56,15 @@ impl RaftSnapshots {
         }
     }
 
-    /// Purges the log up to an entry that the state has on its disk. An error of a trigger means that
-    /// consensus has stopped, which the supervisor reports.
+    /// Purges the log up to an entry that the state has flushed. A trigger fails only if consensus
+    /// has stopped, which the supervisor reports.
     async fn purge(&self, up_to: u64) {
         tracing::debug!(up_to, "purging the log");
         let raft = self.engine.raft();
         let is_covered =
             move |metrics: &Metrics| metrics.snapshot.is_some_and(|it| it.index >= up_to);
         if !is_covered(&self.engine.metrics()) {
-            // No file is written: see `machine`.
+            // This writes no file (see `machine`).
             let _ = raft.trigger().snapshot().await;
             let _ = raft.wait(Some(RETENTION_INTERVAL)).metrics(is_covered, "snapshot").await;
         }
@@ -90,7 +90,7 @@ fn retention_input(engine: &Engine, config: &RaftConfig) -> RetentionInput {
         followers: followers.map(|(_, matched)| matched.map(|log_id| log_id.index)).collect(),
         held: engine.node_registry().held_index(),
         last: metrics.last_log_index,
-        // Unreadable sizes only delay purging: the store reports its failures itself.
+        // An unreadable size only delays purging. The store reports its own failures.
         log_bytes: engine.log().stats().map_or(0, |stats| live_bytes(&stats)),
         log_bytes_max: engine.state().space(0).budget.log_max,
         state_bytes: engine.state().stats().map_or(u64::MAX, |stats| stats.used_bytes),
@@ -100,7 +100,7 @@ fn retention_input(engine: &Engine, config: &RaftConfig) -> RetentionInput {
     }
 }
 
-/// Bytes of the entries that are not purged, some of which may not be deleted yet.
+/// Estimates the size of the unpurged entries. Purged entries may still be on disk.
 fn live_bytes(stats: &LogStats) -> u64 {
     stats.disk_bytes / stats.disk_entries.max(1) * stats.entries.min(stats.disk_entries)
 }

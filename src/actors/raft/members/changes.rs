@@ -1,8 +1,9 @@
-//! Who is a member, and changing that: in our words, over openraft's.
+//! Reads and changes openraft's membership, in Chainfire's own types.
 //!
 //! # What must stay true
-//! - Each change names the membership it was decided on; one that was made meanwhile refuses it.
-//! - A change whose outcome is not known is never taken for failed: the membership itself tells.
+//! - Each change names the membership on which it was decided, and is rejected if that has changed.
+//! - A change with an unknown outcome is never treated as failed. Only the membership shows whether
+//!   it happened.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -20,59 +21,61 @@ use crate::consensus::{TypeConfig, log_id_from_openraft, log_id_to_openraft};
 use crate::failpoint::crash_point;
 use crate::types::{LogId, NodeId, PeerAddress};
 
-/// A node silent for longer does not count as alive.
+/// A node that has been silent for longer does not count as alive.
 const SILENT_MAX: Duration = Duration::from_secs(2);
 
-/// The membership as this node knows it at one moment; on the leader, with how its nodes are.
+/// The membership as this node knows it at one moment. On the leader, it includes each node's
+/// progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::actors) struct MembershipView {
-    /// Where it was written.
+    /// The log entry that holds this membership.
     pub(in crate::actors) log_id: Option<LogId>,
     /// Whether this node leads.
     pub(in crate::actors) leads: bool,
     /// This node's term.
     pub(in crate::actors) term: u64,
-    /// The voter sets: two while a change is under way.
+    /// The voter sets. There are two during a joint change.
     pub(in crate::actors) voter_sets: Vec<BTreeSet<NodeId>>,
     /// Every voter and learner.
     pub(in crate::actors) nodes: BTreeMap<NodeId, PeerAddress>,
-    /// What each other node is known to have. On the leader only.
+    /// The match index of each node. Set only on the leader.
     pub(in crate::actors) matched: BTreeMap<NodeId, u64>,
-    /// Who answered lately, this node included. On the leader only.
+    /// The nodes that responded recently, including this one. Set only on the leader.
     pub(in crate::actors) alive: BTreeSet<NodeId>,
     /// The members that are being removed.
     pub(in crate::actors) leaving: BTreeSet<NodeId>,
-    /// The last entry in this node's log.
+    /// The last index in this node's log.
     pub(in crate::actors) last_log_index: u64,
-    /// The last entry this node's log no longer has.
+    /// The last purged index.
     pub(in crate::actors) purged_index: Option<u64>,
 }
 
 impl MembershipView {
-    /// Whether a node is in any voter set.
+    /// Returns whether a node is in any voter set.
     pub(in crate::actors) fn is_voter(&self, node: NodeId) -> bool {
         self.voter_sets.iter().any(|set| set.contains(&node))
     }
 
-    /// Whether a node is a member at all.
+    /// Returns whether a node is a voter or a learner.
     pub(in crate::actors) fn contains(&self, node: NodeId) -> bool {
         self.nodes.contains_key(&node)
     }
 
-    /// Who votes, once a change under way is complete.
+    /// Returns the voters, as they will be once any joint change has completed.
     pub(in crate::actors) fn voters(&self) -> BTreeSet<NodeId> {
         self.voter_sets.last().cloned().unwrap_or_default()
     }
 
-    /// Returns whether this node leads, and has lately heard a majority of each set of voters.
+    /// Returns whether this node leads, and has recently heard from a majority of each voter set.
     pub(in crate::actors) fn leads_a_quorum(&self) -> bool {
         let is_heard =
             |voters: &BTreeSet<_>| 2 * voters.intersection(&self.alive).count() > voters.len();
         self.leads && self.voter_sets.iter().all(is_heard)
     }
 
-    /// Returns the voters that can take over from `leader`, the one with the longest log first.
-    /// A member that is being removed would hand leadership back, or leave before it takes over.
+    /// Returns the voters that can take over from `leader`, longest log first. Members that are
+    /// being removed are excluded, because they would transfer leadership back or leave before
+    /// taking over.
     pub(in crate::actors) fn successors(&self, leader: NodeId) -> Vec<NodeId> {
         let mut voters = Vec::from_iter(&self.voters() & &self.alive);
         voters.retain(|id| *id != leader && !self.leaving.contains(id));
@@ -80,7 +83,7 @@ impl MembershipView {
         voters
     }
 
-    /// Whether a change is under way.
+    /// Returns whether a joint change is in progress.
     pub(in crate::actors) fn is_joint(&self) -> bool {
         self.voter_sets.len() > 1
     }
@@ -99,43 +102,43 @@ impl MembershipView {
         before.map(|before| before - voters).unwrap_or_default()
     }
 
-    /// How many entries a node lacks; none when nothing is known of it.
+    /// Returns how many entries a node lacks, if its match index is known.
     pub(in crate::actors) fn lag_of(&self, node: NodeId) -> Option<u64> {
         self.matched.get(&node).map(|matched| self.last_log_index.saturating_sub(*matched))
     }
 }
 
-/// A change of the membership.
+/// A membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::actors) enum MembershipChange {
-    /// A node that holds a snapshot begins to receive the log.
+    /// Adds a node that already has a snapshot as a learner.
     AddLearner(NodeId, PeerAddress),
-    /// Learners become voters and voters learners, in one joint change. A voter that is
+    /// Promotes and demotes members in one joint change. A voter that is
     /// [replaced](MembershipView::replaced_by) leaves the membership in the same change.
     SetVoters(BTreeSet<NodeId>),
-    /// A learner leaves.
+    /// Removes a learner.
     RemoveLearner(NodeId),
-    /// A member gets another fallback address. The handshake checks the node ID, so a wrong address
+    /// Changes a member's fallback address. The handshake checks the node ID, so a wrong address
     /// cannot make one node count as another.
     SetAddress(NodeId, PeerAddress),
 }
 
-/// Why a membership was not changed.
+/// The reason why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(in crate::actors) enum ChangeError {
     /// This node does not lead.
     #[error("this node does not lead")]
     NotLeader,
-    /// Another change is under way, or was made meanwhile.
+    /// Another change is in progress, or came first.
     #[error("another change of the membership is under way: {0}")]
     Busy(String),
-    /// It may have been made, or not.
+    /// The change may or may not have been made.
     #[error("whether the membership was changed is unknown: {0}")]
     Unknown(String),
 }
 
 impl RaftMembers {
-    /// The membership now.
+    /// Returns the current membership.
     pub(in crate::actors) fn view(&self) -> MembershipView {
         let metrics = self.engine.metrics();
         let me = self.engine.node().node_id;
@@ -167,7 +170,7 @@ impl RaftMembers {
         }
     }
 
-    /// Changes the membership that `decided_on` shows, on the leader.
+    /// Applies a change to the membership `decided_on`. This node must be the leader.
     pub(in crate::actors) async fn change(
         &self,
         decided_on: &MembershipView,
@@ -203,8 +206,8 @@ impl RaftMembers {
         }
     }
 
-    /// Runs a change of the membership; a test may stop it where the first of its two entries is
-    /// committed and the second is not written.
+    /// Runs a membership change, with a crash point where the joint entry is committed and the
+    /// final entry is not yet written.
     async fn passing_joint<T>(&self, change: impl Future<Output = T>) -> T {
         let mut metrics = self.engine.raft().metrics();
         let mut passed = false;

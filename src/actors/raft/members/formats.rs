@@ -1,27 +1,27 @@
-//! Which formats of commands may be proposed while the members run different releases.
+//! Decides which command formats may be proposed while the members run different releases.
 //!
-//! Each member, and each node that joins, writes into the replicated state which is the newest format
-//! that it reads. To upgrade a cluster, restart one node after the other with the new release; each may go
-//! back as well. When all of them run it, an administrator finishes the upgrade: from then on the leader
-//! proposes the newer format, and no member can go back.
+//! Each member and each joining node records the newest format that it can read in the replicated
+//! state. A cluster is upgraded by restarting one node after another with the new release, and each
+//! can still be rolled back. When all of them run it, an administrator finishes the upgrade. From
+//! then on the leader proposes the newer format, and no member can be rolled back.
 
 use super::RaftMembers;
 use crate::types::command_format::{COMMAND_FORMAT_FIRST, COMMAND_FORMAT_VERSION};
 use crate::types::{LogOperation, NodeId, NodeRegistry, RequestError};
 
 impl RaftMembers {
-    /// Returns the format in which an operation is to be written.
+    /// Returns the format in which to encode an operation.
     ///
     /// # Errors
-    /// The upgrade that brings it is not finished.
+    /// Fails if the operation needs an upgrade that has not been finished.
     pub fn format_for(&self, operation: &LogOperation) -> Result<u8, RequestError> {
         self.check_format(operation.format())?;
         Ok(self.engine.node_registry().written_format().min(COMMAND_FORMAT_VERSION))
     }
 
-    /// Refuses a format that may not be written yet.
+    /// Rejects a format that may not be written yet.
     pub fn check_format(&self, needed: u8) -> Result<(), RequestError> {
-        // Each write comes here, and nearly all need no more than this.
+        // Every write passes through here, and nearly all take this fast path.
         if needed <= COMMAND_FORMAT_FIRST {
             return Ok(());
         }
@@ -36,7 +36,7 @@ impl RaftMembers {
         Err(RequestError::Refused { reason })
     }
 
-    /// Refuses to finish an upgrade while some member does not read `needed`.
+    /// Checks that every member can read `needed`, before an upgrade is finished.
     pub fn check_is_read(&self, needed: u8) -> Result<(), RequestError> {
         let nodes = self.view().nodes.into_keys();
         unread(needed, nodes, &self.engine.node_registry()).map_or(Ok(()), |(node, reads)| {
@@ -49,7 +49,8 @@ impl RaftMembers {
     }
 }
 
-/// A member, or a node that joins, that does not read `needed`, and what it reads.
+/// Returns a member or joining node that cannot read `needed`, and the newest format that it can
+/// read.
 fn unread(
     needed: u8,
     members: impl Iterator<Item = NodeId>,

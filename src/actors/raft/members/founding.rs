@@ -1,4 +1,4 @@
-//! The first membership of a cluster.
+//! Bootstraps the initial membership of a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +9,14 @@ use crate::actors::raft::error::ConsensusError;
 use crate::types::{NodeId, PeerAddress};
 
 impl RaftMembers {
-    /// Whether this node has ever been part of a cluster.
+    /// Returns whether this node has ever been part of a cluster.
     pub async fn is_founded(&self) -> Result<bool, ConsensusError> {
         let founded = self.engine.raft().is_initialized().await;
         founded.map_err(|error| ConsensusError::Start(error.to_string()))
     }
 
-    /// The voters of the last membership in the log, committed or not. Known from the start on.
+    /// Returns the voters of the last membership in the log, committed or not. This works
+    /// immediately after startup.
     pub async fn voters(&self) -> Result<BTreeSet<NodeId>, ConsensusError> {
         let voters = self.engine.raft().with_raft_state(|state| {
             state.membership_state.effective().membership().voter_ids().collect()
@@ -23,8 +24,8 @@ impl RaftMembers {
         voters.await.map_err(|error| ConsensusError::Start(error.to_string()))
     }
 
-    /// Founds the cluster with these voters, on a node whose log is empty. Every founding member
-    /// does it with the same list; on a node that already has a log it does nothing.
+    /// Bootstraps the cluster with these voters, on a node whose log is empty. Every initial member
+    /// does so with the same list. It does nothing on a node that already has a log.
     pub async fn found(
         &self,
         members: BTreeMap<NodeId, PeerAddress>,

@@ -1,8 +1,9 @@
-//! A leader whose disk is stalled or full, or whose link is slow, hands over to another voter.
+//! Transfers leadership away from a leader whose disk is stalled or full, or whose link is slow.
 //!
-//! Followers still hear such a leader, so they would never replace it. For its disk, it hands over
-//! only to a voter that has applied or written what it has not: when all disks are slow, nothing
-//! changes. It cannot tell its own slow link from those of all others, so that hand-over is rare.
+//! Followers still hear from such a leader, so they would never replace it. After a disk stall, it
+//! transfers only to a voter that has applied or written what it has not, so nothing changes if all
+//! disks are slow. It cannot distinguish its own slow link from slow links at all other members, so
+//! transfers for that reason are rate-limited.
 
 use std::time::Duration;
 
@@ -12,17 +13,19 @@ use super::{MembershipView, RaftMembers};
 use crate::failpoint::{Fault, planted};
 use crate::types::{NodeId, NodeRole};
 
-/// How often a leader looks at itself.
+/// How often a leader checks its own health.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// How long a committed entry may take to be on the leader's disk and applied.
+/// How long the leader may take to write and apply a committed entry.
 const STALL_MAX: Duration = Duration::from_millis(1_500);
-/// How long any entry may take to be on the leader's disk. It cannot commit if the quorum needs that.
+/// How long the leader may take to write any entry. The entry cannot commit if the quorum needs the
+/// leader's copy.
 const WRITE_MAX: Duration = Duration::from_secs(4);
-/// How long a hand-over may take.
+/// The timeout of a leadership transfer.
 const HAND_OVER_MAX: Duration = Duration::from_secs(3);
-/// After so many looks at a slow link a leader hands over. An outage looks like one for 1.5 s.
+/// The number of checks that must find a slow link before a transfer. An outage looks like a slow
+/// link for 1.5 s.
 const SLOW_LOOKS_MAX: u32 = 10;
-/// The least time between two hand-overs of one node for a slow link.
+/// The minimum interval between two transfers by one node because of a slow link.
 const SLOW_LINK_REST: Duration = Duration::from_secs(60);
 
 /// The evidence that the other voters respond, but too late for reads.
@@ -33,7 +36,7 @@ struct SlowLink {
 }
 
 impl SlowLink {
-    /// Notes one look of the leader `me`. Returns whom to hand over to, if that is due.
+    /// Records one check by the leader `me`. Returns the successor if a transfer is due.
     fn look(
         &mut self,
         view: &MembershipView,
@@ -47,7 +50,7 @@ impl SlowLink {
             self.looks = self.looks.saturating_sub(1);
             return None;
         }
-        // Silence is no slow link, and two voters have only one link.
+        // Silence is not a slow link, and two voters have only one link.
         if !view.leads_a_quorum() || voters.len() < 3 {
             return None;
         }
@@ -62,7 +65,7 @@ impl SlowLink {
 }
 
 impl RaftMembers {
-    /// Tells replication whether this node leads without a quorum.
+    /// Keeps replication informed of whether this node leads without a quorum.
     pub(in crate::actors::raft) async fn track_quorum(self) {
         let mut followed_at = Instant::now();
         loop {
@@ -76,11 +79,11 @@ impl RaftMembers {
         }
     }
 
-    /// Hands over whenever that is due.
+    /// Transfers leadership whenever this leader is unhealthy.
     pub(in crate::actors::raft) async fn lead_while_healthy(self) {
-        // An entry that was committed at this time.
+        // A time, and the commit index at that time.
         let mut mark = (Instant::now(), 0);
-        // An entry that was appended at this time.
+        // A time, and the last log index at that time.
         let mut appended = mark;
         let (me, mut link) = (self.engine.node().node_id, SlowLink::default());
         loop {
@@ -98,7 +101,7 @@ impl RaftMembers {
             let is_stalled = (mark.0.elapsed() >= STALL_MAX || unwritten.is_some())
                 && !planted(Fault::HungLeaderStays);
             let space = self.engine.state().space(0);
-            // A quota is reached on every member alike.
+            // A quota is excluded, because all members reach it together.
             let is_short = (space.budget.limit..space.budget.capacity).contains(&space.used_bytes);
             // A stalled member cannot remove history, so its size says nothing about the others.
             let needed_bytes = if is_stalled { 0 } else { space.used_bytes };
@@ -122,8 +125,9 @@ impl RaftMembers {
         self.election.hand_over_to(successor, Instant::now() + HAND_OVER_MAX).await;
     }
 
-    /// The voter with space that has applied the most, and at least the entry `least`. It must also
-    /// have the entry `unwritten` on its disk, and a limit above `needed_bytes`.
+    /// Returns the healthy voter with free space that has applied the most, and at least the entry
+    /// `least`. It must also have the entry `unwritten` on its disk, and a limit above
+    /// `needed_bytes`.
     async fn successor(
         &self,
         least: u64,
@@ -150,7 +154,7 @@ impl RaftMembers {
 mod tests {
     use super::*;
 
-    /// Returns the successors that node 1 of five voters names in `seconds`.
+    /// Returns the successors that node 1 of five voters chooses within `seconds`.
     fn successors(seconds: u32, alive: &[NodeId], late: &[NodeId]) -> Vec<NodeId> {
         let view = MembershipView {
             leads: true,

@@ -1,4 +1,4 @@
-//! The members as a node knows them, and where they are reached.
+//! The member list and the members' addresses, as this node knows them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +10,7 @@ use crate::rpc::peer::Lane;
 use crate::types::{Member, MemberRole, NodeId, NodeStatus};
 
 impl RaftMembers {
-    /// The members as this node knows them: the membership's voters and learners, with the
-    /// addresses they published.
+    /// Returns the voters, learners and joining nodes, with their published addresses.
     pub fn list(&self) -> Vec<Member> {
         let membership =
             self.engine.server().borrow_watched().membership_config.membership().clone();
@@ -48,8 +47,7 @@ impl RaftMembers {
         members.into_values().collect()
     }
 
-    /// Returns the peer addresses of a member or a joining node: the listed one, then the others at
-    /// which it is looked for.
+    /// Returns the peer addresses of a member or a joining node, starting with the listed one.
     pub(in crate::actors) fn addresses_of(&self, node: NodeId) -> Vec<String> {
         let Some(member) = self.list().into_iter().find(|member| member.id == node) else {
             return Vec::new();
@@ -60,7 +58,7 @@ impl RaftMembers {
         addresses
     }
 
-    /// The statuses of the other members that answer soon.
+    /// Returns the status of each other member that responds quickly.
     pub(in crate::actors::raft) async fn statuses(&self) -> Vec<NodeStatus> {
         let me = self.engine.node().node_id;
         let asked = self.list().into_iter().filter(|member| member.id != me).map(async |member| {
@@ -70,8 +68,8 @@ impl RaftMembers {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Whether another node is a member or joins, as far as this node has the log. A node that is no
-    /// member itself cannot tell.
+    /// Returns whether another node is a member or is joining, according to this node's log.
+    /// Returns `None` if this node is not a member itself.
     pub fn knows(&self, node: NodeId) -> Option<bool> {
         let server = self.engine.server().borrow_watched();
         let membership = server.membership_config.membership();
@@ -80,8 +78,8 @@ impl RaftMembers {
         Some(is_member || self.engine.node_registry().open_join_of(node).is_some())
     }
 
-    /// Whether the applied state says that a node was a member and is none any more. That is final,
-    /// because no ID is assigned twice.
+    /// Returns whether the applied state shows that a node has been removed. That is final, because
+    /// IDs are never reused.
     pub(in crate::actors) fn was_removed(&self, node: NodeId) -> bool {
         let registry = self.node_registry();
         node <= registry.last_node_id
@@ -89,7 +87,8 @@ impl RaftMembers {
             && !self.engine.state().is_member(node)
     }
 
-    /// Whether this node is a member, and no join of it is under way, as far as it has applied.
+    /// Returns whether this node is a member and its join has finished, according to its applied
+    /// state.
     pub fn has_joined(&self) -> bool {
         let me = self.engine.node().node_id;
         let server = self.engine.server().borrow_watched();

@@ -1,4 +1,4 @@
-//! The members: who they are, how they are, and changing who they are.
+//! The members of the cluster: their list, their status, and membership changes.
 
 mod changes;
 mod formats;
@@ -20,7 +20,7 @@ use super::replication::{FollowerGauges, Replication};
 use crate::rpc::peer::{Lane, Occupant, PeerConnection};
 use crate::types::{NodeId, PeerAddress, StoreRegistry};
 
-/// Consensus, for whoever looks at the members or changes them.
+/// The consensus interface for inspecting and changing the membership.
 ///
 /// The handle is immutable and cheap to clone, and using it involves no mailbox.
 #[derive(Clone)]
@@ -28,11 +28,11 @@ pub struct RaftMembers {
     engine: Arc<Engine>,
     election: Arc<Election>,
     replication: Arc<Replication>,
-    /// The newest format of commands that this node reads.
+    /// The newest command format that this node can read.
     command_format: u8,
 }
 
-/// What a node knows of the members.
+/// Information about the members.
 impl RaftMembers {
     pub(super) fn new(
         engine: Arc<Engine>,
@@ -43,35 +43,35 @@ impl RaftMembers {
         Self { engine, election, replication, command_format }
     }
 
-    /// Who this node is.
+    /// Returns this node's identity.
     pub fn node(&self) -> &NodeDescription {
         self.engine.node()
     }
 
-    /// What the cluster remembers of its nodes, as this node has applied it.
+    /// Returns the node registry as this node has applied it.
     pub fn node_registry(&self) -> Arc<StoreRegistry> {
         self.engine.node_registry()
     }
 
-    /// The followers as the leader knows them; empty on a node that does not lead.
+    /// Returns the progress of each follower. Empty unless this node leads.
     pub fn followers(&self) -> Vec<FollowerGauges> {
         self.replication.followers()
     }
 
-    /// The round trip to each other member that this node, while it leads, has heard from.
+    /// Returns the round-trip time to each member that this node has heard from as the leader.
     pub fn distances(&self) -> BTreeMap<NodeId, Duration> {
         self.replication.distances()
     }
 
-    /// The longest round trip that the configuration allows for.
+    /// Returns the configured maximum round-trip time.
     pub fn round_trip_max(&self) -> Duration {
         self.replication.round_trip_max()
     }
 }
 
-/// What the membership actor needs.
+/// The interface for the membership actor.
 impl RaftMembers {
-    /// Tells of each change of [`node_registry`](Self::node_registry).
+    /// Subscribes to the [`node_registry`](Self::node_registry).
     pub(in crate::actors) fn watch_node_registry(&self) -> watch::Receiver<Arc<StoreRegistry>> {
         self.engine.state().node_registry()
     }
@@ -81,27 +81,27 @@ impl RaftMembers {
         self.election.hand_over_to(to, deadline).await
     }
 
-    /// The newest format of commands that this node reads.
+    /// Returns the newest command format that this node can read.
     pub(crate) fn reads_format(&self) -> u8 {
         self.command_format
     }
 
-    /// Whether this node has had a sign of a leader lately.
+    /// Returns whether this node has recent evidence of a leader.
     pub(in crate::actors) fn is_led(&self) -> bool {
         self.election.is_led()
     }
 
-    /// How long no leader was heard. Of no meaning on the leader.
+    /// Returns the time since this node last heard from a leader. It is meaningless on the leader.
     pub(crate) fn unheard(&self) -> Duration {
         self.election.unheard()
     }
 
-    /// What a node has published of itself: its name and peer address, and its client address.
+    /// Returns the name, peer address and client address that a node has published.
     pub(in crate::actors) fn published(&self, node_id: NodeId) -> Option<(PeerAddress, String)> {
         self.engine.state().member(node_id)
     }
 
-    /// The leader's id and peer address, when another node leads.
+    /// Returns the leader's ID and peer address, if another node leads.
     pub(in crate::actors) fn leader_elsewhere(&self) -> Option<(NodeId, String)> {
         match self.engine.leadership() {
             Leadership::Remote { node_id, addr } => Some((node_id, addr)),
@@ -109,8 +109,8 @@ impl RaftMembers {
         }
     }
 
-    /// A connection to any node, a member or not, where it has published that it is; else at
-    /// `peer_addr`.
+    /// Returns a connection to any node, whether or not it is a member. It uses the node's
+    /// published address if there is one, and `peer_addr` otherwise.
     pub(in crate::actors) fn connection(
         &self,
         node_id: NodeId,
@@ -120,7 +120,7 @@ impl RaftMembers {
         self.engine.peers().peer(node_id, peer_addr, lane)
     }
 
-    /// Returns who responds as `node_id` at this very address.
+    /// Returns which process responds as `node_id` at exactly this address.
     pub(in crate::actors) async fn occupant(&self, node_id: NodeId, peer_addr: &str) -> Occupant {
         self.engine.peers().occupant(node_id, peer_addr).await
     }

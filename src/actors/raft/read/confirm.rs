@@ -1,18 +1,18 @@
 //! Confirms that this node still leads, for linearizable reads.
 //!
-//! The leader of a term asks voters how they voted last, **after** the read arrived. When a quorum
-//! has not voted in a later term, nobody led a later term when the read arrived: that leader would
-//! have had the votes of another quorum, and two quorums have a member in common. So this node
-//! knows of everything that was committed until then.
+//! The leader asks voters for their last vote, **after** the read has arrived. If a quorum has not
+//! voted in a later term, then no later term had a leader when the read arrived: that leader would
+//! have needed the votes of another quorum, and any two quorums overlap. So this node has every
+//! entry that was committed until then.
 //!
-//! openraft confirms the same with heartbeats to every member. Those pass through its core at both
-//! ends and wait there for appends, while a vote is read from memory. They remain for the rare case
-//! that the votes do not decide: a node that must not vote does not say how it voted, but still
-//! answers heartbeats.
+//! openraft confirms the same with heartbeats to every member. Those pass through its core task at
+//! both ends and queue behind appends, whereas a vote is read from memory. Heartbeats remain the
+//! fallback for the rare case that the votes are inconclusive: a node that must not vote does not
+//! report its last vote, but still responds to heartbeats.
 //!
 //! # What must stay true
-//! - A node says that it voted for a candidate as soon as that candidate can know.
-//! - The members are those of the last entry about them in this node's log, committed or not.
+//! - A node reports its vote for a candidate no later than that candidate can learn of it.
+//! - The voters are those of the last membership entry in this node's log, committed or not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -29,27 +29,27 @@ use crate::consensus::{TypeConfig, log_id_from_openraft};
 use crate::rpc::peer::{Lane, PeerConnection};
 use crate::types::{LogId, NodeId};
 
-/// How long a voter may take to answer.
+/// The timeout for a voter's response.
 const ANSWER_MAX: Duration = Duration::from_millis(1_500);
-/// How much longer than usual an answer may take before other voters are asked as well.
+/// How much longer than usual a response may take before the other voters are queried as well.
 const PATIENCE: Duration = Duration::from_millis(10);
 
-/// What a leader knows when it begins to ask.
+/// The leader's state at the start of a confirmation.
 struct Leading {
     term: u64,
-    /// What a node must have applied before it reads.
+    /// The read index: the entry that a node must have applied before it reads.
     read_at: Option<LogId>,
     voters: Voters,
-    /// Where the other voters are.
+    /// The addresses of the other voters.
     others: BTreeMap<NodeId, String>,
 }
 
-/// The sets of voters, of which each has to agree: two while the members change, else one.
+/// The voter sets, each of which needs a majority. There are two during a joint change.
 struct Voters(Vec<BTreeSet<NodeId>>);
 
 impl Reads {
-    /// Confirms that this node leads, and returns the entry that must be applied before a read that
-    /// arrived before this call.
+    /// Confirms that this node leads. Returns the read index for reads that arrived before this
+    /// call.
     pub(super) async fn confirm_leadership(&self) -> Result<Option<LogId>, String> {
         let me = self.engine.node().node_id;
         let leading = self.engine.raft().with_raft_state(move |state| Leading::of(state, me)).await;
@@ -62,7 +62,7 @@ impl Reads {
         };
         let others: BTreeMap<NodeId, PeerConnection> = others.into_iter().map(peer).collect();
         let mut order: Vec<NodeId> = others.keys().copied().collect();
-        // Cached, because it may change meanwhile.
+        // The keys are cached because they may change during the sort.
         order.sort_by_cached_key(|id| others[id].expected());
         let agrees = |id: NodeId| {
             let peer = others[&id].clone();
@@ -72,7 +72,7 @@ impl Reads {
             }
         };
         let patience = |id| others[&id].distance().unwrap_or_default() * 2 + PATIENCE;
-        // The next round asks others first.
+        // The next round then queries other voters first.
         let pass_over = |id| others[&id].note_silent();
         if voters.confirm(me, &order, patience, agrees, pass_over).await {
             return Ok(read_at);
@@ -95,15 +95,15 @@ impl Reads {
 }
 
 impl Leading {
-    /// None when this node does not lead.
+    /// Returns `None` if this node is not the leader.
     fn of(state: &RaftState<TypeConfig>, me: NodeId) -> Option<Self> {
         let vote = state.vote_ref();
         if !vote.is_committed() || vote.leader_id().voted_for != me {
             return None;
         }
         let term = vote.leader_id().term;
-        // A new leader does not know how far the one before it had committed, only that its own log
-        // has it all.
+        // A new leader does not know its predecessor's commit index, only that its own log contains
+        // every committed entry.
         let committed = state.local_committed().filter(|id| id.committed_leader_id().term == term);
         let read_at = committed.or(state.log_ids.last()).map(log_id_from_openraft);
         let membership = state.membership_state.effective().membership();
@@ -118,14 +118,14 @@ impl Leading {
 }
 
 impl Voters {
-    /// Whether these are a majority of each set.
+    /// Returns whether `agreeing` contains a majority of each set.
     fn are_decided_by(&self, agreeing: &BTreeSet<NodeId>) -> bool {
         self.0.iter().all(|voters| 2 * voters.intersection(agreeing).count() > voters.len())
     }
 
-    /// Asks the first of the others, as many as decide together with this node, whether they agree, and
-    /// then the rest if one of them does not, or takes longer than `patience`. Returns false when one of
-    /// all does not agree before enough do: then their votes may not decide.
+    /// Queries the shortest prefix of `others` that forms a quorum with this node. If one of those
+    /// disagrees or exceeds `patience`, it queries the rest. Returns false if a voter disagrees
+    /// after that and before a quorum has agreed, because the votes may then be inconclusive.
     async fn confirm<A: Future<Output = (NodeId, bool)>>(
         &self,
         me: NodeId,
@@ -159,7 +159,8 @@ impl Voters {
         true
     }
 
-    /// How many of the others, in their order, decide together with this node; all when they do not.
+    /// Returns the length of the shortest prefix of `others` that forms a quorum with this node, or
+    /// the full length if none does.
     fn enough_with(&self, me: NodeId, others: &[NodeId]) -> usize {
         let decide = |count: &usize| {
             let agreeing = others[..*count].iter().copied().chain([me]).collect();
@@ -186,7 +187,7 @@ mod tests {
             (&[&[1, 2, 3]], &[3, 2], 1),
             (&[&[1, 2, 3, 4]], &[3, 2, 4], 2),
             (&[&[1, 2, 3, 4, 5]], &[3, 2, 4, 5], 2),
-            // While members change, both sets have to agree.
+            // During a joint change, both sets must agree.
             (&[&[1], &[1, 2]], &[2], 1),
             (&[&[1, 2, 3], &[1, 4, 5]], &[2, 3, 4, 5], 3),
             // This node leads, and is about to leave.
@@ -206,7 +207,8 @@ mod tests {
         Silent,
     }
 
-    /// What asking voters 2, 3, ... shows, after how many milliseconds, and who is passed over.
+    /// Queries voters 2, 3 and so on. Returns the result, the elapsed milliseconds, and the voters
+    /// that were passed over.
     async fn asked(others: &[Voter]) -> (bool, u128, Vec<NodeId>) {
         let ids: Vec<NodeId> = (2..).take(others.len()).collect();
         let voters = Voters(vec![ids.iter().copied().chain([1]).collect()]);
@@ -235,7 +237,7 @@ mod tests {
         assert_eq!(asked(&[Refuses, Agrees]).await, (true, 0, vec![2]));
         assert_eq!(asked(&[Silent, Agrees]).await, (true, patience, vec![2]));
         assert_eq!(asked(&[Agrees, Silent, Silent, Agrees]).await, (true, patience, vec![3]));
-        // Heartbeats decide: whoever refuses may still answer them.
+        // Heartbeats decide these cases, because a voter that refuses may still respond to them.
         assert_eq!(asked(&[Refuses, Refuses]).await, (false, 0, vec![2]));
         assert_eq!(asked(&[Silent, Refuses]).await, (false, patience, vec![2]));
     }

@@ -1,11 +1,13 @@
-//! The way of a linearizable read: make sure that what this node has applied is fresh enough.
+//! Linearizable reads, which wait until this node's applied state is recent enough.
 //!
-//! The leader confirms its leadership with a quorum and names the last committed entry; once this
-//! node has applied that entry, its state reflects every write acknowledged before the read began.
+//! The leader confirms its leadership with a quorum and returns its commit index as the read index.
+//! Once this node has applied that entry, its state reflects every write acknowledged before the
+//! read began.
 //!
 //! # What must stay true
-//! - A round serves only requests that arrived **before it started**; later ones wait for the next.
-//! - No clock decides freshness: a paused leader cannot answer from the past.
+//! - A round serves only requests that arrived **before it started**. Later ones wait for the next
+//!   round.
+//! - Freshness never depends on a clock, so a paused leader cannot serve stale data.
 
 mod confirm;
 mod queue;
@@ -22,11 +24,12 @@ use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::{Lane, PeerCallError};
 use crate::types::{LogId, RequestError};
 
-/// How long one round may look for a leader and a quorum.
+/// How long one round may wait for a leader and a quorum.
 const ROUND_MAX: Duration = Duration::from_secs(5);
-/// How long one try within a round may take, beyond the round trips to the leader and to its quorum.
+/// The time allowed for one attempt within a round, beyond the round trips to the leader and to its
+/// quorum.
 const TRY_MARGIN: Duration = Duration::from_millis(300);
-/// The least time for one try.
+/// The minimum timeout of one attempt.
 const TRY_MIN: Duration = Duration::from_millis(1_500);
 
 /// The linearizable reads of this node.
@@ -41,8 +44,8 @@ impl Reads {
         Self { engine, replication, queue: ReadQueue::default() }
     }
 
-    /// Returns once this node's state reflects every write acknowledged before the call.
-    /// Refused while this node does not trust it.
+    /// Returns once this node's state reflects every write acknowledged before the call. Fails
+    /// while this node is untrusted.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<(), RequestError> {
         self.engine.trust().check_serves()?;
         let mut reason = "the deadline passed before a quorum confirmed the read";
@@ -51,15 +54,15 @@ impl Reads {
             let read_at = self.queue.join().await.map_err(|_| stopping())??;
             reason = "the deadline passed before this member caught up with the leader";
             self.await_applied(read_at).await?;
-            // It may have been found wanting meanwhile.
+            // The node may have become untrusted in the meantime.
             self.engine.trust().check_serves()
         };
         let outcome = timeout_at(deadline, fresh).await;
         outcome.map_err(|_| RequestError::Unavailable { reason: reason.to_owned() })?
     }
 
-    /// Confirms leadership and answers what must be applied before a linearizable read: what a
-    /// peer asks. Never forwarded.
+    /// Confirms this node's leadership and returns the read index. Peers' requests arrive here, and
+    /// are never forwarded.
     pub async fn read_index_local(&self, deadline: Instant) -> Result<Option<LogId>, RequestError> {
         self.engine.trust().check_serves()?;
         let confirmed = self.confirm_leadership();
@@ -78,7 +81,7 @@ impl Reads {
     async fn serve_round(&self, waiters: Vec<Waiter>) {
         let read_at = self.round(Instant::now() + ROUND_MAX).await;
         for waiter in waiters {
-            // A waiter that is gone has met its deadline; nobody is left to tell.
+            // The waiter may have reached its deadline and gone.
             let _ = waiter.send(read_at.clone());
         }
     }

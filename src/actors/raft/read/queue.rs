@@ -1,8 +1,8 @@
-//! The requests that wait for a round of the read index, and when a round begins.
+//! Queues reads, and decides when a round of the read index starts.
 //!
-//! Members that are near are asked once at a time, for however many requests: under load the rounds do
-//! not multiply, they only serve more. Over a distance the next round begins while others are on their
-//! way, so that a request does not wait for an answer that is not its own.
+//! With nearby members, one round runs at a time and serves any number of requests. So load makes
+//! the rounds larger, not more numerous. With distant members, rounds overlap, so that a request
+//! does not first have to wait for the whole previous round.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -16,24 +16,24 @@ use tokio::time::timeout;
 use crate::net::gather;
 use crate::types::{LogId, RequestError};
 
-/// How long a round may keep the next one waiting.
+/// How long a round may delay the next one.
 const APART: Duration = Duration::from_millis(4);
-/// How many rounds are under way at a time, at most.
+/// The maximum number of rounds in flight.
 const ROUNDS_MAX: usize = 32;
 
-/// Who waits for a round, and is told what must be applied before it reads.
+/// A read that waits for a round. It receives the read index.
 pub(super) type Waiter = oneshot::Sender<Result<Option<LogId>, RequestError>>;
 
 /// The requests that wait for a round to start.
 #[derive(Default)]
 pub(super) struct ReadQueue {
     waiters: Mutex<Vec<Waiter>>,
-    /// Notified of each request.
+    /// Notified when a request arrives.
     arrived: Notify,
 }
 
 impl ReadQueue {
-    /// Waits for the next round; returns what it finds.
+    /// Joins the next round, and returns the receiver of its result.
     pub(super) fn join(&self) -> oneshot::Receiver<Result<Option<LogId>, RequestError>> {
         let (sender, receiver) = oneshot::channel();
         self.waiters.lock().push(sender);
@@ -41,11 +41,11 @@ impl ReadQueue {
         receiver
     }
 
-    /// Has everybody served by `round`, for as long as this is polled. A round is given only those who
-    /// waited before it began.
+    /// Serves all waiters with `round`, for as long as this is polled. A round gets only the
+    /// waiters that arrived before it started.
     pub(super) async fn serve<R: Future<Output = ()>>(&self, round: impl Fn(Vec<Waiter>) -> R) {
         let mut rounds = FuturesUnordered::new();
-        // A predecessor that was cancelled may have taken the notification of those who wait.
+        // A cancelled predecessor may have consumed the notification for the current waiters.
         self.arrived.notify_one();
         loop {
             beside(&mut rounds, self.arrived.notified()).await;
@@ -70,7 +70,7 @@ impl ReadQueue {
     }
 }
 
-/// Waits for `event`, and goes on with the rounds under way meanwhile.
+/// Waits for `event` while polling the rounds in flight.
 async fn beside<R: Future<Output = ()>>(rounds: &mut FuturesUnordered<R>, event: impl Future) {
     let mut event = pin!(event);
     loop {
@@ -90,8 +90,8 @@ mod tests {
 
     use super::*;
 
-    /// So many reads, one every so many milliseconds, when a round takes `round_ms`: how many rounds
-    /// there were, and the longest that a read took.
+    /// Issues `reads` reads at intervals of `every_ms`, with rounds that take `round_ms`. Returns
+    /// the number of rounds and the highest latency.
     async fn served(reads: u32, every_ms: u64, round_ms: u64) -> (u32, Duration) {
         let (queue, rounds) = (ReadQueue::default(), Cell::new(0));
         let serving = queue.serve(|waiters| {
@@ -126,7 +126,7 @@ mod tests {
         let (rounds, longest) = served(1_000, 1, 100).await;
         assert!((100..=251).contains(&rounds), "{rounds}");
         assert!(longest <= Duration::from_millis(100 + 6), "{longest:?}");
-        // There are not more rounds at a time than there may be: reads share them.
+        // At the limit on rounds in flight, reads share rounds.
         let (rounds, longest) = served(1_000, 1, 1_000).await;
         assert!(rounds as usize <= 2 * ROUNDS_MAX, "{rounds}");
         assert!(longest <= Duration::from_millis(2_000), "{longest:?}");

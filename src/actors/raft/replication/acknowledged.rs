@@ -1,10 +1,10 @@
-//! What each follower acknowledged to its leader, and whether it lost any of that.
+//! Tracks what each follower has acknowledged, and detects when it loses acknowledged entries.
 //!
-//! openraft counts a follower for the quorum up to the last entry that it acknowledged. A follower
-//! that loses entries answers the next append with a conflict. openraft then looks again for the
-//! point where the logs agree (`allow_log_reversion`), but does not report it. So it is detected
-//! here, from what goes over the network: an append that begins at or below an entry which the
-//! follower acknowledged to this leader, and that is answered with a conflict.
+//! openraft counts a follower towards the quorum up to the last entry that it acknowledged. A
+//! follower that loses entries responds to the next append with a conflict. openraft then searches
+//! again for the point where the logs match (`allow_log_reversion`), but does not report the loss.
+//! This module detects it from the network traffic: an append that starts at or below an entry that
+//! the follower acknowledged to this leader gets a conflict.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::consensus::{RaftLogId, RaftVote, TypeConfig};
 use crate::rpc::peer::PeerCallError;
 use crate::types::NodeId;
 
-/// What each follower acknowledged in this leadership.
+/// The acknowledgements of all followers.
 #[derive(Clone, Debug, Default)]
 pub struct AllAcknowledged {
     followers: Arc<Mutex<BTreeMap<NodeId, Arc<Acknowledged>>>>,
@@ -28,40 +28,41 @@ pub struct AllAcknowledged {
 }
 
 impl AllAcknowledged {
-    /// What `node_id` acknowledged, whether to heartbeats or to entries.
+    /// Returns the record of `node_id`, which heartbeats and appends share.
     pub(super) fn by(&self, node_id: NodeId) -> Arc<Acknowledged> {
         let mut followers = self.followers.lock();
         Arc::clone(followers.entry(node_id).or_default())
     }
 }
 
-/// What one follower acknowledged to one leader, whose vote says which.
+/// The last entry that one follower acknowledged, with the vote of the leader that it acknowledged
+/// it to.
 #[derive(Debug, Default)]
 pub(super) struct Acknowledged {
     last: Mutex<Option<(RaftVote, RaftLogId)>>,
     losses: AtomicU64,
-    /// Heartbeats sent since the last one that was answered in time.
+    /// The number of heartbeats sent since the last timely response.
     pub(super) open_heartbeats: AtomicU64,
-    /// How soon it needs the next append.
+    /// How soon the follower needs the next append.
     pub(super) urgency: Urgency,
-    /// How large that may be.
+    /// How large the next append may be.
     pub(super) window: Window,
 }
 
-/// An append on its way.
+/// An append in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
     vote: RaftVote,
-    /// The entry that it follows.
+    /// The entry before its first one.
     before: Option<RaftLogId>,
     /// Its last entry.
     last: Option<RaftLogId>,
-    /// What was acknowledged when it was sent.
+    /// The last entry that was acknowledged when it was sent.
     acknowledged: Option<RaftLogId>,
 }
 
 impl Acknowledged {
-    /// Records an append that is sent.
+    /// Records that an append is being sent.
     pub(super) fn sends(&self, request: &AppendEntriesRequest<TypeConfig>) -> Sent {
         let (vote, before) = (request.vote, request.prev_log_id);
         let last = request.entries.last().map(|entry| entry.log_id).or(before);
@@ -73,8 +74,9 @@ impl Acknowledged {
         self.losses.load(SeqCst)
     }
 
-    /// Refuses the response to a call that began before the latest loss was found: it may acknowledge
-    /// the lost entries, and openraft 0.10.0-alpha.37 would count them toward a quorum again.
+    /// Rejects the response to a request that was sent before the latest loss was detected. It may
+    /// acknowledge the lost entries, and openraft 0.10.0-alpha.37 would count them towards a quorum
+    /// again.
     pub(super) fn check_no_loss_since(&self, losses: u64) -> Result<(), PeerCallError> {
         if self.losses() == losses {
             return Ok(());
@@ -87,8 +89,8 @@ impl Acknowledged {
         last.filter(|(to, _)| *to == vote).map(|(_, last)| last)
     }
 
-    /// Takes in the response. When the follower holds less than it had acknowledged before the
-    /// append was sent, returns the last entry that it had acknowledged and the one that it lacks.
+    /// Records a response. If the follower has lost entries that it acknowledged before the append
+    /// was sent, returns the last acknowledged entry and the missing one.
     pub(super) fn answered(
         &self,
         sent: &Sent,
@@ -125,7 +127,7 @@ mod tests {
         RaftLogId::new_term_index(2, index)
     }
 
-    /// The entries after `prev` up to `last`, of the leader of this term.
+    /// Returns an append of the entries after `prev` up to `last`, from the leader of `term`.
     fn append_of(term: u64, prev: u64, last: u64) -> AppendEntriesRequest<TypeConfig> {
         let entry = |index| RaftEntry {
             log_id: log_id(index),
@@ -149,7 +151,7 @@ mod tests {
         let answered = |prev, last, response: &_| {
             acknowledged.answered(&acknowledged.sends(&append(prev, last)), response)
         };
-        // While a leader looks for the end of its follower's log, conflicts are normal.
+        // Conflicts are normal while a leader probes for the end of a follower's log.
         assert_eq!(answered(9, 9, &CONFLICT), None);
         assert_eq!(answered(4, 6, &SUCCESS), None);
         assert_eq!(answered(9, 9, &CONFLICT), None);
@@ -159,7 +161,7 @@ mod tests {
         assert_eq!(answered(5, 5, &CONFLICT), None, "it is searched now");
     }
 
-    /// Appends that are under way together may arrive in another order.
+    /// Concurrent appends may arrive out of order.
     #[test]
     fn a_conflict_of_an_append_sent_before_the_acknowledgement_is_none() {
         let acknowledged = Acknowledged::default();

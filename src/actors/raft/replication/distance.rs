@@ -1,7 +1,7 @@
-//! The round trips to the other members, and a warning before one is too long.
+//! Reports the round-trip times to the other members, and warns when one nears the limit.
 //!
-//! Heartbeats whose responses take longer than the configuration allows for count as lost. Then
-//! the leader takes itself for cut off. The warning comes before that happens.
+//! A heartbeat whose response takes longer than the configured maximum counts as lost, and the
+//! leader then considers itself partitioned. The warning comes before that happens.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::Replication;
 use crate::types::NodeId;
 
-/// How often the distances are looked at.
+/// How often the round-trip times are checked.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Replication {
-    /// The round trip to each other member that this node, while it leads, has heard from.
+    /// Returns the round-trip time to each member that this node has heard from as the leader.
     pub fn distances(&self) -> BTreeMap<NodeId, Duration> {
         let server = self.engine.server().borrow_watched();
         let me = self.engine.node().node_id;
@@ -28,7 +28,7 @@ impl Replication {
         };
         drop(server);
         let mut distances = self.engine.peers().distances();
-        // A node that does not lead measures nothing: its last value would be out of date.
+        // Only the leader measures, so any other value would be stale.
         distances.iter_mut().filter(|(peer, _)| !members.contains(peer)).for_each(
             |(_, distance)| {
                 *distance = Duration::ZERO;
@@ -37,7 +37,7 @@ impl Replication {
         distances
     }
 
-    /// Returns whether the last heartbeat to `peer` went unanswered. The next one may be under way.
+    /// Returns whether the last heartbeat to `peer` went unanswered. The next one may be in flight.
     pub fn is_late(&self, peer: NodeId) -> bool {
         self.acknowledged.by(peer).open_heartbeats.load(Relaxed) > 1
     }
@@ -47,7 +47,7 @@ impl Replication {
         self.acknowledged.lacks_quorum.store(lacks_quorum, Relaxed);
     }
 
-    /// Warns of each member whose round trip comes near the limit, once each time.
+    /// Logs a warning each time a member's round-trip time comes near the limit.
     pub async fn warn_of_distances(self: Arc<Self>) {
         let allowed = self.round_trip_max();
         let mut ticks = interval(LOOK_INTERVAL);
@@ -76,14 +76,14 @@ impl Replication {
         }
     }
 
-    /// The longest round trip that the configuration allows for.
+    /// Returns the configured maximum round-trip time.
     pub fn round_trip_max(&self) -> Duration {
         Duration::from_millis(self.engine.raft().config().heartbeat_interval)
     }
 }
 
-/// Whether a round trip comes near the longest that is allowed for. The last third of it is left
-/// for jitter and slow disks.
+/// Returns whether a round-trip time is near the limit. The last third is reserved for jitter and
+/// slow disks.
 fn is_near(distance: Duration, allowed: Duration) -> bool {
     distance * 3 >= allowed * 2
 }

@@ -1,4 +1,4 @@
-//! What a leader knows of its followers: how far each is, and when it last answered.
+//! The leader's view of its followers: their progress, and when they last responded.
 
 use std::time::Duration;
 
@@ -7,35 +7,35 @@ use openraft::Instant as _;
 use super::Replication;
 use crate::types::NodeId;
 
-/// A follower that was silent for longer gives no snapshot and is no candidate for leadership.
+/// A follower that has been silent for longer is not used as a snapshot source.
 const FOLLOWER_SILENT_MAX: Duration = Duration::from_secs(2);
 
-/// A follower that can be asked for something.
+/// A follower that has responded recently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiveFollower {
-    /// The node.
+    /// The follower's ID.
     pub node_id: NodeId,
-    /// Where it listens for peers.
+    /// Its peer address.
     pub peer_addr: String,
-    /// The last entry it is known to have.
+    /// Its match index.
     pub matched_index: u64,
 }
 
-/// A follower as its leader knows it.
+/// The progress of a follower, as the leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerGauges {
-    /// The follower.
+    /// The follower's ID.
     pub node_id: NodeId,
-    /// The last entry that it is known to hold; 0 when none is.
+    /// The last index that it is known to have, or 0 if that is unknown.
     pub match_index: u64,
-    /// Entries of the leader's log after that one.
+    /// The number of entries in the leader's log after that index.
     pub lag_entries: u64,
-    /// How long ago it last answered; if it never did, how long this node has led.
+    /// The time since its last response, or since this node became the leader if there was none.
     pub unheard: Duration,
 }
 
 impl Replication {
-    /// The followers; empty on a node that does not lead.
+    /// Returns the progress of each follower. Empty unless this node leads.
     pub fn followers(&self) -> Vec<FollowerGauges> {
         let metrics = self.engine.metrics();
         let (Some(replication), Some(heartbeat)) = (&metrics.replication, &metrics.heartbeat)
@@ -55,7 +55,7 @@ impl Replication {
         gauges.collect()
     }
 
-    /// On the leader: the voters that answered lately, the one with the longest log first.
+    /// On the leader, returns the voters that responded recently, longest log first.
     pub fn live_followers(&self) -> Vec<LiveFollower> {
         let metrics = self.engine.metrics();
         let (Some(replication), Some(heartbeat)) = (&metrics.replication, &metrics.heartbeat)
@@ -79,7 +79,7 @@ impl Replication {
         live
     }
 
-    /// How long this node has led.
+    /// Returns how long this node has been the leader.
     fn leads_for(&self) -> Duration {
         let me = self.engine.node().node_id;
         let now = crate::clock::monotonic();

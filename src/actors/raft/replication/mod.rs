@@ -1,9 +1,9 @@
-//! Entries on their way from the leader to its followers.
+//! Replicates entries from the leader to its followers.
 //!
-//! The leader's side is `network` (what openraft calls on peers), with `pipeline` (appends over a
-//! distance), `pacing` (which appends may wait), `window` (how large
-//! they are) and `acknowledged` (what each follower holds).
-//! `followers` and `distance` report on it. The follower's side is [`Replication::append`].
+//! The leader's side is `network`, which implements openraft's requests to peers. It uses
+//! `pipeline` (concurrent appends to distant followers), `pacing` (which appends may be delayed),
+//! `window` (how large they are) and `acknowledged` (what each follower has). `followers` and
+//! `distance` report on it. The follower's side is [`Replication::append`].
 
 mod acknowledged;
 mod distance;
@@ -32,16 +32,16 @@ use crate::consensus::{
 use crate::rpc::peer::{AppendRequest, AppendResponse, PeerRefusal};
 use crate::types::NodeId;
 
-/// Replication, as this node leads or follows.
+/// This node's replication state, as a leader or a follower.
 pub struct Replication {
     engine: Arc<Engine>,
-    /// What each follower acknowledged, and how soon it needs the next append.
+    /// What each follower has acknowledged, and how soon it needs the next append.
     acknowledged: AllAcknowledged,
-    /// Who waits on this node for what is committed.
+    /// Counts the local callers that are waiting for entries to commit.
     commit_waiters: Budget,
-    /// Since when this node leads, as far as it was looked at.
+    /// When this node was first observed to be the leader.
     leads_since: Mutex<Option<Instant>>,
-    /// Held for reading by each append under way, for writing while a snapshot is installed.
+    /// Each append in flight holds a read lock. Installing a snapshot holds the write lock.
     install_gate: RwLock<()>,
 }
 
@@ -52,30 +52,31 @@ impl Replication {
         Self { engine, acknowledged, commit_waiters, leads_since, install_gate }
     }
 
-    /// Has the leader tell this node of each commit at once, until the result is dropped.
+    /// Asks the leader to send each new commit index immediately, until the result is dropped.
     pub fn await_commits(&self) -> Reservation {
         self.commit_waiters.reserve(1)
     }
 
-    /// Waits for the appends under way, and refuses new ones until the result is dropped.
+    /// Waits for the appends in flight, and rejects new ones until the result is dropped.
     pub async fn suspend_appends(&self) -> RwLockWriteGuard<'_, ()> {
         self.install_gate.write().await
     }
 
-    /// Runs a call after which `follower` waits until it has applied an entry, and delays no append to it.
+    /// Runs a request after which `follower` will wait to apply an entry. Appends to that follower
+    /// are not delayed meanwhile.
     pub async fn awaited_by<T>(&self, follower: NodeId, call: impl Future<Output = T>) -> T {
         let urgency = &self.acknowledged.by(follower).urgency;
         urgency.set_has_waiters(true);
         let outcome = call.await;
-        // An older response of the follower may have said otherwise meanwhile.
+        // An older response from the follower may have cleared the flag in the meantime.
         urgency.set_has_waiters(true);
         outcome
     }
 
-    /// Takes a leader's entries, or its heartbeat.
+    /// Handles an append or a heartbeat from the leader.
     pub async fn append(&self, request: AppendRequest) -> Result<AppendResponse, PeerRefusal> {
         let request = request.without_later_commit();
-        // The member falls behind and stays up, instead of stopping at a write that fails.
+        // The member falls behind but stays up, instead of stopping at a failed write.
         if !request.entries.is_empty() && self.engine.state().space(0).budget.writable == 0 {
             return Err(PeerRefusal::Storage { reason: "its disk is full".to_owned() });
         }
@@ -94,7 +95,7 @@ impl Replication {
             entries,
             leader_commit: request.leader_commit.as_ref().map(log_id_to_openraft),
         };
-        // Nothing may be appended while a snapshot is installed. The leader tries again.
+        // Nothing may be appended while a snapshot is being installed. The leader retries.
         let Ok(_open) = self.install_gate.try_read() else { return Err(PeerRefusal::Busy) };
         let reply = self.engine.raft().append_entries(request).await.map_err(stopped)?;
         Ok(match reply {

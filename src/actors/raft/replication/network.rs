@@ -1,11 +1,11 @@
-//! What openraft calls on peers. Each call is translated, sent over one of the peer's lanes, and
-//! its response translated back.
+//! Implements openraft's requests to peers. Each request is converted and sent over one of the
+//! peer's lanes, and its response is converted back.
 //!
 //! # What must stay true
-//! - Every call has a time limit of its own. openraft gives the full-snapshot call none, and
-//!   appends one that ignores the distance; theirs follows the measured round trip.
-//! - Heartbeats and votes travel on the control lane, entries on the append lane, snapshots on the
-//!   snapshot lane: none waits behind another.
+//! - Every request has its own timeout. openraft sets none for a full snapshot, and its timeout for
+//!   appends ignores latency. Ours follows the measured round-trip time.
+//! - Heartbeats and votes use the control lane, entries the append lane, and snapshots the snapshot
+//!   lane, so none of them waits behind another.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -44,20 +44,20 @@ use crate::types::{NodeId, PeerAddress, Vote};
 
 type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
-/// The pause after a peer could not be reached. It is short at first, so that a restarted peer is
-/// found at once, and never so long that a follower misses its leader.
+/// The backoff for an unreachable peer. It starts short, so that a restarted peer is found quickly,
+/// and never grows so long that a follower's election timeout expires.
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(250);
 
-/// The pause after a snapshot was not sent, or not installed.
+/// The pause after a snapshot could not be sent or installed.
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The further pause when the follower has no space. Each attempt opens a new export.
+/// The additional pause if the follower is out of space. Each attempt opens a new export.
 const NO_SPACE_PAUSE: Duration = Duration::from_secs(2);
 const NO_SPACE_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How much longer than the round trip a heartbeat may take before the peer's disk is suspected.
 const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(100);
 
-/// Makes openraft's clients for each peer.
+/// Creates openraft's clients for each peer.
 pub struct Network {
     peers: PeerConnections,
     outbox: Outbox,
@@ -67,7 +67,6 @@ pub struct Network {
 }
 
 impl Network {
-    /// Over these connections.
     pub fn new(
         peers: PeerConnections,
         outbox: Outbox,
@@ -106,17 +105,18 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// The lanes to one peer. Each call finds its connection anew: a peer that moved is followed.
+/// The lanes to one peer. Each request looks up its connection, so a peer that moves is followed.
 pub struct PeerNetwork {
     target: NodeId,
-    /// Where the membership says it is; what the peer has published wins.
+    /// The peer's address in the membership. A published address takes precedence.
     address: String,
     entries: Lane,
     peers: PeerConnections,
     outbox: Outbox,
     acknowledged: Arc<Acknowledged>,
     lacks_quorum: Arc<AtomicBool>,
-    /// Set for one heartbeat after a probe that did not suffice: two round trips may not fit the limit.
+    /// Set for one heartbeat after an inconclusive probe, because two round trips may exceed the
+    /// timeout.
     skips_probe: bool,
     log: LogStore,
     state: StateStore,
@@ -127,8 +127,8 @@ impl PeerNetwork {
         self.peers.peer(self.target, &self.address, lane)
     }
 
-    /// Sends a heartbeat. The follower's vote can stand in for its response, from which openraft
-    /// takes no position in the log.
+    /// Sends a heartbeat. The follower's last vote can substitute for the response, because
+    /// openraft takes no log position from it.
     async fn heartbeat(
         &mut self,
         lane: &PeerConnection,
@@ -150,7 +150,8 @@ impl PeerNetwork {
                 _ => self.skips_probe = true,
             }
         }
-        // A follower responds after its pending writes. Its vote shows sooner that it follows.
+        // A follower responds only after its pending writes. Its vote shows sooner that it still
+        // follows this leader.
         let follows = async {
             sleep(lane.distance().unwrap_or_default() * 2 + HEARTBEAT_PATIENCE).await;
             lane.last_vote(limit).await.is_ok_and(|vote| vote.is_some_and(is_ours))
@@ -162,8 +163,8 @@ impl PeerNetwork {
         }
     }
 
-    /// Sends an append. Logs a warning when the peer holds less than it had acknowledged; openraft
-    /// then looks again for the point where the logs agree.
+    /// Sends an append, and logs a warning if the peer has lost acknowledged entries. openraft then
+    /// searches again for the point where the logs match.
     async fn exchange(
         &self,
         lane: &PeerConnection,
@@ -291,7 +292,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
 }
 
 impl PeerNetwork {
-    /// Appends what `input` yields, in its order. Ends with the first that is not done in full.
+    /// Sends the appends from `input` in order. The stream ends with the first that does not fully
+    /// succeed.
     fn append_stream<'s, S>(
         &'s self,
         input: S,
@@ -299,7 +301,8 @@ impl PeerNetwork {
     where
         S: Stream<Item = raft::AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
-        // Heartbeats carry nothing and wait for little: they know the distance.
+        // The control lane measures the round-trip time best, because heartbeats are empty and
+        // rarely queue.
         let control = self.lane(Lane::Control);
         let is_notice = |rpc: &raft::AppendEntriesRequest<_>| rpc.entries.is_empty();
         let requests = Box::pin(paced(input, is_notice, &self.acknowledged.urgency));
@@ -309,7 +312,7 @@ impl PeerNetwork {
                 let is_near = control.distance().is_none_or(|distance| distance < stretched(FAR));
                 (rpc.entries.iter().map(entry_bytes).sum(), Box::pin(self.append(rpc, is_near)))
             };
-            // On a thin link, further appends would only make each other late.
+            // On a low-bandwidth link, concurrent appends would only delay each other.
             let distance = || control.distance().filter(|_| self.acknowledged.window.is_open());
             let (done, outcome) = pipeline.next(distance, send).await?;
             let outcome = if is_first { outcome } else { behind_another(outcome) };
@@ -317,7 +320,7 @@ impl PeerNetwork {
         })
     }
 
-    /// Appends once: whether all of it was done, and the outcome.
+    /// Sends one append. Returns whether all of its entries were appended, and the outcome.
     async fn append(
         &self,
         mut rpc: raft::AppendEntriesRequest<TypeConfig>,
@@ -345,7 +348,8 @@ impl PeerNetwork {
             Ok(response) => {
                 let result = response.into_stream_result(before, last);
                 let done = is_whole && result.as_ref().is_ok_and(|up_to| *up_to == last);
-                // Far followers have several appends under way, so all of them could look spare at once.
+                // Distant followers have several appends in flight, so all of them could look spare
+                // at once.
                 if done
                     && is_near
                     && let Some(last) = rpc.entries.last()
@@ -359,7 +363,7 @@ impl PeerNetwork {
         }
     }
 
-    /// Sends what the receiver lacks of the snapshot, and makes it install the snapshot.
+    /// Sends the part of the snapshot that the follower lacks, and has it install the snapshot.
     async fn send_snapshot(
         &self,
         vote: RaftVote,
@@ -423,10 +427,10 @@ fn append_response(reply: AppendResponse) -> raft::AppendEntriesResponse<TypeCon
     }
 }
 
-/// The outcome of an append that was sent while another was under way, once that one has succeeded.
-/// A conflict then only means that this append arrived first. openraft would conclude that the
-/// follower lost acknowledged entries, so it is told of a network error and sends the append again.
-/// If the follower did lose entries, the first append of the next stream finds out.
+/// Adjusts the outcome of an append that was sent while an earlier, successful one was in flight. A
+/// conflict then only means that this append arrived first. openraft would conclude that the
+/// follower lost acknowledged entries, so it gets a network error instead and resends the append.
+/// If the follower did lose entries, the first append of the next stream detects that.
 fn behind_another(
     outcome: Rpc<StreamAppendResult<TypeConfig>>,
 ) -> Rpc<StreamAppendResult<TypeConfig>> {
@@ -439,7 +443,7 @@ fn behind_another(
     }
 }
 
-/// About how many bytes it takes in memory and on the wire.
+/// Returns the approximate size of an entry in memory and on the wire.
 fn entry_bytes(entry: &RaftEntry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(command) => command.0.len(),
@@ -463,7 +467,8 @@ fn vote_response(reply: peer::VoteResponse) -> raft::VoteResponse<TypeConfig> {
     )
 }
 
-/// Tells openraft whether to back off (the peer is not there, or has no space) or to try again soon.
+/// Converts an error so that openraft backs off if the peer is unreachable or out of space, and
+/// otherwise retries soon.
 fn failed(error: PeerCallError) -> RPCError<TypeConfig> {
     match error {
         PeerCallError::Unreachable { .. } | PeerCallError::Refused(PeerRefusal::Storage { .. }) => {

@@ -1,17 +1,18 @@
-//! When a leader sends the next append to a follower. What nobody waits for waits shortly, so that fewer
-//! messages and syncs carry the same entries.
+//! Decides when the leader sends the next append to a follower. An append that nobody waits for is
+//! delayed briefly, so that the same entries need fewer messages and syncs.
 //!
-//! - A *commit notice* is an append without entries, by which a follower learns what is committed. The next
-//!   entries tell the same, so a notice waits for them ([`NOTICE_DELAY`], ADR 0030).
-//! - A *spare* follower acknowledged entries that were already committed: the quorum did not need it. Its
-//!   next append waits and gathers entries ([`SPARE_DELAY`], ADR 0038).
+//! - A *commit notice* is an append without entries, from which a follower learns the commit index.
+//!   The next entries carry it too, so a notice waits for them ([`NOTICE_DELAY`], ADR 0030).
+//! - A *spare* follower acknowledged entries that were already committed, so the quorum did not
+//!   need it. Its next append is delayed to batch more entries ([`SPARE_DELAY`], ADR 0038).
 //!
 //! # What must stay true
-//! - Only the moment of an append is decided here. Consensus alone decides what is committed.
-//! - A notice is never lost: it is sent, or a later request takes its place.
-//! - A follower is spare for one append. When the quorum needs it again, it gets entries at once again.
-//! - Nothing waits while somebody on the follower waits for commits: the client of a forwarded write, a
-//!   reader or a watch. The follower says so with each response, and by forwarding a write or a read.
+//! - Only the timing of an append is decided here. Consensus alone decides what is committed.
+//! - A notice is never lost. It is either sent or superseded by a later request.
+//! - A follower is spare for one append. As soon as the quorum needs it again, it gets entries
+//!   immediately.
+//! - Nothing is delayed while the follower has a waiter for commits: a forwarded write, a read or a
+//!   watch. The follower signals this in each response, and by forwarding a write or a read.
 
 use std::ops::RangeInclusive;
 use std::pin::pin;
@@ -24,11 +25,12 @@ use tokio::time::timeout;
 
 use crate::failpoint::stretched;
 
-/// How long a notice waits. The runtime's timer adds up to a millisecond to this and the next delay.
+/// How long a notice is delayed. The runtime's timer adds up to a millisecond to this and to
+/// `SPARE_DELAY`.
 const NOTICE_DELAY: Duration = Duration::from_millis(1);
 
-/// How long the next append to a spare follower waits. When another member stalls, a write may take this
-/// much longer, once.
+/// How long the next append to a spare follower is delayed. If another member stalls, a write may
+/// take this much longer, once.
 const SPARE_DELAY: Duration = Duration::from_millis(4);
 
 /// How urgent the next append to one follower is.
@@ -40,7 +42,7 @@ pub(super) struct Urgency {
 }
 
 impl Urgency {
-    /// Records whether somebody on the follower waits for commits. If so, a delayed append leaves now.
+    /// Records whether the follower has waiters for commits. If so, a delayed append is sent now.
     pub(super) fn set_has_waiters(&self, has_waiters: bool) {
         self.has_waiters.store(has_waiters, Relaxed);
         if has_waiters {
@@ -48,25 +50,24 @@ impl Urgency {
         }
     }
 
-    /// Records that the follower acknowledged entries up to the index `last`. `committed` is the commit
-    /// index from the moment when they were sent until now.
+    /// Records that the follower acknowledged entries up to the index `last`. `committed` spans the
+    /// commit index from when they were sent until now.
     pub(super) fn acknowledged(&self, last: u64, committed: RangeInclusive<u64>) {
         // Above the range the quorum still needs these entries. Below it the follower has to catch up.
         self.is_spare.store(committed.contains(&last), Relaxed);
     }
 
-    /// Waits for `delay`, or until somebody on the follower waits for commits.
+    /// Waits for `delay`, or until the follower has a waiter for commits.
     async fn wait(&self, delay: Duration) {
         let waiter_came = self.waiter_came.notified();
         if !self.has_waiters.load(Relaxed) {
-            // Either ends the wait.
             let _ = timeout(delay, waiter_came).await;
         }
     }
 }
 
-/// Passes on requests in their order, each when it is due, and without the notices that the next request
-/// makes superfluous.
+/// Yields the requests in order, each when it is due. Notices that the next request supersedes are
+/// dropped.
 pub(super) fn paced<R, S>(
     requests: S,
     is_notice: fn(&R) -> bool,
@@ -79,7 +80,8 @@ where
     unfold(requests.fuse(), move |mut requests| async move {
         let is_spare = urgency.is_spare.swap(false, Relaxed);
         if is_spare {
-            // openraft reads the log when it is asked for a request, so the request holds all that gathered.
+            // openraft reads the log when it is polled for a request, so the request includes the
+            // entries that accumulate meanwhile.
             urgency.wait(stretched(SPARE_DELAY)).await;
         }
         let mut request = requests.next().await?;
@@ -90,7 +92,7 @@ where
     })
 }
 
-/// Holds a notice for a while. Returns what is to be sent then: itself, or what came after it.
+/// Delays a notice. Returns the request to send, which is the notice or one that superseded it.
 async fn overtaken<R, S: Stream<Item = R> + Unpin>(
     notice: R,
     requests: &mut Fuse<S>,
@@ -119,15 +121,15 @@ mod tests {
 
     use super::*;
 
-    /// A request: how many entries it carries, and how far it commits.
+    /// A request: its number of entries, and its commit index.
     type Request = (u32, u32);
 
     fn is_notice((entries, _): &Request) -> bool {
         *entries == 0
     }
 
-    /// What is passed on of `count` writes, each of which comes `gap` after the notice of the one
-    /// before, and how long that takes.
+    /// Paces `count` writes, each of which comes `gap` after the previous one's notice. Returns the
+    /// requests that were sent, and the elapsed time.
     async fn run(count: u32, gap: Duration, awaited: bool) -> (Vec<Request>, Duration) {
         let requests = stream::iter(0..count).then(move |write| async move {
             sleep(gap).await;

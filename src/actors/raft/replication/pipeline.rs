@@ -1,20 +1,18 @@
-//! Appends to one follower, several of them under way at once when the follower is far away.
+//! Sends appends to one follower, with several in flight if the follower is distant.
 //!
-//! For a near follower one append at a time is best: what is proposed while it is under way goes
-//! out together in the next, and the follower writes it with one sync. Over a long distance one at
-//! a time would cost each write two round trips, because the message that commits the write before
-//! it is an append as well. So further appends are sent at short intervals while the first is under
-//! way.
+//! For a nearby follower, one append at a time is best. Entries proposed while it is in flight are
+//! batched into the next, and the follower writes them with one sync. Over a long distance, that
+//! would cost each write two round trips, because the message that commits the previous write is an
+//! append as well. So further appends are sent at short intervals while the first is in flight.
 //!
 //! # What must stay true
-//! - Requests are sent in their order, and their responses are returned in that order. They usually
-//!   arrive in order, but two that wait for one connection to open may not. A follower refuses an
-//!   append that overtook another, and the caller must not take that for a fault of the follower.
-//!   Until the first response there is one request, so that the connection is open when the second
-//!   leaves.
-//! - At most [`UNDER_WAY_MAX`] requests are under way, and at most [`BYTES_UNDER_WAY_MAX`] bytes
-//!   and one request.
-//! - The first failure ends the stream: what was sent after it does not count.
+//! - Requests are sent in order, and their responses are returned in that order. They usually
+//!   arrive in order, but two that wait for a connection to open may not. A follower rejects an
+//!   append that overtook another, and the caller must not treat that as the follower's fault. Only
+//!   one request is sent before the first response, so that the connection is open for the second.
+//! - At most [`IN_FLIGHT_MAX`] requests are in flight. Their size exceeds [`IN_FLIGHT_BYTES_MAX`]
+//!   by at most one request.
+//! - The first failure ends the stream, and requests sent after it are ignored.
 
 use std::collections::VecDeque;
 use std::future::{Future, pending};
@@ -25,30 +23,29 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::failpoint::stretched;
 
-/// Most requests under way to one follower.
+/// The maximum number of requests in flight to one follower.
 const UNDER_WAY_MAX: usize = 16;
 
-/// Bytes of requests under way to one follower beyond which no further one is sent.
+/// No further request is sent to a follower while this many bytes are in flight.
 const BYTES_UNDER_WAY_MAX: usize = 8 * 1_024 * 1_024;
 
-/// A round trip from which on a second request is sent behind the first.
+/// The round-trip time from which appends are pipelined.
 pub(super) const FAR: Duration = Duration::from_millis(3);
 
-/// The requests of one stream, and those of them that are under way.
+/// A stream of requests, and those of them that are in flight.
 pub(super) struct Pipeline<R, F: Future> {
     requests: R,
     under_way: FuturesOrdered<F>,
-    /// Of each request under way.
+    /// The size of each request in flight.
     bytes: VecDeque<usize>,
     sent_at: Instant,
-    /// There are no more requests.
+    /// Whether the stream of requests has ended.
     exhausted: bool,
-    /// The first answer came.
+    /// Whether the first response has arrived.
     answered: bool,
 }
 
 impl<R: Stream + Unpin, F: Future> Pipeline<R, F> {
-    /// Nothing is under way yet.
     pub(super) fn new(requests: R) -> Self {
         Self {
             requests,
@@ -60,8 +57,9 @@ impl<R: Stream + Unpin, F: Future> Pipeline<R, F> {
         }
     }
 
-    /// The outcome of the next request; none after the last. Sends further requests meanwhile, as
-    /// `distance`, the round trip, allows. `send` tells the bytes of a request and begins it.
+    /// Returns the outcome of the next request, or `None` after the last. Meanwhile, it sends
+    /// further requests as the round-trip time `distance` allows. `send` starts a request and
+    /// returns its size.
     pub(super) async fn next(
         &mut self,
         distance: impl Fn() -> Option<Duration>,
@@ -117,8 +115,8 @@ impl<R: Stream + Unpin, F: Future> Pipeline<R, F> {
 
 /// When the next request may be sent.
 enum Turn {
-    /// Not by way of a timer: it rounds up to the next millisecond, which is longer than a near
-    /// follower takes.
+    /// Immediately, without a timer. A timer rounds up to the next millisecond, which is longer
+    /// than a nearby follower takes.
     Now,
     At(Instant),
     AfterAResponse,
@@ -136,7 +134,7 @@ mod tests {
 
     const ROUND_TRIP: Duration = Duration::from_millis(160);
 
-    /// Sends `count` requests of `bytes`; tells how many were under way at most and the outcomes.
+    /// Sends `count` requests of `bytes` each. Returns the peak number in flight, and the outcomes.
     async fn run(count: usize, bytes: usize, distance: Option<Duration>) -> (usize, Vec<usize>) {
         let under_way = Arc::new(AtomicUsize::new(0));
         let most = Arc::new(AtomicUsize::new(0));
@@ -147,7 +145,7 @@ mod tests {
             most.fetch_max(now, Ordering::Relaxed);
             let under_way = under_way.clone();
             let answered = async move {
-                // The later ones would overtake the earlier.
+                // Later responses would overtake earlier ones.
                 sleep(ROUND_TRIP - Duration::from_millis(request as u64 % 7)).await;
                 under_way.fetch_sub(1, Ordering::Relaxed);
                 request
@@ -189,7 +187,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn no_more_than_the_limits_are_under_way() {
-        // Far and answered late: only the limit on their number holds them.
+        // The responses are much slower than the measured round trip, so only the limits restrain
+        // the requests.
         let (most, _) = run(100, 1, Some(FAR)).await;
         assert_eq!(most, UNDER_WAY_MAX);
         let (most, _) = run(100, BYTES_UNDER_WAY_MAX / 2, Some(FAR)).await;

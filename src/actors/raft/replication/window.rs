@@ -1,17 +1,18 @@
-//! How many bytes one append to a follower may carry: about what its link takes in a second.
+//! Limits the size of an append to about what the follower's link carries in a second.
 //!
-//! Without it, a large append on a thin link is late every time, and the follower never gets an entry.
+//! Without the limit, a large append on a low-bandwidth link would time out every time, and the
+//! follower would never get an entry.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-/// The smallest window. One entry always goes, whatever its size.
+/// The smallest window. One entry is always sent, whatever its size.
 const BYTES_MIN: usize = 32 * 1_024;
-/// What a thin link takes in a second. A large entry gets that much time before the link is known.
+/// The bytes per second of a low-bandwidth link. A large entry's timeout assumes at most this rate.
 const THIN_BYTES: usize = 160 * 1_024;
-/// From this size on, the window is no limit.
+/// A window of this size is fully open, and no longer limits appends.
 const BYTES_OPEN: usize = 8 * 1_024 * 1_024;
-/// An append that is answered sooner widens the window, and one that takes four times as long narrows it.
+/// A faster response widens the window, and one that takes four times as long narrows it.
 const QUICK: Duration = Duration::from_millis(500);
 
 /// The window of one follower.
@@ -29,7 +30,7 @@ impl Window {
         self.0.load(Relaxed) >= BYTES_OPEN
     }
 
-    /// Returns how many of the entries with these sizes go into one append, and their bytes.
+    /// Returns how many of the entries with these sizes fit into one append, and their total size.
     pub(super) fn fit(&self, sizes: impl Iterator<Item = usize>) -> (usize, usize) {
         let (window, mut count, mut bytes) = (self.0.load(Relaxed), 0, 0);
         for size in sizes {
@@ -47,8 +48,9 @@ impl Window {
         Duration::from_secs((bytes / self.0.load(Relaxed).min(THIN_BYTES)) as u64)
     }
 
-    /// An append of `bytes` was answered after `took`. A small one shows little: a fast response may
-    /// widen the window only slowly, and a late one is the disk's.
+    /// Records that an append of `bytes` got its response after `took`. A small append says little
+    /// about the link: a fast response widens the window only slowly, and a slow one is attributed
+    /// to the disk.
     pub(super) fn answered(&self, bytes: usize, took: Duration) {
         let window = self.0.load(Relaxed);
         if took < QUICK && window < BYTES_OPEN {
@@ -58,7 +60,7 @@ impl Window {
         }
     }
 
-    /// An append of `bytes` was not answered in time.
+    /// Records that an append of `bytes` timed out.
     pub(super) fn lost(&self, bytes: usize) {
         if bytes > 2 * BYTES_MIN {
             self.0.fetch_min((bytes / 8).max(BYTES_MIN), Relaxed);
@@ -70,7 +72,8 @@ impl Window {
 mod tests {
     use super::*;
 
-    /// Sends entries of 10 kB with a limit of 8 s; returns the bytes of the last append that arrived.
+    /// Sends entries of 10 kB with a timeout of 8 s. Returns the size of the last append that
+    /// arrived.
     fn send(window: &Window, bytes_per_second: usize, appends: usize) -> usize {
         let mut arrived = 0;
         for _ in 0..appends {

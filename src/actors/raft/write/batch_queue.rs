@@ -6,7 +6,7 @@ use tokio::sync::Notify;
 use crate::net::gather;
 
 pub(super) struct BatchQueue<T> {
-    /// None once it is closed.
+    /// `None` once the queue is closed.
     items: Mutex<Option<Vec<T>>>,
     arrived: Notify,
 }
@@ -18,7 +18,7 @@ impl<T> Default for BatchQueue<T> {
 }
 
 impl<T> BatchQueue<T> {
-    /// Returns none if it is closed, or if `admits` returns false for its current length.
+    /// Returns `None` if the queue is closed, or if `admits` returns false for its current length.
     pub(super) fn push(&self, item: T, admits: impl FnOnce(usize) -> bool) -> Option<()> {
         self.items.lock().as_mut().filter(|items| admits(items.len()))?.push(item);
         self.arrived.notify_one();

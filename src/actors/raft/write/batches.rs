@@ -1,7 +1,7 @@
-//! Groups the small writes that a follower receives at the same time, so that one call forwards them.
+//! Batches the small writes that a follower receives together, so that one request forwards them.
 //!
-//! A batch is answered as a whole. So it has no write that may take long or have a large response,
-//! and a delete never shares one with a put, which may wait for space.
+//! A batch gets a single response. So it contains no write that may be slow or have a large
+//! response, and a delete never shares a batch with a put, which may wait for space.
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -14,10 +14,11 @@ use crate::rpc::sizes::WireSize as _;
 use crate::types::limits::SHARING_MAX;
 use crate::types::{NodeId, Operation, TxnOperation};
 
-/// The largest write in a batch. For a larger one, the cost of its own call does not matter.
+/// The size of the largest write in a batch. For a larger write, the cost of its own request is
+/// negligible.
 const WRITE_BYTES_MAX: usize = 16 * 1_024;
 
-/// The most writes that wait for a batch. Further ones are sent alone.
+/// The maximum number of writes that wait for a batch. Further ones are sent individually.
 const QUEUED_MAX: usize = 4_096;
 
 /// The ID and peer address of a leader.
@@ -35,7 +36,7 @@ pub(super) struct Queued {
 pub(super) type ForwardQueue = BatchQueue<Queued>;
 
 impl ForwardQueue {
-    /// Returns none when the queue is full or closed.
+    /// Queues a write. Returns `None` if the queue is full or closed.
     pub(super) fn push_write(
         &self,
         leader: &Leader,

@@ -1,11 +1,11 @@
-//! Counts of what this node proposed as a leader, for metrics and for the quota.
+//! Counts the proposals that this node made as the leader, for metrics and for the quota.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use crate::budget::Budget;
 
-/// Proposals this node made as a leader.
+/// The proposal counters.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ProposalCounts(Arc<Counts>);
 
@@ -16,25 +16,25 @@ struct Counts {
     pending_bytes: Budget,
 }
 
-/// A reading of [`RaftHandle::proposals`](crate::actors::RaftHandle::proposals).
+/// The result of [`RaftHandle::proposals`](crate::actors::RaftHandle::proposals).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Proposals {
-    /// Not answered, or answered with an unknown outcome, since start.
+    /// The number of proposals since startup that got no response or had an unknown outcome.
     pub failed_total: u64,
-    /// In flight now.
+    /// The number of proposals in flight.
     pub pending: u64,
 }
 
 impl ProposalCounts {
-    /// Counts a command of `bytes` as pending until the result is dropped, however that comes about:
-    /// whoever waits for a write may give up at any time.
+    /// Counts a command of `bytes` as pending until the guard is dropped. A guard is needed because
+    /// the caller may give up at any time.
     pub(super) fn begin(&self, bytes: usize) -> Pending {
         self.0.pending.take(1);
         self.0.pending_bytes.take(bytes);
         Pending { counts: Arc::clone(&self.0), bytes, is_committed: false }
     }
 
-    /// The counts at this moment.
+    /// Returns the current counts.
     pub(super) fn read(&self) -> Proposals {
         Proposals {
             failed_total: self.0.failed.load(Relaxed),
@@ -42,13 +42,14 @@ impl ProposalCounts {
         }
     }
 
-    /// Bytes of the commands that are pending.
+    /// Returns the total size of the pending commands.
     pub(super) fn pending_bytes(&self) -> u64 {
         self.0.pending_bytes.used() as u64
     }
 }
 
-/// A proposal in flight. One that ends without [`committed`](Self::committed) has failed.
+/// A proposal in flight. It counts as failed if it is dropped without
+/// [`committed`](Self::committed).
 #[derive(Debug)]
 pub(super) struct Pending {
     counts: Arc<Counts>,
@@ -57,7 +58,7 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// The state machine has answered.
+    /// Records that the state machine has responded.
     pub(super) fn committed(mut self) {
         self.is_committed = true;
     }

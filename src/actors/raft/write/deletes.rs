@@ -1,12 +1,12 @@
-//! Large deletes, in steps: a delete of many keys is staged first, and the leader then proposes one
-//! step after the other until all keys are deleted.
+//! Drives large deletes. A delete of many keys is staged first, and the leader then proposes one
+//! step after another until all keys are deleted.
 //!
-//! Every node runs this, and only the leader proposes, so a new leader goes on where the last one
-//! stopped. A step that is proposed twice does no harm, and one that is lost is proposed again.
+//! Every node runs this loop, but only the leader proposes, so a new leader resumes where the last
+//! one stopped. A duplicate step is harmless, and a lost one is proposed again.
 //!
-//! # Pace
+//! # Pacing
 //! A step has as many keys as this machine applies in a few milliseconds, because other writes may
-//! have to wait for it. While there are other writes the leader pauses after each step for as long
+//! have to wait for it. While there are other writes, the leader pauses after each step for as long
 //! as the step took. It also waits while its flusher is behind.
 
 use std::sync::Arc;
@@ -21,24 +21,24 @@ use crate::rpc::peer::ForwardedWrite;
 use crate::types::limits::DELETE_STEP_KEYS;
 use crate::types::{DeleteRangeResponse, Operation, OperationResponse, RequestError};
 
-/// How long a step may take.
+/// The timeout of one step.
 const STEP_MAX: Duration = Duration::from_secs(5);
-/// How long to wait after a step that was not taken.
+/// The pause after a failed step.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How often to look whether the flusher has caught up.
+/// How often to check whether the flusher has caught up.
 const FLUSH_POLL: Duration = Duration::from_millis(5);
-/// The longest rest between two steps.
+/// The longest pause between two steps.
 const REST_MAX: Duration = Duration::from_millis(250);
-/// A step that takes longer to be applied is followed by one of half as many keys.
+/// If a step takes longer to apply, the next one has half as many keys.
 const STEP_LONG: Duration = Duration::from_millis(8);
-/// One that takes less than this, by one of twice as many.
+/// If a step takes less time to apply, the next one has twice as many keys.
 const STEP_SHORT: Duration = Duration::from_millis(3);
-/// The fewest keys of a step, and the keys of the first.
+/// The minimum number of keys in a step, and the number in the first step.
 const STEP_KEYS_MIN: u64 = 64;
-/// The longest that a caller waits before it is told how far the delete is.
+/// How long a caller waits at most before it gets a progress report.
 const TELL_EVERY: Duration = Duration::from_secs(1);
 
-/// The keys of the step after one of `keys` that took so long.
+/// Returns the size of the next step, given the size and the duration of the last one.
 fn next_keys(keys: u64, took: Duration) -> u64 {
     let next = if took > STEP_LONG {
         keys / 2
@@ -51,7 +51,7 @@ fn next_keys(keys: u64, took: Duration) -> u64 {
 }
 
 impl Writes {
-    /// Goes on with staged deletes while this node leads. Ends with consensus.
+    /// Drives staged deletes while this node leads. Runs until consensus stops.
     pub async fn drive_deletes(self: Arc<Self>) {
         let mut deletes = self.engine.state().staged_deletes();
         let mut server = self.engine.server().clone();
@@ -102,7 +102,7 @@ impl Writes {
         true
     }
 
-    /// Replaces the response that a delete was staged by the delete's own, once it is complete.
+    /// Replaces a `DeleteStaged` response with the delete's final response, once it is complete.
     pub(super) async fn finished(
         &self,
         answered: Result<OperationResponse, RequestError>,
@@ -110,7 +110,8 @@ impl Writes {
     ) -> Result<OperationResponse, RequestError> {
         match answered {
             Ok(OperationResponse::DeleteStaged { revision }) => {
-                // The other half is left so that a client can be told that the delete goes on.
+                // The other half of the time is reserved for reporting to the client that the
+                // delete continues.
                 let now = Instant::now();
                 let half = deadline.saturating_duration_since(now) / 2;
                 let latest = now + half.min(TELL_EVERY);
@@ -118,7 +119,7 @@ impl Writes {
                 let response = DeleteRangeResponse { revision, deleted, prev_kvs: Vec::new() };
                 Ok(OperationResponse::DeleteRange(response))
             }
-            // The first response is repeated to a retry; it may have been that a delete was staged.
+            // A retry gets the original response, which may also be `DeleteStaged`.
             Ok(OperationResponse::Again(first)) => match *first {
                 Ok(staged @ OperationResponse::DeleteStaged { .. }) => {
                     let finished = Box::pin(self.finished(Ok(staged), deadline)).await?;
@@ -130,12 +131,12 @@ impl Writes {
         }
     }
 
-    /// Waits until the delete at `revision` is finished: how many keys it deleted.
+    /// Waits until the delete at `revision` has finished, and returns the number of deleted keys.
     async fn await_delete(&self, revision: u64, until: Instant) -> Result<u64, RequestError> {
         let mut deletes = self.engine.state().staged_deletes();
         let mut deleted = 0;
         loop {
-            // Read before the staged deletes: the state publishes them first.
+            // Read this before the staged deletes, because the state publishes those first.
             let is_applied = self.engine.state().applied().borrow().revision >= revision;
             let known = deletes.borrow_and_update().clone();
             if let Some(deleted) = known.finished(revision) {

@@ -3,8 +3,8 @@
 //! # What must stay true
 //! - A node has applied a write before it acknowledges it, so its serializable reads, new watches and
 //!   permission checks see the write. The exception is a node that lags by more than [`FOLLOW_MAX`].
-//! - Each write keeps its own ID, deadline and outcome. A caller that gives up affects no other, and
-//!   a call is cancelled when all its callers have.
+//! - Each write keeps its own request ID, deadline and outcome. A caller that gives up affects no
+//!   other, and a batch is cancelled only when all its callers have given up.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -25,8 +25,9 @@ use crate::rpc::peer::{
 use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::{NodeId, RequestError};
 
-/// How long the response to a forwarded write waits until this node has applied the write too. One that
-/// lags far behind, because it installs a snapshot for example, does not hold up the response.
+/// How long the response to a forwarded write waits for this node to apply the write too. A node
+/// that lags far behind, for example because it is installing a snapshot, does not hold up the
+/// response.
 const FOLLOW_MAX: Duration = Duration::from_secs(1);
 
 /// How long a former leader may still take to respond to a forwarded write.
@@ -51,7 +52,7 @@ impl Writes {
                 Ok(outcome) => outcome.unwrap_or_else(|_dropped| unknown("forwarding stopped")),
                 Err(_elapsed) => late(),
             },
-            // Boxed: a call to a peer is large, and every write would have its size.
+            // Boxed, because this future is large and would otherwise enlarge that of every write.
             None => forwarded(Box::pin(self.send_one(&leader, write.clone(), deadline)).await),
         };
         if let Attempt::Done(Ok(applied)) = &attempt {
@@ -60,8 +61,8 @@ impl Writes {
         attempt
     }
 
-    /// Sends batches as they form, without waiting for earlier ones. Each has a caller that waits, so
-    /// admission bounds their number.
+    /// Sends batches as they form, without waiting for earlier ones. Each has a waiting caller, so
+    /// admission control bounds their number.
     pub async fn forward_queued(self: Arc<Self>) {
         let formed =
             stream::repeat(()).then(|()| self.forwards.next()).map(batches).flat_map(stream::iter);
@@ -121,14 +122,14 @@ impl Writes {
         }
     }
 
-    /// This direction of the append lane is free, because only a leader appends. Large values on the
-    /// control lane would delay heartbeats.
+    /// Uses the append lane, which is idle in this direction because only a leader appends. Large
+    /// values on the control lane would delay heartbeats.
     fn connection_to(&self, (node_id, address): &Leader) -> PeerConnection {
         self.engine.peers().peer(*node_id, address, Lane::Append)
     }
 
-    /// Returns a while after another node has taken over from `leader`. A leader that has handed over
-    /// responds meanwhile; one that hangs or is cut off never does.
+    /// Returns shortly after another node has taken over from `leader`. A leader that transferred
+    /// leadership responds in the meantime, but a hung or partitioned one never does.
     async fn replaced(&self, leader: NodeId) -> PeerCallError {
         loop {
             let is_replaced = self.engine.leader_id().is_some_and(|current| current != leader);
@@ -139,10 +140,11 @@ impl Writes {
         }
     }
 
-    /// Waits until this node has applied the entry `index`, which the leader has. If it does not in
-    /// time, the write is applied all the same.
+    /// Waits until this node has applied the entry `index`, which the leader has already applied.
+    /// The write succeeds even if this times out.
     async fn follow(&self, index: u64, deadline: Instant) {
-        // It still lacks an entry that it was late for, so waiting would only slow every write.
+        // The node still lacks an entry that timed out earlier, so waiting would only slow every
+        // write.
         if self.engine.applied_log_id().map_or(0, |id| id.index) < self.late_for.load(Relaxed) {
             return;
         }

@@ -1,16 +1,17 @@
-//! Long writes that this leader has under way, so that a retry waits for the attempt before it.
+//! Tracks the large writes in flight on this leader, so that a retry joins the previous attempt.
 //!
-//! A client sends a write again when it gets no response in time. The state machine applies it once,
-//! but every attempt that reaches the log is written, sent and decoded by all members. Under a load of
-//! long values that takes so much time that more attempts are late, and the cluster does nothing else.
-//! So a long write continues when its caller gives up, and the next attempt joins it.
+//! A client resends a write if it gets no response in time. The state machine applies it only once,
+//! but every attempt that reaches the log is written, replicated and decoded by all members. With
+//! large values, that makes further attempts time out, until the cluster does nothing but handle
+//! retries. So a large write continues when its caller gives up, and the next attempt waits for its
+//! outcome.
 //!
 //! # What must stay true
-//! - Only an attempt at the same write, by its name and by everything in it, gets its outcome. A name
-//!   that is used again for something else goes to the state machine, which refuses it.
-//! - Only writes of a client's session are joined. Whoever sends a signed request again is told that
-//!   it was applied before, and only the state machine knows that.
-//! - What is kept is bounded by [`KEPT_BYTES_MAX`]. Beyond that an attempt is not joined.
+//! - An attempt joins another only if both its request ID and its content match. A request ID that
+//!   is reused for other content goes to the state machine, which rejects it.
+//! - Only writes of a client session are joined. A replayed signed request must be reported as
+//!   already applied, which only the state machine can do.
+//! - The tracked writes are bounded by [`TRACKED_BYTES_MAX`]. Beyond that, attempts are not joined.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -24,22 +25,22 @@ use crate::rpc::sizes::WireSize as _;
 use crate::runtime::Tasks;
 use crate::types::{ClientId, RequestError, RequestName};
 
-/// From so many bytes on a write is long. Shorter ones are written again at little cost.
+/// The size from which a write counts as large. Smaller ones are cheap to repeat.
 const LONG_BYTES: usize = 64 * 1_024;
 
-/// Bytes of all long writes that can be joined at a time.
+/// The maximum total size of the writes that can be joined.
 const KEPT_BYTES_MAX: usize = 128 * 1_024 * 1_024;
 
-/// What became of an attempt to have a write committed.
+/// The outcome of an attempt to commit a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Attempt {
     /// The response is known.
     Done(Result<AppliedWrite, RequestError>),
-    /// No leader took the write: it is in no log.
+    /// No leader accepted the write, so it is in no log.
     NotTaken(String),
 }
 
-/// The long writes under way, by name.
+/// The large writes in flight, by request ID.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LongWrites {
     under_way: Arc<Mutex<UnderWay>>,
@@ -52,7 +53,7 @@ struct UnderWay {
     bytes: usize,
 }
 
-/// A client, and the number of its write.
+/// A client ID and a sequence number.
 type WriteKey = (ClientId, u64);
 
 #[derive(Debug)]
@@ -61,7 +62,8 @@ struct LongWrite {
     outcome: Outcome,
 }
 
-/// Has the outcome once it is known. It ends without one when the attempt was abandoned.
+/// Receives the outcome once it is known. The channel closes without one if the attempt was
+/// abandoned.
 pub(super) type Outcome = watch::Receiver<Option<Attempt>>;
 
 impl LongWrites {
@@ -69,7 +71,7 @@ impl LongWrites {
         Self { under_way: Arc::default(), tasks }
     }
 
-    /// The outcome of an earlier attempt at this write that is still under way.
+    /// Returns the outcome of an earlier attempt at this write that is still in flight.
     pub(super) fn joined(&self, write: &ForwardedWrite) -> Option<Outcome> {
         let (key, _) = long(write)?;
         let under_way = self.lock();
@@ -79,8 +81,8 @@ impl LongWrites {
         is_same.then(|| earlier.outcome.clone())
     }
 
-    /// Runs an attempt at a long write to its end, whoever waits for it. Gives the attempt back when
-    /// the write is short or of no session, or there is no room.
+    /// Runs an attempt at a large write to completion, even if its caller gives up. Returns the
+    /// attempt unstarted if the write is small, has no session, or cannot be tracked.
     pub(super) fn begin<F>(&self, write: &ForwardedWrite, attempt: F) -> Result<Outcome, F>
     where
         F: Future<Output = Attempt> + Send + 'static,
@@ -98,7 +100,7 @@ impl LongWrites {
         let kept = Kept { writes: self.clone(), key, bytes };
         self.tasks.run_request("long-write", async move {
             let outcome = attempt.await;
-            // Whoever comes now finds the response in the state.
+            // From now on, a retry finds the response in the state.
             drop(kept);
             told.send_replace(Some(outcome));
         });
@@ -110,14 +112,14 @@ impl LongWrites {
     }
 }
 
-/// The key and the bytes of a write of a session, if it is long.
+/// Returns the key and the size of a write, if it is large and belongs to a session.
 fn long(write: &ForwardedWrite) -> Option<(WriteKey, usize)> {
     let Some(RequestName::Session(id)) = &write.request_id else { return None };
     let bytes = write.wire_bytes();
     (bytes >= LONG_BYTES).then_some(((id.client, id.sequence), bytes))
 }
 
-/// Removes a write when its attempt has ended, by a panic too.
+/// Stops tracking a write when its attempt finishes or panics.
 struct Kept {
     writes: LongWrites,
     key: WriteKey,
@@ -139,7 +141,7 @@ mod tests {
     use super::*;
     use crate::types::{Operation, Principal, PutRequest, RequestId, SignedRequest};
 
-    /// A put by this user, the `sequence`th of its client.
+    /// Returns a put by `user` with this sequence number.
     fn put(user: &str, sequence: u64, byte: u8, bytes: usize) -> ForwardedWrite {
         let id = RequestId {
             client: ClientId(1),

@@ -1,9 +1,9 @@
-//! Writes, from any node to the leader's log and back.
+//! The write path, from any node to the leader's log and back.
 //!
-//! `propose` is their way, with `queue` (what comes together goes together), `long_writes` (retries
-//! of long ones) and `counts`. The leader also refuses them when a member is out of `space`, and
-//! drives large `deletes` in steps. It does the long `scans` of a transaction before proposing it.
-//! A follower will `forward` them, in `batches` where it can.
+//! `propose` is the main path. It uses `queue` (batching into log entries), `large_writes` (retries
+//! of large writes) and `counts`. The leader rejects writes when a member is out of `space`, drives
+//! large `deletes` in steps, and runs a transaction's long `scans` before proposing it. A follower
+//! uses `forward` to send writes to the leader, in `batches` where possible.
 
 mod batch_queue;
 mod batches;
@@ -46,12 +46,12 @@ pub struct Writes {
     long_writes: LongWrites,
     limits: Limits,
     scans: LongScans,
-    /// The last forwarded write that this node did not apply in time.
+    /// The index of the last forwarded write that this node did not apply in time.
     late_for: AtomicU64,
 }
 
 impl Writes {
-    /// Long writes continue as requests of `tasks` when their callers give up.
+    /// Large writes continue in `tasks` when their callers give up.
     pub fn new(
         engine: Arc<Engine>,
         clock: Arc<Timekeeper>,
@@ -78,17 +78,17 @@ impl Writes {
         }
     }
 
-    /// Counts of the proposals that this node made as a leader.
+    /// Returns statistics on the proposals that this node made as the leader.
     pub fn proposals(&self) -> Proposals {
         self.proposals.read()
     }
 
-    /// Where slow requests are logged.
+    /// Returns the log of slow requests.
     pub fn slow_log(&self) -> &SlowLog {
         &self.slow
     }
 
-    /// Refuses further writes, and tells those that wait that consensus has stopped.
+    /// Rejects further writes, and fails the queued ones because consensus has stopped.
     pub fn close(&self) {
         self.queue.close();
         self.forwards.close();

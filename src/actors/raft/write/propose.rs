@@ -1,9 +1,10 @@
-//! How a write reaches the leader and the log, and how its response returns.
+//! Takes a write to the leader and into the log, and returns its response.
 //!
 //! # What must stay true
-//! - "Not applied" is only said when it is certain. Once a command may be in any log, the response
-//!   is the state machine's or [`RequestError::OutcomeUnknown`].
-//! - A write is forwarded at most once: a node that receives a forwarded write never forwards it.
+//! - A write is reported as not applied only if that is certain. Once a command may be in any log,
+//!   the response is either the state machine's or [`RequestError::OutcomeUnknown`].
+//! - A write is forwarded at most once. A node that receives a forwarded write never forwards it
+//!   again.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -51,13 +52,13 @@ impl Writes {
         }
     }
 
-    /// Proposes a write on this node, which must lead: what a peer forwards.
+    /// Proposes a write on this node, which must be the leader. Forwarded writes arrive here.
     pub async fn propose_local(
         &self,
         write: ForwardedWrite,
         deadline: Instant,
     ) -> Result<AppliedWrite, RequestError> {
-        // The response would come from a state that this node does not trust.
+        // The response would come from an untrusted state.
         self.engine.trust().check_serves()?;
         match self.propose_here(&write, deadline).await {
             Attempt::Done(result) => result,
@@ -106,7 +107,7 @@ impl Writes {
         attempt
     }
 
-    /// Hands over commands as they come. Ends with consensus.
+    /// Submits queued commands to openraft as they arrive. Runs until consensus stops.
     pub async fn submit_queued(self: Arc<Self>) {
         let mut server = self.engine.server().clone();
         let mut stopped = pin!(async { while server.changed().await.is_ok() {} });
@@ -123,7 +124,8 @@ impl Writes {
                     tell(waiting, written);
                     drop(room);
                 });
-                // When consensus has stopped, this is dropped, which tells whoever waits.
+                // If consensus has stopped, the responder is dropped, which fails the waiting
+                // callers.
                 let _ = self.engine.raft().client_write_ff(commands, Some(told)).await;
             }
         }
@@ -140,9 +142,9 @@ impl Writes {
     }
 }
 
-/// Tells each of those who wait for the commands of an entry what became of theirs.
+/// Sends each waiting caller the result of its command.
 fn tell(waiting: Vec<oneshot::Sender<Attempt>>, written: ClientWriteResult<TypeConfig>) {
-    // Whoever gave up does not hear of it.
+    // Sending fails harmlessly if a caller has given up.
     match written {
         Ok(written) => {
             let index = written.log_id.index;
@@ -168,7 +170,7 @@ async fn committed(outcome: oneshot::Receiver<Attempt>, pending: Pending) -> Att
     attempt
 }
 
-/// Waits for the outcome of an attempt that goes on without its caller.
+/// Waits for the outcome of an attempt that runs independently of its caller.
 async fn attempted(mut outcome: Outcome, deadline: Instant) -> Attempt {
     match timeout_at(deadline, outcome.wait_for(Option::is_some)).await {
         Ok(Ok(known)) => known.clone().expect("waited for an outcome"),
@@ -193,7 +195,8 @@ fn refused(error: &ClientWriteError<TypeConfig>) -> Attempt {
         ClientWriteError::LogEntryDiscarded(_) => {
             unknown("leadership changed while the write was under way")
         }
-        // The other errors are of membership changes; whatever comes here may have failed late.
+        // The other errors belong to membership changes. If one occurs anyway, the write may be in
+        // the log.
         other => unknown(&other.to_string()),
     }
 }

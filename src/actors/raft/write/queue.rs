@@ -1,16 +1,17 @@
-//! Commands on their way to consensus. Those that come together go together.
+//! Batches the commands that arrive together before they are submitted to consensus.
 //!
-//! Each connection is read by a task of its own. If each handed its commands to consensus by itself,
-//! those of the first connection would be on their way to the disk and to the followers before the
-//! next one is read, and the others would wait until they are back. So one task hands over the
-//! commands of all, after every connection that has something to read was read.
+//! Each connection is read by its own task. If each task submitted its own commands, those of the
+//! first connection would already be on their way to the disk and the followers before the next
+//! connection was read, and the rest would wait a full round. So a single task submits the commands
+//! of all connections, after every readable connection has been read.
 //!
-//! What is handed over together shares an entry of the log, so that consensus, the disk and the followers
-//! have one thing to do instead of many. A command that may take long has an entry of its own.
+//! Commands that are submitted together share a log entry, which saves work for consensus, the disk
+//! and the followers. A command that may be slow to apply gets its own entry.
 //!
-//! What must stay true: callers may give up while their commands are under way, so these have a bound of
-//! their own, [`UNDER_WAY_BYTES_MAX`], from here until consensus tells what became of them. A command that
-//! is not taken is in no log.
+//! # What must stay true
+//! - Callers may give up while their commands are in flight, so commands have their own bound,
+//!   [`IN_FLIGHT_BYTES_MAX`]. It applies from queueing until consensus reports their outcome.
+//! - A command that the queue rejects is in no log.
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -20,17 +21,17 @@ use super::long_writes::Attempt;
 use crate::budget::{Budget, Reservation};
 use crate::types::entry_commands::LENGTH_BYTES;
 
-/// Bytes of commands that may be under way: as much as a node takes from its clients at a time. It is
-/// reached only when consensus stands still, because its disk does for example.
+/// The maximum total size of the commands in flight, which equals what a node admits from its
+/// clients at once. It is reached only when consensus is stalled, for example by its disk.
 const UNDER_WAY_BYTES_MAX: usize = 256 * 1_024 * 1_024;
 
-/// Commands that share an entry, at most. The state is written to the disk between entries only.
+/// The maximum number of commands in an entry. The state is flushed only between entries.
 const ENTRY_COMMANDS_MAX: usize = 64;
 
-/// Bytes of commands that share an entry, at most: they are copied into it.
+/// The maximum total size of the commands that share an entry, because they are copied into it.
 const ENTRY_BYTES_MAX: usize = 64 * 1_024;
 
-/// The commands that were not handed over yet.
+/// The commands that have not been submitted yet.
 pub(super) struct ProposalQueue {
     waiting: BatchQueue<Proposal>,
     under_way_bytes: Budget,
@@ -42,26 +43,26 @@ impl Default for ProposalQueue {
     }
 }
 
-/// What shares an entry of the log.
+/// The commands that share a log entry.
 #[derive(Debug)]
 pub(super) struct ProposedEntry {
     pub(super) proposals: Vec<Proposal>,
-    /// To be dropped when it is known what became of them.
+    /// Their share of the in-flight budget. Drop it once their outcome is known.
     pub(super) room: Reservation,
 }
 
-/// A command, and who is told what became of it.
+/// A command, and the channel for its outcome.
 #[derive(Debug)]
 pub(super) struct Proposal {
     pub(super) command: Bytes,
-    /// Whether applying it may take long.
+    /// Whether it may be slow to apply.
     pub(super) may_take_long: bool,
     pub(super) told: oneshot::Sender<Attempt>,
 }
 
 impl ProposalQueue {
-    /// Adds a command. Returns what will have the outcome; none when too much is under way, or consensus
-    /// has stopped.
+    /// Queues a command, and returns the receiver of its outcome. Returns `None` if too much is in
+    /// flight or consensus has stopped.
     pub(super) fn push(
         &self,
         command: Bytes,
@@ -72,7 +73,7 @@ impl ProposalQueue {
         self.waiting.push(proposal, |_| self.under_way_bytes.try_take(bytes)).map(|()| outcome)
     }
 
-    /// Waits for commands, and takes all that come together: those of each entry.
+    /// Waits for commands, and returns all that arrive together, grouped into entries.
     pub(super) async fn next(&self) -> Vec<ProposedEntry> {
         let commands = self.waiting.next().await;
         let with_room = |proposals: Vec<Proposal>| {
@@ -83,16 +84,16 @@ impl ProposalQueue {
         entries(commands).into_iter().map(with_room).collect()
     }
 
-    /// Takes no more commands, and lets go of those that wait.
+    /// Rejects further commands, and drops the queued ones.
     pub(super) fn close(&self) {
         self.waiting.close();
     }
 }
 
-/// Divides commands into those of each entry. Their order stays.
+/// Groups commands into entries, preserving their order.
 fn entries(commands: Vec<Proposal>) -> Vec<Vec<Proposal>> {
     let mut entries: Vec<Vec<Proposal>> = Vec::new();
-    // What the last entry has room for: none when it is closed.
+    // The free space in the last entry. It is 0 if that entry may not be shared.
     let mut room = 0;
     for proposal in commands {
         let bytes = LENGTH_BYTES + proposal.command.len();
@@ -121,7 +122,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn what_is_ready_together_goes_together() {
         let queue = Arc::new(ProposalQueue::default());
-        // On the runtime's only worker, as everything that it spawns.
+        // This runs on the runtime's only worker, as do the tasks that it spawns.
         let taken = tokio::spawn(async move {
             for _ in 0..9 {
                 let queue = Arc::clone(&queue);

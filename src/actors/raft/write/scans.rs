@@ -1,7 +1,8 @@
 //! Evaluates long transactions on the leader before they enter the log, so that their scans do not
 //! hold up apply (`machine::scans`).
 //!
-//! One long scan runs at a time. It goes on when its caller gives up, and a retry finds its result.
+//! One long scan runs at a time. It continues when its caller gives up, and a retry picks up its
+//! result.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,9 +21,9 @@ use crate::types::limits::KEYS_VISITED_FACTOR;
 use crate::types::scanned::Scanned;
 use crate::types::{LogOperation, Operation, RequestError, TxnRequest};
 
-/// A transaction that visits no more keys than this is left to apply.
+/// A transaction that visits at most this many keys is evaluated when it is applied.
 const SHORT_VISITS_MAX: u64 = 4_096;
-/// How many results wait for a retry, and for how long.
+/// How many results are kept for a retry, and for how long.
 const WAITING_MAX: usize = 8;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
@@ -41,7 +42,8 @@ impl LongScans {
         finished.remove(place).map(|(_, scanned, _)| scanned)
     }
 
-    /// Returns none for a transaction that is short, or that apply refuses without a scan.
+    /// Returns `None` for a transaction that is short, or that the state machine rejects without a
+    /// scan.
     async fn scan(
         &self,
         state: &StateStore,
@@ -91,7 +93,8 @@ impl LongScans {
 }
 
 impl Writes {
-    /// Returns the operation to write in `format`: a long transaction with the results of its scans.
+    /// Returns the operation to propose in `format`. A long transaction carries the results of its
+    /// scans.
     pub(super) async fn scanned(
         &self,
         operation: &LogOperation,

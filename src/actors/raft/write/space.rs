@@ -1,8 +1,9 @@
-//! Whether a write has space, by the rule in `storage::budget`. The leader decides before the command
-//! enters the log, so a refused write is never applied.
+//! Checks that there is space for a write, by the rule in `storage::budget`. The leader decides
+//! before the command enters the log, so a rejected write is never applied.
 //!
-//! A write that adds data waits at first, because a compaction may be under way. A delete is refused
-//! only when its tombstones would fill the disk, which cannot happen to a state within its limit.
+//! A write that adds data first waits, because a compaction may be in progress. A delete is
+//! rejected only if its tombstones would fill the disk, which cannot happen to a state within its
+//! limit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,30 +22,31 @@ use crate::types::{
     TxnOperation, TxnRequest,
 };
 
-/// How often space is measured, and the leader asks the other members.
+/// How often a node measures its space, and the leader queries the other members.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// The same while a state that is near a limit changes.
+/// The shorter interval while a state that is near a limit is changing.
 const ASK_SOON: Duration = Duration::from_millis(100);
-/// How long after the space ran out writes wait for more, before they are refused.
+/// How long after space has run out writes wait for more before they are rejected.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-/// How often a write that waits looks again.
+/// How often a waiting write checks again.
 const WAIT_POLL: Duration = Duration::from_millis(20);
 
-/// What the leader knows about the limits of the cluster.
+/// The leader's knowledge of the members' space limits.
 #[derive(Debug, Default)]
 pub(super) struct Limits(Mutex<Known>);
 
 #[derive(Debug, Default)]
 struct Known {
     strictest: Option<Peer>,
-    /// The limit that history gives way to, beside this member's capacity.
+    /// The size at which history is compacted to free space, in addition to this member's capacity.
     history_limit: Option<u64>,
-    /// Since when writes are held up.
+    /// When writes started being held up.
     full_since: Option<Instant>,
 }
 
 impl Writes {
-    /// Measures this node's space, and asks the other members while it leads. Ends with consensus.
+    /// Measures this node's space, and queries the other members while it leads. Runs until
+    /// consensus stops.
     pub async fn watch_space(self: Arc<Self>) {
         let (mut server, mut applied) = (self.engine.server().clone(), None);
         loop {
@@ -73,7 +75,7 @@ impl Writes {
 
     fn note_limits(&self, others: &[NodeStatus]) {
         let peer = |status: &NodeStatus| {
-            // A deposed leader also calls itself full at a limit that is not its capacity.
+            // A deposed leader may report itself as full at a limit that is not its capacity.
             let is_full = status.space.is_full && status.role != NodeRole::Leader;
             let space = SpaceUse { is_full, ..status.space };
             Peer { node_id: status.node_id, is_voter: status.role != NodeRole::Learner, space }
@@ -81,7 +83,7 @@ impl Writes {
         let peers: Vec<_> = others.iter().map(peer).collect();
         let strictest = budget::strictest(&peers, self.members.view().voters().len());
         let state = self.engine.state();
-        // A leader that is short of space hands over if there is another voter.
+        // A leader that is short of space transfers leadership if there is another voter.
         let stays = self.engine.leads() && !peers.iter().any(|peer| peer.is_voter);
         let own = stays.then(|| state.space(0).budget.limit);
         let behind = peers.iter().filter(|_| state.was_snapshot_refused());
@@ -91,13 +93,14 @@ impl Writes {
         (known.strictest, known.history_limit) = (strictest, history_limit);
     }
 
-    /// Returns the limit that history gives way to, beside this member's capacity.
+    /// Returns the size at which history is compacted to free space, in addition to this member's
+    /// capacity.
     pub fn history_limit(&self) -> u64 {
         self.limits.0.lock().history_limit.unwrap_or(u64::MAX)
     }
 
-    /// How much space this node has. A leader is full whenever it refuses writes, and a follower at its
-    /// capacity.
+    /// Returns this node's space usage. A leader reports itself as full whenever it rejects writes,
+    /// and a follower when it reaches its capacity.
     pub fn space(&self) -> SpaceUse {
         let space = self.engine.state().space(0);
         let (used_bytes, is_full) = (space.used_bytes, space.used_bytes >= space.budget.capacity);
@@ -106,7 +109,7 @@ impl Writes {
         refusing.map_or(SpaceUse { used_bytes, limit_bytes, is_full }, |((_, space), _)| space)
     }
 
-    /// Returns when an operation has space, or refuses it. For the leader.
+    /// Waits until there is space for an operation, or rejects it. Runs on the leader.
     pub(super) async fn await_space(
         &self,
         operation: &LogOperation,
@@ -116,7 +119,7 @@ impl Writes {
             if since.elapsed() >= WAIT_MAX
                 || self.engine.node_registry().etcd.has_alarm(Alarm::NoSpace)
             {
-                // The refusal is final, so it must not come from a leader that was replaced.
+                // The rejection is final, so it must not come from a deposed leader.
                 if !self.members.view().leads_a_quorum() {
                     let reason = "this node is short of space, and hears no quorum".to_owned();
                     return Err(RequestError::Unavailable { reason });
@@ -137,7 +140,7 @@ impl Writes {
         self.check_tombstones(operation).await
     }
 
-    /// The member whose limit the leader's state has reached, and since when.
+    /// Returns the member whose limit the leader's state has reached, and since when.
     fn shortage(&self) -> Option<((NodeId, SpaceUse), Instant)> {
         let own = self.engine.state().space(self.proposals.pending_bytes());
         let mut known = self.limits.0.lock();
@@ -147,7 +150,7 @@ impl Writes {
             }
             _ => (self.engine.node().node_id, own.budget.limit),
         };
-        // An operator's alarm is a limit of zero.
+        // An alarm raised by an operator acts as a limit of zero.
         let is_alarmed = self.engine.node_registry().etcd.has_alarm(Alarm::NoSpace);
         let limit_bytes = if is_alarmed { 0 } else { limit_bytes };
         let (used_bytes, is_full) = (own.used_bytes, own.used_bytes >= limit_bytes);
@@ -155,7 +158,8 @@ impl Writes {
         Some(((node_id, SpaceUse { used_bytes, limit_bytes, is_full }), known.full_since?))
     }
 
-    /// Refuses a delete whose tombstones do not fit on this disk: it could neither end nor be undone.
+    /// Rejects a delete whose tombstones do not fit on this disk, because it could neither finish
+    /// nor be undone.
     async fn check_tombstones(&self, operation: &Operation) -> Result<(), RequestError> {
         let mut ranges = Vec::new();
         match operation {
@@ -199,7 +203,7 @@ fn deleted_ranges(request: &TxnRequest, ranges: &mut Vec<KeyRange>) {
     }
 }
 
-/// Whether an operation can make the state larger for good.
+/// Returns whether an operation can permanently grow the state.
 pub(super) fn adds(operation: &LogOperation) -> bool {
     match operation {
         LogOperation::Base(Operation::Put(_) | Operation::GrantLease(_)) => true,

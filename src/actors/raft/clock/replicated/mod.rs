@@ -1,36 +1,36 @@
 //! The replicated clock.
 //!
 //! Sessions and leases must expire by a time on which every member agrees, so the leader writes its
-//! reading of this clock into each command. It is no wall clock: it counts the milliseconds in
-//! which the cluster had a leader.
+//! reading of this clock into each command. It is not a wall clock. It counts the milliseconds
+//! during which the cluster had a leader.
 //!
 //! ```text
-//!   begins to lead:   starts from the time that the state has seen (the last command's)
-//!   while it leads:   += monotonic time, in steps of at most STEP_MAX, while it is no more than
-//!                        UNCONFIRMED_MAX ahead of what a quorum has confirmed
-//!   does not lead:    the time that the state has seen
+//!   new leader:   starts from the applied time, which is that of the last command
+//!   leader:       += monotonic time, in steps of at most STEP_MAX, while it is no more than
+//!                    UNCONFIRMED_MAX ahead of what a quorum has confirmed
+//!   follower:     the applied time
 //! ```
 //!
 //! # What must stay true
-//! - A node's own clock counts only while the node leads: a new leader starts from the time that
-//!   the state has seen, at the moment at which it began to lead.
+//! - A node's own clock counts only while the node leads. A new leader starts from the applied time
+//!   at the moment when it becomes the leader.
 //! - Time that was not counted when it passed is never counted. The clock does not catch up, so
 //!   between any two readings it advances no more than the leader's monotonic clock.
-//! - A leader that was cut off counts at most [`UNCONFIRMED_MAX`], and then stands still.
-//! - A jump counts for at most [`STEP_MAX`]: a process, a machine or a whole cluster that was
-//!   frozen goes on from where it stopped.
-//! - While a node leads, its reading never goes back and never lies behind the time that the state
-//!   has seen. Across leaders, apply takes the larger of two times.
+//! - A partitioned leader counts at most [`UNCONFIRMED_MAX`], and then its clock stops.
+//! - A jump counts for at most [`STEP_MAX`], so a frozen process, machine or cluster resumes from
+//!   where it stopped.
+//! - While a node leads, its reading never decreases and is never behind the applied time. Across
+//!   leaders, the state machine takes the larger of two times.
 //!
-//! So the clock may be too slow (the leader was not checked for longer than a step, or died before
-//! it wrote the time into a command), but never too fast. What expires by it
-//! ([`has_passed`](ReplicatedClock::has_passed)) may live longer, never shorter.
+//! So the clock may run slow, but never fast. It loses time if the leader does not tick for longer
+//! than a step, or dies before writing the time into a command. Anything that expires by it
+//! ([`has_passed`](ReplicatedClock::has_passed)) may live longer than its TTL, but never shorter.
 //!
-//! # Users
-//! A command carries [`now_ms`](ReplicatedClock::now_ms). In a cluster without writes the clock
-//! advances on the leader only, and a change of leaders loses that time. Whoever must not lose it
-//! (a lease with an hour to go) proposes a command of its own now and then;
-//! [`unwritten_ms`](ReplicatedClock::unwritten_ms) tells when that is worth it.
+//! # Usage
+//! A command carries [`now_ms`](ReplicatedClock::now_ms). In a cluster without writes, the clock
+//! advances only on the leader, and a leader change loses that time. A component that must not lose
+//! it, such as lease expiry, proposes a command of its own periodically.
+//! [`unwritten_ms`](ReplicatedClock::unwritten_ms) shows when that is worthwhile.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -40,36 +40,36 @@ use parking_lot::Mutex;
 use crate::clock::monotonic;
 use crate::failpoint::{Fault, planted};
 
-/// How often the clock is looked at on a node.
+/// The interval between two ticks of the clock.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 
-/// The longest time that one look adds.
+/// The most time that one tick adds.
 const STEP_MAX: Duration = Duration::from_millis(250);
 
 const _: () = assert!(STEP_MAX.as_millis() >= 2 * TICK.as_millis());
 
-/// How far the clock runs without a new confirmation. Above what a leader's confirmations are
-/// apart: a heartbeat and a round trip.
+/// How far the clock runs without a new confirmation. It exceeds the normal interval between
+/// confirmations, which is a heartbeat plus a round trip.
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(1);
 
-/// How old the last look may be when the clock is read.
+/// The maximum age of the last tick when the clock is read.
 const LOOK_AGE_MAX: Duration = Duration::from_millis(10);
 
-/// What an expiry waits beyond its deadline: for the age of the reading that it began by, for one
-/// jump of a faulty monotonic clock, and for a millisecond that rounding takes from each reading.
+/// How long expiry waits beyond a deadline. It covers the age of the reading at the start of the
+/// TTL, one jump of a faulty monotonic clock, and a millisecond of rounding.
 const MARGIN_MS: u64 = (LOOK_AGE_MAX.as_millis() + STEP_MAX.as_millis()) as u64 + 1;
 
-/// The same for what began under an earlier leader. That may have run an older release, whose
-/// readings lagged by up to 1.2 s and caught up later.
+/// The margin for a TTL that started under an earlier leader. That leader may have run an older
+/// release, whose readings lagged by up to 1.2 s and caught up later.
 const INHERITED_MARGIN_MS: u64 = 1_200;
 
 /// One node's reading of the replicated clock.
 #[derive(Debug)]
 pub(super) struct ReplicatedClock {
     made_at: Instant,
-    /// The last look, in milliseconds after `made_at`.
+    /// The time of the last tick, in milliseconds after `created_at`.
     looked_ms: AtomicU64,
-    /// While it leads: the time at the last look, in milliseconds. Else 0.
+    /// The replicated time at the last tick, in milliseconds. It is 0 unless this node leads.
     leading_ms: AtomicU64,
     leader_term: Mutex<Option<LeaderTerm>>,
 }
@@ -78,16 +78,16 @@ pub(super) struct ReplicatedClock {
 #[derive(Debug)]
 struct LeaderTerm {
     term: u64,
-    /// The time at the last look.
+    /// The replicated time at the last tick.
     time: Duration,
-    /// The latest time that was taken over from earlier leaders.
+    /// The latest time inherited from earlier leaders.
     inherited: Duration,
-    /// The last look.
+    /// When the last tick happened.
     looked_at: Instant,
-    /// Up to when a quorum has confirmed the node.
+    /// The instant up to which a quorum has confirmed this node's leadership.
     confirmed: Instant,
-    /// How much may be counted without a new confirmation. A confirmation adds the time that it
-    /// covers, so the clock runs at full speed however long confirmations take to arrive.
+    /// How much time may be counted without a new confirmation. A confirmation adds the time that
+    /// it covers, so the clock runs at full speed however long confirmations take to arrive.
     credit: Duration,
 }
 
@@ -97,7 +97,7 @@ impl LeaderTerm {
         Self { term, time, inherited: time, looked_at: now, confirmed: now, credit }
     }
 
-    /// Counts the time since the last look.
+    /// Counts the time since the last tick.
     fn count(&mut self, confirmed: Option<Instant>, now: Instant) {
         let passed = now.saturating_duration_since(self.looked_at);
         self.looked_at += passed;
@@ -117,12 +117,12 @@ impl LeaderTerm {
     }
 }
 
-/// That the node leads, as consensus says at one moment.
+/// This node's leadership, as consensus reports it at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Leads {
-    /// In which term.
+    /// The term in which it leads.
     pub(super) term: u64,
-    /// When the last message was sent that a quorum acknowledged; none before the first.
+    /// When the last message that a quorum acknowledged was sent. `None` before the first one.
     pub(super) confirmed: Option<Instant>,
 }
 
@@ -134,8 +134,8 @@ impl Default for ReplicatedClock {
 }
 
 impl ReplicatedClock {
-    /// Whether somebody has to [look](Self::tick) before the clock is read. Else a lease that begins now
-    /// could begin by a reading of long ago, and end that much early.
+    /// Returns whether the clock must [tick](Self::tick) before it is read. Otherwise a new lease
+    /// could start from a stale reading, and expire that much early.
     pub(super) fn is_late(&self, now: Instant) -> bool {
         let age_ms = self.since_made_ms(now).saturating_sub(self.looked_ms.load(Ordering::Acquire));
         age_ms >= to_ms(LOOK_AGE_MAX)
@@ -145,8 +145,8 @@ impl ReplicatedClock {
         to_ms(now.saturating_duration_since(self.made_at))
     }
 
-    /// Looks at the clock: counts the time that passed, if the node leads. `observed_ms` is the
-    /// time of the last command that was applied.
+    /// Counts the time since the last tick, if the node leads. `observed_ms` is the time of the
+    /// last applied command.
     pub(super) fn tick(&self, leads: Option<Leads>, observed_ms: u64, now: Instant) {
         let mut leader_term = self.leader_term.lock();
         let observed = Duration::from_millis(observed_ms);
@@ -161,17 +161,17 @@ impl ReplicatedClock {
         });
         let leading_ms = leader_term.as_ref().map_or(0, |current| to_ms(current.time));
         self.leading_ms.store(leading_ms, Ordering::Relaxed);
-        // Last, so that whoever sees this look also sees its reading.
+        // This comes last, so that a thread that sees this tick also sees its reading.
         self.looked_ms.fetch_max(self.since_made_ms(now), Ordering::Release);
     }
 
-    /// The time: what the state has seen, or on a leader what it has counted, if that is more.
+    /// Returns the applied time, or the leader's own count if that is later.
     pub(super) fn now_ms(&self, observed_ms: u64) -> u64 {
         self.leading_ms.load(Ordering::Relaxed).max(observed_ms)
     }
 
-    /// Whether as much true time has surely passed since the reading `began_ms` as lies between it
-    /// and `deadline_ms`. Never on a node that does not lead.
+    /// Returns whether at least `deadline_ms - began_ms` of real time has certainly passed since
+    /// the reading `began_ms`. Always false on a node that does not lead.
     pub(super) fn has_passed(&self, began_ms: u64, deadline_ms: u64) -> bool {
         self.leader_term.lock().as_ref().is_some_and(|current| {
             let margin_ms = if planted(Fault::LeaseEndsEarly) {
@@ -185,8 +185,8 @@ impl ReplicatedClock {
         })
     }
 
-    /// How far the clock has moved past the last command, in milliseconds: what would be lost if
-    /// the leader died now.
+    /// Returns how far the clock has advanced past the last command, in milliseconds. This time
+    /// would be lost if the leader died now.
     pub(super) fn unwritten_ms(&self, observed_ms: u64) -> u64 {
         self.now_ms(observed_ms) - observed_ms
     }

@@ -1,11 +1,11 @@
-//! The clock, by examples and by random histories.
+//! Tests of the replicated clock, with examples and random histories.
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 
-/// A node with a monotonic clock of its own, which may go wrong.
+/// A node with its own monotonic clock, which may run at the wrong rate.
 struct Node {
     clock: ReplicatedClock,
     now: Instant,
@@ -21,7 +21,7 @@ impl Node {
         Self { clock: ReplicatedClock::default(), now: crate::clock::monotonic(), rate }
     }
 
-    /// True time passes; this node's clock makes of it what it does.
+    /// Lets real time pass. This node's clock advances at its own rate.
     fn pass(&mut self, time: Duration) {
         self.now += time.mul_f64(self.rate);
     }
@@ -30,7 +30,7 @@ impl Node {
         Some(Leads { term, confirmed: Some(self.now) })
     }
 
-    /// Leads for `time`, confirmed all along; returns what it would write at the end.
+    /// Leads for `time` with continuous confirmation, and returns the final reading.
     fn lead(&mut self, term: u64, time: Duration, observed_ms: u64) -> u64 {
         self.clock.tick(self.leads(term), observed_ms, self.now);
         let ticks = time.as_millis() / TICK.as_millis();
@@ -56,7 +56,7 @@ fn it_counts_the_time_of_a_confirmed_leader_from_what_the_state_has_seen() {
     let mut node = Node::new();
     assert_eq!(node.lead(1, MINUTE, 5_000), 65_000);
     assert_eq!(node.clock.unwritten_ms(5_000), 60_000);
-    // Pulled forward by what another leader wrote, never back.
+    // A time written by another leader moves the clock forward, but never back.
     assert_eq!(node.lead(1, TICK, 90_000), 90_100);
     assert_eq!(node.clock.now_ms(0), 90_100);
 }
@@ -101,7 +101,8 @@ fn confirmations_that_all_arrive_late_do_not_slow_it() {
 
 #[test]
 fn what_an_older_release_began_by_a_lagging_reading_does_not_end_early() {
-    // It read 5,000 when the time was 6,200, caught up, and handed over at once.
+    // The old leader read 5,000 when the time was 6,200. It then caught up and immediately
+    // transferred leadership.
     let mut node = Node::new();
     node.lead(2, Duration::from_millis(1_900), 6_200);
     assert!(!node.clock.has_passed(5_000, 7_000));
@@ -125,7 +126,7 @@ fn a_term_that_nobody_confirmed_adds_nothing_and_the_next_begins_anew() {
     node.pass(HOUR);
     node.clock.tick(Some(Leads { term: 3, confirmed: None }), 500, node.now);
     assert_eq!(node.clock.now_ms(500), 500);
-    // Leadership was lost and won between two looks.
+    // Leadership was lost and regained between two ticks.
     node.clock.tick(node.leads(5), 500, node.now);
     assert_eq!(node.clock.now_ms(500), 500);
 }
@@ -140,7 +141,7 @@ fn what_was_confirmed_before_the_term_was_first_seen_does_not_count() {
     assert_eq!(node.clock.now_ms(0), 0);
 }
 
-/// Three nodes of different rates lead in turn, with hours between without any leader.
+/// Three nodes with different clock rates lead in turn, with leaderless hours in between.
 #[test]
 fn over_many_leaders_it_never_runs_back_and_counts_no_time_without_a_leader() {
     let mut nodes = [Node::with_rate(1.0), Node::with_rate(1.000_05), Node::with_rate(0.5)];
@@ -173,7 +174,7 @@ fn parts_of_milliseconds_are_not_lost() {
     assert_eq!(clock.now_ms(0), 2_500);
 }
 
-/// A cluster in true time, with leases that all live for [`History::TTL`].
+/// A cluster in real time, whose leases all have the TTL [`History::TTL`].
 struct History {
     random: StdRng,
     now: Instant,
@@ -183,7 +184,7 @@ struct History {
     /// The time of the last command in the log, and of the last one that the leader has applied.
     written_ms: u64,
     applied_ms: u64,
-    /// When each lease began, truly and by the clock.
+    /// When each lease was granted, in real time and in replicated time.
     leases: Vec<(Instant, u64)>,
     /// How long each expired lease lived.
     lived: Vec<Duration>,
