@@ -1,9 +1,9 @@
-//! The membership actor. On the leader it drives joins and makes changes of the membership. On
-//! every node it publishes who that node is, and finds out when it is no member any more.
+//! The membership actor. On the leader, it drives joins and membership changes. On every node, it
+//! registers the node with the cluster and detects the node's removal.
 //!
 //! # On failure
-//! The steps under way are abandoned with the actor, and its successor starts them again. Requests
-//! under way end as unknown.
+//! Join steps in progress are abandoned, and the restarted actor runs them again. Requests in
+//! progress fail with an unknown outcome.
 
 use std::time::Duration;
 
@@ -22,74 +22,75 @@ use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
 use crate::types::{ClusterRequest, ClusterResponse, MembershipStatus};
 
-/// How often the joins are looked at.
+/// How often the joins are checked.
 const TICK: Duration = Duration::from_millis(100);
-/// How long one attempt to publish may take.
+/// The timeout of one attempt to publish this node's registration.
 const TRY_MAX: Duration = Duration::from_secs(5);
 /// The pause after a failed attempt to publish.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(500);
-/// A node that heard no leader for this long asks whether it is still a member.
+/// A node that has not heard from a leader for this long checks whether it is still a member.
 const SILENCE_MAX: Duration = Duration::from_millis(500);
-/// After how many unanswered questions in a row the log first reports them: about ten seconds.
+/// The number of consecutive unanswered membership checks before the first warning. They take about
+/// ten seconds.
 const UNANSWERED_FIRST: u64 = 5;
-/// After how many further ones it repeats that.
+/// The number of further unanswered checks between warnings.
 const UNANSWERED_EVERY: u64 = 150;
-/// After so many answers in a row from a leader that it does not hear, a member sends its address.
+/// A member announces its address after this many consecutive responses from a leader that cannot
+/// reach it.
 const UNREACHED_EVERY: u64 = 3;
 
-/// What the membership actor is told.
+/// The messages of the membership actor. Only `Request` has a reply.
 pub enum MembershipMessage {
-    /// An operator or a joining node asks something of the leader. Replies when it is done.
+    /// A request to the leader from an operator or a joining node. The reply is sent on completion.
     Request(Box<ClusterRequest>, Instant, Reply<ClusterResponse>, Slot),
-    /// Something has happened in a join. Sent by the snapshot actor and by its own tasks; no reply.
+    /// A join has made progress. Sent by the snapshot actor and by this actor's tasks.
     Join(JoinEvent),
-    /// A change of the membership has ended. Sent by its task; no reply.
+    /// A membership change has finished. Sent by its task.
     ChangeEnded(ChangeEnded),
-    /// Look at the joins. Sent by its own timer; no reply.
+    /// Checks the joins and this node's membership. Sent by the actor's timer.
     Tick,
-    /// A join may have begun or been cancelled. Sent when the node registry changes; no reply.
+    /// The node registry has changed, so a join may have started or been cancelled.
     RegistryChanged,
-    /// Ask the cluster now whether this node is still a member. Sent when a peer says that it may
-    /// not be; no reply.
+    /// Checks immediately whether this node is still a member. Sent when a peer reports that it may
+    /// have been removed.
     CheckStanding(Slot),
-    /// The cluster answered what this node is to it; none when nobody did. Sent by the task that
-    /// asked; no reply.
+    /// The result of a membership check, or `None` if no member responded. Sent by its task.
     StatusKnown(Option<MembershipStatus>),
-    /// Fail, to prove supervision.
+    /// Panics, to test supervision.
     #[cfg(test)]
     Panic,
 }
 
-/// What the actor starts with.
+/// The arguments of the membership actor.
 #[derive(Clone)]
 pub struct MembershipArgs {
-    /// What joins and changes of the membership are done with.
+    /// The handles that joins and membership changes use.
     pub context: StepContext,
-    /// What this node registers of itself.
+    /// This node's registration.
     pub own: Registration,
-    /// Told when this node does not belong to the cluster any more.
+    /// Stops the node when it no longer belongs to the cluster.
     pub exit: Exit,
-    /// Where joins are counted.
+    /// Counts joins.
     pub metrics: NodeMetrics,
-    /// Its tasks.
+    /// The actor's tasks.
     pub tasks: Tasks,
 }
 
-/// What the actor owns.
+/// The state of the membership actor.
 pub struct MembershipState {
     args: MembershipArgs,
     myself: Myself<MembershipMessage>,
     joins: Joins,
     changes: Changes,
-    /// When this node next asks whether it is still a member, while it may not be.
+    /// When the next membership check is due. It is set only while membership is in doubt.
     asks_at: Option<Instant>,
-    /// Whether it has seen itself as a member.
+    /// Whether this node has ever seen itself in the membership.
     was_member: bool,
-    /// Whether the cluster is being asked about that.
+    /// Whether a membership check is in progress.
     asking: bool,
-    /// How often in a row nobody has answered.
+    /// The number of consecutive checks without a response.
     unanswered: u64,
-    /// How often in a row a leader has answered that does not reach this node.
+    /// The number of consecutive responses from a leader that cannot reach this node.
     unreached: u64,
 }
 
@@ -153,7 +154,7 @@ impl Actor for MembershipActor {
     }
 }
 
-/// Tries until the replicated state says of this node what is true.
+/// Retries until the replicated state has this node's current registration.
 async fn publish_until_done(MembershipArgs { context, own, exit, .. }: MembershipArgs) {
     loop {
         match publish(&context, &own, Instant::now() + TRY_MAX).await {
@@ -180,21 +181,22 @@ fn on_tick(state: &mut MembershipState) {
     }
 }
 
-/// A node that hears no leader or no quorum, or is not in the membership that it knows, asks whether
-/// it is still a member: the leader stops talking to a node that was removed.
+/// Checks whether this node is still a member if it hears from no leader or quorum, or is missing
+/// from its own copy of the membership. The check is needed because the leader stops contacting a
+/// removed node.
 fn check_membership(state: &mut MembershipState) {
     let StepContext { raft, members, .. } = &state.args.context;
     let view = members.view();
-    // A learner that was removed still names the leader it had; only the silence shows it.
+    // A removed learner still reports its last leader. Only the silence reveals the removal.
     let is_member = view.contains(raft.node().node_id);
-    // A leader that was removed while it was away never hears of the next term.
+    // A leader that was removed while it was unreachable never learns of the next term.
     let belongs = is_member && !view.leads && members.unheard() < SILENCE_MAX;
     state.was_member |= is_member;
     if belongs || view.nodes.is_empty() {
         (state.asks_at, state.unanswered, state.unreached) = (None, 0, 0);
         return;
     }
-    // One that was given a snapshot and is not added yet has more time.
+    // A node that has been seeded but not yet added gets more time.
     let first = if state.was_member { Duration::ZERO } else { STATUS_PAUSE };
     let now = Instant::now();
     if *state.asks_at.get_or_insert(now + first) <= now {
@@ -203,8 +205,8 @@ fn check_membership(state: &mut MembershipState) {
     }
 }
 
-/// Asks the cluster whether this node is still a member, unless the question is under way or this
-/// node leads a quorum.
+/// Asks the cluster whether this node is still a member, unless a check is in progress or this node
+/// leads a quorum.
 fn ask(state: &mut MembershipState) {
     if state.asking || state.args.context.members.view().leads_a_quorum() {
         return;

@@ -1,4 +1,4 @@
-//! What everybody in this folder works with, and how they write into the replicated state.
+//! The handles and limits that the membership modules share, and their way to propose changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use crate::types::{
     ClusterOperation, ClusterOperationResponse, NodeId, Operation, OperationResponse, RequestError,
 };
 
-/// A learner that lacks at most this many entries has caught up. Under load a healthy follower is
-/// some hundred entries behind.
+/// A learner has caught up if it lacks at most this many entries. Under load, a healthy follower is
+/// a few hundred entries behind.
 pub(super) const LAG_MAX: u64 = 1_000;
-/// How long a change of the membership may take.
+/// The timeout of a membership change.
 pub(super) const CHANGE_MAX: Duration = Duration::from_secs(10);
-/// The pause after a failed try.
+/// The pause after a failed attempt.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// What joins and changes of the membership are done with.
+/// The handles that joins and membership changes use.
 #[derive(Clone)]
 pub struct StepContext {
     pub(super) raft: RaftHandle,
@@ -29,18 +29,18 @@ pub struct StepContext {
     pub(super) snapshot: SnapshotHandle,
     /// The actor's tasks.
     pub(super) tasks: Tasks,
-    /// How far the transfers to joining nodes are.
+    /// The progress of the snapshot transfers to joining nodes.
     pub(super) live: Arc<LiveJoins>,
-    /// Whether nodes join only when they were announced.
+    /// Whether a node may join only after `member expect` has announced it.
     pub(super) announced_joins_only: bool,
 }
 
-/// Whether a node has nearly all of the leader's log.
+/// Returns whether a node has nearly all of the leader's log.
 pub(super) fn has_caught_up(view: &MembershipView, node: NodeId) -> bool {
     view.lag_of(node).is_some_and(|lag| lag <= LAG_MAX)
 }
 
-/// Writes a change of the node registry.
+/// Proposes a change to the node registry.
 pub(super) async fn propose(
     context: &StepContext,
     operation: ClusterOperation,

@@ -1,4 +1,4 @@
-//! The way to the membership actor, and for requests about members.
+//! The handle of the membership actor.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,19 +17,19 @@ use crate::rpc::peer::{Lane, PeerCallError};
 use crate::runtime::Tasks;
 use crate::types::{ClusterRequest, ClusterResponse, JoinStatus, Member, NodeId, RequestError};
 
-/// Requests that may wait or be under way.
+/// The maximum number of requests that are queued or in progress.
 const WAITING_MAX: usize = 4_096;
-/// How long a request looks for a leader.
+/// How long a request waits for a leader.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The pause before the leader is looked for again.
+/// The pause between two attempts to reach the leader.
 const LEADER_PAUSE: Duration = Duration::from_millis(50);
 
-/// The way to the membership actor, and for requests about members.
+/// The handle of the membership actor. It executes membership requests.
 #[derive(Clone)]
 pub struct MembershipHandle {
     pub(in crate::actors) mailbox: Mailbox<MembershipMessage>,
     pub(in crate::actors) context: StepContext,
-    /// Shared, because each call of a peer carries a copy of this handle.
+    /// In an `Arc` because every peer request clones this handle.
     pub(super) health: Arc<Health>,
     vouching: Arc<Vouching>,
 }
@@ -53,11 +53,11 @@ impl MembershipHandle {
         }
     }
 
-    /// Asks about members or changes them, on any node: the leader does it.
+    /// Executes a membership request on any node, by forwarding it to the leader if necessary.
     ///
     /// # Errors
-    /// `Refused` when the cluster is not in a state to do it, `OutcomeUnknown` when a change may
-    /// have been made.
+    /// Returns `Refused` if the cluster's state does not allow the request, and `OutcomeUnknown` if
+    /// a change may have been made.
     pub async fn execute(
         &self,
         request: ClusterRequest,
@@ -82,10 +82,10 @@ impl MembershipHandle {
         }
     }
 
-    /// [`execute`](Self::execute) on this node, which must lead: what a peer forwards.
+    /// Executes a request on this node, which must be the leader. Forwarded requests arrive here.
     ///
     /// # Errors
-    /// As there; `Unavailable` when this node does not lead.
+    /// As for [`execute`](Self::execute). Returns `Unavailable` if this node is not the leader.
     pub async fn execute_here(
         &self,
         request: ClusterRequest,
@@ -96,23 +96,23 @@ impl MembershipHandle {
         self.mailbox.ask("membership", message).await
     }
 
-    /// Returns whether the calls of another node are taken: whether it is a member or joins.
+    /// Returns whether to accept requests from another node, which must be a member or be joining.
     pub async fn admits(&self, node: NodeId) -> bool {
         self.vouching.admits(&self.context.members, node).await
     }
 
-    /// Returns whether this node knows another one as a member, or as one that joins.
+    /// Returns whether this node knows `node` as a member or as a joining node.
     pub fn knows(&self, node: NodeId) -> bool {
         self.context.members.knows(node).unwrap_or(false)
     }
 
-    /// A peer says that this node may no longer be a member: it asks the cluster now.
+    /// Starts a membership check, because a peer reported that this node may have been removed.
     pub fn check_standing(&self) {
-        // If the mailbox is full or closed, the node asks later by itself.
+        // If the mailbox is full or closed, the periodic check covers it.
         let _ = self.mailbox.send(MembershipMessage::CheckStanding);
     }
 
-    /// The members and the nodes that are joining, as this node knows them.
+    /// Returns the members and joining nodes that this node knows.
     pub fn members(&self) -> Vec<Member> {
         self.context.members.list()
     }
@@ -122,7 +122,7 @@ impl MembershipHandle {
         self.context.members.addresses_of(node)
     }
 
-    /// The joins as this node sees them; on the leader with how far they are.
+    /// Returns the joins that this node knows. On the leader, they include live progress.
     pub fn joins(&self) -> Vec<JoinStatus> {
         changes::joins(&self.context)
     }

@@ -1,4 +1,4 @@
-//! How far the joins are at this moment. This changes too often to be replicated.
+//! The live progress of joins, which changes too often to be replicated.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -11,10 +11,10 @@ use crate::clock;
 use crate::rpc::peer::SeedPhase;
 use crate::types::{JoinId, JoinPhase, JoinRecord, JoinStatus};
 
-/// Over how long a rate is measured.
+/// The window over which the transfer rate is measured.
 const RATE_WINDOW: Duration = Duration::from_secs(5);
 
-/// The transfers under way on this node's behalf.
+/// The snapshot transfers that this node has started for joins.
 #[derive(Default)]
 pub(super) struct LiveJoins {
     transfers: Mutex<BTreeMap<JoinId, Transfer>>,
@@ -22,12 +22,12 @@ pub(super) struct LiveJoins {
 
 struct Transfer {
     progress: watch::Receiver<PreseedProgress>,
-    /// When the target had how much, the oldest first.
+    /// Samples of the time and the bytes that the target had received, oldest first.
     readings: VecDeque<(Instant, u64)>,
 }
 
 impl LiveJoins {
-    /// Follows a transfer until the guard is dropped.
+    /// Tracks a transfer until the guard is dropped.
     pub(super) fn follow(
         self: &std::sync::Arc<Self>,
         join_id: JoinId,
@@ -38,7 +38,8 @@ impl LiveJoins {
         Following { live: std::sync::Arc::clone(self), join_id }
     }
 
-    /// How a join is. `lag_entries` is what the leader knows of it, `now_ms` the replicated time.
+    /// Returns the status of a join. `lag_entries` is the node's lag as the leader sees it, and
+    /// `now_ms` is the replicated time.
     pub(super) fn status(
         &self,
         join: &JoinRecord,
@@ -78,10 +79,10 @@ impl LiveJoins {
 
 impl Transfer {
     fn rate(&mut self, now: Instant, bytes: u64) -> u64 {
-        // A transfer that starts over has sent less.
+        // The byte count drops when a transfer restarts.
         self.readings.retain(|(_, before)| *before <= bytes);
         self.readings.push_back((now, bytes));
-        // One older reading stays, for callers that ask seldom.
+        // Keep one sample from before the window, for callers that poll rarely.
         while self.readings.get(1).is_some_and(|(at, _)| now.duration_since(*at) > RATE_WINDOW) {
             self.readings.pop_front();
         }
@@ -91,7 +92,7 @@ impl Transfer {
     }
 }
 
-/// What the phase `seeding` is divided into, as far as the leader knows it.
+/// The stages of the `seeding` phase that the leader can distinguish.
 pub const SEEDING_STAGES: [&str; 5] =
     ["exporting", "transferring", "applying", "applied", "failing"];
 
@@ -106,7 +107,7 @@ fn stage(phase: &SeedPhase) -> &'static str {
     }
 }
 
-/// Ends the following of a transfer when it is dropped.
+/// Stops tracking a transfer when it is dropped.
 pub(super) struct Following {
     live: std::sync::Arc<LiveJoins>,
     join_id: JoinId,

@@ -1,4 +1,4 @@
-//! Members: who is one, who becomes one, and where they are reached.
+//! Cluster membership: joins, removals, roles and addresses.
 //!
 //! ```text
 //! a request (any node) ─> handle ─> the leader's actor ─> changes: one at a time
@@ -6,19 +6,18 @@
 //!                                        └─> join: step by step, with the snapshot actor
 //! ```
 //!
-//! Reading order: `actor` (its messages), `join` (the sequence of a join), `changes` (what operators
-//! ask), `live` (how far a join is while it runs), `publish` (what a node publishes of itself),
-//! `status` (whether it is still a member), `reports` (how each member is), `vouching` (whose calls
-//! are taken).
+//! Reading order: `actor` (its messages), `join` (the sequence of a join), `changes` (operators'
+//! requests), `live` (the progress of a running join), `publish` (a node's own registration),
+//! `status` (whether it is still a member), `reports` (the status of each member), `peer_check`
+//! (which peers may send requests).
 //!
 //! # What must stay true
-//! - Only the leader drives joins. It writes what it has done into the replicated state before the
-//!   next step begins, so a new leader goes on where the last one stopped.
-//! - Changes of the membership are made one after the other, each on the membership on which it was
-//!   decided.
+//! - Only the leader drives joins. It records each step in the replicated state before the next one
+//!   begins, so a new leader resumes where the last one stopped.
+//! - Membership changes run one at a time, each on the membership on which it was decided.
 //!
 //! # On failure
-//! The actor restarts and finds everything in the replicated state.
+//! The actor restarts and recovers everything from the replicated state.
 
 mod actor;
 mod changes;

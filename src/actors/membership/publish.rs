@@ -1,14 +1,14 @@
-//! What a node publishes of itself: which data directory it runs on, and where it is reached.
+//! Publishes a node's registration: the data directory that it runs on, and its addresses.
 //!
 //! The membership in the log has each node's name and first peer address. Only the node itself
-//! knows where *clients* reach it, and its peer address may change. So it writes both into the
-//! replicated state whenever they differ from it. Before anything else it claims its identity for
-//! this start of the data directory. The claim is refused to another directory under the same id,
-//! and to a start that does not continue the last one.
+//! knows where *clients* reach it, and its peer address may change. So it writes both to the
+//! replicated state whenever they differ from what is recorded. Before anything else, it claims its
+//! identity for this start of the data directory. The claim is rejected if it comes from another
+//! directory with the same node ID, or from a start that does not follow the previous one.
 //!
-//! A node that moved while it was down is not found by its leader, and so hears none. It tells
-//! every member that it knows where it is now, and the one that leads writes it down. A peer address
-//! always changes through the leader, which keeps the member reachable (`changes::addresses`).
+//! If a node moved while it was down, the leader cannot reach it. The node therefore sends its new
+//! address to every member that it knows, and the leader records it. A peer address always changes
+//! through the leader, which keeps the member reachable (`changes::addresses`).
 
 use std::time::Duration;
 
@@ -27,31 +27,32 @@ use crate::types::{
 /// How long the leader may take to change an address. It connects to the old one and the new one.
 const UPDATE_MAX: Duration = Duration::from_secs(10);
 
-/// What a node registers of itself in the replicated state.
+/// The information that a node registers about itself in the replicated state.
 #[derive(Clone, Debug)]
 pub struct Registration {
-    /// Its name and where peers reach it.
+    /// The node's name and peer address.
     pub address: PeerAddress,
-    /// Whether the peer address is only an initial one, as etcd's flag is: the address that the
-    /// cluster knows wins while it leads to this node. Clients then use the peer address too.
+    /// Whether the peer address is only an initial one, like etcd's flag. The address that the
+    /// cluster has recorded then takes precedence as long as it leads to this node. Clients use the
+    /// peer address too.
     pub is_initial_address: bool,
-    /// Where clients reach it.
+    /// The address for clients.
     pub client_addr: String,
-    /// Where etcd's clients reach it, as a URL; empty = nowhere.
+    /// The URL for etcd's clients, or empty if there is none.
     pub etcd_url: String,
-    /// The incarnation of its data directory.
+    /// The incarnation of the data directory.
     pub incarnation: u128,
-    /// What this start of it claims.
+    /// The claim of this start.
     pub claim: StartClaim,
 }
 
-/// Why a node is not known as it should be.
+/// The reason why a node could not publish its registration.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::actors) enum PublishError {
-    /// It must not go on.
+    /// The cluster does not recognize the node, which must stop.
     #[error("{0}")]
     NotRecognised(String),
-    /// Trying again may help.
+    /// A retry may succeed.
     #[error("{0}")]
     NotYet(RequestError),
 }
@@ -68,7 +69,7 @@ impl From<RequestError> for PublishError {
     }
 }
 
-/// Writes into the replicated state what is not there yet.
+/// Writes the missing or outdated parts of the registration to the replicated state.
 pub(super) async fn publish(
     context: &StepContext,
     own: &Registration,
@@ -78,7 +79,7 @@ pub(super) async fn publish(
     let Registration { address, etcd_url, incarnation, claim, .. } = own;
     let node_id = raft.node().node_id;
     let taken = || members.node_registry().claims.get(&node_id).copied();
-    // Before anything else: until it is taken the node may not be trusted with more.
+    // The claim comes first, because the node cannot be trusted until it is accepted.
     if taken().is_none_or(|taken| taken.nonce != claim.nonce) {
         let claim = ClusterOperation::Claim { node_id, incarnation: *incarnation, claim: *claim };
         if let Err(error) = raft.propose_internal(Operation::Cluster(claim), deadline).await {
@@ -110,7 +111,7 @@ pub(super) async fn publish(
     let Addresses { peer_addr, client_addr, is_new } = own_addresses(context, own, &known).await;
     let peer_addr = is_new.then_some(peer_addr);
     if is_new || known.len() > 1 {
-        // Also without a new address: the leader drops a fallback that is no longer in use.
+        // Even without a new address, the update makes the leader drop an unused fallback.
         let (node, client_addr) = (node_id.to_string(), Some(client_addr));
         let Some((leader, leader_addr)) = members.leader_elsewhere() else {
             let deadline = Instant::now() + UPDATE_MAX;
@@ -135,16 +136,17 @@ pub(super) async fn publish(
     Ok(())
 }
 
-/// What a node wants its addresses to be.
+/// The addresses that a node wants to register.
 struct Addresses {
-    /// Where it is reached now.
+    /// The address at which peers currently reach it.
     peer_addr: String,
     client_addr: String,
     /// Whether `peer_addr` is to replace the listed address.
     is_new: bool,
 }
 
-/// `known`: this node's peer addresses in the cluster, the listed one first.
+/// Chooses this node's addresses. `known` has the peer addresses that the cluster has recorded for
+/// it, the listed one first.
 async fn own_addresses(context: &StepContext, own: &Registration, known: &[String]) -> Addresses {
     let (members, configured) = (&context.members, &own.address.peer_addr);
     let other = known.first().filter(|listed| *listed != configured);
@@ -163,8 +165,9 @@ async fn own_addresses(context: &StepContext, own: &Registration, known: &[Strin
     Addresses { peer_addr: reached.clone(), client_addr: reached.clone(), is_new }
 }
 
-/// Returns whether the cluster can switch to `format` without an administrator: every node that it
-/// ever had reads that format and is on its first start, so there is no older release to go back to.
+/// Returns whether the cluster can switch to `format` without an administrator. That is the case if
+/// every node it ever had reads the format and is on its first start, so that there is no older
+/// release to roll back to.
 fn is_new_cluster(registry: &StoreRegistry, format: u8) -> bool {
     let is_new = |node| {
         registry.format_of(node) >= format
@@ -173,8 +176,9 @@ fn is_new_cluster(registry: &StoreRegistry, format: u8) -> bool {
     registry.written_format() < format && (1..=registry.last_node_id).all(is_new)
 }
 
-/// Sends this node's address to the members, when it hears no leader and has moved. `is_lost`: a
-/// leader exists and does not reach it, so its address may have changed without its knowledge.
+/// Sends this node's address to the members, if it has moved and hears from no leader. `is_lost`
+/// means that a leader exists but cannot reach this node, whose address may then have changed
+/// without its knowledge.
 pub(super) async fn announce(
     context: &StepContext,
     own: &Registration,
@@ -184,7 +188,7 @@ pub(super) async fn announce(
     let node_id = members.node().node_id;
     let known = members.addresses_of(node_id);
     let Addresses { peer_addr, client_addr, is_new } = own_addresses(context, own, &known).await;
-    // A node at its fallback address is looked for there.
+    // Peers already try the fallback address.
     if !is_lost && (!is_new || known.contains(&peer_addr)) {
         return Ok(());
     }
@@ -212,8 +216,8 @@ pub(super) async fn announce(
     Ok(())
 }
 
-/// Refuses to go on while another process runs under this node's ID at one of its `known` addresses,
-/// unless the cluster has accepted this start: then the other one has to end.
+/// Fails if another process runs under this node's ID at one of its `known` addresses. If the
+/// cluster has accepted this start, the other process has to stop instead.
 async fn refuse_copy(
     context: &StepContext,
     own: &Registration,

@@ -1,4 +1,4 @@
-//! What each member says of itself, for whoever looks at the whole cluster through one node.
+//! Collects the status of every member, so that one node can show the whole cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,28 +12,29 @@ use crate::types::legacy::replies::with_release_number;
 use crate::types::member_health::NodeHealth;
 use crate::types::{Member, MemberRole, NodeId, NodeStatus, RateSample, RequestError};
 
-/// A member, and what it says of itself.
+/// A member and the status that it reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeReport {
     /// The member.
     pub member: Member,
-    /// What it says; none when it does not answer.
+    /// Its status, or `None` if it does not respond.
     pub status: Option<NodeStatus>,
-    /// Its backups, certificates and cluster key; none also when its release does not report them.
+    /// The health of its backups, certificates and cluster key. `None` if it does not respond or
+    /// its release does not report them.
     pub health: Option<NodeHealth>,
-    /// How long ago the leader heard of it, when this node is the leader.
+    /// The time since the leader last heard from it. Set only if this node is the leader.
     pub unheard: Option<Duration>,
 }
 
 impl MembershipHandle {
-    /// Asks every member for its status, all at once.
+    /// Requests the status of every member concurrently.
     pub async fn reports(&self) -> Vec<NodeReport> {
         let followers = self.context.members.followers();
         let unheard: BTreeMap<_, _> = followers.iter().map(|it| (it.node_id, it.unheard)).collect();
         let asked = self.members().into_iter().map(|member| async {
             let (status, health) = match self.peer(&member) {
                 None => (Some(self.context.raft.status()), Some(self.own_health())),
-                // A node that joins has no state to speak of yet.
+                // A joining node has no meaningful state yet.
                 Some(_) if member.role == MemberRole::Joining => (None, None),
                 Some(peer) => ask(&peer).await,
             };
@@ -48,10 +49,10 @@ impl MembershipHandle {
         self.health.node()
     }
 
-    /// Asks another member what it did for clients in the last hour.
+    /// Fetches another member's client request rates for the last hour.
     ///
     /// # Errors
-    /// `Invalid` when there is no such member, `Unavailable` when it does not answer.
+    /// Returns `Invalid` if there is no such member, and `Unavailable` if it does not respond.
     pub async fn rates_of(&self, node_id: NodeId) -> Result<Vec<RateSample>, RequestError> {
         let member = self.members().into_iter().find(|member| member.id == node_id);
         let peer = member.and_then(|member| self.peer(&member)).ok_or_else(|| {
@@ -64,7 +65,7 @@ impl MembershipHandle {
         })
     }
 
-    /// The connection to a member; none to this node.
+    /// Returns the connection to a member, or `None` for this node.
     fn peer(&self, member: &Member) -> Option<PeerConnection> {
         let is_other = member.id != self.context.raft.node().node_id;
         is_other
@@ -74,7 +75,7 @@ impl MembershipHandle {
 
 async fn ask(peer: &PeerConnection) -> (Option<NodeStatus>, Option<NodeHealth>) {
     match peer.status(peer.quick_limit()).await {
-        // Older releases close the connection at a call that they do not know.
+        // Older releases close the connection when they receive an unknown request.
         Ok(status) if status.reads_format == COMMAND_FORMAT_FIRST => (Some(status), None),
         Ok(status) => match peer.health(peer.quick_limit()).await {
             Ok(health) => (Some(status), Some(health)),

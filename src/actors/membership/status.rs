@@ -1,4 +1,4 @@
-//! What this node is to its cluster, as the other members say.
+//! Asks the other members whether this node still belongs to the cluster.
 
 use std::time::Duration;
 
@@ -6,10 +6,11 @@ use super::context::StepContext;
 use crate::rpc::peer::Lane;
 use crate::types::{ClusterRequest, ClusterResponse, MembershipStatus};
 
-/// How long one member may take to answer, and the pause before they are asked again.
+/// The timeout for one member's response, and the interval between two checks.
 pub(super) const STATUS_PAUSE: Duration = Duration::from_secs(2);
 
-/// Asks every other member that this node knows; one answers if it leads, or knows of a removal.
+/// Queries each known member in turn. A member responds if it is the leader or knows of the
+/// removal.
 pub(super) async fn ask(context: &StepContext) -> Option<MembershipStatus> {
     let node_id = context.raft.node().node_id;
     for member in context.members.list().into_iter().filter(|member| member.id != node_id) {

@@ -1,20 +1,20 @@
-//! Decides whether a node that calls belongs to the cluster.
+//! Decides whether a calling peer belongs to the cluster.
 //!
-//! Whoever has the cluster's key file can prove that. It does not prove that its node is a member,
-//! or still is one. So calls are taken only of members and of nodes that join:
+//! Authentication proves that a peer has the cluster key, but not that it is, or still is, a
+//! member. So requests are accepted only from members and joining nodes:
 //!
 //! ```text
-//! this node knows the caller ──────────────────────> in
-//! it does not, and hears no leader ─> was removed ─> out
-//!                                   └> was not ────> in
-//! it does not, and leads ──────────────────────────> out
-//! it does not, and asks its leader ─> "unknown" ───> out
-//!                                   └> otherwise ──> in, and this is logged
+//! the caller is known ────────────────────────────────────────> accept
+//! it is unknown, and there is no leader ──> it was removed ───> reject
+//!                                        └> it was not ───────> accept
+//! it is unknown, and this node leads ─────────────────────────> reject
+//! it is unknown, and the leader is asked ─> unknown there too > reject
+//!                                        └> otherwise ────────> accept and log
 //! ```
 //!
-//! A node that was away while the cluster changed may not know its own leader, and other members may
-//! have been away as well. So only a leader's "unknown" counts, and only while it leads: outdated
-//! knowledge must not keep a majority from forming.
+//! A node that was down while the membership changed may not even know its leader, and other
+//! members may have been down as well. So only a leader's rejection counts, and only while it
+//! remains the leader. Stale information must not prevent a majority from forming.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -27,34 +27,36 @@ use crate::failpoint::{Fault, planted};
 use crate::rpc::peer::Lane;
 use crate::types::NodeId;
 
-/// How long an answer counts. A node that joins becomes known, and one that left stays unknown.
+/// How long a verdict is cached. A joining node soon becomes known, and a removed one stays
+/// unknown.
 const COUNTS_FOR: Duration = Duration::from_secs(5);
-/// Most answers that are kept. Node ids are assigned one after the other, so an honest node meets
-/// few that it does not know.
+/// The maximum number of cached verdicts. Node IDs are assigned sequentially, so a node normally
+/// sees few unknown ones.
 const KEPT_MAX: usize = 64;
 
-/// What the leader said about nodes that this one does not know.
+/// Caches the leader's verdicts on peers that this node does not know.
 #[derive(Debug, Default)]
 pub(super) struct Vouching {
     said: Mutex<HashMap<NodeId, Said>>,
-    /// Held while the leader is asked: all callers wait for one question.
+    /// Held while the leader is queried, so that all callers wait for a single query.
     asking: tokio::sync::Mutex<()>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Said {
     belongs: bool,
-    /// The leader that was asked; none when no other node led.
+    /// The leader that was queried, or `None` if no other node was the leader.
     leader: Option<NodeId>,
     until: Instant,
 }
 
 impl Vouching {
-    /// Returns whether the calls of `node` are taken.
+    /// Returns whether to accept requests from `node`.
     pub(super) async fn admits(&self, members: &RaftMembers, node: NodeId) -> bool {
         match self.at_once(members, node) {
             Some(belongs) => belongs,
-            // Every call passes here, and only those of strangers need the room for this.
+            // Every peer request passes through here. Boxing keeps the future small for known
+            // peers.
             None => Box::pin(self.ask(members, node)).await,
         }
     }
@@ -83,7 +85,7 @@ impl Vouching {
         belongs
     }
 
-    /// Returns what is known without asking.
+    /// Returns the verdict if it can be given without querying the leader.
     fn at_once(&self, members: &RaftMembers, node: NodeId) -> Option<bool> {
         if members.knows(node).unwrap_or(true) {
             return Some(true);

@@ -1,4 +1,4 @@
-//! The snapshot actor: it routes each message to the part that does the work.
+//! The snapshot actor, which routes each message to the component that does the work.
 
 use std::time::Duration;
 
@@ -17,37 +17,38 @@ use crate::runtime::Tasks;
 use crate::storage::SnapshotFile;
 use crate::telemetry::NodeMetrics;
 
-/// What the snapshot actor is told.
+/// The messages of the snapshot actor.
 pub enum SnapshotMessage {
-    /// On the leader: have a snapshot exported, transferred to a node and applied there. Sent by
-    /// the membership actor, which is told of each of these.
+    /// On the leader: has a snapshot exported, transferred to a node and applied there. Sent by the
+    /// membership actor, which gets an event for each of these stages.
     Preseed(Preseed, Slot),
-    /// On the source: export and transfer a snapshot for the leader. Replies how far that is.
+    /// On the source: exports and transfers a snapshot for the leader. The reply is a progress
+    /// report.
     Transfer(SeedRequest, apply::Reply<SeedReport>, Slot),
-    /// On the target: receive and apply a snapshot.
+    /// On the target: receives and applies a snapshot.
     Apply(ApplyMessage, Slot),
-    /// Export a snapshot that contains the entry of this index. Replies with the file.
+    /// Exports a snapshot that includes the entry at this index. The reply is the file.
     Export(u64, Reply<SnapshotFile>, Slot),
-    /// Close the snapshots that nobody reads or sends any more. Sent by its own timer.
+    /// Closes idle snapshots. Sent by the actor's timer.
     Sweep,
-    /// Fail, to prove supervision.
+    /// Panics, to test supervision.
     #[cfg(test)]
     Panic,
 }
 
-/// What the actor starts with.
+/// The arguments of the snapshot actor.
 pub struct SnapshotArgs {
-    /// The way to the actor itself.
+    /// The actor's own handle.
     pub handle: SnapshotHandle,
-    /// How long a transfer may stall.
+    /// The snapshot settings, including how long a transfer may stall.
     pub config: SnapshotConfig,
-    /// Where received bytes are counted.
+    /// Counts received bytes.
     pub metrics: NodeMetrics,
-    /// Its tasks.
+    /// The actor's tasks.
     pub tasks: Tasks,
 }
 
-/// What the actor owns.
+/// The state of the snapshot actor.
 pub struct SnapshotState {
     handle: SnapshotHandle,
     tasks: Tasks,

@@ -1,13 +1,14 @@
-//! Receives a snapshot from a peer, and has it installed.
+//! Receives a snapshot from a peer, and installs it.
 //!
-//! A stream is loaded as it arrives. A file is collected in `incoming/`, and loaded at the end. Both
-//! resume after an interruption or a restart. The offer of another snapshot replaces the current one.
+//! A stream is loaded as it arrives. A file is collected in `incoming/`, and loaded at the end.
+//! Both resume after an interruption or a restart. An offer of another snapshot replaces the
+//! current one.
 //!
 //! # What must stay true
-//! - One call is handled at a time, off the mailbox. Others are refused as busy.
-//! - A snapshot is refused, and deleted, as soon as it is clear that it is invalid or does not fit.
-//! - A vote older than this node's is refused before openraft sees the snapshot, because it would stop
-//!   consensus. `actors/raft/log/install` has the other checks.
+//! - One request is handled at a time, in a task outside the mailbox. Others are rejected as busy.
+//! - A snapshot is rejected and deleted as soon as it is known to be invalid or too large.
+//! - A vote older than this node's is rejected before openraft sees the snapshot, because it would
+//!   stop consensus. `actors/raft/log/install` has the other checks.
 
 use std::io;
 use std::path::PathBuf;
@@ -37,7 +38,7 @@ const PACING_MAX: Duration = Duration::from_secs(300);
 type Outcome<T> = Result<T, PeerRefusal>;
 pub(super) type Reply<T> = oneshot::Sender<Outcome<T>>;
 
-/// The calls of the sender.
+/// The requests of the sender.
 pub enum ApplyMessage {
     /// Offers a stream. The reply says where to start.
     OfferStream(StreamOffer, Reply<StreamCursor>),
@@ -49,14 +50,14 @@ pub enum ApplyMessage {
     Chunk(SnapshotChunk, Reply<SnapshotProgress>),
     /// Everything was sent. The reply is the node's vote, once the snapshot is installed.
     Install([u8; 32], Reply<Vote>),
-    /// No snapshot will come, so what was received is deleted.
+    /// Cancels the transfer, and deletes what was received.
     Abandon(Reply<()>),
 }
 
 /// The receiving side of the snapshot actor.
 pub(super) struct Receiver {
     inbox: Arc<Mutex<Inbox>>,
-    /// After this long without a call, a partly loaded state is deleted.
+    /// A partly loaded state is deleted after this long without a request.
     stall_max: Duration,
     tasks: Tasks,
 }
@@ -66,9 +67,10 @@ struct Inbox {
     incoming: PathBuf,
     metrics: NodeMetrics,
     transfer: Option<Transfer>,
-    /// The time of the last call or of the start; none after a sweep.
+    /// The time of the last request, or of startup. `None` after a sweep.
     used: Option<Instant>,
-    /// Whether the lack of space was logged. The sender keeps retrying.
+    /// Whether the lack of space has been logged. It is logged once, although the sender keeps
+    /// retrying.
     is_full: bool,
 }
 
@@ -116,7 +118,7 @@ impl Receiver {
         }
     }
 
-    /// Deletes what a stalled transfer has left.
+    /// Deletes the remains of a stalled transfer.
     pub(super) fn sweep(&self) {
         let Ok(mut inbox) = Arc::clone(&self.inbox).try_lock_owned() else { return };
         let idle_max =
@@ -138,7 +140,7 @@ impl Receiver {
             let outcome = call(&mut inbox).await;
             inbox.settle(outcome.as_ref().err().cloned()).await;
             drop(inbox);
-            // A peer that gave up waiting offers the snapshot again.
+            // A peer that has stopped waiting offers the snapshot again.
             drop(reply.send(outcome));
         };
         self.tasks.run_job("receive", job.boxed());
@@ -195,7 +197,7 @@ impl Inbox {
         let (incoming, path) = (self.incoming.clone(), parts::path(&self.incoming, &id));
         let prepared = blocking(move || parts::prepare(&incoming, &path, size_bytes)).await;
         let received_bytes = prepared.map_err(unwritable)?;
-        // The state takes at least as much as its file.
+        // The loaded state needs at least as much space as the file.
         self.check_space(size_bytes.saturating_mul(2) - received_bytes).await?;
         let body = Body::File(Part { last_log_id, size_bytes, received_bytes });
         self.transfer = Some(Transfer { id, vote, body });
@@ -255,7 +257,8 @@ impl Inbox {
         self.raft.state().loader().file(file).await.map_err(refusal)
     }
 
-    /// A node that is no member yet learns of a new leader only from its offer.
+    /// Rejects a stale vote. A node that is not a member yet learns of a new leader only from its
+    /// offer.
     fn check_vote(&self, vote: &Vote) -> Outcome<()> {
         self.raft.check_vote(vote)?;
         match &self.transfer {
@@ -269,7 +272,7 @@ impl Inbox {
         blocking(move || state.check_space(bytes)).await.map_err(refusal)
     }
 
-    /// Ends a call. Deletes the snapshot if a refusal has ended its transfer.
+    /// Finishes a request. Deletes the snapshot if a refusal has ended its transfer.
     async fn settle(&mut self, refusal: Option<PeerRefusal>) {
         self.used = Some(Instant::now());
         match refusal {

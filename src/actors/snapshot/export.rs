@@ -1,11 +1,11 @@
-//! Exporting the state, and the snapshots that clients read.
+//! Exports the state, and serves snapshots to clients.
 //!
-//! A snapshot that a client has opened stays open until nobody has read it for a while. Until then
-//! it may be read again from any offset. Clients that ask while a snapshot is being written share
-//! it.
+//! A snapshot that a client has opened stays open until it has been idle for a while. Until then it
+//! can be read again from any offset. Clients that request a snapshot while one is being written
+//! share it.
 //!
 //! # On failure
-//! When a snapshot cannot be written, the client gets the error. A client that pauses for too long
+//! If a snapshot cannot be written, the client gets the error. A client that pauses for too long
 //! opens a new snapshot.
 
 use std::collections::{BTreeMap, HashMap};
@@ -28,22 +28,23 @@ use crate::storage::{SnapshotFile, StorageError};
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece, StreamRead};
 use crate::types::{LogId, RequestError};
 
-/// Snapshots open for clients at one time.
+/// The maximum number of snapshots that are open for clients.
 const OPEN_MAX: usize = 8;
-/// Exports that clients wait for at one time. Further clients ask again.
+/// The maximum number of exports that clients are waiting for. Further clients retry.
 const EXPORTS_MAX: usize = 64;
-/// One that nobody reads for this long is closed.
+/// A snapshot is closed after this long without a read.
 pub(super) const UNREAD_MAX: Duration = Duration::from_secs(60);
-/// How long a call waits for a snapshot that is being written.
+/// How long a request waits for a snapshot that is being written.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
-/// Pieces in memory at one time, for all clients, plus one for each stream.
+/// The maximum number of pieces in memory for all clients, plus one read-ahead piece per stream.
 const PIECES_MAX: usize = 16;
 
-/// What clients have opened.
+/// The snapshots that clients have opened.
 pub(super) struct Downloads {
     raft: RaftSnapshots,
     open: Mutex<HashMap<[u8; 32], Download>>,
-    /// By the log index that each must contain, with the time of its client's last call.
+    /// The exports in progress, by the log index that each must include, with the time of the last
+    /// request for it.
     exports: Mutex<BTreeMap<u64, (Pending<SnapshotFile>, Instant)>>,
     pieces: Semaphore,
 }
@@ -111,7 +112,7 @@ impl Downloads {
         }
     }
 
-    /// Closes what nobody reads.
+    /// Closes idle snapshots.
     pub(super) fn sweep(&self) {
         self.open.lock().retain(|_, download| download.read.elapsed() < UNREAD_MAX);
         self.exports.lock().retain(|_, (_, asked)| asked.elapsed() < UNREAD_MAX);
@@ -119,7 +120,7 @@ impl Downloads {
 }
 
 impl Downloads {
-    /// Opens a snapshot for a client, and has `export` write one when none is new enough.
+    /// Opens a snapshot for a client. Calls `export` to write one if none is recent enough.
     pub(super) async fn open(
         &self,
         request: SnapshotOpenRequest,
@@ -136,7 +137,7 @@ impl Downloads {
             return Err(unavailable("this node is behind the one that was asked first"));
         }
         let writing = Ok(SnapshotOpened::Writing { least_index: least });
-        // An export can outlast any call, so the next call waits for the same one.
+        // An export can outlast any request, so the next request waits for the same one.
         let pending = {
             let mut exports = self.exports.lock();
             let pending = match exports.get(&least) {
@@ -152,7 +153,7 @@ impl Downloads {
         self.ready(exported?)
     }
 
-    /// A client reads a piece of a snapshot that it opened.
+    /// Reads a piece of a snapshot that a client has opened.
     pub(super) async fn read(
         &self,
         digest: [u8; 32],
@@ -171,7 +172,7 @@ impl Downloads {
         Ok(SnapshotPiece { checksum: crc32fast::hash(&bytes), bytes })
     }
 
-    /// Opens a stream for a client. Returns none if the client should use a file instead.
+    /// Opens a stream for a client. Returns `None` if the client should use a file instead.
     pub(super) async fn open_stream(
         &self,
         deadline: Instant,
@@ -208,7 +209,8 @@ impl Downloads {
                 .boxed()
                 .shared()
         };
-        // It stays for the retry of a call that times out at the rate limit.
+        // The read-ahead piece is kept, in case this request times out at the rate limit and is
+        // retried.
         let ahead = self.open.lock().get(&id).and_then(|it| it.ahead.clone());
         let piece = match ahead {
             Some((cursor, piece)) if cursor == from => piece.await,
@@ -242,7 +244,7 @@ impl Downloads {
     }
 }
 
-/// Returns a snapshot that contains the entry `least`, and that no majority contradicts.
+/// Returns a snapshot that includes the entry `least`, and that no majority contradicts.
 pub(super) async fn export(raft: RaftSnapshots, least: u64) -> Result<SnapshotFile, RequestError> {
     let holds = |last: Option<LogId>| last.is_some_and(|last| last.index >= least);
     let exported = raft.state().export(|file| holds(file.header().last_log_id)).await;
@@ -254,12 +256,12 @@ pub(super) async fn export(raft: RaftSnapshots, least: u64) -> Result<SnapshotFi
         }
         error => raft.unreadable(&error),
     })?;
-    // After it was written: so the others confirm everything that is in it.
+    // Check after the export, so that the comparison covers everything in it.
     raft.check_not_contradicted().await?;
     Ok(file)
 }
 
-/// Opens an export of everything that is applied, if no majority contradicts it.
+/// Opens an export of the whole applied state, if no majority contradicts it.
 pub(super) async fn open_export(raft: &RaftSnapshots) -> Result<Export, RequestError> {
     raft.trust().check_gives()?;
     let export = raft.state().open_export().await.map_err(|error| raft.unreadable(&error))?;

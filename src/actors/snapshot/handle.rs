@@ -1,4 +1,4 @@
-//! The way to the snapshot actor, and to the transfers of which this node is the source.
+//! The handle of the snapshot actor, which also serves the snapshots that this node has open.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -25,10 +25,10 @@ use crate::storage::{DefragmentError, SnapshotFile};
 use crate::types::snapshot_stream::{StreamCursor, StreamHead, StreamPiece};
 use crate::types::{Defragmented, LogId, NodeId, RequestError, Vote};
 
-/// Messages that may wait. Each transfer and each client has one at a time.
+/// The maximum number of queued messages. Each transfer and each client has one at a time.
 const WAITING_MAX: usize = 256;
 
-/// The way to the snapshot actor, and to the transfers this node is the source of.
+/// The handle of the snapshot actor, which also serves the snapshots that this node has open.
 #[derive(Clone)]
 pub struct SnapshotHandle {
     pub(in crate::actors) mailbox: Mailbox<SnapshotMessage>,
@@ -48,27 +48,28 @@ impl SnapshotHandle {
         Self { mailbox: Mailbox::new(WAITING_MAX), shared }
     }
 
-    /// A peer offers a snapshot and is told where to start.
+    /// Handles a peer's offer of a snapshot file. Returns the offset to start from.
     pub async fn offer(&self, offer: SnapshotOffer) -> Result<SnapshotProgress, PeerRefusal> {
         self.apply(|reply| ApplyMessage::Offer(Box::new(offer), reply)).await
     }
 
-    /// A peer sends a piece and is told where to go on.
+    /// Handles a piece of a snapshot file. Returns the offset to continue from.
     pub async fn chunk(&self, chunk: SnapshotChunk) -> Result<SnapshotProgress, PeerRefusal> {
         self.apply(|reply| ApplyMessage::Chunk(chunk, reply)).await
     }
 
-    /// A peer offers a stream. Returns where it begins or resumes.
+    /// Handles a peer's offer of a stream. Returns the cursor to start or resume from.
     pub async fn offer_stream(&self, offer: StreamOffer) -> Result<StreamCursor, PeerRefusal> {
         self.apply(|reply| ApplyMessage::OfferStream(offer, reply)).await
     }
 
-    /// A peer sends the next piece of a stream.
+    /// Handles the next piece of a stream.
     pub async fn piece(&self, piece: StreamPiece) -> Result<(), PeerRefusal> {
         self.apply(|reply| ApplyMessage::Piece(piece, reply)).await
     }
 
-    /// Opens an export for a member that repairs its state. Returns none if it must fetch a file.
+    /// Opens an export for a member that is healing. Returns `None` if it must fetch a file
+    /// instead.
     pub async fn open_stream(
         &self,
         node: NodeId,
@@ -105,17 +106,17 @@ impl SnapshotHandle {
         Ok(piece)
     }
 
-    /// A peer says that all was sent. Returns this node's vote once the snapshot is installed.
+    /// Installs the snapshot that a peer has finished sending. Returns this node's vote.
     pub async fn install(&self, digest: [u8; 32]) -> Result<Vote, PeerRefusal> {
         self.apply(|reply| ApplyMessage::Install(digest, reply)).await
     }
 
-    /// A peer says that no snapshot will come: removes what was received.
+    /// Deletes what was received, because the peer has cancelled the transfer.
     pub async fn abandon_received(&self) -> Result<(), PeerRefusal> {
         self.apply(ApplyMessage::Abandon).await
     }
 
-    /// What this node holds.
+    /// Returns this node's vote, its applied position, and its partial and open snapshots.
     pub async fn status(&self) -> Result<SnapshotStatus, PeerRefusal> {
         let raft = &self.shared.raft;
         let (incoming, loader) = (self.shared.incoming.clone(), raft.state().loader().clone());
@@ -128,13 +129,13 @@ impl SnapshotHandle {
         Ok(SnapshotStatus { vote: raft.vote_now(), held: raft.applied_log_id(), parts, files })
     }
 
-    /// Asks the actor for a preseeding. Whatever becomes of the request is reported to its sender.
+    /// Asks the actor to seed a node. The outcome is always reported through `preseed`.
     pub fn preseed(&self, preseed: Preseed) {
-        // A request that is dropped reports its own failure.
+        // A dropped request reports its own failure.
         let _ = self.mailbox.send(|slot| SnapshotMessage::Preseed(preseed, slot));
     }
 
-    /// The leader has this node give a snapshot to another, or asks how far that is.
+    /// Handles the leader's request to seed another node, or to report the progress of that.
     pub async fn seed(&self, request: SeedRequest) -> Result<SeedReport, PeerRefusal> {
         self.ask(|reply, slot| SnapshotMessage::Transfer(request, reply, slot)).await
     }
@@ -142,7 +143,7 @@ impl SnapshotHandle {
     /// Returns a snapshot of everything that this node has applied.
     ///
     /// # Errors
-    /// When it does not trust its state, holds none yet, or cannot write the snapshot.
+    /// Fails if the node is untrusted, has no state yet, or cannot write the snapshot.
     pub async fn export(&self) -> Result<SnapshotFile, RequestError> {
         let raft = &self.shared.raft;
         raft.trust().check_gives()?;
@@ -150,12 +151,13 @@ impl SnapshotHandle {
         self.export_from(applied).await
     }
 
-    /// Like [`export`](Self::export), without a file.
+    /// Like [`export`](Self::export), but streams the state instead of writing a file.
     pub(crate) async fn open_export(&self) -> Result<Export, RequestError> {
         super::export::open_export(&self.shared.raft).await
     }
 
-    /// Like [`open_download`](Self::open_download), without a file. Returns none if the client needs one.
+    /// Like [`open_download`](Self::open_download), but streams the state. Returns `None` if the
+    /// client must use a file.
     pub(crate) async fn open_client_stream(
         &self,
         deadline: tokio::time::Instant,
@@ -171,29 +173,29 @@ impl SnapshotHandle {
         self.shared.downloads.read_stream(request).await
     }
 
-    /// Returns why this node's log does not continue a state that ends at `held`; none when it does.
+    /// Returns why this node's log does not continue a state that ends at `held`, or `None` if it
+    /// does.
     pub async fn log_gap(&self, held: LogId) -> Option<String> {
         self.shared.raft.continues(held).await.err().map(|gap| gap.to_string())
     }
 
-    /// Gives free room of the state back to the disk.
+    /// Reclaims the unused disk space of the state.
     ///
     /// # Errors
-    /// It could not be done now; nothing has changed.
+    /// Fails without changing anything if that is not possible now.
     pub async fn defragment(&self) -> Result<Defragmented, RequestError> {
         let raft = &self.shared.raft;
         raft.trust().check_gives()?;
-        // What is wrong with the copy says nothing of the state, which is as it was.
+        // A problem with the copy says nothing about the state, which is unchanged.
         let refused = |error: DefragmentError| RequestError::Refused { reason: error.to_string() };
         raft.state().defragment().await.map_err(refused)
     }
 
-    /// A client wants to read a snapshot. The caller has made sure that this node has applied what
-    /// was acknowledged when the client asked for the first time.
+    /// Opens a snapshot for a client. The caller must ensure that this node has applied every write
+    /// that was acknowledged before the client's first request.
     ///
     /// # Errors
-    /// When this node does not trust its state, is behind `least_index`, or cannot write a
-    /// snapshot.
+    /// Fails if this node is untrusted, is behind `least_index`, or cannot write a snapshot.
     pub async fn open_download(
         &self,
         request: SnapshotOpenRequest,
@@ -201,10 +203,10 @@ impl SnapshotHandle {
         self.shared.downloads.open(request, |least| self.export_from(least)).await
     }
 
-    /// A client reads a piece of a snapshot that it opened.
+    /// Reads a piece of a snapshot that a client has opened.
     ///
     /// # Errors
-    /// When the snapshot is no longer open, or cannot be read.
+    /// Fails if the snapshot is no longer open, or cannot be read.
     pub async fn read_download(
         &self,
         digest: [u8; 32],
@@ -216,17 +218,18 @@ impl SnapshotHandle {
     /// Returns a snapshot that a client opened, for a front end that sends it in another format.
     ///
     /// # Errors
-    /// When the snapshot is no longer open.
+    /// Fails if the snapshot is no longer open.
     pub fn download(&self, digest: &[u8; 32]) -> Result<SnapshotFile, RequestError> {
         self.shared.downloads.opened(digest)
     }
 
-    /// Releases a snapshot that a client `opened` at that time. Other clients keep it.
+    /// Releases a snapshot that a client opened at the time `opened`. It stays open for other
+    /// clients.
     pub fn close_download(&self, digest: &[u8; 32], opened: tokio::time::Instant) {
         self.shared.downloads.close(digest, opened);
     }
 
-    /// Waits until the rate limit of snapshots allows so many more bytes to be sent.
+    /// Waits until the snapshot rate limit allows `bytes` more to be sent.
     pub async fn pace(&self, bytes: usize) {
         self.shared.raft.outbox().rate_limiter().admit(bytes).await;
     }

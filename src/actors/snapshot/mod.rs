@@ -1,21 +1,23 @@
-//! Snapshots between nodes: receiving them, and giving one to a node before it is a member.
+//! Snapshot transfers between nodes: receiving a snapshot, and seeding a node before it is a
+//! member.
 //!
 //! ```text
 //! leader                     source (a follower, or the leader)        target (not yet a member)
-//! preseed ── seed, polled ──> transfer: open an export ─── status ───> what it holds
+//! preseed ── seed, polled ──> transfer: open an export ─── status ───> reports what it has
 //!                                      offer, pieces  ────────────────> apply: load into state/0
-//!         <── how far it is ──         install        ────────────────> check, switch
+//!         <──── progress ─────         install        ────────────────> check, switch
 //! ```
 //!
-//! Reading order: `actor` (its messages), `preseed` (the leader's side: choosing a source and
-//! following it), `transfer` (the source's side, which sends with `actors/transfer`), `apply` and
-//! `parts` (the target's side), `export` (snapshot files for clients and backups).
+//! Reading order: `actor` (its messages), `preseed` (the leader's side: choosing and polling a
+//! source), `transfer` (the source's side, which sends with `actors/transfer`), `apply` and `parts`
+//! (the target's side), `export` (snapshot files for clients and backups).
 //!
 //! # What must stay true
-//! - A transfer is named by the ID of its export, or the digest of its file. The target keeps what it
-//!   has received, and a source that still has the snapshot open resumes it, whoever leads by then.
-//! - A target that stalls is given up after `snapshot.transfer_stall_ms`; a
-//!   leader that no longer asks is given up as well.
+//! - A transfer is identified by the ID of its export, or the digest of its file. The target keeps
+//!   what it has received, and a source that still has the snapshot open resumes it, even under
+//!   another leader.
+//! - The source gives up if the target stalls for `snapshot.transfer_stall_ms`, or if the leader
+//!   stops polling.
 
 mod actor;
 

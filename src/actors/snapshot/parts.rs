@@ -1,7 +1,8 @@
-//! The files in `incoming/`: the parts of snapshots that are not complete.
+//! The partly received snapshot files in `incoming/`.
 //!
-//! A file is named by the digest of the whole snapshot, so a transfer only goes on with the same
-//! snapshot. A crash may cut the last piece short: a file counts up to its last whole piece.
+//! A file is named after the digest of the whole snapshot, so a transfer resumes only with the same
+//! snapshot. A crash may truncate the last piece, so a file counts only up to its last complete
+//! piece.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -15,12 +16,12 @@ use crate::storage::writeback;
 
 const SUFFIX: &str = ".part";
 
-/// Where the pieces of a snapshot are collected.
+/// Returns the path of the file that collects a snapshot's pieces.
 pub(crate) fn path(incoming: &Path, digest: &[u8; 32]) -> PathBuf {
     incoming.join(crate::auth::hex::encode(digest) + SUFFIX)
 }
 
-/// Makes the file to collect pieces in and returns how much of it is there already.
+/// Creates or reopens the file for a snapshot, and returns the offset to resume from.
 pub(crate) fn prepare(incoming: &Path, part: &Path, size_bytes: u64) -> io::Result<u64> {
     fs::create_dir_all(incoming)?;
     remove_others(part)?;
@@ -31,7 +32,7 @@ pub(crate) fn prepare(incoming: &Path, part: &Path, size_bytes: u64) -> io::Resu
     Ok(resume_at)
 }
 
-/// Adds a piece; returns the length of the file.
+/// Writes a piece, and returns the new length of the file.
 pub(crate) fn write(part: &Path, offset_bytes: u64, bytes: &[u8]) -> io::Result<u64> {
     crash_point("snapshot.piece");
     let file = OpenOptions::new().write(true).open(part)?;
@@ -40,7 +41,7 @@ pub(crate) fn write(part: &Path, offset_bytes: u64, bytes: &[u8]) -> io::Result<
     Ok(offset_bytes + bytes.len() as u64)
 }
 
-/// What is there of each snapshot.
+/// Lists the partly received snapshots and their sizes.
 pub(crate) fn list(incoming: &Path) -> io::Result<Vec<SnapshotPart>> {
     let mut parts = Vec::new();
     for entry in fs::read_dir(incoming)? {
@@ -54,12 +55,12 @@ pub(crate) fn list(incoming: &Path) -> io::Result<Vec<SnapshotPart>> {
     Ok(parts)
 }
 
-/// Removes everything received.
+/// Removes all received files.
 pub(crate) fn remove_all(incoming: &Path) -> io::Result<()> {
     fs::read_dir(incoming)?.try_for_each(|entry| fs::remove_file(entry?.path()))
 }
 
-/// Removes everything received but `part`.
+/// Removes all received files except `part`.
 fn remove_others(part: &Path) -> io::Result<()> {
     let entries = fs::read_dir(part.parent().unwrap_or(part))?.flatten().map(|entry| entry.path());
     entries.filter(|path| path != part).try_for_each(fs::remove_file)

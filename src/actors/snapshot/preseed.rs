@@ -1,8 +1,8 @@
-//! The leader's side: having a node given a snapshot before it is a member.
+//! The leader's side of seeding a node with a snapshot before it is a member.
 //!
-//! The leader chooses the source: a live follower if there is one, itself otherwise. It asks a
-//! follower regularly how far it is, and tries the next source when one fails. A source that has
-//! the same file goes on where the last one stopped.
+//! The leader chooses the source: a live follower if there is one, and otherwise itself. It polls
+//! the source for progress, and tries the next source if one fails. A source that has the same file
+//! resumes where the last one stopped.
 
 use std::time::Duration;
 
@@ -20,46 +20,46 @@ use crate::rpc::peer::{
 };
 use crate::types::{LogId, NodeId};
 
-/// How often a source is asked how far it is.
+/// How often a source is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How long one such question may take.
+/// The timeout of one poll.
 const POLL_MAX: Duration = Duration::from_secs(3);
-/// A source that cannot be asked for this long is given up.
+/// A source that is unreachable for this long is abandoned.
 const SOURCE_LOST_MAX: Duration = Duration::from_secs(10);
 
 const _: () = assert!(SOURCE_LOST_MAX.as_secs() < UNASKED_MAX.as_secs());
 
-/// Who is to be given a snapshot.
+/// The node to be seeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PreseedTarget {
-    /// The id it will have.
+    /// The ID assigned to it.
     pub node_id: NodeId,
-    /// Where it listens for peers, `HOST:PORT`.
+    /// Its peer address, as `HOST:PORT`.
     pub peer_addr: String,
 }
 
-/// Why a node was not given a snapshot.
+/// The reason why a node was not seeded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PreseedError {
     /// This node does not lead, or no longer does.
     #[error("this node does not lead the cluster; ask the leader")]
     NotLeader,
-    /// The snapshot actor did not take the request, or failed meanwhile.
+    /// The snapshot actor rejected the request, or failed while handling it.
     #[error("the snapshot actor was interrupted")]
     Interrupted,
-    /// The last source that was asked could not do it.
+    /// The last source that was tried failed.
     #[error("node {target} was not given a snapshot by node {source_id}: {failure}")]
     Failed {
-        /// Who was to get it.
+        /// The node to be seeded.
         target: NodeId,
-        /// Who was to give it.
+        /// The source.
         source_id: NodeId,
-        /// Why.
+        /// The cause.
         failure: SeedFailure,
     },
 }
 
-/// Whether another source would meet the same failure.
+/// Returns whether another source would fail in the same way.
 fn is_final(failure: &SeedFailure) -> bool {
     match failure {
         SeedFailure::StaleVote { .. }
@@ -72,54 +72,55 @@ fn is_final(failure: &SeedFailure) -> bool {
     }
 }
 
-/// How far a preseeding is.
+/// The progress of seeding a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PreseedProgress {
-    /// Who gives the snapshot; none until one was chosen.
+    /// The source, or `None` until one has been chosen.
     pub source_id: Option<NodeId>,
-    /// What it says of it.
+    /// The source's latest report.
     pub report: Option<SeedReport>,
 }
 
-/// What the sender of a [`Preseed`] is told, in this order. With another source or another file,
-/// it begins again. A target that holds a usable state already is only `Applied`.
+/// The events reported to the sender of a [`Preseed`], in this order. The sequence restarts with
+/// another source or another file. If the target already has a usable state, the only event is
+/// `Applied`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PreseedEvent {
     /// A member has exported a snapshot.
     Exported {
-        /// The member.
+        /// The member's ID.
         source: NodeId,
-        /// The size of the file.
+        /// The size of the snapshot.
         bytes: u64,
     },
-    /// The target has the whole file.
+    /// The target has received the whole snapshot.
     Transferred,
-    /// The target has verified and applied the state up to this entry. The last event.
+    /// The target has verified and applied the state up to this entry. This event is final.
     Applied(LogId),
-    /// It did not work. The last event. What the target has received stays there, until
+    /// Seeding failed. This event is final. The target keeps what it has received until
     /// [`SnapshotHandle::abandon_preseed`].
     Failed(PreseedError),
 }
 
-/// A request to have a node given a verified snapshot, on the leader. Asked again, it goes on where
-/// it was.
+/// A request to the leader to seed a node with a verified snapshot. A repeated request resumes the
+/// transfer.
 ///
-/// The leader's log must be held from what it has now on (the sender's hold): a snapshot that the
-/// log has left behind is replaced by another, a few times.
+/// The sender must hold the leader's log from its current start. If the log is purged past a
+/// snapshot anyway, the snapshot is replaced, a limited number of times.
 pub struct Preseed {
     target: PreseedTarget,
     join_id: u64,
     progress: watch::Sender<PreseedProgress>,
     cancelled: CancellationToken,
     report: Box<dyn Fn(PreseedEvent) + Send + Sync>,
-    /// How many of `Exported` and `Transferred` were reported of the current file.
+    /// How many of `Exported` and `Transferred` have been reported for the current file.
     reported: u8,
-    /// The last event, which is reported when the request is dropped, however that comes about.
+    /// The final event. It is reported on drop, so that it is sent even if the job is cancelled.
     last: PreseedEvent,
 }
 
 impl Preseed {
-    /// Creates a request that calls `report` with each event, until `cancelled` gives it up.
+    /// Creates a request that calls `report` with each event, until it is `cancelled`.
     pub fn new(
         target: PreseedTarget,
         join_id: u64,
@@ -131,12 +132,12 @@ impl Preseed {
         Self { target, join_id, progress, cancelled, report, reported: 0, last }
     }
 
-    /// Follows the bytes that are sent, which change too often for a message each.
+    /// Subscribes to the transfer's progress, which changes too often to send as messages.
     pub fn progress(&self) -> watch::Receiver<PreseedProgress> {
         self.progress.subscribe()
     }
 
-    /// Reports what a source has done since it was asked last.
+    /// Reports the events that a source has reached since the last poll.
     fn advance(&mut self, source: NodeId, report: SeedReport) {
         let reached = match report.phase {
             SeedPhase::Exporting | SeedPhase::Failed(_) => 0,
@@ -171,7 +172,7 @@ impl Drop for Preseed {
 }
 
 impl SnapshotHandle {
-    /// Does what is asked, as a job of the actor.
+    /// Executes the request, as a job of the actor.
     pub(super) async fn run_preseed(self, mut preseed: Preseed) {
         crash_point("join.seed");
         let cancelled = preseed.cancelled.clone();
@@ -181,7 +182,7 @@ impl SnapshotHandle {
         }
     }
 
-    /// Returns the last entry that the target holds in the end.
+    /// Tries each source in turn. Returns the last entry of the state that the target ends up with.
     async fn try_sources(&self, preseed: &mut Preseed) -> Result<LogId, PreseedError> {
         let target = &preseed.target.clone();
         if let Some(held) = self.held_by(target).await {
@@ -205,20 +206,20 @@ impl SnapshotHandle {
         Err(last)
     }
 
-    /// Tells a target that nothing more will come, so that it removes what it has received. Worth
-    /// trying: a target that cannot be reached removes it when it is started anew.
+    /// Notifies a target that the transfer is cancelled, so that it deletes what it has received.
+    /// This is best effort: an unreachable target deletes it at its next start.
     pub async fn abandon_preseed(&self, target: &PreseedTarget) -> Result<(), PeerCallError> {
         let raft = &self.shared.raft;
         let connection = raft.connection(target.node_id, &target.peer_addr);
         connection.snapshot_abandon(POLL_MAX).await
     }
 
-    /// What the target holds already, if this node's log goes on behind it: a directory that was
-    /// filled by hand, or a snapshot that an earlier leader had given.
+    /// Returns the last entry of the target's existing state, if this node's log continues it. Such
+    /// a state comes from a manually copied directory, or from an earlier leader's snapshot.
     async fn held_by(&self, target: &PreseedTarget) -> Option<LogId> {
         let raft = &self.shared.raft;
         let connection = raft.connection(target.node_id, &target.peer_addr);
-        // One that does not answer now is tried by the source.
+        // If the target does not respond now, the source retries.
         let held = connection.snapshot_status(POLL_MAX).await.ok()?.held?;
         raft.leading_vote()?;
         match raft.continues(held).await {
@@ -230,12 +231,12 @@ impl SnapshotHandle {
         }
     }
 
-    /// Who could give it, the best first.
+    /// Returns the possible sources, best first.
     async fn sources(&self, target: &PreseedTarget) -> Vec<Candidate> {
         let raft = &self.shared.raft;
         let purged = raft.purged_index();
         let connection = raft.connection(target.node_id, &target.peer_addr);
-        // One that does not answer now is tried by the source.
+        // If the target does not respond now, the source retries.
         let parts = connection.snapshot_status(POLL_MAX).await.map_or(vec![], |it| it.parts);
         let mut others = Vec::new();
         for follower in raft.live_followers() {
@@ -254,7 +255,7 @@ impl SnapshotHandle {
         order(others, leader, &parts, purged)
     }
 
-    /// Has one source do it, and follows it to the end.
+    /// Seeds the target from one source, and polls it until it has finished.
     async fn seed_from(
         &self,
         source: &Candidate,
@@ -290,7 +291,7 @@ impl SnapshotHandle {
         }
     }
 
-    /// Asks a source once how far it is; the first time, to begin.
+    /// Polls a source once. The first poll starts the transfer.
     async fn ask_source(
         &self,
         source: &Candidate,

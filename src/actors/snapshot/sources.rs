@@ -1,23 +1,22 @@
-//! Who gives a snapshot, and which: pure decisions.
+//! Chooses the source of a snapshot. Pure.
 
 use crate::rpc::peer::{SnapshotName, SnapshotPart};
 
 use crate::types::{NodeId, Vote};
 
-/// A node that could give a snapshot.
+/// A node that could send a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Candidate {
-    /// The node.
+    /// The node's ID.
     pub(super) node_id: NodeId,
-    /// Where it listens for peers; none = this node, which leads.
+    /// Its peer address, or `None` for this node, which is the leader.
     pub(super) peer_addr: Option<String>,
     /// Its open snapshots.
     pub(super) files: Vec<SnapshotName>,
 }
 
-/// The order in which to ask candidates, of which `others` are live followers, the best first: one
-/// that has a file of which the target has received a part already, then followers, to spare the
-/// leader, then the leader itself.
+/// Orders the candidates, best first. A node with a file that the target has partly received comes
+/// first. The live followers in `others` come next, to spare the leader, and the leader comes last.
 pub(super) fn order(
     others: Vec<Candidate>,
     leader: Candidate,
@@ -26,7 +25,7 @@ pub(super) fn order(
 ) -> Vec<Candidate> {
     let mut ordered = others;
     ordered.push(leader);
-    // Stable: what is equal stays in order.
+    // The sort is stable, so ties keep their order.
     ordered.sort_by_key(|candidate| {
         let received = candidate.files.iter().filter(|file| reaches(file, purged));
         let received = received.filter_map(|file| received_of(file, parts)).max();
@@ -35,13 +34,13 @@ pub(super) fn order(
     ordered
 }
 
-/// Whether the snapshot has entries of a later leader than the one with this vote. Its target would
-/// refuse it for good, although only the question for it is out of date.
+/// Returns whether the snapshot has entries of a later term than `vote`. The target would reject it
+/// permanently, although only the request is out of date.
 pub(super) fn is_newer_than(file: &SnapshotName, vote: &Vote) -> bool {
     file.last_log_id.is_some_and(|last| last.term > vote.term)
 }
 
-/// Whether the log goes on where the snapshot ends.
+/// Returns whether the log continues the snapshot.
 fn reaches(file: &SnapshotName, purged: Option<u64>) -> bool {
     file.last_log_id.is_some_and(|last| purged.is_none_or(|purged| last.index >= purged))
 }

@@ -1,15 +1,16 @@
-//! The source's side: giving a snapshot to a node that is not a member.
+//! The source's side of seeding: sends a snapshot to a node that is not a member.
 //!
-//! A seeding is one task, named by its join and its target. Another request for it only reports how
-//! far it is, so a new leader takes over by asking. The final report is given once.
+//! Each seeding is one task, identified by its join and its target. A repeated request only returns
+//! its progress, so a new leader takes over simply by polling. The final report is returned once.
 //!
 //! # What must stay true
-//! - The leader's newest request counts: its vote, and which entries its log no longer has.
-//! - Every seeding ends: when the target makes no progress, and when the leader no longer asks.
+//! - The leader's latest request determines the vote and the purged index.
+//! - Every seeding terminates. It fails if the target makes no progress, or if the leader stops
+//!   polling.
 //!
 //! # On failure
-//! What the target has received stays there for the next attempt. A lost connection, a restart of
-//! the target and a full mailbox are retried. An error that would repeat is reported at once.
+//! The target keeps what it has received for the next attempt. A lost connection, a restart of the
+//! target and a full mailbox are retried. A permanent error is reported immediately.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -31,15 +32,16 @@ use crate::runtime::Tasks;
 use crate::storage::StorageError;
 use crate::types::{LogId, NodeId, Vote};
 
-/// Seedings at one time. They share the rate limit.
+/// The maximum number of concurrent seedings. They share the rate limit.
 const SEEDINGS_MAX: usize = 16;
-/// A seeding that nobody asks about for this long is given up.
+/// A seeding is abandoned if it is not polled for this long.
 pub(super) const UNASKED_MAX: Duration = Duration::from_secs(15);
-/// The pause after a try that came to nothing.
+/// The pause after a failed attempt.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// How long the target may take to say what it holds.
+/// The timeout of a status request to the target.
 const STATUS_MAX: Duration = Duration::from_secs(5);
-/// Snapshots opened for one seeding: one, and others when the log went away under it.
+/// The maximum number of snapshots for one seeding. Another is needed whenever the log is purged
+/// past the current one.
 const EXPORTS_MAX: u32 = 4;
 
 /// The seedings of which this node is the source.
@@ -61,7 +63,7 @@ impl Seedings {
         Self { raft, stall_max, tasks, running: HashMap::new() }
     }
 
-    /// Begins a seeding, or reports how far it is. Refused while this node does not trust its state.
+    /// Starts a seeding, or reports its progress. Fails while this node is untrusted.
     pub(super) fn seed(&mut self, request: SeedRequest) -> Result<SeedReport, PeerRefusal> {
         let trust = self.raft.trust();
         if !trust.may(Duty::Gives) {
@@ -100,7 +102,7 @@ impl Seedings {
 }
 
 impl Seeding {
-    /// Whether nobody will ask for the report any more.
+    /// Returns whether the leader has stopped polling for the report.
     fn is_forgotten(&self) -> bool {
         self.request.borrow().1.elapsed() > UNASKED_MAX * 4
     }
@@ -110,7 +112,7 @@ pub(super) fn is_over(report: &SeedReport) -> bool {
     matches!(report.phase, SeedPhase::Done(_) | SeedPhase::Failed(_))
 }
 
-/// One seeding at work.
+/// The task of one seeding.
 struct Work {
     raft: RaftSnapshots,
     stall_max: Duration,
@@ -121,11 +123,11 @@ struct Work {
     exports: u32,
 }
 
-/// Why one try came to nothing.
+/// The reason why an attempt failed.
 enum TryError {
-    /// The next one may do better.
+    /// A retry may succeed.
     Again(String),
-    /// The next one will not.
+    /// A retry would fail too.
     Final(SeedFailure),
 }
 
@@ -152,7 +154,7 @@ impl Work {
         self.requests.borrow().0.clone()
     }
 
-    /// Tries until the target holds a state behind which the leader's log goes on.
+    /// Retries until the target has a state that the leader's log continues.
     async fn seed(&mut self) -> Result<LogId, SeedFailure> {
         let (mut seen, mut moved) = ((0, 0), Instant::now());
         loop {
@@ -162,7 +164,7 @@ impl Work {
                 Err(TryError::Again(reason)) => reason,
             };
             tracing::debug!(reason, "giving a snapshot is tried again");
-            // The target did not stall while a snapshot was written for it.
+            // Time spent exporting a snapshot does not count as a stall of the target.
             let seen_now = (self.exports, self.report.borrow().sent_bytes);
             if seen_now != seen {
                 (seen, moved) = (seen_now, Instant::now());
@@ -183,12 +185,12 @@ impl Work {
             return Ok(held);
         }
         let source = self.open(&target, request.purged_index).await?;
-        // After it was opened: so the others confirm everything that is in it. When they do not,
-        // another source may hold a state that they confirm.
+        // Check after opening it, so that the comparison covers everything in it. If the other
+        // members disagree, another source may have the state that they agree on.
         let agrees = self.raft.check_agrees().await;
         agrees
             .map_err(|error| TryError::Final(SeedFailure::Source { reason: error.to_string() }))?;
-        // The newest: another leader may have asked while the snapshot was written.
+        // Read the vote again, because another leader may have polled during the export.
         let vote = self.request().vote;
         if is_newer_than(&source.name(), &vote) {
             let reason = "the leader that asked has been replaced; the next one will ask";
@@ -201,7 +203,7 @@ impl Work {
         let sent = Box::pin(self.transfer(&target, &source, vote)).await;
         self.raft.outbox().settle(request.node_id, &sent);
         if let Err(error) = sent.map_err(send_error) {
-            // The fault may be the file's; then another one is written.
+            // The file may be corrupt, in which case another one is written.
             if let (TryError::Final(_), Some(file)) = (&error, source.file())
                 && !self.raft.state().check_snapshot(file).await
             {
@@ -209,7 +211,7 @@ impl Work {
             }
             return Err(error);
         }
-        // The target says itself what it holds now, and the log may have lost more meanwhile.
+        // Query the target again, because the leader may have purged more entries in the meantime.
         let status = target.snapshot_status(STATUS_MAX).await.map_err(try_error)?;
         let purged = self.request().purged_index;
         self.usable(&status, purged).await.ok_or_else(|| {
@@ -230,14 +232,15 @@ impl Work {
             let installed = target.snapshot_install(source.name().digest, INSTALL_MAX).await;
             match installed {
                 Ok(_vote) => return Ok(()),
-                // Asked again after a cut: it is still at it.
+                // The request was repeated after a lost connection, and the target is still
+                // installing.
                 Err(PeerCallError::Refused(PeerRefusal::Busy)) => sleep(RETRY_PAUSE).await,
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
-    /// Returns the snapshot to send: the one that is open, if the leader's log continues it.
+    /// Returns the snapshot to send. An open one is reused if the leader's log continues it.
     async fn open(
         &mut self,
         target: &PeerConnection,
@@ -259,8 +262,9 @@ impl Work {
         Ok(source)
     }
 
-    /// What the target holds, if the leader's log goes on behind it. What it did not get from here
-    /// must be in this node's log as well: an index alone says nothing of what came before it.
+    /// Returns the last entry of the target's state, if the leader's log continues it. Unless this
+    /// node sent that state, the entry must also be in this node's log, because an index alone does
+    /// not identify a history.
     async fn usable(&self, status: &SnapshotStatus, purged: Option<u64>) -> Option<LogId> {
         let held = status.held.filter(|held| purged.is_none_or(|purged| held.index >= purged))?;
         let sent = self.sending.and_then(|snapshot| snapshot.last_log_id);
@@ -277,7 +281,7 @@ impl Work {
     }
 }
 
-/// Returns when nobody has asked for too long.
+/// Waits until the leader has not polled for too long.
 async fn unasked(requests: watch::Receiver<(SeedRequest, Instant)>) {
     loop {
         let gives_up = requests.borrow().1 + UNASKED_MAX;
@@ -296,7 +300,7 @@ fn send_error(error: SendError) -> TryError {
     }
 }
 
-/// What a failed call on the target means for the next try.
+/// Classifies a failed request to the target as transient or permanent.
 fn try_error(error: PeerCallError) -> TryError {
     match error {
         PeerCallError::Refused(PeerRefusal::StaleVote { known }) => {

@@ -1,4 +1,5 @@
-//! Sends a snapshot file. The receiver says where to begin, and after each piece where to continue.
+//! Sends a snapshot file. The receiver returns the offset to start from, and after each piece the
+//! offset to continue from.
 
 use std::io;
 
@@ -12,7 +13,7 @@ use crate::runtime::blocking;
 use crate::storage::{SnapshotFile, StorageError};
 use crate::types::Vote;
 
-/// Sends what the receiver lacks of `file`, and calls `sent` with the bytes that it has.
+/// Sends the part of `file` that the receiver lacks, and reports its received bytes to `sent`.
 pub(super) async fn send(
     target: &PeerConnection,
     file: &SnapshotFile,

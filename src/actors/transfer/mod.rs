@@ -1,4 +1,5 @@
-//! Sends snapshots to other nodes: to a lagging follower, a joining node, or a member under repair.
+//! Sends snapshots to other nodes: to a lagging follower, a joining node, or a member that is
+//! healing.
 
 mod file;
 mod outbox;

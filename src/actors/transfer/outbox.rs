@@ -1,7 +1,7 @@
 //! The snapshots that this node is sending, one for each receiver.
 //!
 //! A snapshot stays open after an interruption, so that the next attempt resumes it. It is a stream
-//! unless the receiver runs an earlier release, or its last stream was outdated by a compaction.
+//! unless the receiver runs an earlier release, or its last stream was invalidated by a compaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,9 +22,9 @@ use crate::types::{NodeId, Vote};
 
 /// A receiver that takes longer for one piece has stalled.
 pub const PIECE_MAX: Duration = Duration::from_secs(15);
-/// Verifying and installing a whole snapshot may take this long.
+/// The timeout for verifying and installing a whole snapshot.
 pub const INSTALL_MAX: Duration = Duration::from_secs(900);
-/// A snapshot of which nothing is sent for this long is closed.
+/// A snapshot is closed after being idle for this long.
 const IDLE_MAX: Duration = Duration::from_secs(120);
 
 /// An open snapshot.
@@ -55,18 +55,18 @@ impl Source {
     }
 }
 
-/// Why a snapshot was not sent to its end.
+/// The reason why a snapshot was not sent completely.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
-    /// The receiver did not take it.
+    /// The request to the receiver failed.
     #[error(transparent)]
     Call(#[from] PeerCallError),
-    /// It could not be exported.
+    /// The snapshot could not be exported.
     #[error(transparent)]
     Export(#[from] StorageError),
 }
 
-/// See the module. Clones share the snapshots.
+/// The open snapshots, by receiver. Clones share them.
 #[derive(Clone)]
 pub struct Outbox {
     state: StateStore,
@@ -75,7 +75,7 @@ pub struct Outbox {
 }
 
 struct Entry {
-    /// None after a stream was outdated.
+    /// `None` after a stream has failed, so that the next attempt uses a file.
     source: Option<Source>,
     used: Instant,
 }
@@ -85,7 +85,7 @@ impl Outbox {
         Self { state, rate_limiter, open: Arc::default() }
     }
 
-    /// The limit of all snapshots that this node sends.
+    /// Returns the rate limiter that all outgoing snapshots share.
     pub fn rate_limiter(&self) -> &RateLimiter {
         &self.rate_limiter
     }
@@ -100,7 +100,8 @@ impl Outbox {
         self.open.lock().get(&node)?.source.clone()
     }
 
-    /// Returns the open snapshot of `target` if it contains the entry `least`, or else a new one.
+    /// Returns the snapshot that is open for `target` if it includes the entry `least`. Otherwise
+    /// opens a new one.
     pub async fn open(&self, target: &PeerConnection, least: u64) -> Result<Source, SendError> {
         let (node, has_streams) = (target.node_id(), target.has_streams(PIECE_MAX).await?);
         crash_point("seeding.before_export");
@@ -115,7 +116,8 @@ impl Outbox {
         Ok(Source::File(file))
     }
 
-    /// Like [`open`](Self::open) for a node that takes streams. Returns none if it needs a file.
+    /// Like [`open`](Self::open), for a node that supports streams. Returns `None` if it needs a
+    /// file.
     pub async fn open_stream(
         &self,
         node: NodeId,
@@ -150,7 +152,7 @@ impl Outbox {
         Ok(piece)
     }
 
-    /// Sends what `target` lacks of `source`, and calls `sent` with the bytes that it has.
+    /// Sends the part of `source` that `target` lacks, and reports its received bytes to `sent`.
     pub async fn send(
         &self,
         target: &PeerConnection,
@@ -185,7 +187,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Ends an attempt. The snapshot stays open only if another attempt can resume it.
+    /// Finishes an attempt. The snapshot stays open only if another attempt can resume it.
     pub fn settle<T>(&self, node: NodeId, outcome: &Result<T, SendError>) {
         use PeerRefusal::{Invalid, Storage};
         match outcome {

@@ -6,16 +6,16 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// Lets bytes through at a rate. Clones share it.
+/// Limits a rate of bytes. Clones share the limit.
 #[derive(Clone, Debug)]
 pub struct RateLimiter {
     bytes_per_second: u64,
-    /// When the next bytes may go.
+    /// When the next bytes may be sent.
     next: Arc<Mutex<Option<Instant>>>,
 }
 
 impl RateLimiter {
-    /// At most so many bytes a second; 0 = as many as there are.
+    /// Creates a limiter. A rate of 0 means no limit.
     pub fn new(bytes_per_second: u64) -> Self {
         Self { bytes_per_second, next: Arc::default() }
     }

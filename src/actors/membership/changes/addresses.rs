@@ -1,12 +1,13 @@
 //! Changes the addresses of a member.
 //!
-//! A member has two peer addresses, and is looked for at both. The *listed* one is in the replicated
-//! state, and is what was last asked for. The *fallback* is in the Raft membership, and is where the
-//! member was last found. They differ between `member update` and the member's restart.
+//! A member has two peer addresses, and its peers try both. The *listed* address is in the
+//! replicated state, and is the one most recently requested. The *fallback* address is in the Raft
+//! membership, and is where the member last responded. They differ between `member update` and the
+//! member's restart.
 //!
 //! # What must stay true
-//! - The fallback changes only when the member does not respond there, and only to an address at
-//!   which it does. So no change, not even to a wrong address, cuts a running member off.
+//! - The fallback changes only if the member does not respond there, and only to an address where
+//!   it does respond. So no update, not even to a wrong address, cuts off a running member.
 //! - The fallback is set before the listed address, which may be the one in use, is replaced.
 
 use std::collections::BTreeSet;
@@ -25,7 +26,7 @@ use crate::types::{
     ClusterResponse, Member, MemberRole, NodeId, Operation, PeerAddress, RequestError,
 };
 
-/// Changes the addresses of a member, on the leader. None leaves an address as it is.
+/// Changes the addresses of a member. Runs on the leader. `None` leaves an address unchanged.
 pub async fn update_addresses(
     context: &StepContext,
     node: &str,
@@ -58,7 +59,7 @@ pub async fn update_addresses(
     Ok(ClusterResponse::Done { node_id })
 }
 
-/// A member may move to wherever it responds. Elsewhere, the address must be free.
+/// Allows a move to any address where the member responds. Any other address must be unused.
 async fn check_move(
     context: &StepContext,
     members: &[Member],

@@ -1,10 +1,11 @@
-//! Requests about members, and the queue in which changes of the membership wait for their turn.
+//! Membership requests, and the queue that serializes membership changes.
 //!
-//! `requests` has what operators ask, `removal` how a member leaves, `addresses` how it moves, and
-//! `voters` how the voters are changed. `rules` decides which changes are refused (pure).
+//! `requests` dispatches operators' requests, `removal` removes and replaces members, `addresses`
+//! moves them, and `voters` changes the voter set. `rules` decides which changes are rejected
+//! (pure).
 //!
-//! One change runs at a time, from its checks to its last entry: two removals may each leave a
-//! majority, and both together none.
+//! Only one change runs at a time, from its checks to its last log entry. Otherwise two removals
+//! could each preserve the quorum on their own, but lose it together.
 
 mod addresses;
 mod removal;
@@ -27,17 +28,17 @@ use crate::actors::myself::Myself;
 use crate::budget::Budget;
 use crate::types::{ClusterRequest, ClusterResponse};
 
-/// The change whose turn it was has ended.
+/// The running membership change has finished.
 pub struct ChangeEnded;
 
-/// The changes of the membership on this node.
+/// This node's queue of membership changes.
 pub(super) struct Changes {
     context: StepContext,
     myself: Myself<ChangeEnded>,
     /// Bounded by the mailbox, whose slots the requests hold, and by one step for each open join.
     waiting: VecDeque<BoxFuture<'static, ()>>,
     is_running: bool,
-    /// Admits one completion of abandoned changes to the queue.
+    /// Ensures that at most one task to complete abandoned changes is queued.
     completions: Budget,
 }
 
@@ -52,8 +53,8 @@ impl Changes {
         }
     }
 
-    /// Executes a request: in its turn if it changes the membership, else at once. It is given up
-    /// when its caller is gone.
+    /// Executes a request. A membership change is queued, and any other request runs immediately.
+    /// The request is cancelled if its caller goes away.
     pub(super) fn request(
         &mut self,
         request: ClusterRequest,
@@ -81,8 +82,8 @@ impl Changes {
         }
     }
 
-    /// Completes what a dead leader left half done. This takes a turn like any change, so requests
-    /// that are retried until it is done cannot starve it.
+    /// Completes the changes that a failed leader left unfinished. This is queued like any other
+    /// change, so that requests that retry until it is done cannot starve it.
     pub(super) fn complete_abandoned(&mut self) {
         if let Some(reservation) = self.completions.try_reserve(1) {
             let context = self.context.clone();
@@ -101,7 +102,7 @@ impl Changes {
         }
     }
 
-    /// Gives the next change its turn.
+    /// Starts the next change in the queue.
     pub(super) fn run_next(&mut self) {
         let next = self.waiting.pop_front();
         self.is_running = next.is_some();

@@ -1,13 +1,13 @@
-//! How a member leaves: it is removed, or replaced by another.
+//! Removes or replaces a member.
 //!
 //! # What must stay true
-//! - A removal is written into the replicated state before it begins, so that the next leader
-//!   completes it. A replacement is a single joint change, which the next leader completes too.
-//! - Before each step the leader makes sure that a majority of the members that stay is alive.
-//!   No other change comes between the check and the step. A member that is leaving already does not count
-//!   as staying.
-//! - A request that is repeated by node id after it was done gets the same response: an id is never
-//!   given again.
+//! - A removal is recorded in the replicated state before it begins, so that the next leader
+//!   completes it. A replacement is a single joint change, which the next leader also completes.
+//! - Before each step, the leader checks that a majority of the remaining members is alive. No
+//!   other change runs between the check and the step. A member that is already being removed does
+//!   not count as remaining.
+//! - A completed request that is repeated with a node ID gets the same response, because IDs are
+//!   never reused.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use crate::types::{ClusterOperation, ClusterResponse, NodeId, RequestError};
 /// How long the leader tries to notify a node that was removed.
 const NOTIFY_MAX: Duration = Duration::from_secs(2);
 
-/// Makes a member leave; one that leads hands over first.
+/// Removes a member. If it is the leader, it transfers leadership first.
 pub(super) async fn remove(
     context: &StepContext,
     node: &str,
@@ -39,8 +39,8 @@ pub(super) async fn remove(
     set_leaving(context, node, Some(force), deadline).await?;
     match finish_leaving(context, node, force, deadline).await {
         Err(refusal @ RequestError::Refused { .. }) => {
-            // A member died since. The removal was refused, so the next leader must not complete
-            // it.
+            // A member has failed since the first check. The removal was rejected, so the next
+            // leader must not complete it.
             set_leaving(context, node, None, deadline).await?;
             Err(refusal)
         }
@@ -48,7 +48,7 @@ pub(super) async fn remove(
     }
 }
 
-/// Writes down that a member is to leave (whether by force), or that it is not.
+/// Marks a member as leaving, with or without force. `None` clears the mark.
 async fn set_leaving(
     context: &StepContext,
     node_id: NodeId,
@@ -60,7 +60,7 @@ async fn set_leaving(
     propose(context, operation, deadline).await.map(drop)
 }
 
-/// Takes a node out that is to leave: of the voters first, then of the membership.
+/// Removes a leaving node, first from the voters and then from the membership.
 async fn finish_leaving(
     context: &StepContext,
     node: NodeId,
@@ -79,9 +79,9 @@ async fn finish_leaving(
     Ok(())
 }
 
-/// Makes a removed node ask whether it is still a member, and closes the connections to it: it
-/// never receives the entry that removes it. A node that is not reached asks by itself when it has
-/// heard no leader for a while.
+/// Prompts a removed node to check its membership, and closes the connections to it. The node never
+/// receives the entry that removes it. If it cannot be reached, it checks by itself once it has not
+/// heard from a leader for a while.
 fn notify_removed(context: &StepContext, before: &MembershipView, node: NodeId) {
     let members = context.members.clone();
     let Some(address) = before.nodes.get(&node) else { return members.forget_peer(node) };
@@ -94,7 +94,7 @@ fn notify_removed(context: &StepContext, before: &MembershipView, node: NodeId) 
     });
 }
 
-/// Makes a learner a voter in the place of one that leaves, in one joint change.
+/// Replaces a voter with a learner in one joint change.
 pub(super) async fn replace(
     context: &StepContext,
     old: &str,
@@ -118,7 +118,7 @@ pub(super) async fn replace(
     Ok(ClusterResponse::Done { node_id: new })
 }
 
-/// Completes what a dead leader left half done: a joint change of the voters, and removals.
+/// Completes the joint change and the removals that a failed leader left unfinished.
 pub(super) async fn complete_changes(context: &StepContext) {
     let deadline = Instant::now() + CHANGE_MAX;
     let view = context.members.view();
@@ -135,7 +135,7 @@ pub(super) async fn complete_changes(context: &StepContext) {
         && node_registry.leaving.contains_key(&me)
         && let Err(error) = hand_over_if_leader(context, me, deadline).await
     {
-        // Nobody else would complete it while this node leads.
+        // No other node would complete the removal while this one is the leader.
         tracing::info!(%error, "this node is being removed but is still the leader");
         return sleep(RETRY_PAUSE).await;
     }
@@ -161,7 +161,7 @@ async fn complete_joint(
     Ok(())
 }
 
-/// The node, when `name` is the id of one that was a member once.
+/// Returns the node ID if `name` is the ID of a former member.
 fn has_left(context: &StepContext, name: &str) -> Option<NodeId> {
     let id = name.parse::<NodeId>().ok()?;
     let node_registry = context.members.node_registry();

@@ -1,8 +1,9 @@
-//! What is asked of the leader about members: joins, promotions, demotions, addresses, leadership.
+//! The leader's handling of membership requests: joins, promotions, demotions, address changes and
+//! leadership transfers.
 //!
 //! # What must stay true
-//! - Everything is decided on the membership as it is after a round that confirmed leadership, and
-//!   refused when it changed meanwhile.
+//! - Every decision uses the membership as of a round that confirmed leadership. The change is
+//!   rejected if the membership has changed since.
 
 use tokio::time::Instant;
 
@@ -19,7 +20,7 @@ use crate::types::{
     MembershipStatus, NodeId, Operation, RequestError, StoreRegistry,
 };
 
-/// Does what is asked, on the leader.
+/// Executes a request on the leader.
 pub(super) async fn execute(
     context: &StepContext,
     request: ClusterRequest,
@@ -63,7 +64,7 @@ pub(super) async fn execute(
     }
 }
 
-/// The joins, the oldest first.
+/// Returns the status of all joins, oldest first.
 pub fn joins(context: &StepContext) -> Vec<JoinStatus> {
     let node_registry = context.members.node_registry();
     let view = context.members.view();
@@ -124,8 +125,9 @@ async fn join(
     Ok(ClusterResponse::Ticket { cluster_id, ticket, unusable })
 }
 
-/// A node whose join failed before it had its ticket gets the ticket all the same. It then learns of
-/// the failure as any other node does and forgets the nonce, which it would else repeat at every start.
+/// Returns the ticket of a join that failed before its node received the ticket. The node then
+/// learns of the failure in the usual way and discards its nonce. Otherwise it would reuse the
+/// nonce at every start.
 fn ticket_of_failed_join(context: &StepContext, nonce: u128) -> Option<JoinTicket> {
     let node_registry = context.members.node_registry();
     let mut failed = node_registry.joins.values().filter(|join| join.progress.failure.is_some());
@@ -133,7 +135,7 @@ fn ticket_of_failed_join(context: &StepContext, nonce: u128) -> Option<JoinTicke
     Some(JoinTicket { join_id, node_id })
 }
 
-/// Gives an id to a node that is going to ask from this address.
+/// Assigns an ID to a node that is expected to join from this address.
 async fn expect(
     context: &StepContext,
     peer_addr: String,
@@ -209,7 +211,7 @@ async fn set_role(
     Ok(ClusterResponse::Done { node_id })
 }
 
-/// Has the cluster write what this node's release brings, when all of them read it.
+/// Switches the cluster to this release's command format, if every member can read it.
 async fn finish_upgrade(
     context: &StepContext,
     deadline: Instant,
@@ -217,7 +219,7 @@ async fn finish_upgrade(
     let command_format = context.members.reads_format();
     context.members.check_is_read(command_format)?;
     propose(context, ClusterOperation::UseFormat { command_format }, deadline).await?;
-    // A node of an older release may have come back just before.
+    // A node with an older release may have rejoined just before the switch.
     context.members.check_format(command_format)?;
     Ok(ClusterResponse::Done { node_id: context.raft.node().node_id })
 }

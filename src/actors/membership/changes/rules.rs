@@ -1,13 +1,13 @@
-//! Decides which changes of the members are refused. Pure.
+//! Decides which membership changes are rejected. Pure.
 //!
-//! Every front end sends the same requests to the leader, which checks each of them here: first
-//! against the roles of its arguments, then against the quorum that it leaves.
+//! Every front end sends the same requests to the leader, which checks them here. It first checks
+//! the roles of the members involved, and then the resulting quorum.
 
 use std::collections::BTreeSet;
 
 use crate::types::NodeId;
 
-/// What an operator asks for.
+/// A change requested by an operator.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Change {
     Promote(NodeId),
@@ -21,7 +21,7 @@ pub(super) enum Change {
     Lead(NodeId),
 }
 
-/// The roles of the members. Whoever is no voter is a learner.
+/// The roles of the members. Every member that is not a voter is a learner.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Roles {
     pub(super) voters: BTreeSet<NodeId>,
@@ -29,7 +29,7 @@ pub(super) struct Roles {
     pub(super) leaving: BTreeSet<NodeId>,
 }
 
-/// Why a change is refused.
+/// The reason for rejecting a change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("node {0} is joining; wait for it, or cancel it with 'chainfire member cancel {0}'")]
@@ -65,8 +65,8 @@ pub(super) enum Refusal {
     NoQuorum { voters: usize, needed: usize, alive: usize },
 }
 
-/// Returns the voters after a change whose arguments have the right roles. A change that has been
-/// made already leaves them as they are, so that it can be repeated.
+/// Checks the roles of the members in a change, and returns the resulting voters. A change that has
+/// already been made leaves the voters unchanged, so it can be retried.
 pub(super) fn voters_after(change: Change, roles: &Roles) -> Result<BTreeSet<NodeId>, Refusal> {
     let (loses, gains) = match change {
         Change::Promote(node) | Change::Lead(node) => (None, Some(node)),
@@ -95,8 +95,8 @@ pub(super) fn voters_after(change: Change, roles: &Roles) -> Result<BTreeSet<Nod
     Ok(roles.voters.iter().copied().filter(|node| Some(*node) != loses).chain(gains).collect())
 }
 
-/// Refuses new voters that are not alive, and voters of whom no majority is alive, now or when those
-/// who are leaving have left.
+/// Rejects a voter set with a new voter that is down, or without a live majority. The majority is
+/// checked both with and without the members that are leaving.
 pub(super) fn check_quorum(
     voters: &BTreeSet<NodeId>,
     roles: &Roles,
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn each_argument_must_have_the_role_that_the_change_expects() {
         use Change::{Demote, Lead, Promote, Remove};
-        // 4 and 5 are learners, 6 joins, and the learner 7 leaves.
+        // 4 and 5 are learners, 6 is joining, and the learner 7 is leaving.
         let roles = Roles { voters: set(&[1, 2, 3]), joining: set(&[6]), leaving: set(&[7]) };
         let replace = |old, new| Change::Replace { old, new };
         for (change, expected) in [
@@ -172,7 +172,8 @@ mod tests {
             (&[1, 3], &[], &[1, 2], true, true),
             (&[1], &[], &[1], false, true),
             (&[1, 2, 3, 4], &[], &[1, 2], false, false),
-            // One of three is away and another is leaving: one would be left of two.
+            // One of three voters is down and another is leaving, so only one of two would be
+            // alive.
             (&[1, 2, 4], &[2], &[1, 2], false, false),
             (&[1, 2, 4], &[4], &[1, 2], false, true),
             (&[1, 2, 4], &[9], &[1, 2], false, true),

@@ -1,9 +1,9 @@
-//! Changing the voters, and what must hold before they are changed.
+//! Changes the voter set, and checks the preconditions for doing so.
 //!
 //! # What must stay true
-//! - Each change is made on the membership on which it was decided, and refused when another was
-//!   made meanwhile.
-//! - No change leaves voters of whom no majority is alive, unless an operator forces it.
+//! - Each change applies to the membership on which it was decided. It is rejected if another
+//!   change came first.
+//! - No change leaves the voters without a live majority, unless an operator forces it.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::actors::raft::{ChangeError, MembershipChange, MembershipView};
 use crate::rpc::peer::Lane;
 use crate::types::{NodeId, RequestError};
 
-/// The member that `name` names: by id, or by name.
+/// Looks up a member by ID or by name.
 pub(super) fn member(context: &StepContext, name: &str) -> Result<NodeId, RequestError> {
     let members = context.members.list();
     let by_id = name.parse::<NodeId>().ok();
@@ -29,14 +29,14 @@ pub(super) fn member(context: &StepContext, name: &str) -> Result<NodeId, Reques
         .ok_or_else(|| refused(format!("there is no member {name}; see 'chainfire member list'")))
 }
 
-/// Checks a change against the roles of its members and the quorum that it leaves. Returns the
-/// membership on which it was decided, and the voters afterwards.
+/// Checks a change against the roles of its members and the resulting quorum. Returns the
+/// membership on which it was decided, and the resulting voters.
 pub(super) async fn check(
     context: &StepContext,
     change: Change,
     force: bool,
 ) -> Result<(MembershipView, BTreeSet<NodeId>), RequestError> {
-    // Leadership may move during a joint change: the next leader completes it.
+    // Leadership may move during a joint change, because the next leader completes the change.
     let is_transfer = matches!(change, Change::Lead(_));
     let view = if is_transfer { context.members.view() } else { settled(context)? };
     let roles = roles(context, &view);
@@ -75,7 +75,7 @@ fn refuse_lagging(view: &MembershipView, node: NodeId) -> Result<(), RequestErro
         return Ok(());
     }
     let Some(lag) = view.lag_of(node).filter(|_| view.leads) else {
-        // A new leader learns it with the next heartbeat: whoever asked tries again.
+        // A new leader learns the lag from the next heartbeat, so the caller should retry.
         return Err(unavailable("it is not known yet how far the member is"));
     };
     Err(refused(format!(
@@ -83,7 +83,7 @@ fn refuse_lagging(view: &MembershipView, node: NodeId) -> Result<(), RequestErro
     )))
 }
 
-/// The membership, when no change is under way.
+/// Returns the membership, if this node is the leader and no change is in progress.
 pub(super) fn settled(context: &StepContext) -> Result<MembershipView, RequestError> {
     let view = context.members.view();
     if !view.leads {
@@ -95,9 +95,9 @@ pub(super) fn settled(context: &StepContext) -> Result<MembershipView, RequestEr
     Ok(view)
 }
 
-/// Asks each of the voters-to-be whether it is there: the last heartbeat may be of a node that has
-/// died since, and a change that its voters cannot commit would stop the cluster. Those who are
-/// leaving do not count: without them, too, a majority must be there.
+/// Probes each prospective voter, and checks that a majority is alive. Heartbeats are not enough: a
+/// node may have failed since its last one, and a change that cannot commit would stop the cluster.
+/// A majority must also remain without the members that are leaving.
 pub async fn check_quorum(
     context: &StepContext,
     voters: &BTreeSet<NodeId>,
@@ -134,7 +134,8 @@ pub(super) async fn change(
     })
 }
 
-/// A leader that is to be no voter hands over first; whoever asked then finds the next one.
+/// Transfers leadership if `node` is this leader and is about to lose its vote. The caller then
+/// retries on the next leader.
 pub(super) async fn hand_over_if_leader(
     context: &StepContext,
     node: NodeId,
@@ -148,12 +149,12 @@ pub(super) async fn hand_over_if_leader(
     if context.members.hand_over_to(successor, deadline).await {
         return Err(unavailable("leadership was handed over"));
     }
-    // The member may be there again in a moment: whoever asked tries again.
+    // The member may be back in a moment, so the caller should retry.
     Err(unavailable("no member took over leadership"))
 }
 
-/// The voter with the longest log besides `node` that answers: one that does not take over would
-/// leave the cluster without a leader that takes writes until the next election.
+/// Returns the responsive voter with the longest log, other than `node`. A successor that failed to
+/// take over would leave the cluster unable to write until the next election.
 pub(super) async fn successor(context: &StepContext, node: NodeId) -> Result<NodeId, RequestError> {
     for candidate in context.members.view().successors(node) {
         if is_alive(context, candidate).await {

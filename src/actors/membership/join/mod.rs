@@ -1,4 +1,4 @@
-//! A join, from the membership actor's side, on the leader.
+//! The leader's side of a join.
 //!
 //! ```text
 //! membership actor                     snapshot actor
@@ -12,13 +12,13 @@
 //!   promote it
 //! ```
 //!
-//! `plan` names the next step and what follows from its outcome (pure), and `steps` does it. Each
-//! outcome is written into the replicated state before the next step begins, so another leader, or
-//! this actor after a restart, goes on where the join is.
+//! `plan` chooses the next step and interprets its outcome (pure), and `steps` executes it. Each
+//! outcome is recorded in the replicated state before the next step begins, so a new leader or a
+//! restarted actor resumes the join where it stopped.
 //!
 //! # What must stay true
-//! - A join has one step at a time. A join that is cancelled loses its step.
-//! - Steps that change the membership wait for their turn among the [`Changes`].
+//! - A join runs one step at a time. Cancelling the join cancels its step.
+//! - Steps that change the membership are queued with the other [`Changes`].
 
 mod plan;
 mod rounds;
@@ -42,10 +42,10 @@ use crate::rpc::peer::SeedFailure;
 use crate::telemetry::NodeMetrics;
 use crate::types::{ClusterOperation, JoinId, JoinProgress, JoinRecord, NodeId};
 
-/// How long writing a join's progress may take.
+/// The timeout for recording a join's progress.
 const RECORD_MAX: Duration = Duration::from_secs(5);
 
-/// What has happened in one attempt at a step. Events of abandoned attempts are ignored.
+/// An event in one attempt at a step. Events of abandoned attempts are ignored.
 pub struct JoinEvent {
     join_id: JoinId,
     attempt: u64,
@@ -53,11 +53,11 @@ pub struct JoinEvent {
 }
 
 enum Happened {
-    /// The snapshot actor reports.
+    /// A report from the snapshot actor.
     Preseed(PreseedEvent),
-    /// Another step has ended.
+    /// A step other than seeding has finished.
     Stepped(Outcome),
-    /// The outcome is written or could not be, or the pause before a retry is over.
+    /// Recording the outcome has succeeded or failed, or the pause before a retry is over.
     Recorded,
 }
 
@@ -70,14 +70,14 @@ pub(super) struct Joins {
     attempts: u64,
 }
 
-/// A step under way, or the writing of what followed from it. Dropped, it is cancelled.
+/// A step in progress, or the recording of its outcome. Dropping it cancels the work.
 struct Attempt {
     number: u64,
     /// The join as it was when the step began.
     join: JoinRecord,
-    /// Since when the step has been failing.
+    /// When the step started failing.
     failing: Option<Instant>,
-    /// Who exported the snapshot, and its size in bytes.
+    /// The node that exported the snapshot, and the snapshot's size in bytes.
     exported: Option<(NodeId, u64)>,
     is_recording: bool,
     cancel: DropGuard,
@@ -93,14 +93,14 @@ impl Joins {
         Self { context, metrics, myself, running: HashMap::new(), attempts: 0 }
     }
 
-    /// Ends the steps that are no longer wanted. On the leader, gives a step to each open join without one.
+    /// Cancels obsolete steps. On the leader, starts a step for each open join that has none.
     pub(super) fn drive(&mut self, changes: &mut Changes) {
         let (leads, registry) =
             (self.context.members.view().leads, self.context.members.node_registry());
         self.running.retain(|join_id, attempt| {
             let phase = registry.joins.get(join_id).map(|join| join.progress.phase);
-            // The registry shows a record before its writer returns. Only the writer's event may begin
-            // the next step, or that step would begin twice.
+            // The registry shows a record before the task that wrote it returns. Only that task's
+            // event may start the next step, or the step would start twice.
             leads && (attempt.is_recording || phase == Some(attempt.join.progress.phase))
         });
         for join in registry.open_joins() {
@@ -110,7 +110,7 @@ impl Joins {
         }
     }
 
-    /// Starts the step that a join is at.
+    /// Starts the current step of a join.
     fn begin(&mut self, join: &JoinRecord, failing: Option<Instant>, changes: &mut Changes) {
         let Some(step) = plan::step(join) else { return };
         tracing::debug!(join = join.join_id, node = join.node_id, ?step, "a step of a join begins");
@@ -154,7 +154,7 @@ impl Joins {
         self.running.insert(attempt.join.join_id, attempt);
     }
 
-    /// Takes a join to its next step.
+    /// Handles an event, and advances its join.
     pub(super) fn handle(&mut self, event: JoinEvent, changes: &mut Changes) {
         let JoinEvent { join_id, attempt: number, what } = event;
         let Some(attempt) = self.running.get_mut(&join_id).filter(|it| it.number == number) else {
@@ -182,7 +182,7 @@ impl Joins {
         self.on_outcome(join_id, number, outcome);
     }
 
-    /// Writes what follows from an outcome, or pauses before the step is tried again.
+    /// Records the progress that results from an outcome, or pauses before the step is retried.
     fn on_outcome(&mut self, join_id: JoinId, number: u64, outcome: Outcome) {
         let report = self.reporter(join_id, number);
         let Some(attempt) = self.running.get_mut(&join_id) else { return };
@@ -247,7 +247,7 @@ fn not_seeded(error: &PreseedError) -> Outcome {
     }
 }
 
-/// Writes how far a join is now. When that fails, pauses before the step is done again.
+/// Records a join's progress. If that fails, pauses before the step is repeated.
 async fn record(
     context: &StepContext,
     metrics: &NodeMetrics,

@@ -10,42 +10,43 @@
 //!
 //! # What must stay true
 //! - A node becomes a learner only when it holds a snapshot that the leader's log continues.
-//! - The log is held from before the snapshot is written until the node is a learner, whose needs
-//!   the retention then knows by itself.
-//! - Every step may be done again: what a dead leader had begun, the next one begins anew.
-//! - A failure is named, and nothing is left behind: that is what `Undoing` is for.
+//! - The log is held from before the snapshot is exported until the node is a learner. From then
+//!   on, log retention accounts for it like any other follower.
+//! - Every step can be repeated, because a new leader restarts the step that its predecessor began.
+//! - A failed join has a reason and leaves nothing behind. The `Undoing` phase cleans up.
 
 use std::time::Duration;
 
 use crate::types::{JoinPhase, JoinProgress, JoinRecord, JoinTarget, LogId, NodeId};
 
-/// Snapshots begun for one join, at most: each time the hold had to be given up, or the node lost
-/// what it had been given.
+/// The maximum number of snapshots for one join. Another one is needed whenever the hold had to be
+/// released, or the node lost its snapshot.
 pub(super) const SEEDS_MAX: u32 = 5;
-/// How long a step may go on failing for reasons that may pass.
+/// How long a step may keep failing with transient errors.
 pub(super) const STEP_FAILING_MAX: Duration = Duration::from_secs(60);
 
-/// What is to be done next about a join.
+/// The next step of a join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Have every member keep its log from now on.
+    /// Make every member retain its log from now on.
     Hold,
-    /// Have the node given a snapshot.
+    /// Send the node a snapshot.
     Seed,
-    /// See that the snapshot is there and the log continues it, and make the node a learner.
+    /// Check that the node has the snapshot and that the log continues it, then add the node as a
+    /// learner.
     AddLearner,
-    /// Wait until it has the log.
+    /// Wait until the learner has caught up with the log.
     CatchUp,
-    /// Make it a voter.
+    /// Promote the learner to a voter.
     Promote,
-    /// Remove every trace.
+    /// Remove every trace of the join.
     Undo,
 }
 
-/// How a step ended.
+/// The outcome of a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The log is kept above this index.
+    /// The log is retained after this index.
     Held(u64),
     /// The node holds the state up to this entry.
     Seeded { snapshot: LogId, source: Option<NodeId>, bytes: u64 },
@@ -53,28 +54,29 @@ pub enum Outcome {
     SnapshotUseless { reason: String },
     /// The node is a learner.
     Added,
-    /// It has nearly all of the log.
+    /// The learner has nearly all of the log.
     CaughtUp,
-    /// It is a voter.
+    /// The node is a voter.
     Voter,
-    /// No trace is left.
+    /// No trace of the join is left.
     Undone,
-    /// It did not work; trying again may help.
+    /// The step failed, and a retry may succeed.
     Failed { reason: String },
-    /// It did not work and never will.
+    /// The step failed permanently.
     Hopeless { reason: String },
 }
 
-/// What follows from an outcome.
+/// The action that follows an outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// The join is this far now.
+    /// Record this progress.
     Record(JoinProgress),
-    /// Do the step again after a pause.
+    /// Retry the step after a pause.
     Retry,
 }
 
-/// What to do about a join as it is; none when it waits for somebody, or is over.
+/// Returns the next step of a join, or `None` if the join has finished or is waiting for the node
+/// or an operator.
 pub(super) fn step(join: &JoinRecord) -> Option<Step> {
     match join.progress.phase {
         JoinPhase::Seeding if join.progress.held_index.is_none() => Some(Step::Hold),
@@ -91,7 +93,8 @@ pub(super) fn step(join: &JoinRecord) -> Option<Step> {
     }
 }
 
-/// What follows when a step of `join` ended so. `failing` is how long it has been failing.
+/// Returns the action that follows the outcome of a step. `failing` is how long the step has been
+/// failing.
 pub(super) fn next(join: &JoinRecord, outcome: Outcome, failing: Duration) -> Next {
     let now = join.progress.clone();
     let undone = |reason: String| JoinProgress {

@@ -1,24 +1,26 @@
-//! How far behind a learner is, in time.
+//! Measures a learner's lag in time.
 //!
-//! A write may need the new voter's disk at once, and then waits until that has everything before. How
-//! many entries a learner lacks says little about how long this takes, for an entry holds one command
-//! or many. So the leader measures rounds, as the Raft thesis proposes (section 4.2.1): each is over
-//! when the learner has what the log held when the round began.
+//! A write may need the new voter for its quorum immediately, and then waits until that voter has
+//! synced all earlier entries. The number of missing entries says little about how long this takes,
+//! because an entry holds one command or many. So the leader measures rounds, as the Raft thesis
+//! proposes (section 4.2.1). A round ends when the learner has every entry that the log held when
+//! the round began.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long writes may wait for a new voter, besides the way to it and back.
+/// How long writes may have to wait for a new voter, not counting network round trips.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
-/// After so many rounds a learner is as near as it gets: on a slow disk, every round takes long.
+/// After this many rounds, a learner is as close as it will get. On a slow disk, every round is
+/// long.
 const ROUNDS_MAX: u32 = 20;
 
-/// The rounds of one learner.
+/// The catch-up rounds of one learner.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rounds {
     began: Instant,
-    /// What the learner must have for this round to end.
+    /// The index that the learner must reach for this round to end.
     last_index: u64,
     ended: u32,
 }
@@ -29,8 +31,8 @@ impl Rounds {
         Self { began: now, last_index, ended: 0 }
     }
 
-    /// Whether a learner that has the log up to `matched` has just ended a short round, or its last.
-    /// When a round ends, the next one begins with a log that ends at `last_index`.
+    /// Returns whether a learner that has reached `matched` has just completed a short round, or
+    /// its last round. When a round ends, the next one begins with a log that ends at `last_index`.
     pub(super) fn keeps_up(
         &mut self,
         now: Instant,

@@ -1,7 +1,7 @@
 //! The steps of a join, run by the leader outside the actor's mailbox.
 //!
-//! Each step may be interrupted anywhere and run again by this leader or the next, so it first
-//! looks at how things are. Its result is an [`Outcome`]; the plan decides what follows.
+//! Each step may be interrupted at any point and repeated by this leader or the next, so it first
+//! checks the current state. It returns an [`Outcome`], and the plan decides what follows.
 
 use std::time::Duration;
 
@@ -19,9 +19,9 @@ use crate::types::{JoinRecord, LogId, NodeId, PeerAddress};
 
 /// A learner that receives nothing for this long has stalled.
 const CATCH_UP_STALL_MAX: Duration = Duration::from_secs(60);
-/// How often the metrics are looked at.
+/// How often the learner's progress is polled.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// How long a question to the target may take.
+/// The timeout of a status request to the joining node.
 const ASK_MAX: Duration = Duration::from_secs(3);
 
 impl StepContext {
@@ -30,7 +30,7 @@ impl StepContext {
         if view.is_voter(join.node_id) {
             return Outcome::Voter;
         }
-        // One whose snapshot became useless after it was added starts over from outside.
+        // A learner whose snapshot became unusable is removed, and starts over as a non-member.
         if let Err(outcome) = self.remove_learner(join.node_id).await {
             return outcome;
         }
@@ -68,7 +68,7 @@ impl StepContext {
         }
     }
 
-    /// The node must still have what it was given.
+    /// Checks that the node still has its snapshot.
     async fn check_held(&self, join: &JoinRecord, snapshot: LogId) -> Result<(), Outcome> {
         let target = target_of(join);
         let lane = self.members.connection(target.node_id, &target.peer_addr, Lane::Snapshot);
@@ -121,7 +121,8 @@ impl StepContext {
         }
     }
 
-    /// The round trip to a member; the longest that is allowed for while none was measured.
+    /// Returns the round-trip time to a member, or the configured maximum if none has been
+    /// measured.
     fn round_trip(&self, node: NodeId) -> Duration {
         let measured = self.members.distances().get(&node).copied();
         measured.unwrap_or_else(|| self.members.round_trip_max())
@@ -141,7 +142,8 @@ impl StepContext {
         crash_point("join.before_promote");
         let mut voters = view.voters();
         voters.insert(join.node_id);
-        // The node may have died since: a cluster of one would wait for its vote from now on.
+        // The node may have failed since it caught up. A single-node cluster would then lose its
+        // quorum.
         if let Err(error) = check_quorum(self, &voters, false).await {
             return failed(&error);
         }
@@ -158,14 +160,14 @@ impl StepContext {
         if let Err(outcome) = self.remove_learner(join.node_id).await {
             return outcome;
         }
-        // A node that cannot be told finds out when it asks whether it is a member.
+        // An unreachable node finds out from its next membership check.
         if let Err(error) = self.snapshot.abandon_preseed(&target_of(join)).await {
             tracing::debug!(node = join.node_id, %error, "could not tell the node to discard");
         }
         Outcome::Undone
     }
 
-    /// Takes a learner out of the membership, if it is in.
+    /// Removes a learner from the membership, if it is there.
     async fn remove_learner(&self, node: NodeId) -> Result<(), Outcome> {
         let view = self.members.view();
         if !view.contains(node) {
