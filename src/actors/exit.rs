@@ -1,44 +1,44 @@
-//! Why a node ended, and what it tells the service manager.
+//! The reasons why a node stops, and their exit codes.
 
 use std::process::ExitCode;
 
 use tokio::sync::watch;
 
-/// Why a node ended. Each has an exit code of its own, so that a service manager (and the person
-/// who reads its log at night) can tell them apart.
+/// The reason why a node stopped. Each has its own exit code, so that service managers and
+/// operators can distinguish them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExitReason {
-    /// Somebody asked for it.
+    /// A shutdown was requested.
     #[error("stopped on request")]
     Requested,
-    /// The disk refused, or lied. What was acknowledged is in the log of a quorum; this node must
-    /// not go on with what it holds in memory.
+    /// The disk failed or returned wrong data. Acknowledged writes are safe in the logs of a
+    /// quorum, but this node must not continue with the state in its memory.
     #[error("storage failed: {0}{advice}", advice = storage_advice(.0))]
     StorageFailed(String),
-    /// Consensus stopped by itself.
+    /// Consensus stopped unexpectedly.
     #[error("consensus failed: {0}; restart the node, and report this if it recurs")]
     ConsensusFailed(String),
-    /// An actor failed more often than its budget allows. The budget of the supervisor's own tasks is 0.
+    /// An actor exceeded its restart budget. The supervisor's own tasks have a budget of 0.
     #[error("actor {actor} failed: {reason}; restart the node")]
     ActorFailed {
-        /// Which.
+        /// The actor's name.
         actor: &'static str,
-        /// Its last words.
+        /// The reason for its last failure.
         reason: String,
     },
-    /// The node is no member any more.
+    /// The node is no longer a member.
     #[error(
         "this node was removed from the cluster and no longer serves; to use the machine again, \
          check that the cluster is healthy, move the data directory aside and start it with --join"
     )]
     Removed,
-    /// The cluster knows another data directory under the node's id.
+    /// The cluster has registered another data directory under this node's ID.
     #[error("{0}")]
     NotRecognised(String),
     /// The node did not become a member.
     #[error("the join failed: {0}; the received data is discarded, restart the node to retry")]
     JoinFailed(String),
-    /// The node's state is not to be trusted. Started again it repairs itself from its peers.
+    /// The node's state is untrusted. After a restart, it heals from its peers.
     #[error("this node does not trust its state: {0}; it repairs itself from its peers")]
     Distrusted(String),
     /// The node was given another cluster's key file.
@@ -49,7 +49,7 @@ pub enum ExitReason {
     OtherClusterKey,
 }
 
-/// What to do about a storage error, unless its text already says so after a semicolon.
+/// Returns advice for a storage error, unless its text already has advice after a semicolon.
 fn storage_advice(reason: &str) -> &'static str {
     if reason.contains("; ") {
         ""
@@ -59,9 +59,9 @@ fn storage_advice(reason: &str) -> &'static str {
 }
 
 impl ExitReason {
-    /// The process's exit code: 0, 10 (storage), 11 (consensus), 12 (an actor), 13 (removed),
-    /// 14 (not recognised), 15 (its join failed), 16 (another cluster's key),
-    /// 18 (its state is not to be trusted).
+    /// Returns the process's exit code: 0 (requested), 10 (storage), 11 (consensus), 12 (an actor),
+    /// 13 (removed), 14 (not recognized), 15 (join failed), 16 (another cluster's key) or 18
+    /// (untrusted state).
     pub fn code(&self) -> u8 {
         match self {
             Self::Requested => 0,
@@ -83,7 +83,7 @@ impl From<&ExitReason> for ExitCode {
     }
 }
 
-/// Where the parts of a node report that it must end. The first reason stands.
+/// The channel on which any component reports that the node must stop. The first reason wins.
 #[derive(Clone, Debug, Default)]
 pub struct Exit(watch::Sender<Option<ExitReason>>);
 

@@ -1,4 +1,4 @@
-//! What a node's actors are made of, and what the rest of the node sees of them.
+//! The inputs of a node's actors, and the handles through which the rest of the node uses them.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,78 +21,78 @@ use crate::storage::FatalWatch;
 use crate::telemetry::NodeMetrics;
 use crate::types::RequestError;
 
-/// What the actors of a node are made of.
+/// Everything that is needed to start a node's actors.
 #[derive(Clone)]
 pub struct SupervisorArgs {
-    /// Consensus, running.
+    /// The running consensus.
     pub consensus: Consensus,
-    /// How much log to keep.
+    /// The Raft settings, including log retention.
     pub raft_config: RaftConfig,
-    /// How much history to keep.
+    /// The history retention settings.
     pub history_config: HistoryConfig,
-    /// How snapshots are given to others.
+    /// The settings for snapshot transfers.
     pub snapshot_config: SnapshotConfig,
-    /// The directory in which received snapshots are collected.
+    /// The directory for snapshots that are being received.
     pub incoming: PathBuf,
     /// The data directory.
     pub data_dir: PathBuf,
-    /// When and where backups are taken.
+    /// The settings for scheduled backups.
     pub backup_config: BackupConfig,
-    /// Continuous backup.
+    /// The settings for the archive (continuous backup).
     pub archive_config: crate::config::ArchiveConfig,
-    /// The listeners that speak TLS.
+    /// The listeners that use TLS.
     pub certificates: Vec<TlsListener>,
-    /// What this node publishes of itself.
+    /// The identity and addresses that this node registers with the cluster.
     pub registration: Registration,
-    /// Users, roles and keys as the state publishes them.
+    /// The users, roles and access keys that the state publishes.
     pub access: AccessWatch,
-    /// The cluster's keys; none = requests are not authenticated.
+    /// The cluster key, or `None` if authentication is disabled.
     pub cluster_key: Option<ClusterKey>,
-    /// Whether nodes join only when they were announced.
+    /// Whether a node may join only after `member expect` has announced it.
     pub announced_joins_only: bool,
     /// The addresses on which requests can arrive.
     pub listeners: Vec<SocketAddr>,
-    /// Where restarts are counted.
+    /// Counts restarts and the actors' work.
     pub metrics: NodeMetrics,
-    /// Whether the storage has failed.
+    /// Reports a fatal storage failure.
     pub storage: FatalWatch,
     /// The tasks of every actor.
     pub tasks: TaskTree,
-    /// Where the reason for the node's end is reported.
+    /// Receives the reason why the node must stop.
     pub exit: Exit,
 }
 
-/// What the rest of the node sees of its actors. The handles outlive the actors' restarts.
+/// The handles of a node's actors. They remain valid when an actor restarts.
 #[derive(Clone)]
 pub struct NodeHandles {
     /// Proposals and reads.
     pub raft: RaftHandle,
-    /// Who is a member, and how the members are.
+    /// The members and their status.
     pub members: RaftMembers,
-    /// Snapshots between nodes.
+    /// Snapshot transfers between nodes.
     pub snapshot: SnapshotHandle,
-    /// Who may do what.
+    /// Authentication and authorization.
     pub auth: AuthHandle,
-    /// Joins, and changes of the membership.
+    /// Joins and membership changes.
     pub membership: MembershipHandle,
-    /// Leases are kept alive here.
+    /// Lease renewals.
     pub leases: LeaseHandle,
-    /// Changes are heard of here.
+    /// Change notifications for watches.
     pub watches: WatchHub,
-    /// Certificates are read again.
+    /// Certificate reloads.
     pub certificates: CertificatesHandle,
-    /// How the actors are.
+    /// The health of the actors.
     pub health: Health,
-    /// Their tasks.
+    /// The tasks of the actors.
     pub tasks: TaskTree,
 }
 
 impl NodeHandles {
-    /// Handles to actors that do not run yet.
+    /// Creates the handles before the actors have started.
     pub(super) fn new(args: &SupervisorArgs) -> Self {
         let Consensus { raft, members, snapshots, .. } = args.consensus.clone();
         if args.archive_config.archive.is_some() {
-            // Until the archive has been listed.
+            // Retain the whole log until the archive has been listed.
             snapshots.hold_log_after(0);
         }
         let snapshot = SnapshotHandle::new(snapshots, args.incoming.clone());

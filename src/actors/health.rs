@@ -1,4 +1,4 @@
-//! How a node's actors, tasks, backups and certificates are, for metrics and for `doctor`.
+//! The health of a node's actors, tasks, backups and certificates, for metrics and `doctor`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::types::archive::{ArchiveStatus, Point};
 use crate::types::member_health::{ForeignBackups, KeyIds, NodeHealth};
 use crate::types::{ActorFailure, ActorHealth, TaskHealth};
 
-/// Most characters that are kept of the reason for a failure.
+/// The reason for a failure is truncated to this many characters.
 const REASON_CHARS_MAX: usize = 256;
 
-/// What the supervisor has seen of its children. Clones share it.
+/// The health of the supervisor's children. Clones share the same state.
 #[derive(Clone)]
 pub struct Health {
     tasks: TaskTree,
@@ -77,7 +77,8 @@ impl Health {
         None
     }
 
-    /// Returns where the store was at a time, if this member remembers it.
+    /// Returns the store's log index and revision at a given time, if this member still has a
+    /// record of it.
     #[cfg_attr(not(feature = "archive"), expect(unused_variables))]
     pub fn point_at(&self, time_ms: u64) -> Option<Point> {
         #[cfg(feature = "archive")]

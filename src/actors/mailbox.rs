@@ -1,14 +1,15 @@
-//! A bounded way into an actor's unbounded mailbox. It outlives the actor's restarts.
+//! A bound on an actor's unbounded mailbox. It survives the actor's restarts.
 //!
-//! Every message that comes from outside carries a [`Slot`], and only the mailbox makes slots. The
-//! slot gives its place back when the message is dropped: handled, refused, or lost with its actor.
+//! Every message from outside the actor carries a [`Slot`], which is a permit that only the mailbox
+//! issues. The slot is released when the message is dropped, whether it was handled, rejected or
+//! lost with its actor.
 //!
 //! # What must stay true
-//! - No more than `limit` messages wait: beyond it the sender is told at once.
-//! - While an actor restarts, its mailbox is closed and senders are told: nothing queues for an
+//! - At most `limit` messages are queued. Beyond that, sending fails immediately.
+//! - While an actor restarts, its mailbox is closed and sending fails. Nothing is queued for an
 //!   actor that may not come back.
-//! - A restarted actor starts with a depth of 0. What the dead one had not handled is gone, and the
-//!   senders learn it from their dropped reply channels.
+//! - A restarted actor starts with an empty queue. Unhandled messages are lost, and their senders
+//!   see their reply channels close.
 
 use std::sync::Arc;
 
@@ -20,18 +21,18 @@ use crate::budget::{Budget, Reservation};
 use crate::types::RequestError;
 use crate::types::limits::SESSION_RETRY_AFTER_MS;
 
-/// Why a message was not taken. Continues a sentence that names the actor.
+/// The reason why a message was rejected. The text continues a sentence that names the actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MailboxError {
-    /// As many messages wait as are allowed.
+    /// The queue is at its limit.
     #[error("has too much to do; try again")]
     Full,
-    /// The actor is not running: it restarts, or the node stops.
+    /// The actor is restarting, or the node is stopping.
     #[error("is not running")]
     Closed,
 }
 
-/// The place that one message takes in a mailbox until it is dropped.
+/// A permit for one message in a mailbox. It is released on drop.
 #[derive(Debug)]
 pub struct Slot {
     _place: Reservation,
@@ -43,13 +44,13 @@ impl Slot {
     }
 }
 
-/// The way to one actor of a node, across its restarts. Clones share it.
+/// The mailbox of one actor across its restarts. Clones share the same mailbox.
 pub struct Mailbox<M: Message> {
     limit: usize,
     running: Arc<RwLock<Option<Running<M>>>>,
 }
 
-/// The actor as it runs now.
+/// The current instance of the actor.
 struct Running<M: Message> {
     actor: ActorRef<M>,
     taken: Budget,
@@ -62,16 +63,16 @@ impl<M: Message> Clone for Mailbox<M> {
 }
 
 impl<M: Message> Mailbox<M> {
-    /// A closed mailbox in which at most `limit` messages may wait.
+    /// Creates a closed mailbox for at most `limit` queued messages.
     pub fn new(limit: usize) -> Self {
         Self { limit, running: Arc::default() }
     }
 
-    /// Sends the message that `message` makes around its slot. It is handled after every message
-    /// sent before it.
+    /// Takes a slot and sends the message that `message` builds from it. Messages are handled in
+    /// the order in which they were sent.
     ///
     /// # Errors
-    /// When too many messages wait, and when the actor is not running.
+    /// Fails if the mailbox is full or the actor is not running.
     pub fn send(&self, message: impl FnOnce(Slot) -> M) -> Result<(), MailboxError> {
         let running = self.running.read();
         let running = running.as_ref().ok_or(MailboxError::Closed)?;
@@ -82,8 +83,8 @@ impl<M: Message> Mailbox<M> {
     /// Sends a request to the actor called `actor`, and waits for its reply.
     ///
     /// # Errors
-    /// The reply's; a retryable one when the request was not taken; `OutcomeUnknown` when the actor
-    /// failed before it replied.
+    /// Returns the error in the reply, a retryable error if the request was rejected, or
+    /// `OutcomeUnknown` if the actor failed before it replied.
     pub async fn ask<T>(
         &self,
         actor: &str,
@@ -104,16 +105,16 @@ impl<M: Message> Mailbox<M> {
     }
 }
 
-/// Where an actor answers a request. Whoever has gone needs no answer, so sending may fail.
+/// The channel for an actor's reply. Sending fails harmlessly if the caller is gone.
 pub type Reply<T> = oneshot::Sender<Result<T, RequestError>>;
 
-/// What the supervisor does with the mailbox of any actor.
+/// The supervisor's interface to a mailbox of any message type.
 pub(super) trait ActorMailbox {
-    /// Opens the mailbox onto an actor that has started, which must take its messages.
+    /// Connects the mailbox to a started actor, which must have the matching message type.
     fn open(&self, actor: ActorCell);
-    /// Closes the mailbox: the actor is gone.
+    /// Closes the mailbox after the actor has stopped.
     fn close(&self);
-    /// How many messages wait.
+    /// Returns the number of queued messages.
     fn depth(&self) -> usize;
 }
 

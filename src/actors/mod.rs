@@ -1,31 +1,33 @@
-//! The supervised actors of a node, and the handles through which the rest of the program sees
+//! The supervised actors of a node, and the handles through which the rest of the program uses
 //! them.
 //!
 //! ```text
-//! NodeSupervisor            restarts what may restart, stops the node for what may not
-//! ├── RaftActor             owns the loops of consensus: proposals, reads, elections, the log
+//! NodeSupervisor            restarts failed actors, and stops the node on a fatal failure
+//! ├── RaftActor             owns the consensus loops: proposals, reads, elections, the log
 //! ├── SnapshotActor         exports, transfers and applies snapshots
-//! ├── AuthActor             changes users, roles and keys, and publishes them as one view
-//! ├── MembershipActor       drives joins and changes of the membership, one at a time
-//! ├── LeaseActor            renews leases, and expires those whose time is up
+//! ├── AuthActor             changes users, roles and access keys, and publishes a view of them
+//! ├── MembershipActor       drives joins and membership changes, one at a time
+//! ├── LeaseActor            renews and expires leases
 //! ├── WatchActor            feeds watches with changes
 //! ├── CompactionActor       compacts old history
 //! ├── BackupActor           takes scheduled backups
+//! ├── ArchiveActor          uploads the log and snapshots to object storage
 //! └── CertificatesActor     reloads TLS certificates
 //! ```
 //!
-//! `supervisor/children` lists them, and tells how to add one.
+//! `supervisor/children` lists them, and explains how to add one.
 //!
 //! # What must stay true
-//! - An actor owns its state and its sequence. What many requests need at once (the consensus
-//!   handle, the authorisation snapshot) is published as an immutable value and read without a
-//!   mailbox.
-//! - Nothing awaits the network, the disk or another actor inside `handle`: the work is started,
-//!   and its outcome comes back as a message.
+//! - An actor owns its state and the order of its work. Data that many requests need at once, such
+//!   as the consensus handle and the authorization view, is published as an immutable value and
+//!   read without a mailbox.
+//! - `handle` never awaits the network, the disk or another actor. It starts a task, whose outcome
+//!   comes back as a message.
 //! - Every task has a name and belongs to an actor; see [`runtime`](crate::runtime).
-//! - ractor's mailboxes are unbounded: whatever others send to an actor goes through a [`Mailbox`],
-//!   which is not.
-//! - No global registry and no process groups: several nodes live in one process.
+//! - ractor's mailboxes are unbounded, so other components send messages through a bounded
+//!   [`Mailbox`].
+//! - There is no global registry and there are no process groups, because several nodes can run in
+//!   one process.
 
 #[cfg(feature = "archive")]
 mod archive;

@@ -1,7 +1,8 @@
-//! How an actor works outside `handle`: it starts a task, whose outcome comes back as a message.
+//! Lets an actor work outside `handle`. The actor starts a task, whose outcome comes back as a
+//! message.
 //!
-//! A flag that says "in progress" is cleared by that message. When the task panics instead, the
-//! actor fails and its state is dropped with the flag.
+//! That message clears any "in progress" flag. If the task panics instead, the actor fails and the
+//! flag is dropped with its state.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -27,11 +28,12 @@ impl<M> Clone for Myself<M> {
 
 impl<M: Message> Myself<M> {
     pub(super) fn new(actor: ActorRef<M>, tasks: Tasks) -> Self {
-        // When the actor is gone, its successor starts from the replicated state.
+        // If the actor is gone, the message can be dropped: its successor starts from the
+        // replicated state.
         Self { send: Arc::new(move |message| drop(actor.send_message(message))), tasks }
     }
 
-    /// The same for a part of the actor that has messages of its own.
+    /// Returns the address of a component of the actor that has its own message type.
     pub(super) fn map<P: 'static>(&self, wrap: fn(P) -> M) -> Myself<P> {
         let send = Arc::clone(&self.send);
         Myself { send: Arc::new(move |part| send(wrap(part))), tasks: self.tasks.clone() }
@@ -51,7 +53,7 @@ impl<M: Message> Myself<M> {
         self.tasks.run_job(name, async move { myself.send(job.await) });
     }
 
-    /// Sends a message at once, and then every `period`. Missed ticks are left out.
+    /// Sends a message immediately, and then every `period`. Missed ticks are skipped.
     pub(super) fn every(&self, name: &'static str, period: Duration, message: fn() -> M) {
         let myself = self.clone();
         self.tasks.run_loop(name, async move {

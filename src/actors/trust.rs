@@ -1,23 +1,23 @@
-//! Whether this node trusts what it holds, and what it must not do while it does not.
+//! Tracks whether this node's data is trusted, and what the node must not do while it is not.
 //!
-//! Whoever finds a fault reports it here ([`Trust::distrust`]). Whoever is about to do something
-//! that depends on the data asks first ([`Trust::may`]). The reasons are published as one immutable
-//! value; what they forbid is one load of an atomic, so that every request may ask.
+//! A component that detects a fault reports it here ([`Trust::distrust`]). A component that is
+//! about to rely on the data checks first ([`Trust::may`]). The reasons are published as one
+//! immutable value. A check is a single atomic load, so every request can afford it.
 //!
-//! | reason | votes | serves | gives |
+//! | reason | votes | serves clients | serves snapshots |
 //! |---|---|---|---|
-//! | its state is damaged, or differs | no | no | no |
-//! | its log lost acknowledged entries | no | no | yes: its state holds what is committed |
-//! | its claim to its identity is not applied | no | no | no |
-//! | it verifies what it holds | no | no | no |
+//! | the state is corrupt or has diverged | no | no | no |
+//! | the log lost acknowledged entries | no | no | yes: the state has only committed entries |
+//! | the claim of this start is not applied yet | no | no | no |
+//! | the data is being verified | no | no | no |
 //!
-//! Whatever the reason, the node counts for a quorum by what it acknowledges from then on: it
-//! acknowledges an append only when its log holds all the entries before it.
+//! Whatever the reason, the node's new acknowledgements still count towards a quorum, because it
+//! acknowledges an append only if its log has all earlier entries.
 //!
 //! # What must stay true
-//! - A reason forbids from the moment at which `distrust` returns.
-//! - A reason stays until whoever found or repaired the fault takes it back.
-//! - There is one reason of each kind: a later one replaces an earlier one.
+//! - A reason takes effect before `distrust` returns.
+//! - A reason remains until the component that detected or repaired the fault clears it.
+//! - There is at most one reason of each kind. A later one replaces an earlier one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -26,14 +26,14 @@ use tokio::sync::watch;
 
 use crate::types::{Distrust, RequestError};
 
-/// What rests on what a node holds.
+/// An activity that relies on the node's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Duty {
-    /// Granting votes and pre-votes, and standing for election.
+    /// Granting votes and pre-votes, and campaigning.
     Votes,
-    /// Reads and writes of clients through this node, linearizable or not.
+    /// Serving clients' reads and writes, linearizable or not.
     Serves,
-    /// Giving its state to others: snapshots, seeds, backups.
+    /// Exporting the state for snapshots, joins and backups.
     Gives,
 }
 
@@ -43,7 +43,7 @@ impl Duty {
     }
 }
 
-/// What a reason forbids.
+/// Returns the duties that a reason forbids, as a bit mask.
 fn forbids(reason: &Distrust) -> u8 {
     let duties: &[Duty] = match reason {
         Distrust::StateDamaged { .. }
@@ -55,10 +55,10 @@ fn forbids(reason: &Distrust) -> u8 {
     duties.iter().fold(0, |bits, duty| bits | duty.bit())
 }
 
-/// The reasons of the moment; none = the node trusts what it holds.
+/// The current reasons for distrust. It is empty if the node is trusted.
 pub type Reasons = Arc<[Distrust]>;
 
-/// A node's trust in what it holds. Clones share it.
+/// Whether a node's data is trusted. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Trust {
     shared: Arc<Shared>,
@@ -67,18 +67,19 @@ pub struct Trust {
 #[derive(Debug)]
 struct Shared {
     reasons: watch::Sender<Reasons>,
-    /// What they forbid together: a bit for each [`Duty`]. Changed with them, under their lock.
+    /// The forbidden duties, with one bit for each [`Duty`]. It is updated under the lock of
+    /// `reasons`.
     forbidden: AtomicU8,
 }
 
 impl Trust {
-    /// Of a node that has found nothing wrong.
+    /// Creates the state of a trusted node.
     pub fn new() -> Self {
         let reasons = watch::Sender::new(Reasons::from([]));
         Self { shared: Arc::new(Shared { reasons, forbidden: AtomicU8::new(0) }) }
     }
 
-    /// From now on the node does not trust what it holds, for this reason as well.
+    /// Adds a reason for distrust.
     pub fn distrust(&self, reason: Distrust) {
         let changed = self.change(|reasons| {
             if reasons.contains(&reason) {
@@ -93,7 +94,7 @@ impl Trust {
         }
     }
 
-    /// Takes back the reason of this name, when what it speaks of has been made good.
+    /// Clears the reason with this name, once its fault has been repaired.
     pub fn regain(&self, name: &'static str) {
         let changed = self.change(|reasons| {
             let before = reasons.len();
@@ -105,37 +106,37 @@ impl Trust {
         }
     }
 
-    /// Whether nothing forbids it.
+    /// Returns whether no reason forbids `duty`.
     pub fn may(&self, duty: Duty) -> bool {
         self.shared.forbidden.load(Ordering::Acquire) & duty.bit() == 0
     }
 
-    /// Refuses a request when the node must not serve: another node can.
+    /// Returns a retryable error if the node must not serve clients, because another node can.
     pub fn check_serves(&self) -> Result<(), RequestError> {
         if self.may(Duty::Serves) { Ok(()) } else { Err(self.refusal()) }
     }
 
-    /// Refuses to give away what the node does not trust.
+    /// Returns a retryable error if the node must not export its state.
     pub fn check_gives(&self) -> Result<(), RequestError> {
         if self.may(Duty::Gives) { Ok(()) } else { Err(self.refusal()) }
     }
 
-    /// Whether the state must be replaced.
+    /// Returns whether the state must be replaced.
     pub fn reseeds(&self) -> bool {
         self.reasons().iter().any(Distrust::reseeds)
     }
 
-    /// The reasons of the moment.
+    /// Returns the current reasons.
     pub fn reasons(&self) -> Reasons {
         Arc::clone(&self.shared.reasons.borrow())
     }
 
-    /// The reasons, as they change.
+    /// Subscribes to the reasons.
     pub fn watch(&self) -> watch::Receiver<Reasons> {
         self.shared.reasons.subscribe()
     }
 
-    /// The reasons in one line; empty when there are none.
+    /// Returns the reasons in one line, which is empty if there are none.
     pub fn describe(&self) -> String {
         let reasons: Vec<String> = self.reasons().iter().map(ToString::to_string).collect();
         reasons.join("; ")

@@ -17,22 +17,24 @@ const OTHER_HISTORY: &str = "the archive belongs to another history";
 
 const TICK: Duration = Duration::from_millis(100);
 
-/// The least time between two uploads that are not full. With a failover, the loss stays below 10 s.
+/// The minimum interval between two uploads that are not full. Even with a failover, less than 10 s
+/// of writes can be lost.
 const UPLOAD_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How often a follower lists the archive while it has revisions beyond its end.
+/// How often a follower lists the archive while it has revisions that are not archived.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The same with only other entries, which the leader may not upload for a long time.
+/// How often a follower lists the archive while only entries without a revision are missing from
+/// it. The leader may not upload those for a long time.
 const IDLE_FOLLOW_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How long the leader may take to confirm that it has every committed entry.
 const CONFIRM_MAX: Duration = Duration::from_secs(5);
 
-/// What an entry counts beside its commands, so that an object has a bounded number of them.
+/// The size added to each entry besides its commands. It bounds the number of entries in an object.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
 
-/// The entries after the archive's end that were read.
+/// The entries that have been read from the log but not yet uploaded.
 #[derive(Default)]
 struct Batch {
     entries: Vec<LogEntry>,
@@ -70,7 +72,7 @@ impl Archiver {
         Ok(())
     }
 
-    /// Learns how far the archive is. Returns its last object, if the log here continues it.
+    /// Finds the end of the archive. Returns its last object, if the local log continues it.
     async fn find_end(&self, archive: &Archive) -> Result<Option<Name>, Failure> {
         let (applied, purged, known) =
             (self.applied_index(), self.raft.purged_index().unwrap_or(0), self.tail());
@@ -149,13 +151,14 @@ impl Archiver {
         Ok(())
     }
 
-    /// Returns what the next upload follows.
+    /// Returns the log position that the next upload continues from.
     async fn resume(&self, archive: &Archive) -> Result<LogName, Failure> {
         let end = self.find_end(archive).await?;
         let deadline = Instant::now() + CONFIRM_MAX;
         self.handles.raft.read_barrier(deadline).await?;
         let applied = self.applied_index();
-        // That happens after --force-new-cluster, or when a sole member's disk is rolled back.
+        // The histories diverge after --force-new-cluster, or when the disk of a single member is
+        // rolled back.
         let has_diverged = match end {
             Some(Name::Log(log)) => log.last > applied || self.differs(archive, log).await?,
             Some(Name::Snapshot(point)) => point.index > applied,
@@ -177,7 +180,7 @@ impl Archiver {
         Ok(*progress.tail.insert(tail))
     }
 
-    /// Returns whether the last entry of an object is not the one in this member's log.
+    /// Returns whether the last entry of an object differs from that in this member's log.
     async fn differs(&self, archive: &Archive, log: LogName) -> Result<bool, ArchiveError> {
         let Some(own) = self.raft.read_log(log.last..log.last + 1).await.pop() else {
             return Ok(false);
@@ -219,13 +222,13 @@ impl Archiver {
     }
 }
 
-/// Returns an empty log that follows a point.
+/// Returns the name of an empty log object that follows `point`.
 fn after(point: Point) -> LogName {
     LogName { first: point.index + 1, last: point.index, point }
 }
 
 impl Batch {
-    /// Takes entries until it is full.
+    /// Adds entries until the batch is full.
     fn extend(&mut self, entries: Vec<LogEntry>) {
         let is_renewal = |(command, _): (LogCommand, u8)| {
             matches!(command.operation.base(), Some(Operation::RenewLeases { .. }))

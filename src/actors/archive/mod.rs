@@ -1,11 +1,12 @@
 //! The actor that archives the committed log and snapshots.
 //!
-//! The leader uploads. Every member follows the archive's end by listing, and keeps its log from
-//! there, so a new leader continues without a gap. The archive is the only record of progress.
+//! The leader uploads. Every member tracks the end of the archive by listing it, and retains its
+//! log from there, so a new leader continues without a gap. The archive is the only record of
+//! progress.
 //!
 //! # On failure
-//! The node keeps serving, and retries. The log is kept up to its size limit. Beyond it the archive
-//! gets a gap, and continues with a new snapshot.
+//! The node keeps serving, and retries. The log is retained up to its size limit. Beyond that limit
+//! the archive gets a gap, and continues with a new snapshot.
 
 mod log;
 mod record;
@@ -46,7 +47,7 @@ pub enum ArchiveMessage {
     Open,
     /// Update the metrics.
     Publish,
-    /// Fail, to prove supervision.
+    /// Panics, to test supervision.
     #[cfg(test)]
     Panic,
 }
@@ -59,7 +60,7 @@ pub struct Archiver {
     pub(super) metrics: NodeMetrics,
 }
 
-/// What the actor shows of itself. `progress` is locked first.
+/// The status that the actor publishes. Lock `progress` before `timeline`.
 #[derive(Default)]
 pub(super) struct ArchiveRecord {
     progress: Mutex<Progress>,
@@ -126,7 +127,8 @@ impl ArchiveRecord {
 }
 
 impl Archiver {
-    /// Runs also without an archive, for `rollback --to-time`.
+    /// Records when entries are applied. It runs even without an archive, because `rollback
+    /// --to-time` needs the timeline.
     async fn keep_timeline(self: Arc<Self>) {
         let mut applied = self.handles.raft.applied();
         applied.mark_changed();

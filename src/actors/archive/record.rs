@@ -1,33 +1,34 @@
-//! What a member knows of its recent history and of the archive. It outlasts the actor.
+//! A member's record of its recent history and of the archive. It survives actor restarts.
 
 use std::ops::RangeInclusive;
 
 use crate::storage::archive::{Archive, Chain, LogName, Mark};
 use crate::types::archive::{ArchiveStatus, Point};
 
-/// Half of these cover at least 27 minutes.
+/// The maximum number of marks. Half of them cover at least 27 minutes.
 const MARKS_MAX: usize = 32_768;
 
-/// How many ranges a status lists.
+/// The maximum number of ranges in a status.
 const RANGES_MAX: usize = 100;
 
-/// When this member applied its entries. Older marks are thinned out.
+/// The times at which this member applied its entries. Older marks are thinned out.
 #[derive(Default)]
 pub(in crate::actors) struct Timeline {
     marks: Vec<Mark>,
-    /// The marks from this position on are complete.
+    /// No mark has been dropped from this position on.
     thinned: usize,
 }
 
-/// What is archived.
+/// How much of the store has been archived.
 #[derive(Default)]
 pub(in crate::actors) struct Progress {
-    /// Empty without an archive.
+    /// Empty if no archive is configured.
     pub(super) url: String,
     pub(super) archive: Option<Archive>,
-    /// As of the last full listing.
+    /// The restorable chains, as of the last full listing.
     pub(super) chains: Vec<Chain>,
-    /// The end of the archived log, with the first entry after the last gap or full listing.
+    /// The end of the archived log. Its `first` is the first entry after the last gap or full
+    /// listing.
     pub(super) tail: Option<LogName>,
     /// The size of the log after the newest snapshot.
     pub(super) log_bytes: u64,
@@ -61,7 +62,7 @@ impl Timeline {
         later.iter().take_while(|it| entries.contains(&it.point.index)).copied().collect()
     }
 
-    /// Returns the last point at or before a time, unless that is too long ago.
+    /// Returns the last point at or before a time, unless the marks of that time were thinned out.
     pub(in crate::actors) fn at(&self, time_ms: u64) -> Option<Point> {
         self.marks[self.thinned..]
             .iter()
@@ -72,7 +73,7 @@ impl Timeline {
 }
 
 impl Progress {
-    /// Notes a log object. They come in the order of their last entries.
+    /// Records a log object. Objects must be added in the order of their last entries.
     pub(super) fn add(&mut self, log: LogName, bytes: u64) {
         if self.tail.is_none_or(|tail| tail.last < log.last) {
             let continued = self.tail.filter(|tail| log.first <= tail.last + 1);

@@ -1,4 +1,4 @@
-//! Lists the archive, and on the leader uploads snapshots and deletes what has expired.
+//! Lists the archive. On the leader, also uploads snapshots and deletes expired objects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::types::snapshot_stream::StreamCursor;
 
 const TICK: Duration = Duration::from_millis(250);
 
-/// The most and the least time between two full listings.
+/// The maximum and the minimum interval between two full listings.
 const LISTING_INTERVAL_S: u64 = 3_600;
 const LISTING_PAUSE: Duration = Duration::from_secs(2);
 
-/// A snapshot is due after this time, or after a shorter retention.
+/// A snapshot is due after this time, or after the retention period if that is shorter.
 const SNAPSHOT_INTERVAL_S: u64 = 86_400;
 
-/// It is also due when the log since the last one exceeds both this and the state.
+/// A snapshot is also due when the log since the last one is larger than both this and the state.
 const LOG_BYTES_MIN: u64 = 256 << 20;
 
 impl Archiver {
@@ -92,7 +92,8 @@ impl Archiver {
         let before = self.record().progress.lock().tail;
         let catalog = archive.catalog().await?;
         let progress = &mut self.record().progress.lock();
-        // The listing must account for all of that, so that a deleted object shows as a gap.
+        // The listing must contain everything up to the earlier tail, so that a deleted object
+        // shows up as a gap.
         if let (Some(before), Some(tail)) = (before, &mut progress.tail) {
             tail.first = tail.first.max(before.last + 1);
         }
@@ -138,7 +139,7 @@ impl Archiver {
             {
                 Ok(next) => (cursor, parts) = (next, parts + 1),
                 Err(error) => {
-                    // What stays expires with the next snapshot.
+                    // Parts that cannot be deleted now expire with the next snapshot.
                     let _ =
                         archive.delete((0..parts).map(|it| Name::Part(point, it)).collect()).await;
                     return Err(error);
@@ -150,7 +151,7 @@ impl Archiver {
         Ok(point)
     }
 
-    /// Returns where the next part begins.
+    /// Uploads one part of a snapshot, and returns the cursor of the next.
     async fn upload_part(
         &self,
         archive: &Archive,

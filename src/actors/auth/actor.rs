@@ -19,42 +19,42 @@ use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::Tasks;
 use crate::types::{AccessTables, OperationResponse, RequestError};
 
-/// What the auth actor is told.
+/// The messages of the auth actor.
 pub enum AuthMessage {
-    /// Propose a change of users, roles or keys. Replies once the view shows what this node has
-    /// applied of it.
+    /// Proposes a change to users, roles or access keys. The reply is sent once the view reflects
+    /// what this node has applied.
     Change(Box<ForwardedWrite>, Instant, Reply<OperationResponse>, Slot),
-    /// A proposal has ended. Sent by its own task; passes the reply on.
+    /// A proposal has finished, and its result is to be forwarded. Sent by the actor's own task.
     Changed(Box<Result<OperationResponse, RequestError>>, Reply<OperationResponse>, Slot),
-    /// Reload users, roles and keys from the state. Sent by its own task; no reply.
+    /// Reloads users, roles and access keys from the state. Sent by the actor's own task.
     Reload,
-    /// Fail, to prove supervision.
+    /// Panics, to test supervision.
     #[cfg(test)]
     Panic,
 }
 
-/// What the actor starts with.
+/// The arguments of the auth actor.
 #[derive(Clone)]
 pub struct AuthArgs {
-    /// Where requests can come from.
+    /// The addresses on which the node accepts requests.
     pub listeners: Vec<SocketAddr>,
-    /// Users, roles and keys.
+    /// The users, roles and access keys in the state.
     pub access: AccessWatch,
-    /// Where the first user is proposed.
+    /// Proposes changes, including the first user.
     pub raft: RaftHandle,
-    /// Is told when the node has another cluster's key.
+    /// Stops the node if it has another cluster's key.
     pub exit: Exit,
-    /// Its tasks.
+    /// The actor's tasks.
     pub tasks: Tasks,
-    /// What requests are verified with; none = nothing is.
+    /// Verifies requests. `None` if authentication is disabled.
     pub(super) keyring: Option<Arc<Keyring>>,
-    /// Where the view is published.
+    /// Publishes the view.
     pub(super) publish: watch::Sender<Arc<AuthView>>,
-    /// Which keys were used.
+    /// The access keys that were used recently.
     pub(super) uses: Arc<Uses>,
 }
 
-/// What the actor owns.
+/// The state of the auth actor.
 pub struct AuthState {
     args: AuthArgs,
     myself: Myself<AuthMessage>,
@@ -127,7 +127,7 @@ impl Actor for AuthActor {
     }
 }
 
-/// Publishes the view of what there is now, and wipes what was derived from keys that are gone.
+/// Publishes the current view, and wipes the signing keys derived from access keys that are gone.
 fn reload(args: &AuthArgs) {
     let tables = Arc::clone(&args.access.borrow());
     args.publish.send_replace(Arc::new(AuthView::new(tables)));
@@ -149,7 +149,8 @@ fn refuse_open_listeners(listeners: &[SocketAddr]) -> Result<(), String> {
     }
 }
 
-/// Whether the cluster key opens none of the secrets in the state: the node could verify nobody.
+/// Returns whether the cluster key decrypts none of the secrets in the state, so that the node
+/// could authenticate nobody.
 fn is_of_another_cluster(keyring: &Keyring, tables: &AccessTables) -> bool {
     keyring.opens_no_key(tables) && !keyring.may_replace_key(tables)
 }

@@ -1,7 +1,8 @@
-//! The first user of a new cluster, and root's access key after a restore with a new shared key.
+//! Creates the first user of a new cluster. Also creates an access key for root after a restore
+//! with a new shared key.
 //!
-//! The leader proposes it until it is there. The command does nothing when there is any user
-//! already, so no second one appears when the leader changes or proposes twice.
+//! The leader repeats the proposal until the user exists. The command does nothing if any user
+//! exists, so a leader change or a duplicate proposal cannot create a second one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +16,12 @@ use crate::types::access::{KEYS_PER_USER_MAX, ROOT};
 use crate::types::{AccessOperation, AccessTables, Operation, RequestError};
 use crate::{clock, entropy};
 
-/// How long one proposal may take.
+/// The timeout of one proposal.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
-/// The pause before this node looks again whether it leads.
+/// The interval at which this node checks whether it is the leader.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Ends when there is nothing left to propose.
+/// Runs until there is nothing left to propose.
 pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, access: AccessWatch) {
     let next = || next_step(&keyring, &access.borrow());
     while let Some((step, done)) = next() {

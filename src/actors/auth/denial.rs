@@ -1,46 +1,46 @@
-//! Why a request is refused.
+//! The reasons for denying a request.
 
 use crate::types::RequestError;
 
-/// Why a request is refused.
+/// The reason for denying a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
-    /// The key, or its user, was deactivated or removed since the connection was opened.
+    /// The access key or its user was deactivated or removed after the connection was opened.
     #[error("key {access_key_id} is no longer accepted")]
     KeyNotInForce {
-        /// The key.
+        /// The ID of the access key.
         access_key_id: String,
     },
-    /// The key had an end, and it has come.
+    /// The access key has expired.
     #[error("key {access_key_id} has ended; make another with `key create`")]
     KeyEnded {
-        /// The key.
+        /// The ID of the access key.
         access_key_id: String,
     },
-    /// The key is accepted from some networks only.
+    /// The request comes from outside the networks that the access key is restricted to.
     #[error("key {access_key_id} is not accepted from this address; see `key list`")]
     KeyFromElsewhere {
-        /// The key.
+        /// The ID of the access key.
         access_key_id: String,
     },
-    /// The key is for reading some keys, and for nothing else.
+    /// The access key is restricted to reading one key range.
     #[error("key {access_key_id} is only for reading some keys; see `whoami`")]
     KeyOnlyReads {
-        /// The key.
+        /// The ID of the access key.
         access_key_id: String,
     },
-    /// No role of the user grants it.
+    /// None of the user's roles grants the permission.
     #[error("user {user} may not {missing}")]
     NotPermitted {
-        /// The user.
+        /// The user's name.
         user: String,
-        /// What would have to be granted.
+        /// The missing permission.
         missing: String,
     },
 }
 
 impl Denial {
-    /// In metrics and audit lines.
+    /// Returns the label used in metrics and audit records.
     pub fn name(&self) -> &'static str {
         match self {
             Self::KeyNotInForce { .. } => "key_not_in_force",

@@ -1,4 +1,4 @@
-//! Who may do what, for whoever has a request.
+//! The handle through which requests are authorized.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -22,19 +22,19 @@ use crate::rpc::peer::ForwardedWrite;
 use crate::runtime::Tasks;
 use crate::types::{AccessTables, OperationResponse, Principal, RequestError};
 
-/// Changes that may be under way.
+/// The maximum number of changes in flight.
 const CHANGES_MAX: usize = 4_096;
 
-/// What a request was signed with, and where it came from.
+/// The credential that authenticated a request, and the request's origin.
 #[derive(Clone, Copy, Debug)]
 pub struct Credential<'a> {
-    /// The access key, or what stands for another credential.
+    /// The ID of the access key, or the pseudo-ID of another kind of credential.
     pub access_key_id: &'a str,
-    /// The caller's address; none when it is unknown.
+    /// The caller's address, if it is known.
     pub from: Option<IpAddr>,
 }
 
-/// The view of users, roles and keys, for whoever has a request.
+/// Authorizes requests against the current view of users, roles and access keys.
 #[derive(Clone)]
 pub struct AuthHandle {
     pub(in crate::actors) mailbox: Mailbox<AuthMessage>,
@@ -45,8 +45,8 @@ pub struct AuthHandle {
 }
 
 impl AuthHandle {
-    /// A handle with an empty view until its actor has started. Without a cluster key there is no
-    /// authentication.
+    /// Creates a handle whose view is empty until the actor starts. Without a cluster key,
+    /// authentication is disabled.
     pub(in crate::actors) fn new(cluster_key: Option<ClusterKey>) -> Self {
         let (publish, view) = watch::channel(Arc::default());
         let keyring = cluster_key
@@ -67,7 +67,7 @@ impl AuthHandle {
         AuthArgs { listeners, access, raft, exit, tasks, keyring, publish, uses }
     }
 
-    /// Proposes a change of users, roles or keys.
+    /// Proposes a change to users, roles or access keys.
     ///
     /// # Errors
     /// As for [`RaftHandle::propose`].
@@ -80,39 +80,40 @@ impl AuthHandle {
         self.mailbox.ask("auth", change).await
     }
 
-    /// What requests are verified with; none = the node runs without authentication.
+    /// Returns the keyring that verifies requests, or `None` if authentication is disabled.
     pub fn keyring(&self) -> Option<&Arc<Keyring>> {
         self.keyring.as_ref()
     }
 
-    /// Whether anybody can make requests yet: the first user is there.
+    /// Returns whether requests can be authenticated yet, which requires the first user to exist.
     pub fn is_founded(&self) -> bool {
         self.keyring.as_ref().is_none_or(|keyring| keyring.has_users())
     }
 
-    /// Users, roles and keys as this node has applied them. Take a new view for each request.
+    /// Returns the users, roles and access keys that this node has applied. Take a new view for
+    /// each request.
     pub fn view(&self) -> Arc<AuthView> {
         Arc::clone(&self.view.borrow())
     }
 
-    /// Whether an import from etcd is in progress, by the published view.
+    /// Returns whether an import from etcd is in progress, according to the published view.
     pub fn is_importing(&self) -> bool {
         self.view.borrow().tables().is_importing()
     }
 
-    /// Follows the view.
+    /// Subscribes to the view.
     pub fn watch(&self) -> watch::Receiver<Arc<AuthView>> {
         self.view.clone()
     }
 
-    /// Whether `principal`, with this credential, may do what is asked. Returns the
-    /// revision of the rules it was decided by, which travels with a command. Without
-    /// authentication there is no key.
+    /// Checks that `principal` may perform `action` with this credential. Returns the revision of
+    /// the access rules that were used, which the command then carries. `credential` is `None` if
+    /// authentication is disabled.
     ///
-    /// What is asked must be well formed: transactions are nested no deeper than they may be.
+    /// The action must have been validated, so that the nesting of transactions is bounded.
     ///
     /// # Errors
-    /// When it may not.
+    /// Fails if the action is not permitted.
     pub fn authorise(
         &self,
         principal: &Principal,
@@ -127,10 +128,11 @@ impl AuthHandle {
         Ok(revision)
     }
 
-    /// The same by these users, roles and keys, which may be newer than what is published.
+    /// Like [`authorise`](Self::authorise), but uses `tables` if they are newer than the published
+    /// view.
     ///
     /// # Errors
-    /// When it may not.
+    /// Fails if the action is not permitted.
     pub fn authorise_at(
         &self,
         tables: &Arc<AccessTables>,
@@ -205,7 +207,8 @@ mod tests {
         Role, User,
     };
 
-    /// Root with the key R, and ann, who may read under `a/`, with the key A.
+    /// Returns tables with two users: root has the access key R, and ann has the access key A and
+    /// may read under `a/`.
     fn tables() -> AccessTables {
         let user = |name: &str, role: &str| {
             let (name, roles) = (name.to_owned(), [role.to_owned()].into());

@@ -1,16 +1,17 @@
-//! The keys that requests are verified with, and the secrets behind them.
+//! The keys that verify requests, and the secrets that they are derived from.
 //!
-//! A [`Keyring`] is what a node with a cluster key has: it opens the sealed secrets of the access
-//! keys in force, keeps what was derived from them, and seals new ones. It reads the view that its
-//! actor publishes, so a key that is deactivated stops at the next frame or request.
+//! Every node with a cluster key has a [`Keyring`]. It unseals the secrets of active access keys,
+//! caches the signing keys derived from them, and seals new secrets. It reads the view that the
+//! auth actor publishes, so a deactivated access key stops working at the next frame or request.
 //!
-//! Beside the users' keys it knows one more, [`NODE_KEY_ID`]: that of machines which hold the
-//! cluster key and are no members yet. They may join, read the status and the members, remove a
-//! member without force, and recover root's access.
+//! Besides the users' access keys there is one more, [`NODE_KEY_ID`]. It is used by machines that
+//! hold the cluster key but are not members yet. They may join, read the status and the member
+//! list, remove a member without force, and recover root's access.
 //!
 //! # What must stay true
 //! - Secrets leave this file only as derived keys.
-//! - A key that is not in force takes the time of one that is (see [`KeyCache`]).
+//! - Looking up an inactive access key takes as long as looking up an active one (see
+//!   [`KeyCache`]).
 
 use std::sync::Arc;
 
@@ -31,23 +32,24 @@ use crate::rpc::transport::{SessionKeys, SessionUser};
 use crate::types::access::{AccessOperation, KeyLimits, Password, Resealed};
 use crate::types::{AccessKey, AccessTables, Principal};
 
-/// Most secrets of each kind that one command seals anew.
+/// The maximum number of secrets of each kind that one command reseals.
 const RESEALED_MAX: usize = 256;
 
-/// The version of secrets that were never replaced: an id has one secret, and goes with it.
+/// The version of a secret that was never replaced. An access key ID keeps one secret for its whole
+/// life.
 pub(super) const FIRST_VERSION: u64 = 1;
 
-/// See the module. One for each node.
+/// Verifies the credentials that a node receives. Each node has one.
 pub struct Keyring {
     cluster: ClusterKey,
     views: watch::Receiver<Arc<AuthView>>,
     cache: KeyCache,
-    /// Tokens are issued with the first. There always is one.
+    /// Never empty. Tokens are issued with the first key.
     token_keys: Vec<TokenKey>,
 }
 
 impl Keyring {
-    /// Of the cluster with this key; the access keys are those of `views`.
+    /// Creates a keyring for the cluster key, which looks up access keys in `views`.
     pub(super) fn new(
         cluster: ClusterKey,
         views: watch::Receiver<Arc<AuthView>>,
@@ -63,50 +65,51 @@ impl Keyring {
         Self::new(cluster, views, &mut crate::entropy::source())
     }
 
-    /// The cluster's name: the region of every signature.
+    /// Returns the cluster's name, which is the region in every signature.
     pub fn cluster_name(&self) -> &str {
         &self.cluster.cluster_name
     }
 
-    /// Whether there is any user yet: the state was founded, or received, and applied.
+    /// Returns whether a user exists, that is, whether a bootstrapped or received state has been
+    /// applied.
     pub fn has_users(&self) -> bool {
         self.views.borrow().tables().is_bootstrapped()
     }
 
-    /// Returns the users, roles and keys at this moment.
+    /// Returns the current users, roles and access keys.
     pub fn view(&self) -> Arc<AuthView> {
         Arc::clone(&self.views.borrow())
     }
 
-    /// Returns when the cluster has its first user, or the node stops.
+    /// Waits until the cluster has its first user, or the node stops.
     pub async fn first_user(&self) {
         let _ = self.views.clone().wait_for(|view| view.tables().is_bootstrapped()).await;
     }
 
-    /// Returns when the view has reached this revision of users and roles, or the node stops.
+    /// Waits until the view has reached this access revision, or the node stops.
     pub async fn reached(&self, revision: u64) {
         let _ = self.views.clone().wait_for(|view| view.revision() >= revision).await;
     }
 
-    /// The keys in force at this moment, for one request.
+    /// Returns the currently active access keys, for use by one request.
     pub fn in_force(self: &Arc<Self>) -> KeysInForce {
         KeysInForce { view: Arc::clone(&self.views.borrow()), ring: Arc::clone(self) }
     }
 
-    /// What was derived from them.
+    /// Returns the cache of derived signing keys.
     pub fn cache(&self) -> &KeyCache {
         &self.cache
     }
 
-    /// A token for whoever shows an access key with its secret; none when they do not belong together
-    /// or are not in force. Takes no time to speak of.
+    /// Issues a token for an access key and its secret. Returns `None` if the secret is wrong or
+    /// the access key is not active. This is cheap.
     pub fn log_in_with_key(&self, id: &str, secret: &str, expires_seconds: u64) -> Option<String> {
         let view = Arc::clone(&self.views.borrow());
         let (key, _) = view.active_key(id)?;
         if key.limits.is_over(clock::wall().as_secs()) {
             return None;
         }
-        // The token ends with its key.
+        // The token expires no later than its access key.
         let ends_seconds = Some(key.limits.ends_seconds).filter(|ends| *ends > 0);
         let expires_seconds = ends_seconds.map_or(expires_seconds, |it| it.min(expires_seconds));
         let known = self.open(key).ok()?;
@@ -115,8 +118,8 @@ impl Keyring {
         is_same.then(|| self.token_keys[0].issue(&TokenClaim { shown, expires_seconds }))
     }
 
-    /// A token for whoever shows a user with its password; none when they do not belong together or
-    /// are not in force. Takes tens of milliseconds of a processor, for a name that there is not too.
+    /// Issues a token for a user name and password. Returns `None` if the password is wrong or the
+    /// user is not active. This takes tens of milliseconds of CPU time, even for an unknown user.
     pub fn log_in(&self, user: &str, password: &str, expires_seconds: u64) -> Option<String> {
         let view = Arc::clone(&self.views.borrow());
         let shown = self.check_password(&view, user, password)?;
@@ -136,7 +139,7 @@ impl Keyring {
                 password::matches_bcrypt(given, &kept)
             }
             kept => {
-                // A user that is not known takes the time of one that is.
+                // An unknown user takes as long as a known one.
                 let salt = kept.as_ref().and_then(password::salt_of).unwrap_or([0; SALT_BYTES]);
                 let hashed = password::hash(given, salt);
                 self.token_keys[0].is_same(kept?.expose(), hashed.expose())
@@ -146,14 +149,14 @@ impl Keyring {
         is_same.then_some(shown)
     }
 
-    /// The record of a password. Takes as long as logging in with it.
+    /// Hashes and seals a password. This takes as long as logging in with it.
     pub fn seal_password(&self, user: &str, password: &str, rng: &mut impl CryptoRng) -> Password {
         let mut salt = [0; SALT_BYTES];
         rng.fill_bytes(&mut salt);
         self.seal_hash(user, &password::hash(password, salt), rng)
     }
 
-    /// The record of a password of which only the hash is known.
+    /// Seals a password of which only the hash is known.
     pub fn seal_hash(&self, user: &str, hash: &SecretKey, rng: &mut impl CryptoRng) -> Password {
         let (mut nonce, mut version) = ([0; NONCE_BYTES], [0; 8]);
         rng.fill_bytes(&mut nonce);
@@ -165,8 +168,8 @@ impl Keyring {
         Password { user: user.to_owned(), version, sealed_hash }
     }
 
-    /// Who a token stands for; none when it is not one of this cluster, has expired, or its credential
-    /// is not in force any more.
+    /// Returns the user that a token identifies. Returns `None` if the token belongs to another
+    /// cluster, has expired, or was issued for a credential that is no longer active.
     pub fn bearer(&self, token: &str, now_seconds: u64) -> Option<SessionUser> {
         let claim = self.token_keys.iter().find_map(|key| key.verify(token, now_seconds));
         let shown = claim?.shown;
@@ -184,15 +187,14 @@ impl Keyring {
         Some(SessionUser { principal: Principal(name), access_key_id })
     }
 
-    /// The user with the name in a verified client certificate; none when there is no such user, or
-    /// it is not active.
+    /// Returns the active user with the name from a verified client certificate, if there is one.
     pub fn certified(&self, name: &str) -> Option<SessionUser> {
         let is_active = self.views.borrow().is_active_user(name);
         let access_key_id = CERTIFICATE_ID.to_owned();
         is_active.then(|| SessionUser { principal: Principal(name.to_owned()), access_key_id })
     }
 
-    /// The access key of these credentials, with its secret sealed, for `user`.
+    /// Returns an access key of `user` for these credentials, with its secret sealed.
     pub fn seal(
         &self,
         credentials: &Credentials,
@@ -214,37 +216,37 @@ impl Keyring {
         }
     }
 
-    /// The first key of the user root, sealed anew each time.
+    /// Returns root's first access key. Each call seals it with a new nonce.
     pub(crate) fn root_key(&self, rng: &mut impl CryptoRng) -> AccessKey {
         let key = self.seal(&self.cluster.root_credentials(), crate::types::access::ROOT, rng);
-        // It counts as used: a new cluster is set up with it.
+        // It counts as used, because a new cluster is set up with it.
         AccessKey { used_day: today(), ..key }
     }
 
-    /// Returns whether the cluster key opens none of the access keys.
+    /// Returns whether access keys exist and the cluster key unseals none of them.
     pub(super) fn opens_no_key(&self, tables: &AccessTables) -> bool {
         !tables.keys.is_empty() && tables.keys.values().all(|key| self.open(key).is_err())
     }
 
-    /// Returns whether this key may replace the one that a backup was taken with: it is shared, and
-    /// no password needs the other.
+    /// Returns whether this cluster key may replace the one that a backup was taken with. It must
+    /// be a shared key, and no password may depend on the other key.
     pub(super) fn may_replace_key(&self, tables: &AccessTables) -> bool {
         let opens = |password: &Arc<Password>| self.open_password(password).is_some();
         self.cluster.is_shared() && tables.passwords.values().all(opens)
     }
 
-    /// Whether there is a previous master key, under which secrets may still be sealed.
+    /// Returns whether there is a previous master key, under which secrets may still be sealed.
     pub(super) fn is_replacing(&self) -> bool {
         self.cluster.second.as_ref().is_some_and(|second| !second.is_next)
     }
 
-    /// Whether there is a previous or a retired master key.
+    /// Returns whether there is a previous or a retired master key.
     pub(super) fn has_former_keys(&self) -> bool {
         self.cluster.former_keys().next().is_some()
     }
 
-    /// What is still sealed under a former master key, sealed under the one in use; none when
-    /// nothing is. No more than one command takes.
+    /// Returns an operation that reseals secrets from a former master key under the current one, or
+    /// `None` if there are no such secrets. It includes only as many as fit into one command.
     pub(super) fn resealed(
         &self,
         tables: &AccessTables,
@@ -274,7 +276,7 @@ impl Keyring {
         is_any.then_some(AccessOperation::Reseal { keys, passwords })
     }
 
-    /// Whether the secret of `key` opens under this cluster's master key.
+    /// Unseals the secret of `key` with this cluster's master key.
     pub(super) fn open(&self, key: &AccessKey) -> Result<SecretKey, UnsealError> {
         let of = self.sealed_for(&key.id, key.version);
         self.cluster.open(&key.sealed_secret, &of)
@@ -285,12 +287,12 @@ impl Keyring {
     }
 }
 
-/// What a password is sealed for. No access key has such an id.
+/// Returns the ID that a password is sealed for. It never collides with an access key ID.
 fn password_id(user: &str) -> String {
     format!("{PASSWORD_ID} {user}")
 }
 
-/// The keys in force at one moment.
+/// The access keys that are active at one moment.
 #[derive(Clone)]
 pub struct KeysInForce {
     view: Arc<AuthView>,
@@ -322,7 +324,7 @@ impl KeyLookup for KeysInForce {
     }
 }
 
-/// The keys of clients' sessions.
+/// The signing keys of client sessions.
 pub struct ClientKeys(pub Arc<Keyring>);
 
 impl SessionKeys for ClientKeys {

@@ -1,19 +1,19 @@
-//! Who may do what.
+//! Authentication and authorization.
 //!
-//! Users, roles and keys are replicated. The actor follows them as this node applies them, makes an
-//! immutable [`AuthView`] of each revision and publishes it. Requests read that value without a
-//! mailbox.
+//! Users, roles and access keys are replicated. As this node applies changes to them, the actor
+//! publishes an immutable [`AuthView`] of each revision. Requests read that view directly, without
+//! going through a mailbox.
 //!
 //! A node with a cluster key has a [`Keyring`], with which it verifies every request. A node
 //! without one runs without authentication: every caller is
 //! [`Principal::anyone`](crate::types::Principal::anyone), who may do everything. Such a node
-//! refuses to start when other machines could connect to it.
+//! refuses to start if other machines could connect to it.
 //!
-//! A new cluster has no users. The leader adds the first one, root, with a key that every node can
-//! derive from the cluster key.
+//! A new cluster has no users. The leader adds the first one, root, with an access key that every
+//! node can derive from the cluster key.
 //!
 //! # On failure
-//! The last published view stays in force while the actor restarts.
+//! The last published view remains in effect while the actor restarts.
 
 mod actor;
 mod bootstrap;

@@ -1,4 +1,4 @@
-//! The keys with which the nodes of a cluster sign to each other.
+//! The keys with which the nodes of a cluster authenticate to each other.
 
 use rand::CryptoRng;
 
@@ -7,15 +7,15 @@ use crate::auth::{ClusterKey, KeyCache, KeyLookup, KnownKey, Scope, SecretKey, S
 use crate::rpc::transport::SessionKeys;
 use crate::types::Principal;
 
-/// The keys of peers' sessions: one, and two while the cluster's keys are replaced.
+/// The signing keys of peer sessions. There is one, or two during a key rotation.
 pub struct PeerKeys {
-    /// By their ids.
+    /// The peer secrets, each with its ID.
     secrets: Vec<(String, SecretKey)>,
     cache: KeyCache,
 }
 
 impl PeerKeys {
-    /// Of the cluster with this key.
+    /// Takes the peer secrets from the cluster key.
     pub fn new(cluster: &ClusterKey, rng: &mut impl CryptoRng) -> Self {
         Self { secrets: cluster.peer_secrets(), cache: KeyCache::random(rng) }
     }

@@ -1,8 +1,8 @@
-//! Seals secrets under the new master key while the cluster's keys are replaced.
+//! Reseals secrets under the new master key during a rotation of the cluster key.
 //!
-//! The leader does it as soon as its own key file says that the new key is used. By then every member
-//! accepts it. Secrets under a retired key are sealed again too: they come from an old backup, or from a
-//! rotation whose restarts were skipped.
+//! The leader starts as soon as its own key file makes the new key current. By then every member
+//! accepts that key. Secrets under a retired key are resealed too. They come from an old backup, or
+//! from a rotation whose restarts were skipped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use crate::actors::raft::RaftHandle;
 use crate::entropy;
 use crate::types::Operation;
 
-/// How long one proposal may take.
+/// The timeout of one proposal.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
-/// The pause before this node looks again whether it leads.
+/// The interval at which this node checks whether it is the leader.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs for as long as the node does. Without a former key there is nothing to do.
+/// Reseals secrets for as long as the node runs. There is nothing to do without a former key.
 pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, mut access: AccessWatch) {
     // Operators wait for the log line in step 2, so an earlier rotation must not produce it.
     let mut is_done = !keyring.is_replacing();
@@ -38,7 +38,7 @@ pub(super) async fn run(keyring: Arc<Keyring>, raft: RaftHandle, mut access: Acc
                     sleep(PAUSE).await;
                 }
             }
-            // Another node does it.
+            // The leader reseals them.
             Some(_) => sleep(PAUSE).await,
             None => {
                 if !is_done && tables.revision > 0 {

@@ -1,9 +1,9 @@
-//! Writes down on which day each access key was last used, so that unused keys can be found.
+//! Records the day on which each access key was last used, so that unused ones can be found.
 //!
 //! # What must stay true
-//! - A request never waits for it, and costs a look into the view of users: only the first ones of a
-//!   day are remembered.
-//! - What could not be written down is noted again by the next request.
+//! - A request never waits for the record. It costs one lookup in the view, because only the first
+//!   uses of a day are collected.
+//! - If a use could not be recorded, the next request collects it again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,14 +18,14 @@ use crate::actors::raft::RaftHandle;
 use crate::clock;
 use crate::types::{AccessOperation, Operation};
 
-/// How long uses are gathered, so that the keys of a morning are a few commands.
+/// How long uses are collected, so that many access keys share one command.
 const GATHER: Duration = Duration::from_secs(10);
-/// How long one proposal may take.
+/// The timeout of one proposal.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
-/// Most keys in one command.
+/// The maximum number of access keys in one command.
 const KEYS_MAX: usize = 1_000;
 
-/// Keys that were used today, as far as the cluster does not know it yet.
+/// The access keys whose use today has not been replicated yet.
 #[derive(Default)]
 pub(super) struct Uses {
     keys: Mutex<BTreeSet<String>>,
@@ -33,7 +33,7 @@ pub(super) struct Uses {
 }
 
 impl Uses {
-    /// A request with this credential was allowed. Only access keys are remembered.
+    /// Collects the credential of an authorized request, if it is an access key.
     pub(super) fn note(&self, view: &AuthView, id: &str) {
         if view.tables().keys.get(id).is_none_or(|key| key.used_day >= today()) {
             return;
@@ -51,12 +51,12 @@ impl Uses {
     }
 }
 
-/// The day, counted from 1970-01-01.
+/// Returns the number of days since 1970-01-01.
 pub(super) fn today() -> u32 {
     u32::try_from(clock::wall().as_secs() / 86_400).unwrap_or(u32::MAX)
 }
 
-/// Proposes what was noted, for as long as the node runs.
+/// Proposes the collected uses for as long as the node runs.
 pub(super) async fn run(uses: Arc<Uses>, raft: RaftHandle) {
     loop {
         uses.noted.notified().await;

@@ -1,9 +1,9 @@
-//! Users, roles and keys at one revision, as requests read them: one immutable value.
+//! An immutable view of the users, roles and access keys at one revision.
 //!
 //! # What must stay true
 //! - A view never changes. Take a new one for each request.
-//! - What a set of roles grants is merged once, when it is first needed, for all users with these
-//!   roles. So a request costs one search, and a change of ten thousand users merges nothing.
+//! - The permissions of a set of roles are merged once, on first use, for all users with those
+//!   roles. So a request costs one lookup, and a change to ten thousand users merges nothing.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -16,22 +16,21 @@ use crate::auth::{CERTIFICATE_ID, NODE_KEY_ID, TRUSTED_ID};
 use crate::types::access::{KeyLimits, Password};
 use crate::types::{AccessKey, AccessTables, Principal, User};
 
-/// Users, roles and keys as the state publishes them.
+/// The users, roles and access keys that the state publishes.
 pub type AccessWatch = watch::Receiver<Arc<AccessTables>>;
 
-/// What users may do who have the same roles; merged when first asked for.
+/// The permissions shared by all users with the same roles. They are merged on first use.
 type SharedGrants = Arc<OnceLock<Grants>>;
 
-/// Users, roles and keys at one revision.
+/// The users, roles and access keys at one revision.
 #[derive(Clone, Debug, Default)]
 pub struct AuthView {
     tables: Arc<AccessTables>,
-    /// By the names of active users.
+    /// The permissions of each active user, by name.
     grants: Arc<HashMap<String, SharedGrants>>,
 }
 
 impl AuthView {
-    /// The view of `tables`.
     pub(super) fn new(tables: Arc<AccessTables>) -> Self {
         let mut by_roles: HashMap<_, SharedGrants> = HashMap::new();
         let active = tables.users.values().filter(|user| user.active);
@@ -41,35 +40,36 @@ impl AuthView {
         Self { tables, grants }
     }
 
-    /// Counts the changes; 0 before the first. Travels with a command that was authorised here.
+    /// Returns the access revision, which is 0 before the first change. A command that was
+    /// authorized with this view carries it.
     pub fn revision(&self) -> u64 {
         self.tables.revision
     }
 
-    /// Everything there is.
+    /// Returns all users, roles and access keys.
     pub fn tables(&self) -> &Arc<AccessTables> {
         &self.tables
     }
 
-    /// An access key with its user, if both are active: with no other may a request be signed.
+    /// Returns an access key and its user if both are active. Only such a key may sign requests.
     pub fn active_key(&self, id: &str) -> Option<(&Arc<AccessKey>, &Arc<User>)> {
         let key = self.tables.keys.get(id).filter(|key| key.active)?;
         let user = self.tables.users.get(&key.user).filter(|user| user.active)?;
         Some((key, user))
     }
 
-    /// Whether there is such a user, and it is active.
+    /// Returns whether the user exists and is active.
     pub fn is_active_user(&self, name: &str) -> bool {
         self.tables.users.get(name).is_some_and(|user| user.active)
     }
 
-    /// The password of a user that is active.
+    /// Returns the password of an active user.
     pub fn password(&self, user: &str) -> Option<&Arc<Password>> {
         self.tables.passwords.get(user).filter(|_| self.is_active_user(user))
     }
 
-    /// Whether a credential is in force and still that user's. The key of machines that join always
-    /// is, and a certificate is while its user is active.
+    /// Returns whether a credential is active and still belongs to `principal`. The access key of
+    /// joining nodes is always active, and a certificate is active while its user is.
     pub fn is_active(&self, id: &str, principal: &Principal) -> bool {
         if id == NODE_KEY_ID {
             return principal.is_joining_node();
@@ -86,13 +86,13 @@ impl AuthView {
         self.active_key(id).is_some_and(|(_, user)| user.name == principal.0)
     }
 
-    /// Until when and from where an access key is accepted; none when it has no limits.
+    /// Returns the restrictions on an access key, such as its expiry and networks, if it has any.
     pub fn limits_of(&self, id: &str) -> Option<&KeyLimits> {
         let limits = &self.tables.keys.get(id)?.limits;
         (!limits.is_none()).then_some(limits)
     }
 
-    /// What a user may do; none when it is not active.
+    /// Returns a user's permissions, or `None` if the user is not active.
     pub fn grants(&self, user: &str) -> Option<&Grants> {
         let record = self.tables.users.get(user)?;
         let grants = self.grants.get(user)?;

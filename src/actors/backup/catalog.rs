@@ -1,8 +1,9 @@
-//! `BACKUPS` in the data directory: the lineage of each backup file. Everything here blocks.
+//! The `BACKUPS` file in the data directory, which caches the lineage of each backup. Everything
+//! here blocks.
 //!
-//! Finding a file's lineage means reading it, so that is done once. The record goes with the data
-//! directory: a node that has lost its data inherits no claim to the files. A missing or damaged
-//! record only makes the node read them again.
+//! Determining a backup's lineage means reading it, so that is done only once. The catalog lives in
+//! the data directory so that a node that has lost its data no longer treats the backups as its
+//! own. If the catalog is missing or corrupt, the node just reads the backups again.
 //!
 //! On disk: an envelope around a map from file name to [`Stamp`] and [`Lineage`], in postcard.
 
@@ -20,7 +21,7 @@ use crate::storage::{durable_file, envelope};
 
 const VERSION: u8 = 1;
 
-/// Differs when a file was replaced under the same name.
+/// Detects that a file was replaced under the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Stamp {
     bytes: u64,
@@ -36,14 +37,15 @@ impl From<&Metadata> for Stamp {
 
 type Entries = BTreeMap<String, (Stamp, Lineage)>;
 
-/// See the module.
+/// The cached lineage of each backup file.
 pub(super) struct Catalog {
     path: PathBuf,
     entries: Entries,
 }
 
 impl Catalog {
-    /// Reads the record. Unreadable files are forgotten: a key or a newer release may open them now.
+    /// Loads the catalog. It drops the entries of unreadable files, because a new cluster key or a
+    /// newer release may be able to read them now.
     pub(super) fn load(data_dir: &Path) -> Self {
         let path = data_dir.join(BACKUPS);
         let bytes = durable_file::read(&path).ok().flatten().unwrap_or_default();
@@ -61,7 +63,7 @@ impl Catalog {
         self.save();
     }
 
-    /// Forgets the files that are gone.
+    /// Removes the entries of files that no longer exist.
     pub(super) fn retain(&mut self, exists: impl Fn(&str) -> bool) {
         let before = self.entries.len();
         self.entries.retain(|name, _| exists(name));

@@ -1,10 +1,10 @@
 //! The backup files of one node. Everything here blocks.
 //!
 //! # What must stay true
-//! - A file has its name `NODE-DATE.snap` when it is complete, verified and on the disk.
+//! - A file gets its name `NODE-DATE.snap` only when it is complete, verified and synced.
 //! - `.NODE-pending` exists from before a backup is taken until the command has accepted it.
 //! - Files of other nodes and other programs in the directory are left alone.
-//! - No backup is overwritten, and only those that `lineage` lets expire are deleted.
+//! - No backup is overwritten, and only those that `lineage` considers expired are deleted.
 
 use std::error::Error;
 use std::fs::{self, File, Metadata, OpenOptions};
@@ -28,35 +28,35 @@ use crate::storage::snapshot::{SnapshotHeader, SnapshotReader};
 
 const SUFFIX: &str = ".snap";
 const SEALED_SUFFIX: &str = ".sealed";
-/// What the names of finished backups end with; both, for sealing may have been switched on or off.
+/// The suffixes of finished backups. Both count, because sealing may have been switched on or off.
 const FINISHED: &[&str] = &[SUFFIX, SEALED_SUFFIX];
 const UNFINISHED: &str = ".unfinished";
-/// How much is copied at a time.
+/// The size of the copy buffers.
 const PART_BYTES: usize = 1_024 * 1_024;
 /// A snapshot's header and digest alone are longer.
 const BACKUP_BYTES_MIN: u64 = 64;
 
-/// The files of one node in the directory of backups.
+/// One node's files in the backup directory.
 pub(super) struct Files {
     directory: PathBuf,
-    /// What their names begin with.
+    /// The prefix of their names.
     prefix: String,
-    /// How many are kept.
+    /// The number of backups to keep.
     keep: usize,
-    /// Opens sealed files, also after sealing was switched off.
+    /// Decrypts sealed files, even after sealing was switched off.
     key: Option<ClusterKey>,
     /// Whether new files are sealed.
     seals: bool,
     data_dir: PathBuf,
-    /// Loaded at its first use, which is on a thread that may block.
+    /// Loaded on first use, which happens on a thread that may block.
     catalog: Mutex<Option<Catalog>>,
 }
 
-/// What the directory holds of this node.
+/// This node's backups in the directory.
 #[derive(Default)]
 pub(super) struct Listing {
     pub(super) backups: Vec<Backup>,
-    /// Whether files are left out, because their lineage is not known yet.
+    /// Whether files were omitted because their lineage is not known yet.
     pub(super) is_partial: bool,
 }
 
@@ -81,10 +81,10 @@ impl Files {
         }
     }
 
-    /// Lists the backups. With `store`, it reads those whose lineage is not known yet.
+    /// Lists the backups. If `store` is given, reads those whose lineage is not known yet.
     ///
     /// # Errors
-    /// The directory cannot take a backup.
+    /// Fails if the directory cannot be listed or written.
     pub(super) fn survey(&self, store: Option<&Store>) -> Result<Listing, String> {
         check_directory(&self.directory)?;
         self.backups(store).map_err(|error| format!("{}: {error}", self.directory.display()))
@@ -96,7 +96,7 @@ impl Files {
         catalog.retain(|name| found.binary_search_by(|(it, _)| it.as_str().cmp(name)).is_ok());
         for (name, date) in found {
             let path = self.directory.join(&name);
-            // It was removed meanwhile, or is a broken link.
+            // The file has just been removed, or is a broken link.
             let Ok(file) = fs::metadata(&path) else { continue };
             let lineage = catalog.get(&name, (&file).into()).or_else(|| {
                 let lineage = self.read_lineage(&path, &file, store?).unwrap_or_else(|error| {
@@ -136,7 +136,8 @@ impl Files {
         MutexGuard::map(self.catalog.lock(), |catalog| catalog.get_or_insert_with(load))
     }
 
-    /// Returns the key if new files are sealed. The configuration is checked for having one.
+    /// Returns the cluster key if new files are sealed. Configuration validation ensures that there
+    /// is one.
     fn seal(&self) -> Option<&ClusterKey> {
         self.key.as_ref().filter(|_| self.seals)
     }
@@ -162,7 +163,7 @@ impl Files {
         self.directory.join(format!(".{}pending", self.prefix))
     }
 
-    /// Adds a backup, and removes those that have expired, and what a crash left unfinished.
+    /// Adds a backup. Removes expired backups, and unfinished files left by a crash.
     pub(super) fn add(
         &self,
         header: &SnapshotHeader,
@@ -183,7 +184,8 @@ impl Files {
         Ok(path)
     }
 
-    /// Returns the name for a new backup. The present one is taken if the clock was set back.
+    /// Returns an unused name for a new backup. The name for the current time may be taken if the
+    /// clock was set back.
     fn free_name(&self) -> String {
         let suffix = if self.seal().is_some() { SEALED_SUFFIX } else { SUFFIX };
         let mut date = wall();
@@ -212,11 +214,11 @@ impl Files {
         Ok(found)
     }
 
-    /// Copies a snapshot to `path`, and reads the copy to its end.
+    /// Copies a snapshot to `path`, and verifies the whole copy.
     fn copy(&self, snapshot: &mut dyn Read, path: &Path) -> Result<(), String> {
         let unfinished = path.with_extension(&UNFINISHED[1..]);
         let failed = |error: &dyn std::fmt::Display| {
-            // The first error says more than this one would.
+            // The original error is more useful than a failure to clean up.
             let _ = fs::remove_file(&unfinished);
             format!("{}: {error}", path.display())
         };

@@ -1,8 +1,8 @@
-//! Which backups the store descends from, which is the last one, and which expire. Pure.
+//! Decides which backups the store descends from, which is the latest, and which expire. Pure.
 //!
 //! # What must stay true
-//! - A backup expires only if it is proven to be an earlier state of this store. The cluster ID is no
-//!   proof: the same member list bootstraps the same ID again after all data was lost.
+//! - A backup expires only if it is proven to be an earlier state of this store. The cluster ID is
+//!   no proof, because the same member list bootstraps the same ID again after all data was lost.
 //! - Backups are ordered by their log index. Their dates depend on a clock that may jump.
 
 use std::time::Duration;
@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{ClusterId, StoreRegistry};
 
-/// A date further ahead than this is wrong. A name that is taken moves a date by a second.
+/// A date further in the future than this is wrong. The slack is needed because a name collision
+/// moves a date by a second.
 const FUTURE_SLACK: Duration = Duration::from_secs(5);
 
 /// This node's store, after a linearizable read.
@@ -21,26 +22,28 @@ pub(super) struct Store {
     pub(super) registry: StoreRegistry,
 }
 
-/// What a file is to the store. On disk: variants are only appended.
+/// How a file relates to the store. This is stored on disk, so only append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Lineage {
     /// An earlier state of the store.
     Ancestor { index: u64 },
-    /// Of another store, or later than a state that this store was set back to.
+    /// A backup of another store, or of a state later than the one that this store was rolled back
+    /// to.
     Foreign,
-    /// Damaged, of a newer format, or sealed with an unknown key.
+    /// Corrupt, in a newer format, or sealed with an unknown key.
     Unreadable,
     /// Too short to hold any data.
     Empty,
 }
 
 impl Store {
-    /// Returns the lineage of a backup of the same cluster ID.
+    /// Returns the lineage of a backup with the same cluster ID.
     pub(super) fn lineage_of(&self, index: u64, theirs: &StoreRegistry) -> Lineage {
         let ours = &self.registry;
         let is_same_store = match ours.store_id.zip(theirs.store_id) {
             Some((ours, theirs)) => ours == theirs,
-            // Before command format 4. An incarnation is random, and registered in one store only.
+            // There is no store ID before command format 4. An incarnation serves instead, because
+            // it is random and registered in only one store.
             None => {
                 theirs.incarnations.iter().any(|(id, it)| ours.incarnations.get(id) == Some(it))
             }
@@ -63,7 +66,7 @@ pub(super) struct Backup {
 }
 
 impl Backup {
-    /// Returns when it was begun, unless its date is in the future.
+    /// Returns when the backup was started, unless its date is in the future.
     pub(super) fn begun(&self, now: Duration) -> Option<Duration> {
         (self.date <= now.saturating_add(FUTURE_SLACK)).then_some(self.date)
     }

@@ -6,14 +6,14 @@
 //!                    +------------- run the command, until it has taken the file <----------+
 //! ```
 //!
-//! The directory says how old the newest backup is. So a restart, of the node or of the actor,
-//! neither skips a backup nor takes one more. Files that the store does not descend from neither
-//! count nor expire (`lineage`).
+//! The age of the newest backup is read from the directory, so a restart of the node or the actor
+//! neither skips a backup nor adds one. Files that the store does not descend from are not counted
+//! and never expire (see `lineage`).
 //!
 //! # On failure
-//! A directory or a command that cannot be used never stops the node, which the cluster may need for
-//! its quorum. Both are checked at the start and then every minute; the log, the metrics and `doctor`
-//! report what is wrong.
+//! An unusable directory or command never stops the node, which the cluster may need for its
+//! quorum. Both are checked at startup and then every minute. The log, the metrics and `doctor`
+//! report any problem.
 
 mod catalog;
 mod files;
@@ -45,39 +45,40 @@ use crate::telemetry::NodeMetrics;
 use crate::types::StoreRegistry;
 use crate::types::member_health::ForeignBackups;
 
-/// The pause after a failure, and the longest time between two looks at the clock, which may jump.
+/// The pause after a failure. It is also the longest interval between two readings of the wall
+/// clock, which may jump.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// How long the first read may take until the node is asked again.
+/// The timeout of one readiness check.
 const READY_TRY_MAX: Duration = Duration::from_secs(2);
 
-/// What the backup actor is told, by its own tasks.
+/// The messages of the backup actor. They all come from its own tasks.
 pub enum BackupMessage {
     /// A backup is due.
     Due,
-    /// Taking one has ended.
+    /// An attempt to take a backup has finished.
     Taken(Result<PathBuf, String>),
-    /// Fail, to prove supervision.
+    /// Panics, to test supervision.
     #[cfg(test)]
     Panic,
 }
 
-/// What the actor starts with.
+/// The arguments of the backup actor.
 pub struct BackupArgs {
     /// The node to back up.
     pub handles: NodeHandles,
-    /// When and where.
+    /// The schedule and the destination.
     pub config: BackupConfig,
-    /// Where the catalog of the files is kept.
+    /// The directory that holds the catalog.
     pub data_dir: PathBuf,
-    /// Opens sealed files, and seals new ones if the configuration says so.
+    /// Decrypts sealed files, and seals new ones if that is configured.
     pub cluster_key: Option<ClusterKey>,
-    /// Where backups are counted.
+    /// Counts backups.
     pub metrics: NodeMetrics,
-    /// Its tasks.
+    /// The actor's tasks.
     pub tasks: Tasks,
 }
 
-/// What the actor owns.
+/// The state of the backup actor, which its tasks share.
 pub struct Backups {
     files: Arc<Files>,
     config: BackupConfig,
@@ -148,8 +149,9 @@ impl Actor for BackupActor {
 }
 
 impl Backups {
-    /// Waits for at least `pause`, and until the next backup is due and the node is ready. Meanwhile
-    /// runs the command on `waiting` until it succeeds; the next backup replaces that one.
+    /// Waits for at least `pause`, and until the next backup is due and the node is ready.
+    /// Meanwhile, it retries the command on `waiting` until that succeeds or the next backup
+    /// supersedes it.
     async fn await_due(
         self: Arc<Self>,
         pause: Duration,
@@ -158,7 +160,7 @@ impl Backups {
         let every = Duration::from_secs(self.config.every_seconds);
         // After a start, the command may still have to accept the newest backup.
         let mut resumes = pause.is_zero() && waiting.is_none() && self.config.command.is_some();
-        // Whatever becomes of a new file, the next one does not follow at once.
+        // Even if the new file disappears, the next backup does not follow immediately.
         let rest = if waiting.is_some() { every.min(PAUSE_MAX) } else { Duration::ZERO };
         let earliest = Instant::now() + rest;
         sleep(pause).await;
@@ -196,7 +198,8 @@ impl Backups {
         }
     }
 
-    /// Returns the store once the node is ready, and a backup would name its data directory.
+    /// Returns the store once the node is ready and its incarnation is registered, so that a backup
+    /// would contain it.
     async fn store(&self) -> Option<Store> {
         let NodeHandles { raft, members, .. } = &self.handles;
         self.handles.check_ready(Instant::now() + READY_TRY_MAX).await.ok()?;
@@ -231,7 +234,7 @@ impl Backups {
         listing.ok()
     }
 
-    /// Changes the record, and publishes it.
+    /// Updates and publishes the record.
     fn update(&self, change: impl FnOnce(&mut BackupRecord)) {
         let mut record = self.record.lock();
         change(&mut record);
@@ -256,13 +259,14 @@ impl Backups {
         if let (added, false) = self.on_disk(add).await {
             return added;
         }
-        // No compaction can outdate a file, and writing one reports a damaged state.
+        // Fall back to an export file. Compaction cannot invalidate it, and writing it reports a
+        // corrupt state.
         let file = snapshots.export().await.map_err(|error| error.to_string())?;
         self.on_disk(move |files| files.add(file.header(), &mut file.bytes())).await
     }
 
-    /// Does something with the files on a thread that may wait for the disk: a directory on the network
-    /// can stand still for long.
+    /// Runs file operations on a blocking thread, because a network file system can stall for a
+    /// long time.
     async fn on_disk<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Files) -> T + Send + 'static,
@@ -271,8 +275,7 @@ impl Backups {
         blocking(move || work(&files)).await
     }
 
-    /// Runs the command that copies a backup elsewhere. It may take as long as there is until the
-    /// next one.
+    /// Runs the command that copies a backup elsewhere. Its timeout is the backup interval.
     async fn hand_on(&self, path: &Path) -> Result<(), String> {
         let Some(command) = &self.config.command else { return Ok(()) };
         let mut process = Command::new(command);

@@ -1,4 +1,4 @@
-//! The state of a node's backups, as it is reported. Pure.
+//! The status that a node reports for its backups. Pure.
 
 use std::time::Duration;
 
@@ -7,24 +7,25 @@ use crate::types::member_health::{BackupHealth, ForeignBackups};
 /// A backup is overdue after this many intervals, as in the alert `ChainfireBackupOld`.
 const OVERDUE_INTERVALS: u64 = 2;
 
-/// What the actor knows. Times count from 1970.
+/// The backup actor's status. Times are measured from 1970.
 #[derive(Clone, Debug, Default)]
 pub(in crate::actors) struct BackupRecord {
     pub(super) every_seconds: u64,
     /// When the actor started.
     pub(super) started: Duration,
-    /// When the newest backup was begun.
+    /// When the newest backup was started.
     pub(super) last: Option<Duration>,
     /// The files that do not expire.
     pub(in crate::actors) foreign: Option<ForeignBackups>,
-    /// What is wrong with the directory or the command.
+    /// The problem with the directory or the command, if any.
     pub(super) target_error: Option<String>,
-    /// Why the last backup was not taken, or not handed on.
+    /// Why the last backup failed, or why the command failed on it.
     pub(super) attempt_error: Option<String>,
 }
 
 impl BackupRecord {
-    /// Returns the report at the time `now`. It ages also while the actor waits for a dead disk.
+    /// Returns the status at the time `now`. The age keeps growing even while the actor is blocked
+    /// on a dead disk.
     pub(in crate::actors) fn health(&self, now: Duration) -> BackupHealth {
         let age = |since: Duration| now.saturating_sub(since).as_secs();
         let age_max = self.every_seconds.saturating_mul(OVERDUE_INTERVALS);

@@ -1,4 +1,4 @@
-//! Checks the directory and the command of backups before they are needed. Everything here blocks.
+//! Checks the backup directory and command before they are needed. Everything here blocks.
 
 use std::path::Path;
 use std::{env, fs, io};
@@ -21,7 +21,7 @@ pub(super) fn check_command(command: &Path) -> Result<(), String> {
         Some(path) if is_bare => env::split_paths(&path)
             .find_map(|directory| check_executable(&directory.join(command)).ok())
             .ok_or_else(|| io::Error::other("it is not in PATH")),
-        // The system has a search path of its own.
+        // Without `PATH`, the system uses a default search path.
         None if is_bare => Ok(()),
         _ => check_executable(command),
     };

@@ -1,7 +1,7 @@
 //! The actor that reloads the certificates of the listeners.
 //!
-//! It checks their files every few seconds, and at once when it is asked. If a new certificate
-//! cannot be used, it logs and counts that, and the previous one stays in use.
+//! It checks their files every few seconds, and immediately on request. If a new certificate cannot
+//! be used, the failure is logged and counted, and the previous certificate stays in use.
 
 use std::time::Duration;
 
@@ -18,30 +18,30 @@ use crate::types::member_health::CertificateHealth;
 /// The pause between two checks of the files.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
-/// What the certificates actor is told. Nothing has a reply.
+/// The messages of the certificates actor. None has a reply.
 pub enum CertificatesMessage {
-    /// Read the files that have changed. Sent by its own timer.
+    /// Reloads the files that have changed. Sent by the actor's timer.
     Look,
-    /// Read all files, even those that seem unchanged.
+    /// Reloads all files, even those that seem unchanged.
     Reload(Slot),
-    /// Reading has ended. Sent by its own task.
+    /// The reload has finished. Sent by the actor's own task.
     Read(Vec<TlsListener>),
-    /// Fail, to prove supervision.
+    /// Panics, to test supervision.
     #[cfg(test)]
     Panic,
 }
 
-/// What the actor starts with.
+/// The arguments of the certificates actor.
 pub struct CertificatesArgs {
-    /// The listeners that speak TLS.
+    /// The listeners that use TLS.
     pub listeners: Vec<TlsListener>,
-    /// Where reloads and expiry dates are recorded.
+    /// Records reloads and expiry dates.
     pub metrics: NodeMetrics,
-    /// Its tasks.
+    /// The actor's tasks.
     pub tasks: Tasks,
 }
 
-/// What the actor owns.
+/// The state of the certificates actor.
 pub struct CertificatesState {
     /// Empty while a task reads their files.
     listeners: Vec<TlsListener>,
@@ -95,7 +95,7 @@ impl Actor for CertificatesActor {
 }
 
 impl CertificatesState {
-    /// Has the files read, unless that is under way.
+    /// Starts reading the files, unless a task is already doing so.
     fn read(&mut self) {
         if self.listeners.is_empty() {
             return;
@@ -110,7 +110,7 @@ impl CertificatesState {
     }
 }
 
-/// The way to the actor.
+/// The handle of the certificates actor.
 #[derive(Clone)]
 pub struct CertificatesHandle {
     pub(super) mailbox: Mailbox<CertificatesMessage>,
@@ -121,14 +121,15 @@ impl CertificatesHandle {
         Self { mailbox: Mailbox::new(1) }
     }
 
-    /// Has every file read again.
+    /// Requests a reload of every file.
     pub fn reload(&self) {
-        // A request that waits does the same, and an actor that restarts reads what has changed.
+        // If the mailbox is full, the queued request has the same effect. If the actor is
+        // restarting, it will read the files that have changed.
         let _ = self.mailbox.send(CertificatesMessage::Reload);
     }
 }
 
-/// The files of one listener.
+/// The certificate files of one listener.
 #[derive(Clone)]
 pub struct TlsListener {
     listener: &'static str,

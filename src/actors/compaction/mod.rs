@@ -1,11 +1,12 @@
-//! Forgetting history by itself, so that it does not grow for ever.
+//! Compacts the history automatically, so that it does not grow without bound.
 //!
-//! Every node has this actor and notes when the store was at which revision. The leader proposes to
-//! compact what the settings do not keep (`plan`). Any member proposes to compact more when it needs the
-//! space (`storage::budget`). The flusher removes the rest from the disk in small steps.
+//! Every node runs this actor and samples the store's revision over time. The leader proposes to
+//! compact the history that the settings do not retain (`plan`). Any member proposes to compact
+//! more when it needs the space (`storage::budget`). The flusher then removes the compacted history
+//! from the disk in small steps.
 //!
 //! # On failure
-//! A panic loses the notes: history then stays for up to twice as long.
+//! A panic loses the samples, and history is then retained for up to twice as long.
 
 mod plan;
 mod readers;
@@ -24,37 +25,37 @@ use crate::types::{CompactRequest, Operation, OperationError, RequestError};
 use plan::{Situation, Timeline, target};
 use readers::Readers;
 
-/// How often the actor looks at the space.
+/// How often the actor checks the disk space.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// How often it compacts while there is enough space.
+/// How often the actor compacts while there is enough space.
 const COMPACT_EVERY: Duration = Duration::from_secs(5);
-/// How long a proposal may take.
+/// The timeout of one proposal.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
 
-/// What the compaction actor is told.
+/// The messages of the compaction actor. None has a reply.
 pub enum CompactionMessage {
-    /// Time to look how much history there is. Sent by its own timer; no reply.
+    /// Checks whether a compaction is due. Sent by the actor's timer.
     Look,
-    /// A proposal to compact has ended. Sent by its own task; no reply.
+    /// A compaction proposal has finished. Sent by the actor's own task.
     Compacted,
-    /// Fail, to prove supervision.
+    /// Panics, to test supervision.
     #[cfg(test)]
     Panic,
 }
 
-/// What the actor starts with.
+/// The arguments of the compaction actor.
 pub struct CompactionArgs {
-    /// Where compactions are proposed.
+    /// Proposes compactions.
     pub raft: RaftHandle,
-    /// Who still reads history.
+    /// The watches that may still need history.
     pub hub: WatchHub,
-    /// How much to keep.
+    /// How much history to retain.
     pub config: HistoryConfig,
-    /// Its tasks.
+    /// The actor's tasks.
     pub tasks: Tasks,
 }
 
-/// What the actor owns.
+/// The state of the compaction actor.
 pub struct CompactionState {
     args: CompactionArgs,
     timeline: Timeline,
@@ -129,8 +130,8 @@ fn on_look(state: &mut CompactionState) {
     });
 }
 
-/// Returns the revision before which the settings keep no history, when it is the leader's turn to
-/// compact.
+/// Returns the revision that the settings allow compacting at, if this node is the leader and a
+/// periodic compaction is due.
 fn by_settings(state: &mut CompactionState) -> Option<u64> {
     let CompactionArgs { raft, hub, config, .. } = &state.args;
     if Instant::now() < state.due {
@@ -141,7 +142,8 @@ fn by_settings(state: &mut CompactionState) -> Option<u64> {
     state.timeline.note(now_ms, revision, config.keep_s.saturating_mul(1_000));
     let compact_revision = raft.compact_revision();
     let unwatched = Situation { now_ms, revision, compact_revision, watched_from: None };
-    // Most looks find nothing to forget, and the hub asks every watch whether it is behind.
+    // Try without the watches first. There is usually nothing to compact, and `behind` has to visit
+    // every watch.
     target(config, &state.timeline, unwatched).filter(|_| raft.leads())?;
     target(config, &state.timeline, Situation { watched_from: hub.behind(), ..unwatched })
 }
@@ -149,7 +151,7 @@ fn by_settings(state: &mut CompactionState) -> Option<u64> {
 async fn compact(raft: &RaftHandle, revision: u64) -> Result<(), RequestError> {
     let deadline = Instant::now() + PROPOSAL_MAX;
     match raft.propose_internal(Operation::Compact(CompactRequest { revision }), deadline).await {
-        // Somebody else was faster.
+        // `Compacted` means that another compaction came first.
         Ok(_) | Err(RequestError::Operation(OperationError::Compacted { .. })) => Ok(()),
         Err(error) => Err(error),
     }

@@ -1,24 +1,24 @@
-//! How much history the settings keep: a pure decision.
+//! Decides how much history the settings retain. Pure.
 
 use std::collections::VecDeque;
 
 use crate::config::HistoryConfig;
 
-/// Samples kept, at most.
+/// The maximum number of samples.
 const SAMPLES_MAX: usize = 256;
-/// Samples taken in the time for which history is kept.
+/// The number of samples per retention period.
 const SAMPLES_PER_KEEP: u64 = 64;
-/// A watch that is behind holds compaction up for this many times as long as history is kept.
+/// A lagging watch delays compaction for at most this many retention periods.
 const WATCH_PATIENCE: u64 = 2;
 
-/// Which revision the store was at, and when, coarsely. Ascending.
+/// Coarse samples of the time and the store's revision, in ascending order.
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
     samples: VecDeque<(u64, u64)>,
 }
 
 impl Timeline {
-    /// Notes that the store is at `revision` at the replicated time `now_ms`.
+    /// Records that the store is at `revision` at the replicated time `now_ms`.
     pub(super) fn note(&mut self, now_ms: u64, revision: u64, keep_ms: u64) {
         let distance_ms = keep_ms / SAMPLES_PER_KEEP;
         if self.samples.back().is_none_or(|(last_ms, _)| last_ms + distance_ms < now_ms) {
@@ -29,7 +29,7 @@ impl Timeline {
         }
     }
 
-    /// The latest known revision that the store was at `age_ms` before `now_ms`; 0 = not known.
+    /// Returns the latest sampled revision that is at least `age_ms` old, or 0 if there is none.
     fn before(&self, now_ms: u64, age_ms: u64) -> u64 {
         let old =
             self.samples.iter().rev().find(|(at_ms, _)| at_ms.saturating_add(age_ms) <= now_ms);
@@ -37,17 +37,17 @@ impl Timeline {
     }
 }
 
-/// What the decision rests on.
+/// The inputs of the decision.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Situation {
     pub(super) now_ms: u64,
     pub(super) revision: u64,
     pub(super) compact_revision: u64,
-    /// The first revision that a watch still has to be told of; none when no watch is behind.
+    /// The first revision that a watch has yet to receive, or `None` if no watch is behind.
     pub(super) watched_from: Option<u64>,
 }
 
-/// The revision to compact at; none when there is too little to forget.
+/// Returns the revision to compact at, or `None` if there is too little to compact.
 pub(super) fn target(
     config: &HistoryConfig,
     timeline: &Timeline,
@@ -61,7 +61,7 @@ pub(super) fn target(
     let by_watches =
         watched_from.map_or(u64::MAX, |from| from.max(timeline.before(now_ms, patience_ms)));
     let target = by_count.min(by_time).min(by_watches);
-    // Each compaction is an entry of the log: none for a handful of revisions.
+    // Each compaction costs a log entry, which a handful of revisions is not worth.
     let step = (config.keep_revisions / 10).max(1);
     (target >= compact_revision.saturating_add(step)).then_some(target)
 }
@@ -76,7 +76,7 @@ mod tests {
         Situation { now_ms, revision, compact_revision: 0, watched_from: None }
     }
 
-    /// One revision a second for `hours`.
+    /// Returns a timeline of one revision per second for `hours`.
     fn timeline(hours: u64) -> Timeline {
         let mut timeline = Timeline::default();
         for second in 0..hours * 3_600 {
@@ -92,7 +92,7 @@ mod tests {
         assert_eq!(target(&config, &timeline, situation(2 * HOUR_MS, 7_200)), None, "too few");
         let kept = target(&config, &timeline, situation(10 * HOUR_MS, 36_000)).unwrap();
         assert!((25_000..=26_000).contains(&kept), "by count: {kept}");
-        // As many revisions in a tenth of the time.
+        // Ten times as many revisions in the same time.
         let kept = target(&config, &timeline, situation(10 * HOUR_MS, 360_000)).unwrap();
         assert!((32_000..=32_400).contains(&kept), "by time: {kept}");
     }

@@ -4,11 +4,12 @@ use crate::actors::raft::RaftHandle;
 use crate::actors::watch::WatchHub;
 use crate::storage::state::HistoryPin;
 
-/// The pin of all watches. It also gives a read that has just begun time to pin its own revision.
+/// The history pin shared by all watches. It also gives a read that has just started time to pin
+/// its own revision.
 pub(super) struct Readers {
     pinned: u64,
     _pin: HistoryPin,
-    /// The compact revision at the last look.
+    /// The compact revision at the last update.
     compacted: u64,
 }
 
@@ -21,8 +22,8 @@ impl Readers {
         Self { pinned, _pin: raft.history_pins().pin(pinned), compacted }
     }
 
-    /// Moves the pin on. One that cannot move is not renewed, and expires. All pins end when the node
-    /// `needs_space`.
+    /// Advances the pin. A pin that cannot advance is not renewed, and so expires. If the node
+    /// `needs_space`, all pins are released.
     pub(super) fn look(&mut self, raft: &RaftHandle, hub: &WatchHub, needs_space: bool) {
         let compacted = raft.compact_revision();
         let before = std::mem::replace(&mut self.compacted, compacted);

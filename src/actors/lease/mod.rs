@@ -1,16 +1,17 @@
-//! Keeping leases alive, and ending those whose time is up.
+//! Renews leases, and expires those whose TTL has run out.
 //!
 //! ```text
-//! clients --Renew--> waiting --one entry for all that wait--> the log --> each its time to live
-//! leader:  ten times a second: which are due? --Expire, each with its deadline--> the log
+//! clients --Renew--> queue --one entry per batch--> the log --> each caller gets its TTLs
+//! leader:  finds due leases ten times a second --Expire, with each deadline--> the log
 //! ```
 //!
-//! Every node has this actor. Renewals go to the leader as any write does; only the leader's clock
-//! decides what is due. What an expiry was decided by is checked when it is applied
-//! (`machine::lease`), so neither a slow message nor a new leader ends a lease early.
+//! Every node runs this actor. Renewals go to the leader like any other write, and only the
+//! leader's clock decides which leases are due. The deadline in an expiry is checked again when it
+//! is applied (`machine::lease`), so neither a delayed message nor a new leader expires a lease
+//! early.
 //!
 //! # On failure
-//! A panic loses the renewals that wait; their callers are told to try again.
+//! A panic loses the queued renewals. Their callers get an error and can retry.
 
 use std::time::Duration;
 
@@ -28,37 +29,38 @@ use crate::types::{LeaseId, Operation, OperationResponse, RequestError};
 
 /// The interval of [`LeaseMessage::Look`].
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// Leases ended at the same time, at most: the others wait, and other writes come in between.
+/// The maximum number of leases expired at once. The rest wait, so that other writes can
+/// interleave.
 const EXPIRED_AT_ONCE_MAX: usize = 64;
-/// How long a proposal of this actor may take.
+/// The timeout of one proposal.
 const PROPOSAL_MAX: Duration = Duration::from_secs(5);
-/// Batches of renewals in flight. Renewals wait for the previous batch only until the next tick: on
-/// a slow network, waiting for all of it would double their latency.
+/// The maximum number of renewal batches in flight. Renewals wait for the previous batch only until
+/// the next tick. On a slow network, waiting for it to finish would double their latency.
 const BATCHES_MAX: usize = 8;
-/// The wait after renewals that failed.
+/// The pause before a failed batch of renewals is retried.
 const RENEW_AGAIN: Duration = Duration::from_millis(50);
-/// How far the replicated clock may run ahead of the log while there are leases: so much longer may
-/// one live when the leader dies.
+/// How far the replicated clock may run ahead of the log while leases exist. If the leader dies, a
+/// lease may live this much longer.
 const UNWRITTEN_TIME_MAX_MS: u64 = 1_000;
-/// Renewals that may wait.
+/// The maximum number of queued renewal requests.
 const WAITING_MAX: usize = 4_096;
-/// Leases that may wait to be renewed.
+/// The maximum number of leases in all queued renewal requests.
 const WAITING_LEASES_MAX: usize = 1 << 20;
 
-/// What is answered to a renewal: for each lease its time to live in seconds, 0 = there is none.
+/// The result of a renewal: each lease's TTL in seconds, or 0 if the lease does not exist.
 pub type Renewed = Result<Vec<u64>, RequestError>;
 
-/// What the lease actor is told.
+/// The messages of the lease actor.
 pub enum LeaseMessage {
-    /// Renew these leases. Sent by services; replies when that is applied, or has failed.
+    /// Renews leases. The reply is sent when the renewal has been applied or has failed.
     Renew(Renewal, Slot),
-    /// A batch of renewals ended. Sent by its own task; no reply.
+    /// A batch of renewals has finished. Sent by the actor's own task.
     BatchEnded,
-    /// The tick for waiting renewals and due leases. Sent by its own timer; no reply.
+    /// Proposes queued renewals and expires due leases. Sent by the actor's timer.
     Look,
-    /// The leases that were due have ended, or could not be. Sent by its own task; no reply.
+    /// A round of expiries has finished or failed. Sent by the actor's own task.
     Expired,
-    /// Fail, to prove supervision.
+    /// Panics, to test supervision.
     #[cfg(test)]
     Panic,
 }
@@ -69,22 +71,22 @@ pub struct Renewal {
     reply: oneshot::Sender<Renewed>,
 }
 
-/// What the actor starts with.
+/// The arguments of the lease actor.
 pub struct LeaseArgs {
-    /// Where renewals and expiries are proposed.
+    /// Proposes renewals and expiries.
     pub raft: RaftHandle,
-    /// Its tasks.
+    /// The actor's tasks.
     pub tasks: Tasks,
 }
 
-/// What the actor owns.
+/// The state of the lease actor.
 pub struct LeaseState {
     raft: RaftHandle,
     waiting: Vec<(Renewal, Slot)>,
     waiting_leases: usize,
     /// Batches of renewals in flight.
     batches: usize,
-    /// Whether leases are being ended.
+    /// Whether a round of expiries is in progress.
     is_expiring: bool,
     myself: Myself<LeaseMessage>,
 }
@@ -141,7 +143,7 @@ impl Actor for LeaseActor {
 fn on_renew(state: &mut LeaseState, renewal: Renewal, slot: Slot) {
     if state.waiting_leases + renewal.ids.len() > WAITING_LEASES_MAX {
         let retry_after_ms = crate::types::limits::SESSION_RETRY_AFTER_MS;
-        // Whoever has gone needs no reply.
+        // The caller may be gone.
         let _ = renewal.reply.send(Err(RequestError::Overloaded { retry_after_ms }));
         return;
     }
@@ -160,7 +162,7 @@ fn begin_batch(state: &mut LeaseState, limit: usize) {
         leases += renewal.ids.len();
         leases <= LEASES_RENEWED_AT_ONCE_MAX
     };
-    // One alone never has more.
+    // A single renewal never exceeds the limit.
     let count = state.waiting.iter().take_while(|waiting| fits(waiting)).count().max(1);
     let batch: Vec<_> = state.waiting.drain(..count).collect();
     state.waiting_leases -= batch.iter().map(|(renewal, _)| renewal.ids.len()).sum::<usize>();
@@ -172,8 +174,8 @@ fn begin_batch(state: &mut LeaseState, limit: usize) {
     });
 }
 
-/// Renews all leases of a batch with one entry, and gives each caller its part of the response. Renewing
-/// again does no harm, so a change of the leader is waited for.
+/// Renews all leases of a batch with one command, and sends each caller its part of the response.
+/// Renewing twice is harmless, so this retries across a leader change.
 async fn renew(raft: &RaftHandle, batch: Vec<(Renewal, Slot)>) {
     let ids: Vec<LeaseId> =
         batch.iter().flat_map(|(renewal, _)| renewal.ids.iter().copied()).collect();
@@ -199,12 +201,12 @@ async fn renew(raft: &RaftHandle, batch: Vec<(Renewal, Slot)>) {
         let (part, others) = rest.split_at(ids.len().min(rest.len()));
         rest = others;
         let outcome = renewed.as_ref().map(|_| part.to_vec()).map_err(Clone::clone);
-        // Whoever has gone needs no reply.
+        // The caller may be gone.
         let _ = reply.send(outcome);
     }
 }
 
-/// Has the leases ended that are due, if this node leads.
+/// Starts expiring the leases that are due, if this node is the leader.
 fn on_look(state: &mut LeaseState) {
     if state.is_expiring || !state.raft.leads() || !state.raft.has_leases() {
         return;
@@ -220,7 +222,7 @@ fn on_look(state: &mut LeaseState) {
     state.is_expiring = true;
     state.myself.run("expiry", async move {
         if due.is_empty() {
-            // Nothing but the time is written. A failure is tried again at the next look.
+            // An empty renewal only writes the time to the log. The next tick retries a failure.
             let deadline = Instant::now() + PROPOSAL_MAX;
             let _ =
                 raft.propose_internal(Operation::RenewLeases { ids: Vec::new() }, deadline).await;
@@ -232,7 +234,7 @@ fn on_look(state: &mut LeaseState) {
     });
 }
 
-/// Ends leases side by side; returns whether all of it was done.
+/// Expires leases concurrently, and returns whether every proposal succeeded.
 async fn expire(raft: &RaftHandle, due: Vec<(LeaseId, u64)>) -> bool {
     let deadline = Instant::now() + PROPOSAL_MAX;
     let proposals = due.into_iter().map(|(id, deadline_ms)| {
@@ -242,7 +244,7 @@ async fn expire(raft: &RaftHandle, due: Vec<(LeaseId, u64)>) -> bool {
     failed.inspect(|error| tracing::debug!(%error, "a lease is ended at the next look")).is_none()
 }
 
-/// The way to the actor.
+/// The handle of the lease actor.
 #[derive(Clone)]
 pub struct LeaseHandle {
     pub(super) mailbox: Mailbox<LeaseMessage>,
@@ -253,11 +255,11 @@ impl LeaseHandle {
         Self { mailbox: Mailbox::new(WAITING_MAX) }
     }
 
-    /// Has leases live on: for each its time to live in seconds, in the order asked for; 0 = there is
-    /// no such lease.
+    /// Renews leases. Returns their TTLs in seconds, in request order, with 0 for a lease that does
+    /// not exist.
     ///
     /// # Errors
-    /// Nobody knows whether they were renewed, or they were not.
+    /// Fails if the leases were not renewed, or if the outcome is unknown.
     pub async fn renew(&self, ids: Vec<LeaseId>) -> Renewed {
         if ids.len() > LEASES_RENEWED_AT_ONCE_MAX {
             let reason = format!("renew at most {LEASES_RENEWED_AT_ONCE_MAX} leases at once");

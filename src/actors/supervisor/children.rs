@@ -1,13 +1,13 @@
 //! The supervisor's children: one row of [`CHILDREN`] each.
 //!
 //! # To add an actor
-//! 1. Write it in a folder or file of its own: messages, arguments, state, the actor, its handle.
-//!    It starts all other work with the [`Tasks`] that it is given.
-//! 2. If others use it, add its handle to [`NodeHandles`]. If they also send it messages, the
-//!    handle has a [`Mailbox`](crate::actors::Mailbox), which bounds them, and each such message carries
-//!    the [`Slot`](crate::actors::Slot) that the mailbox gives it.
-//! 3. Add a row to [`CHILDREN`], after the actors that it uses. Logs, metrics, restarts and the
-//!    orderly stop follow from the row.
+//! 1. Write it in its own module: its messages, its arguments, its state with an implementation of
+//!    [`ChildActor`], and its handle. It starts all other work with the [`Tasks`] that it is given.
+//! 2. If other components use it, add its handle to [`NodeHandles`]. If they also send it messages,
+//!    the handle has a [`Mailbox`](crate::actors::Mailbox), which bounds them, and each such
+//!    message carries the [`Slot`](crate::actors::Slot) that the mailbox issues.
+//! 3. Add a row to [`CHILDREN`], after the actors that it uses. Logging, metrics, restarts and
+//!    orderly shutdown all follow from that row.
 
 use futures_util::future::BoxFuture;
 use ractor::{Actor, ActorCell, SpawnErr};
@@ -26,7 +26,7 @@ use crate::actors::snapshot::{SnapshotActor, SnapshotArgs};
 use crate::actors::watch::{WatchActor, WatchArgs};
 use crate::runtime::Tasks;
 
-/// The name of the actor that tends consensus.
+/// The name of the actor that runs the consensus loops.
 pub const RAFT: &str = "raft";
 
 /// The children in the order in which they start. They stop in the opposite order.
@@ -160,26 +160,26 @@ pub(super) static CHILDREN: &[Child] = &[
 
 /// An actor that the supervisor starts, restarts and stops.
 pub struct Child {
-    /// Its name in logs, in metrics and in the reason for which a node ends.
+    /// Its name in logs, metrics and exit reasons.
     pub(super) name: &'static str,
-    /// The mailbox that bounds what others send to it; none when only the supervisor and its own
-    /// tasks do.
+    /// The mailbox that bounds messages from other components, or `None` if only the supervisor and
+    /// its own tasks send any.
     pub(super) mailbox: Option<fn(&NodeHandles) -> &dyn ActorMailbox>,
     /// Starts it, linked to the supervisor.
     pub(super) start: fn(Node, Tasks, ActorCell) -> Spawn,
-    /// Sends the message at which it panics. Returns whether it was running.
+    /// Sends the message that makes it panic. Returns whether it was running.
     #[cfg(test)]
     pub(super) panic: fn(&ActorCell) -> bool,
 }
 
-/// What a child is made of. Each start gets a copy.
+/// The inputs from which a child is started. Each start gets a copy.
 #[derive(Clone)]
 pub struct Node {
     pub(super) args: SupervisorArgs,
     pub(super) handles: NodeHandles,
 }
 
-/// An actor that starts, and then its task.
+/// A starting actor. It resolves to the actor and its task.
 pub(super) type Spawn = BoxFuture<'static, Result<(ActorCell, JoinHandle<()>), SpawnErr>>;
 
 fn spawn<A: Actor>(actor: A, arguments: A::Arguments, supervisor: ActorCell) -> Spawn {
@@ -190,7 +190,7 @@ fn spawn<A: Actor>(actor: A, arguments: A::Arguments, supervisor: ActorCell) -> 
 }
 
 impl NodeHandles {
-    /// The name of each actor, and how many messages of others wait for it.
+    /// Returns each actor's name and the number of messages in its bounded mailbox.
     pub fn mailbox_depths(&self) -> impl Iterator<Item = (&'static str, usize)> {
         CHILDREN.iter().map(|child| {
             let depth = child.mailbox.map_or(0, |mailbox| mailbox(self).depth());

@@ -1,13 +1,15 @@
-//! The root of a node's actors: restarts what may be restarted, stops the node for what may not.
+//! The root of a node's actors. It restarts failed actors, and stops the node on a fatal failure.
 //!
 //! [`CHILDREN`] lists its children. A child fails when it or one of its [tasks](crate::runtime)
-//! does. It is restarted in place with all its tasks, within a budget and with growing pauses. Past
-//! the budget, and when consensus or a task of the supervisor itself fails, the node ends with an
+//! fails. It is then restarted with all its tasks, within a budget and with exponential backoff. If
+//! the budget is exhausted, or if consensus or one of the supervisor's own tasks fails, the node
+//! stops with an [`ExitReason`]. It then restarts from its disk, which holds the only state known
+//! to be good.
 //! [`ExitReason`]: it starts again from what is on the disk, the only state known to be good.
 //!
 //! # What must stay true
-//! - The tasks of a child are cancelled after the child has ended, and before its successor starts.
-//! - Children are stopped in order, each with a time limit: ractor alone would kill them.
+//! - A child's tasks are cancelled after the child has stopped, and before its successor starts.
+//! - Children are stopped in order, each with a timeout. ractor alone would kill them.
 
 mod children;
 mod restart;
@@ -30,38 +32,38 @@ use super::raft::RaftMessage;
 use crate::clock;
 use crate::runtime::TaskTree;
 
-/// How long one child may take to stop, and consensus after them.
+/// The timeout for stopping each child, and then consensus.
 const STOP_MAX: Duration = Duration::from_secs(5);
 
-/// What the supervisor is told. Only [`HandOver`](Self::HandOver) has a reply.
+/// The messages of the supervisor. Only [`HandOver`](Self::HandOver) has a reply.
 pub enum SupervisorMessage {
-    /// A task of this start of a child has failed.
+    /// A task of this instance of a child has failed.
     TaskFailed(ActorId, String),
-    /// The pause before the restart of this child is over.
+    /// The backoff before this child's restart has elapsed.
     Restart(&'static Child),
-    /// Consensus has stopped by itself.
+    /// Consensus has stopped unexpectedly.
     ConsensusStopped(ExitReason),
-    /// Give leadership to another node, if this one has it. Replies when that is done or has failed.
+    /// Transfers leadership, if this node is the leader. The reply is sent on success or failure.
     HandOver(oneshot::Sender<()>),
-    /// Make the child of this name panic. Replies whether it was running.
+    /// Makes the named child panic. The reply is whether it was running.
     #[cfg(test)]
     Panic(&'static str, oneshot::Sender<bool>),
 }
 
 /// The actors of a node. They stop when this is dropped.
 pub struct RunningActors {
-    /// What the rest of the node uses.
+    /// The handles that the rest of the node uses.
     pub handles: NodeHandles,
     supervisor: ActorRef<SupervisorMessage>,
     task: JoinHandle<()>,
 }
 
 impl RunningActors {
-    /// Gives leadership to another node, if this one has it.
+    /// Transfers leadership, if this node is the leader.
     pub async fn hand_over(&self) {
         let (reply, done) = oneshot::channel();
         if self.supervisor.send_message(SupervisorMessage::HandOver(reply)).is_ok() {
-            // A dropped reply means that there is nobody left to hand over.
+            // A dropped reply means that the raft actor is not running.
             let _ = done.await;
         }
     }
@@ -69,11 +71,11 @@ impl RunningActors {
     /// Stops the actors in order, and consensus after them.
     pub async fn stop(mut self) {
         self.supervisor.stop(None);
-        // The supervisor limits each child; a panic of its own was logged by ractor.
+        // The supervisor has a timeout for each child. If it panics itself, ractor logs that.
         let _ = (&mut self.task).await;
     }
 
-    /// Returns what makes a child panic, and tells whether it was running.
+    /// Returns the supervisor's address, through which tests make a child panic.
     #[cfg(test)]
     pub(crate) fn supervisor(&self) -> ActorRef<SupervisorMessage> {
         self.supervisor.clone()
@@ -86,7 +88,7 @@ impl Drop for RunningActors {
     }
 }
 
-/// What the supervisor owns.
+/// The state of the supervisor.
 pub struct SupervisorState {
     node: Node,
     myself: Myself<SupervisorMessage>,
@@ -95,16 +97,16 @@ pub struct SupervisorState {
     has_consensus_stopped: bool,
 }
 
-/// A child that runs.
+/// A running child.
 struct Running {
     child: &'static Child,
     actor: ActorCell,
     task: JoinHandle<()>,
-    /// Why it is being killed.
+    /// The task failure for which it is being killed.
     task_failure: Option<String>,
 }
 
-/// See the module.
+/// The actor that starts, restarts and stops all other actors of a node.
 pub struct NodeSupervisor;
 
 impl NodeSupervisor {
@@ -152,7 +154,8 @@ impl Actor for NodeSupervisor {
         state: &mut SupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            // Loops end with consensus and the storage. The others keep answering until the node stops.
+            // Loops return when consensus or the storage stops. Their actors keep serving until the
+            // node stops.
             SupervisorMessage::TaskFailed(..) if state.is_ending() => {}
             SupervisorMessage::TaskFailed(id, reason) => {
                 if let Some(running) = state.running.get_mut(&id) {
@@ -168,7 +171,7 @@ impl Actor for NodeSupervisor {
             }
             SupervisorMessage::ConsensusStopped(reason) => state.on_consensus_stopped(reason),
             SupervisorMessage::HandOver(reply) => {
-                // A reply that is dropped tells the asker that nobody can hand over.
+                // Dropping the reply signals to the caller that no transfer is possible.
                 if let Some(raft) = state.running(RAFT) {
                     let _ = raft.actor.send_message(RaftMessage::HandOver(reply));
                 }
@@ -228,7 +231,8 @@ impl Actor for NodeSupervisor {
     }
 }
 
-/// The supervisor cannot be restarted. After an orderly stop another reason stands already.
+/// The supervisor cannot be restarted. After an orderly stop, an exit reason is already set and
+/// takes precedence.
 impl Drop for SupervisorState {
     fn drop(&mut self) {
         let (actor, reason) = (TaskTree::SUPERVISOR, "it ended".to_owned());
@@ -237,7 +241,7 @@ impl Drop for SupervisorState {
 }
 
 impl SupervisorState {
-    /// The child of this name, if it runs.
+    /// Returns the named child, if it is running.
     fn running(&self, name: &str) -> Option<&Running> {
         self.running.values().find(|running| running.child.name == name)
     }
@@ -271,7 +275,7 @@ impl SupervisorState {
         }
     }
 
-    /// Restarts a child after a pause, or ends the node.
+    /// Restarts a child after a backoff, or stops the node.
     fn on_failed(&mut self, child: &'static Child, reason: String) {
         self.close(child);
         let Node { args, handles } = &self.node;
@@ -300,8 +304,8 @@ impl SupervisorState {
         }
     }
 
-    /// Consensus also stops when the storage fails or is damaged. Then the node reports that reason
-    /// itself: for a state that is not trusted, once its mark is on the disk.
+    /// Consensus also stops when the storage fails or is corrupt. The node then reports that reason
+    /// itself. For an untrusted state, it does so once the mark is on disk.
     fn on_consensus_stopped(&mut self, reason: ExitReason) {
         self.has_consensus_stopped = true;
         let Node { args, handles } = &self.node;

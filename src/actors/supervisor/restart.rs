@@ -1,23 +1,23 @@
-//! How often an actor may fail: a pure decision.
+//! Decides whether and when a failed actor is restarted. Pure.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// How often an actor may fail, and how long it rests before it is started anew.
+/// The restart budget and backoff of an actor.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RestartPolicy {
-    /// Failures allowed within `window` before the node gives up.
+    /// The number of failures allowed within `window` before the node stops.
     pub(super) failures_max: usize,
     /// A failure older than this is forgotten.
     pub(super) window: Duration,
-    /// The pause before the first restart; each further failure in the window doubles it.
+    /// The backoff before the first restart. Each further failure within the window doubles it.
     pub(super) pause_first: Duration,
-    /// The longest pause.
+    /// The maximum backoff.
     pub(super) pause_max: Duration,
 }
 
 impl RestartPolicy {
-    /// For an actor that finds everything it needs in the replicated state when it starts anew.
+    /// The policy for an actor that recovers everything it needs from the replicated state.
     pub(super) const USUAL: Self = Self {
         failures_max: 5,
         window: Duration::from_secs(60),
@@ -29,13 +29,13 @@ impl RestartPolicy {
 /// What to do about a failed actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// Start it anew after a pause.
+    /// Restart it after this backoff.
     RestartAfter(Duration),
-    /// It failed too often: stop the node.
+    /// It has failed too often, so stop the node.
     GiveUp,
 }
 
-/// The failures of one actor that still count.
+/// The recent failures of one actor.
 #[derive(Debug)]
 pub(super) struct RestartBudget {
     policy: RestartPolicy,
@@ -43,12 +43,11 @@ pub(super) struct RestartBudget {
 }
 
 impl RestartBudget {
-    /// No failure yet.
     pub(super) fn new(policy: RestartPolicy) -> Self {
         Self { policy, failures: VecDeque::new() }
     }
 
-    /// Records a failure and decides.
+    /// Records a failure, and decides whether to restart.
     pub(super) fn failed(&mut self, now: Instant) -> Decision {
         let RestartPolicy { failures_max, window, pause_first, pause_max } = self.policy;
         while self.failures.front().is_some_and(|at| now.duration_since(*at) > window) {

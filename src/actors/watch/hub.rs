@@ -1,17 +1,17 @@
-//! Where the changes of the state meet the watches that want them.
+//! Dispatches the changes of the state to the watches that they affect.
 //!
 //! ```text
 //! state: applied --> feed: read the events, mark the watches of their keys --> recent events
 //!                                   |                                              ^
-//!                              ready watches --> Watcher::next: takes what they want
+//!                              ready watches --> Watcher::next: pulls their events
 //! ```
 //!
 //! # What must stay true
-//! - The hub sees revisions in order, each once. A watch is marked with a revision before `seen` says
-//!   that the hub has seen it; both happen under one lock, and so does the end of catching up.
-//!   Nothing is missed in between, and nothing is told twice.
-//! - While there is no watch the hub reads nothing: a put costs nothing for it.
-//! - What is held is bounded: the events of the last revisions, and a few numbers for each watch.
+//! - The hub dispatches each revision once, in order. A watch is marked with a revision before
+//!   `seen` advances to it. Both happen under one lock, as does the end of catching up, so no event
+//!   is missed or delivered twice.
+//! - Without watches the hub reads nothing, so it adds no cost to a put.
+//! - Memory is bounded: the events of the latest revisions, and a few numbers for each watch.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use crate::storage::StorageError;
 use crate::storage::state::View;
 use crate::types::{CreateWatch, Event, Revision, WatchEnd};
 
-/// Bytes of events that the hub reads at a time.
+/// How many bytes of events the hub reads at a time.
 const FEED_BYTES: usize = 1 << 20;
 
 /// The watches of one node. Cheap to clone.
@@ -47,9 +47,9 @@ struct Shared {
 struct HubState {
     index: WatchIndex,
     recent: RecentEvents,
-    /// The last main revision whose events were given to the watches.
+    /// The last main revision that was dispatched to the watches.
     seen: u64,
-    /// Whether the revision after that one is being given to the watches, part by part.
+    /// Whether the next revision is a large one that is being dispatched in parts.
     is_in_long: bool,
 }
 
@@ -58,17 +58,18 @@ impl WatchHub {
         self.shared.state.lock()
     }
 
-    /// Ends every stream: the node stops.
+    /// Closes every stream, because the node is stopping.
     pub fn close(&self) {
         self.shared.trouble.send_replace(Some(Trouble::Stopping));
     }
 
-    /// Follows whether the node is in trouble. That is checked for as long as anybody follows it.
+    /// Subscribes to the node's faults. The node checks for them as long as there is a subscriber.
     pub(crate) fn troubles(&self) -> watch::Receiver<Option<Trouble>> {
         self.shared.trouble.subscribe()
     }
 
-    /// Whether there is a stream that would hear of trouble, or trouble that may be over.
+    /// Returns whether a liveness check is needed: a stream could be affected by a fault, or a
+    /// fault may have cleared.
     pub(super) fn needs_pulse(&self) -> bool {
         let trouble = *self.shared.trouble.borrow();
         match trouble {
@@ -77,24 +78,25 @@ impl WatchHub {
         }
     }
 
-    /// Reports trouble, or that there is none. Returns whether that is a change.
+    /// Publishes the current fault, or its absence. Returns whether that is a change.
     pub(super) fn report(&self, trouble: Option<Trouble>) -> bool {
         self.shared.trouble.send_if_modified(|known| {
             *known != Some(Trouble::Stopping) && std::mem::replace(known, trouble) != trouble
         })
     }
 
-    /// Returns when a hub without watches has got one. Only one task may wait here.
+    /// Waits until an empty hub gets its first watch. Only one task may wait here.
     pub(super) async fn first_added(&self) {
         self.shared.first_added.notified().await;
     }
 
-    /// How many watches there are.
+    /// Returns the number of watches.
     pub fn watches(&self) -> usize {
         self.state().index.len()
     }
 
-    /// The first main revision that a watch still reads from the history; none when none is behind.
+    /// Returns the first main revision that a watch has yet to read from the history, or `None` if
+    /// no watch is behind.
     pub fn behind(&self) -> Option<u64> {
         let mut first: Option<u64> = None;
         self.state().index.visit_all(&mut |watch| {
@@ -104,7 +106,8 @@ impl WatchHub {
         first
     }
 
-    /// The oldest main revision that a watch may still read: the one before its next change.
+    /// Returns the oldest main revision that a watch may still read, which is the one before its
+    /// next change.
     pub fn oldest_needed(&self) -> u64 {
         let state = self.state();
         let mut oldest = if state.index.len() == 0 { u64::MAX } else { state.seen };
@@ -115,15 +118,16 @@ impl WatchHub {
         oldest
     }
 
-    /// The last main revision whose events were given to the watches.
+    /// Returns the last main revision that was dispatched to the watches.
     pub fn seen(&self) -> u64 {
         self.state().seen
     }
 
-    /// Adds a watch. One that starts at or before what the hub has seen reads the history first.
+    /// Adds a watch. If it starts at a revision that was already dispatched, it reads the history
+    /// first.
     ///
     /// # Errors
-    /// There is no room for it.
+    /// Fails if the watch would exceed a quota.
     pub(crate) fn add(
         &self,
         create: CreateWatch,
@@ -133,7 +137,7 @@ impl WatchHub {
         state.index.check_room(&create.range, &ready.user)?;
         let start = create.start_revision;
         let watch = Watch::new(create, ready);
-        // Of a long revision it may have missed a part already.
+        // It may already have missed part of a large revision.
         if start <= state.seen + u64::from(state.is_in_long) {
             watch.fall_behind(Revision::new(start, 0));
         }
@@ -144,7 +148,7 @@ impl WatchHub {
         Ok(watch)
     }
 
-    /// Forgets a watch.
+    /// Removes a watch.
     pub(crate) fn remove(&self, watch: &Arc<Watch>) {
         let mut state = self.state();
         state.index.remove(watch);
@@ -153,8 +157,8 @@ impl WatchHub {
         }
     }
 
-    /// Says that a watch has told the history up to main revision `to`. It is ready again as soon as
-    /// there is more to read.
+    /// Records that a watch has delivered the history up to main revision `to`. It becomes ready
+    /// again as soon as there is more to read.
     pub(crate) fn catch_up(&self, watch: &Arc<Watch>, to: u64) {
         let state = self.state();
         if to < state.seen {
@@ -162,15 +166,16 @@ impl WatchHub {
         } else if !state.is_in_long {
             watch.catch_up();
         }
-        // Of a long revision it may have missed a part: it is woken when all of it was seen.
+        // Otherwise it may have missed part of a large revision. It is woken when that is complete.
     }
 
-    /// The events of a revision that the hub saw lately.
+    /// Returns the events of a recently dispatched revision.
     pub(crate) fn recent(&self, revision: u64) -> Option<RevisionEvents> {
         self.state().recent.get(revision)
     }
 
-    /// Whether there is anything to read for the watches.
+    /// Returns whether there are revisions to dispatch. Without watches, it skips ahead to
+    /// `settled`.
     pub(super) fn wants(&self, settled: u64) -> bool {
         let mut state = self.state();
         if state.index.len() > 0 {
@@ -180,17 +185,17 @@ impl WatchHub {
         false
     }
 
-    /// Gives the watches what happened up to the settled revision of `view`, reading `pages_max` pages
-    /// at most. Returns whether that was all.
+    /// Dispatches the changes up to the settled revision of `view`, reading at most `pages_max`
+    /// pages. Returns whether it got that far.
     pub(super) fn feed(&self, view: &View, pages_max: usize) -> Result<bool, StorageError> {
         let to = view.settled_revision();
         let mut from = Revision::new(self.seen() + 1, 0);
-        // What was compacted a moment ago is still there: no watch that is up to date misses it.
+        // Recently compacted history is still on disk, so a watch that is in sync does not miss it.
         let is_first = from.main == 1;
         if from.main < view.compact_revision()
             && (is_first || from.main < view.first_whole_revision()?)
         {
-            // The state is another one, from a snapshot, or this node was far behind.
+            // The state was replaced by a snapshot, or this node was far behind.
             self.skip(view.compact_revision());
             from = Revision::new(view.compact_revision() + 1, 0);
         }
@@ -205,7 +210,7 @@ impl WatchHub {
                 revision.bytes += bytes_of(std::slice::from_ref(&event));
                 revision.events.push(event);
                 if revision.bytes > REVISION_BYTES_MAX {
-                    // Each watch reads it for itself.
+                    // The revision is too large to cache, so each watch reads it from the history.
                     let mut state = self.state();
                     state.is_in_long = true;
                     mark(&state.index, revision.main, &revision.events);
@@ -217,7 +222,7 @@ impl WatchHub {
             from = next;
             pages += 1;
             if pages == pages_max {
-                // The revision that is not whole yet is read again.
+                // The incomplete revision is read again next time.
                 return Ok(false);
             }
         }
@@ -226,14 +231,14 @@ impl WatchHub {
         Ok(true)
     }
 
-    /// Marks the watches of a revision, and keeps its events for them.
+    /// Marks the watches that a revision affects, and caches its events for them.
     fn see(&self, OneRevision { main, events, is_long, .. }: OneRevision) {
         if events.is_empty() && !is_long {
             return;
         }
         let mut state = self.state();
         if main <= state.seen {
-            // A feed that was given up went on until here.
+            // An abandoned feed has already dispatched it.
             return;
         }
         mark(&state.index, main, &events);
@@ -247,8 +252,8 @@ impl WatchHub {
         self.state().pass(to);
     }
 
-    /// Has every watch look into the history for what the hub cannot see any more: each learns there
-    /// whether it missed anything.
+    /// Skips revisions that the hub can no longer read. Every watch falls back to the history,
+    /// where it finds out whether it missed anything.
     fn skip(&self, to: u64) {
         let mut state = self.state();
         let from = Revision::new(state.seen + 1, 0);
@@ -258,7 +263,7 @@ impl WatchHub {
 }
 
 impl HubState {
-    /// Everything up to main revision `to` was given to the watches.
+    /// Records that everything up to main revision `to` has been dispatched.
     fn pass(&mut self, to: u64) {
         self.seen = self.seen.max(to);
         if std::mem::take(&mut self.is_in_long) {
@@ -271,12 +276,12 @@ impl HubState {
     }
 }
 
-/// The events of one main revision, as they come.
+/// Collects the events of one main revision.
 struct OneRevision {
     main: u64,
     events: Vec<Event>,
     bytes: usize,
-    /// Whether some were let go, for there are too many.
+    /// Whether some events were dropped because the revision is too large.
     is_long: bool,
 }
 

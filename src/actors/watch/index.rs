@@ -1,8 +1,8 @@
-//! Which watches want to hear of a key: a lookup, however many there are.
+//! Finds the watches on a key without scanning all watches.
 //!
-//! Watches of single keys and of prefixes are found by hashing the key, and its beginnings of those
-//! lengths that some watched prefix has. A range of another shape is filed under the common prefix of
-//! its bounds, which all of its keys have.
+//! Watches on single keys and on prefixes are found by hashing the key, and each of its prefixes
+//! whose length some watched prefix has. Any other range is indexed under the common prefix of its
+//! bounds, which all of its keys share.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use super::one_watch::Watch;
 use super::quota::WatchQuota;
 use crate::types::{KeyRange, Principal, WatchEnd};
 
-/// Every watch of a node, by what it watches.
+/// All watches of a node, indexed by their ranges.
 #[derive(Default)]
 pub(super) struct WatchIndex {
     keys: HashMap<Bytes, Vec<Arc<Watch>>>,
-    /// By the length of the prefix.
+    /// Grouped by the length of the prefix.
     prefixes: BTreeMap<usize, HashMap<Bytes, Vec<Arc<Watch>>>>,
     quota: WatchQuota,
 }
@@ -27,7 +27,7 @@ pub(super) struct WatchIndex {
 enum Shape<'a> {
     Key(&'a Bytes),
     Prefix(Bytes),
-    /// With the common prefix of its bounds.
+    /// Any other range, with the common prefix of its bounds.
     Other(Bytes),
 }
 
@@ -46,12 +46,12 @@ fn shape(range: &KeyRange) -> Shape<'_> {
 }
 
 impl WatchIndex {
-    /// How many watches there are.
+    /// Returns the number of watches.
     pub(super) fn len(&self) -> usize {
         self.quota.watches()
     }
 
-    /// Refuses a watch of this range when there is no room for it.
+    /// Rejects a watch on this range if it would exceed a quota.
     pub(super) fn check_room(&self, range: &KeyRange, user: &Principal) -> Result<(), WatchEnd> {
         self.quota.check(user, matches!(shape(range), Shape::Other(_)))
     }
@@ -84,7 +84,7 @@ impl WatchIndex {
         }
     }
 
-    /// Calls `visit` with each watch whose range has `key`.
+    /// Calls `visit` with each watch whose range contains `key`.
     pub(super) fn visit(&self, key: &[u8], visit: &mut dyn FnMut(&Arc<Watch>)) {
         self.keys.get(key).into_iter().flatten().for_each(&mut *visit);
         for (length, prefixes) in self.prefixes.range(..=key.len()) {
@@ -114,7 +114,7 @@ fn put(watches: &mut Vec<Arc<Watch>>, watch: Arc<Watch>) {
     watches.push(watch);
 }
 
-/// Takes a watch out of its list. Nothing is searched: there may be a million watches of one key.
+/// Removes a watch from its list in constant time, because one key may have a million watches.
 fn take_from(watches: &mut Vec<Arc<Watch>>, watch: &Arc<Watch>) -> bool {
     let place = watch.place.load(Ordering::Relaxed);
     if !watches.get(place).is_some_and(|known| Arc::ptr_eq(known, watch)) {

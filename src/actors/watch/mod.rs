@@ -1,9 +1,9 @@
-//! Telling callers of changes: the actor that feeds the hub, and the hub that callers read from.
+//! Change notifications: the hub that callers read events from, and the actor that feeds it.
 //!
-//! Reading order: [`WatchHub`] (how changes meet watches), `one_watch` (one watch and how far it is),
-//! `index` (which watches want a key), `quota` (how many there may be), `recent` (the events of the
-//! last revisions), `pulse` (whether this node keeps up). What a caller may ask of it is in
-//! `service::watch`.
+//! Reading order: [`WatchHub`] (dispatching changes to watches), `one_watch` (one watch and its
+//! position), `index` (finding the watches on a key), `quota` (limits on their number), `recent`
+//! (the cache of recent events), `liveness` (whether this node keeps up with the cluster). The
+//! interface for callers is in `service::watch`.
 
 mod hub;
 mod index;
@@ -28,27 +28,28 @@ use crate::types::RequestError;
 /// The pause after the state could not be read.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// So many revisions lie in memory for sure: reading a page of them holds up nobody.
+/// This many recent revisions are certainly in memory, so a page of them can be read inline.
 const READ_HERE_MAX: u64 = 4_096;
 
-/// What the watch actor is told: nothing but by tests.
+/// The messages of the watch actor. Only tests send any.
 pub enum WatchMessage {
-    /// Fail, to prove supervision.
+    /// Panics, to test supervision.
     #[cfg(test)]
     Panic,
 }
 
-/// What the actor starts with.
+/// The arguments of the watch actor.
 pub struct WatchArgs {
-    /// What happens.
+    /// The source of the changes.
     pub raft: RaftHandle,
-    /// Who wants to hear of it.
+    /// The hub to feed.
     pub hub: WatchHub,
-    /// Its tasks.
+    /// The actor's tasks.
     pub tasks: Tasks,
 }
 
-/// Feeds the hub, without a message for each write. Its successor goes on where the hub is.
+/// Feeds the hub, without a message for each write. After a restart, it resumes from the hub's
+/// position.
 pub struct WatchActor;
 
 impl Actor for WatchActor {
@@ -79,7 +80,7 @@ impl Actor for WatchActor {
     }
 }
 
-/// Gives the hub what is applied, as it is. Ends with the state.
+/// Feeds applied changes to the hub as they happen. Runs until the state store closes.
 async fn feed(raft: RaftHandle, hub: WatchHub) {
     let (mut applied, mut deletes) = (raft.applied(), raft.staged_deletes());
     let mut awaits = None;
@@ -89,7 +90,8 @@ async fn feed(raft: RaftHandle, hub: WatchHub) {
         } else if awaits.is_none() {
             awaits = Some(raft.await_commits());
         }
-        // Before it is looked at: what comes meanwhile is seen at the next turn.
+        // Mark these as seen before reading the state, so that a concurrent change causes another
+        // iteration.
         let revision = applied.borrow_and_update().revision;
         let first = deletes.borrow_and_update().open.first().map(|delete| delete.revision);
         let settled = first.map_or(revision, |first| first - 1);
@@ -103,7 +105,7 @@ async fn feed(raft: RaftHandle, hub: WatchHub) {
         tokio::select! {
             changed = applied.changed() => if changed.is_err() { return },
             changed = deletes.changed() => if changed.is_err() { return },
-            // The leader must hear of the watch before it delays the next entry.
+            // The leader must learn of the watch before it delays the next entry.
             () = hub.first_added() => {}
         }
     }
@@ -117,7 +119,7 @@ async fn feed_once(raft: &RaftHandle, hub: &WatchHub, settled: u64) -> Result<()
             hub.feed(&view, pages_max).map_err(|error| raft.unreadable(&error))
         }
     };
-    // One page takes no time. A revision may have a million changes.
+    // One page is cheap enough to read inline, but a revision may have a million changes.
     if settled.saturating_sub(hub.seen()) <= READ_HERE_MAX && read(1)()? {
         return Ok(());
     }

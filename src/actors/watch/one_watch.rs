@@ -1,7 +1,7 @@
-//! One watch: what it wants to hear of, and how far it is.
+//! A single watch: its range, its filters and its position.
 //!
-//! A watch holds no events, only the revisions that touched its keys, and of those a bounded number:
-//! one whose caller is slow reads the history from where it is, like one that starts in the past.
+//! A watch holds no events, only a bounded list of the revisions that touched its keys. If its
+//! caller is slow, it reads the history from its position, like a watch that starts in the past.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,75 +12,78 @@ use tokio::sync::Notify;
 
 use crate::types::{CreateWatch, KeyRange, Principal, Revision, WatchId};
 
-/// How many more watches may stand among the ready ones than twice those that there are.
+/// The ready queue is cleared of closed watches when it exceeds twice the number of open watches by
+/// this many.
 const ENDED_MAX: usize = 1_024;
 
-/// Revisions that one watch remembers before it reads the history instead.
+/// How many revisions a watch records before it falls back to reading the history.
 const TOUCHED_MAX: usize = 256;
 
-/// See the module.
+/// A watch on a key range, shared between the hub and its caller.
 pub(crate) struct Watch {
     pub(crate) id: WatchId,
     pub(crate) range: KeyRange,
     pub(crate) prev_kv: bool,
     pub(crate) skip_puts: bool,
     pub(crate) skip_deletes: bool,
-    /// Its place in the list of the index that it stands in; changed by the index alone.
+    /// Its position in its list in the index. Only the index changes it.
     pub(super) place: AtomicUsize,
-    /// The compact revision when it was created. Later compactions do not end it while the history is
-    /// still stored.
+    /// The compact revision when the watch was created. Later compactions do not cancel it while
+    /// the history is still stored.
     pub(crate) compacted_at_start: AtomicU64,
     progress: Mutex<Progress>,
-    /// Where it says that it has something to tell.
+    /// The queue that it joins when it has events to deliver.
     ready: Arc<ReadyWatches>,
 }
 
-/// How far a watch is.
+/// The position of a watch.
 #[derive(Debug)]
 pub(super) enum Position {
-    /// Everything up to what the hub has seen was told, but for these revisions.
+    /// The watch is in sync: it has delivered everything that the hub has dispatched, except for
+    /// these revisions.
     Touched(VecDeque<u64>),
-    /// It reads the history, from this change on.
+    /// The watch is reading the history, starting with this change.
     Behind(Revision),
 }
 
 #[derive(Debug)]
 struct Progress {
     position: Position,
-    /// What happened before this main revision is not wanted.
+    /// Changes before this main revision are ignored.
     start: u64,
-    /// Whether it stands among the ready ones.
+    /// Whether the watch is in the ready queue.
     is_queued: bool,
 }
 
-/// The watches of one caller that have something to tell, in the order in which they came to it.
+/// One caller's watches that have events to deliver, in the order in which they became ready.
 #[derive(Default)]
 pub(crate) struct ReadyWatches {
-    /// Whose they are.
+    /// The user that owns them.
     pub(crate) user: Principal,
     queue: Mutex<VecDeque<Arc<Watch>>>,
     pub(crate) came: Notify,
 }
 
 impl ReadyWatches {
-    /// For the watches of one caller.
+    /// Creates the queue for one caller.
     pub(crate) fn of(user: Principal) -> Self {
         Self { user, ..Self::default() }
     }
 
-    /// The next one, which is not ready any more from now on.
+    /// Removes and returns the next ready watch.
     pub(crate) fn take(&self) -> Option<Arc<Watch>> {
         let watch = self.queue.lock().pop_front()?;
         watch.progress().is_queued = false;
         Some(watch)
     }
 
-    /// Whether none has anything to tell.
+    /// Returns whether no watch has events to deliver.
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.lock().is_empty()
     }
 
-    /// Lets go of watches that ended while they stood here, when these are many. There are `watches`.
+    /// Drops the watches that were closed while queued, if there are many. `watches` is the number
+    /// of open watches.
     pub(crate) fn forget_ended(&self, watches: usize, is_known: impl Fn(&Arc<Watch>) -> bool) {
         let mut queue = self.queue.lock();
         if queue.len() > 2 * watches + ENDED_MAX {
@@ -95,7 +98,8 @@ impl ReadyWatches {
 }
 
 impl Watch {
-    /// A watch that hears of everything from its start on that the hub has not seen yet.
+    /// Creates a watch that is in sync, and so receives the changes from its start revision that
+    /// the hub has yet to dispatch.
     pub(super) fn new(create: CreateWatch, ready: Arc<ReadyWatches>) -> Arc<Self> {
         let CreateWatch { id, range, start_revision, prev_kv, skip_puts, skip_deletes } = create;
         let position = Position::Touched(VecDeque::new());
@@ -118,7 +122,7 @@ impl Watch {
         self.progress.lock()
     }
 
-    /// A main revision changed a key of its range. Called in the order of revisions.
+    /// Records that a main revision changed a key in the range. Calls must be in revision order.
     pub(super) fn touch(self: &Arc<Self>, revision: u64) {
         let mut progress = self.progress();
         if revision < progress.start {
@@ -137,7 +141,7 @@ impl Watch {
         self.queue(progress);
     }
 
-    /// It reads the history from `from` on, unless it is further back already.
+    /// Makes the watch read the history from `from`, unless it is already further behind.
     pub(crate) fn fall_behind(self: &Arc<Self>, from: Revision) {
         let mut progress = self.progress();
         let from = match &progress.position {
@@ -150,7 +154,7 @@ impl Watch {
         self.queue(progress);
     }
 
-    /// There is more to tell.
+    /// Queues the watch again, because it has more to deliver.
     pub(crate) fn stay_ready(self: &Arc<Self>) {
         self.queue(self.progress());
     }
@@ -163,12 +167,12 @@ impl Watch {
         }
     }
 
-    /// Whose it is.
+    /// Returns the user that owns the watch.
     pub(super) fn user(&self) -> &Principal {
         &self.ready.user
     }
 
-    /// Where its history goes on; none when it is not behind.
+    /// Returns where the watch continues in the history, or `None` if it is in sync.
     pub(crate) fn behind(&self) -> Option<Revision> {
         match &self.progress().position {
             Position::Behind(from) => Some(*from),
@@ -176,7 +180,7 @@ impl Watch {
         }
     }
 
-    /// The next main revision that it has to tell; none when it is up to date.
+    /// Returns the next main revision to deliver, or `None` if there is nothing to deliver.
     pub(super) fn next_revision(&self) -> Option<u64> {
         match &self.progress().position {
             Position::Behind(from) => Some(from.main),
@@ -184,17 +188,19 @@ impl Watch {
         }
     }
 
-    /// It has told the history up to before `next`.
+    /// Records that the watch has delivered the history before `next`.
     pub(crate) fn read_to(&self, next: Revision) {
         self.progress().position = Position::Behind(next);
     }
 
-    /// It has told everything that the hub has seen. Called while the hub sees nothing new.
+    /// Marks the watch as in sync. The caller holds the hub's lock, so nothing new is dispatched
+    /// meanwhile.
     pub(super) fn catch_up(&self) {
         self.progress().position = Position::Touched(VecDeque::new());
     }
 
-    /// The next revision that touched it, once; none when there is none, or it is behind.
+    /// Removes and returns the next revision that touched the watch. Returns `None` if there is
+    /// none, or if the watch is behind.
     pub(crate) fn next_touched(&self) -> Option<u64> {
         match &mut self.progress().position {
             Position::Touched(touched) => touched.pop_front(),

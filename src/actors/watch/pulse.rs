@@ -1,13 +1,14 @@
-//! Whether this node keeps up with the cluster, for streams that would otherwise just fall silent.
+//! Checks that this node keeps up with the cluster, so that its streams do not silently go stale.
 //!
-//! Silence looks the same on a quiet cluster and on a member that is cut off or has stopped applying.
-//! A read barrier tells them apart: it passes only when a quorum confirms the leader and this node
-//! has applied what is committed. One barrier at a time serves all streams, and writes nothing.
+//! A quiet cluster looks the same as a member that is partitioned or has stopped applying entries.
+//! A read barrier distinguishes them, because it succeeds only if a quorum confirms the leader and
+//! this node has applied the committed entries. One barrier at a time serves all streams, and it
+//! writes nothing.
 //!
 //! # What must stay true
-//! - A failover that takes less than [`CONFIRM_MAX`] is no trouble.
-//! - A node without streams sends nothing, unless it is in trouble and has to notice its recovery.
-//! - [`Trouble::Stopping`] is final.
+//! - A failover that takes less than [`CONFIRM_MAX`] is not a fault.
+//! - A node without streams sends nothing, unless it has a fault and must detect its recovery.
+//! - [`StreamFault::Stopping`] is final.
 
 use std::time::Duration;
 
@@ -21,20 +22,21 @@ use crate::types::RequestError;
 /// The pause between two barriers.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// How long a barrier may take. With [`PAUSE`], clients have 2 s of 5 left to go elsewhere.
+/// The timeout of a barrier. Together with [`PAUSE`], it leaves clients 2 s out of 5 s to switch to
+/// another node.
 const CONFIRM_MAX: Duration = Duration::from_millis(2_500);
 
-/// The pause after a barrier that failed before its time was up.
+/// The pause after a barrier that failed before its deadline.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Why the streams of this node may miss what happens in the cluster.
+/// The reason why this node's streams may miss changes in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Trouble {
-    /// This node is cut off, or the cluster has no quorum. It cannot tell which.
+    /// This node is partitioned, or the cluster has no quorum. The node cannot distinguish the two.
     #[error("this node cannot reach a quorum; use another node")]
     NoQuorum,
-    /// The cluster has a leader, and this node does not apply its entries in time.
+    /// The cluster has a leader, but this node does not apply its entries in time.
     #[error("this node has fallen behind the leader; use another node")]
     Behind,
     /// The node is shutting down.
@@ -48,7 +50,7 @@ impl From<Trouble> for RequestError {
     }
 }
 
-/// Keeps the hub's report of trouble up to date, for as long as it is polled.
+/// Keeps the hub's fault status up to date, for as long as it is polled.
 pub(super) async fn check(raft: RaftHandle, hub: WatchHub) {
     loop {
         sleep(PAUSE).await;
@@ -77,7 +79,7 @@ async fn probe(raft: &RaftHandle) -> Option<Trouble> {
         }
         sleep(RETRY_PAUSE).await;
     }
-    // A leader that was elected meanwhile, or has just fallen silent, is no sign of a quorum.
+    // A newly elected leader, or one that has just gone silent, is no evidence of a quorum.
     let was_led = before.is_some() && before == leadership();
     let is_heard = raft.without_leader() < CONFIRM_MAX / 2;
     Some(if was_led && is_heard { Trouble::Behind } else { Trouble::NoQuorum })

@@ -1,27 +1,27 @@
-//! How many watches one node has at most. No one user takes the room of all.
+//! Limits the number of watches on a node, so that no single user can exhaust it.
 
 use std::collections::HashMap;
 
 use crate::types::{Principal, WatchEnd};
 
-/// Most watches on one node.
+/// The maximum number of watches on one node.
 const WATCHES_MAX: usize = 1 << 20;
-/// Most of them of one user.
+/// The maximum number of watches per user.
 const WATCHES_PER_USER_MAX: usize = WATCHES_MAX / 2;
-/// Most watches of ranges that are neither one key nor a prefix, on one node: a change of a key
-/// is compared with each of them whose bounds begin like the key.
+/// The maximum number of watches on ranges that are neither a single key nor a prefix. They cost
+/// more, because a changed key is compared with each one whose bounds share its prefix.
 const OTHER_RANGES_MAX: usize = 65_536;
-/// Most of them of one user.
+/// The maximum number of such watches per user.
 const OTHER_RANGES_PER_USER_MAX: usize = OTHER_RANGES_MAX / 2;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Count {
     watches: usize,
-    /// Those of ranges that are neither one key nor a prefix.
+    /// Watches on ranges that are neither a single key nor a prefix.
     others: usize,
 }
 
-/// The watches that there are, by user.
+/// The number of watches, in total and by user.
 #[derive(Debug, Default)]
 pub(super) struct WatchQuota {
     all: Count,
@@ -29,14 +29,15 @@ pub(super) struct WatchQuota {
 }
 
 impl WatchQuota {
-    /// How many watches there are.
+    /// Returns the total number of watches.
     pub(super) fn watches(&self) -> usize {
         self.all.watches
     }
 
-    /// Refuses a watch of `user` that there is no room for.
+    /// Rejects a watch by `user` that would exceed a limit.
     pub(super) fn check(&self, user: &Principal, is_other: bool) -> Result<(), WatchEnd> {
-        // Without authentication everybody is the same user.
+        // Without authentication all callers are the same user, so the per-user limits do not
+        // apply.
         let shares = !user.is_builtin();
         let own = self.users.get(user).copied().filter(|_| shares).unwrap_or_default();
         let (of_user, of_all) = match is_other {
@@ -51,7 +52,7 @@ impl WatchQuota {
         }
     }
 
-    /// A watch was added.
+    /// Counts a new watch.
     pub(super) fn add(&mut self, user: &Principal, is_other: bool) {
         for count in [&mut self.all, self.users.entry(user.clone()).or_default()] {
             count.watches += 1;
@@ -59,7 +60,7 @@ impl WatchQuota {
         }
     }
 
-    /// A watch that was added is gone.
+    /// Stops counting a watch.
     pub(super) fn remove(&mut self, user: &Principal, is_other: bool) {
         let Some(own) = self.users.get_mut(user) else { return };
         for count in [&mut self.all, &mut *own] {

@@ -1,21 +1,21 @@
-//! The events of the last revisions, shared by all watches that want them.
+//! A cache of the events of recent revisions, shared by all watches.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::types::{Event, EventKind};
 
-/// Most bytes of keys and values that are held.
+/// The maximum size of the cached keys and values.
 const BYTES_MAX: usize = 16 << 20;
-/// A revision with more is read from the history by each watch.
+/// A larger revision is not cached. Each watch reads it from the history.
 pub(super) const REVISION_BYTES_MAX: usize = 1 << 20;
-/// What an event counts beside its key and value, in bytes.
+/// The size added to each event besides its key and value, in bytes.
 const EVENT_OVERHEAD_BYTES: usize = 128;
 
 /// All events of one main revision, in order.
 pub(super) type RevisionEvents = Arc<[Event]>;
 
-/// See the module. Revisions are added in order; those that changed no key are left out.
+/// The cache. Revisions are added in order, and those that changed no key are omitted.
 #[derive(Default)]
 pub(super) struct RecentEvents {
     revisions: VecDeque<(u64, RevisionEvents)>,
@@ -34,7 +34,7 @@ pub(super) fn bytes_of(events: &[Event]) -> usize {
 }
 
 impl RecentEvents {
-    /// Adds a revision, and lets the oldest go for it.
+    /// Adds a revision, and evicts the oldest ones to make space.
     pub(super) fn push(&mut self, revision: u64, events: RevisionEvents) {
         self.bytes += bytes_of(&events);
         self.revisions.push_back((revision, events));
@@ -44,13 +44,13 @@ impl RecentEvents {
         }
     }
 
-    /// The events of a revision, if they are still here.
+    /// Returns the events of a revision, if they are still cached.
     pub(super) fn get(&self, revision: u64) -> Option<RevisionEvents> {
         let place = self.revisions.binary_search_by_key(&revision, |(known, _)| *known).ok()?;
         Some(Arc::clone(&self.revisions[place].1))
     }
 
-    /// Lets everything go.
+    /// Evicts everything.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
