@@ -9,7 +9,8 @@ impl Node {
     /// with. Wait until the node is [`ready`](Self::ready) first.
     ///
     /// # Errors
-    /// The node cannot be reached, or that key was removed or the master key rotated since. Then give other credentials to
+    /// Fails if the node cannot be reached, or if that access key no longer works because it was
+    /// removed or the master key was rotated. In that case, pass other credentials to
     /// [`client_builder`](Self::client_builder).
     pub async fn client(&self) -> Result<Client, Error> {
         self.client_builder().connect().await

@@ -1,19 +1,24 @@
-//! Named places at which a test can stop the process to kill it.
+//! Named points at which a test can stop the process in order to kill it.
 //!
-//! `CHAINFIRE_CRASH_POINT=NAME` stops at the first time execution comes to that place,
-//! `NAME:3` at the third: the thread prints `crash point NAME` to standard output and never goes
-//! on. The test reads that line and sends SIGKILL, so that what is on the disk is exactly what
-//! was there at that place. Names are `ROOM.PLACE`, as in `log.before_commit`.
+//! `CHAINFIRE_CRASH_POINT=NAME` stops the first time that execution reaches that point, and
+//! `NAME:3` the third time. The thread prints `crash point NAME` to standard output and blocks
+//! permanently. The test reads that line and sends SIGKILL, so the disk is left exactly as it was
+//! at that point. Names have the form `MODULE.POINT`, as in `log.before_commit`.
 //!
-//! `CHAINFIRE_HOLD_DIR=DIR` stops wherever DIR has a file of the place's name, for as long as it has
-//! one: what happens to the others meanwhile is up to the test. `DIR/NAME.reached` says that it has.
-//! `CHAINFIRE_DECIDES_OTHERWISE=KEY` has this member store another value than the others when KEY is
-//! put. `CHAINFIRE_LONG_DELAYS=1` makes the wait of a spare follower an hour long, so that a test sees
-//! who waits for it. In release builds nothing of this exists.
+//! There are three related variables:
+//!
+//! - `CHAINFIRE_HOLD_DIR=DIR` blocks at a point for as long as DIR has a file with its name, so
+//!   that the test can act on the other nodes meanwhile. `DIR/NAME.reached` is created on arrival.
+//! - `CHAINFIRE_DECIDES_OTHERWISE=KEY` makes this member diverge by storing a different value when
+//!   KEY is put.
+//! - `CHAINFIRE_LONG_DELAYS=1` extends the delay of a spare follower to an hour, so that a test can
+//!   see what waits for it.
+//!
+//! Release builds contain none of this.
 
 use std::time::Duration;
 
-/// Stops here for ever when the environment asks for it. Debug builds only.
+/// Blocks here permanently if the environment selects this crash point. Debug builds only.
 #[cfg(debug_assertions)]
 pub fn crash_point(name: &'static str) {
     use std::io::Write as _;
@@ -38,7 +43,7 @@ pub fn crash_point(name: &'static str) {
     }
 }
 
-/// Waits here while the directory of holds has a file of this name.
+/// Blocks while the hold directory has a file with this name.
 #[cfg(debug_assertions)]
 fn hold(name: &'static str) {
     use std::path::PathBuf;
@@ -53,7 +58,7 @@ fn hold(name: &'static str) {
     if !asked_for.exists() {
         return;
     }
-    // The rest of the node goes on, also when it has one thread only.
+    // The rest of the node keeps running, even with a single worker thread.
     crate::runtime::in_place(|| {
         let reached = directory.join(format!("{name}.reached"));
         let _the_test_sees_it_missing = std::fs::write(reached, std::process::id().to_string());
@@ -63,12 +68,13 @@ fn hold(name: &'static str) {
     });
 }
 
-/// Nothing, in release builds.
+/// Does nothing in release builds.
 #[cfg(not(debug_assertions))]
 #[inline(always)]
 pub fn crash_point(_name: &'static str) {}
 
-/// Whether this member is to store something else under `key` than the others do. Debug builds only.
+/// Returns whether this member should diverge by storing a different value under `key`. Debug
+/// builds only.
 #[cfg(debug_assertions)]
 pub fn decides_otherwise(key: &[u8]) -> bool {
     use std::sync::OnceLock;
@@ -79,36 +85,36 @@ pub fn decides_otherwise(key: &[u8]) -> bool {
     wrong.as_ref().is_some_and(|wrong| wrong.as_bytes() == key)
 }
 
-/// Never, in release builds.
+/// Always false in release builds.
 #[cfg(not(debug_assertions))]
 #[inline(always)]
 pub fn decides_otherwise(_key: &[u8]) -> bool {
     false
 }
 
-/// Returns `delay`, or an hour when the environment asks for it. Debug builds only.
+/// Returns `delay`, or an hour if long delays are enabled. Debug builds only.
 #[cfg(debug_assertions)]
 pub fn stretched(delay: Duration) -> Duration {
     std::env::var_os(LONG_DELAYS_VARIABLE).map_or(delay, |_| Duration::from_secs(3_600))
 }
 
-/// Returns `delay`, in release builds.
+/// Returns `delay` unchanged in release builds.
 #[cfg(not(debug_assertions))]
 #[inline(always)]
 pub fn stretched(delay: Duration) -> Duration {
     delay
 }
 
-/// The variable that asks for long delays.
+/// The variable that enables long delays.
 pub const LONG_DELAYS_VARIABLE: &str = "CHAINFIRE_LONG_DELAYS";
 
-/// The variable that names the key of which this member decides otherwise.
+/// The variable that names the key on which this member diverges.
 pub const OTHERWISE_VARIABLE: &str = "CHAINFIRE_DECIDES_OTHERWISE";
 
-/// The variable that asks for a crash point.
+/// The variable that selects a crash point.
 pub const VARIABLE: &str = "CHAINFIRE_CRASH_POINT";
 
-/// The variable that names the directory of holds.
+/// The variable that names the hold directory.
 pub const HOLD_VARIABLE: &str = "CHAINFIRE_HOLD_DIR";
 
 #[cfg(debug_assertions)]

@@ -1,10 +1,11 @@
-//! Places at which a test can make this process fail.
+//! Fault injection for tests.
 //!
-//! - [`crash_point`](crash_point()): named places at which a debug build stops, to be killed there.
-//! - `planted`: faults that were mended, brought back by a build for the torture tests.
-//! - `small_disk`: a debug build measures a smaller disk than it has.
+//! - [`crash_point`](crash_point()): named points at which a debug build stops so that it can be
+//!   killed.
+//! - `planted`: fixed bugs that a special build reintroduces for the torture tests.
+//! - `small_disk`: makes a debug build see a smaller disk than it has.
 //!
-//! A release has none of them.
+//! Release builds contain none of them.
 
 mod crash_point;
 mod planted;

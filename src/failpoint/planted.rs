@@ -1,35 +1,35 @@
-//! Faults that were mended, brought back on purpose, so that the torture tests and the
-//! simulation can show that they would have found each.
+//! Fixed bugs that can be reintroduced on purpose, to show that the torture tests and the
+//! simulation would find each one.
 //!
-//! A build with the feature `planted-faults` has them; `CHAINFIRE_PLANTED_FAULT` names the one that
-//! is at work, none by default. No release has the feature: without it [`planted`] is `false` at
-//! compile time and nothing of this is in the program. CI looks for the variable's name in a
-//! release build.
+//! They exist only in builds with the feature `planted-faults`. `CHAINFIRE_PLANTED_FAULT` selects
+//! the active one, and by default none is active. Releases do not have the feature, so [`planted`]
+//! is `false` at compile time and the code is removed. CI checks that a release build does not
+//! contain the variable's name.
 
-/// A fault that was mended.
+/// A fixed bug that can be reintroduced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// A linearizable read asks nobody whether the state is fresh.
+    /// A linearizable read skips the read index.
     StaleReadIndex,
-    /// What does not parse at the end of the journal counts as never acknowledged.
+    /// Unparseable data at the end of the journal is treated as never acknowledged.
     DroppedJournalTail,
-    /// A record of the state is returned whatever its checksum says.
+    /// A record of the state is returned without verifying its checksum.
     NoChecksum,
-    /// A session makes room for another while its client may still retry, and a session that is
-    /// not known is begun whenever it was.
+    /// A session is evicted while its client may still retry, and an unknown session is accepted
+    /// regardless of when it began.
     SessionEvicted,
-    /// The replicated clock counts whatever its node's clock did.
+    /// The replicated clock follows its node's clock without any limit.
     ClockRunsOn,
-    /// A lease ends as soon as the clock reads its deadline, although the clock may have lagged when the
-    /// lease was renewed.
+    /// A lease expires as soon as the clock reaches its deadline, although the clock may have
+    /// lagged when the lease was renewed.
     LeaseEndsEarly,
     /// A leader whose disk hangs keeps leading.
     HungLeaderStays,
     /// Elections do not allow for the time that a slow disk takes to save a vote.
     ElectionIgnoresDisk,
-    /// A member without a leader refuses callers that it does not know.
+    /// A member without a leader rejects peers that it does not know.
     StaleMemberRefuses,
-    /// A member that is cut off keeps its watches.
+    /// A partitioned member keeps its watches open.
     SilentWatch,
     /// A joining node becomes a learner without a snapshot.
     UnseededLearner,
@@ -67,15 +67,15 @@ impl Fault {
         }
     }
 
-    /// The fault of this name. An unknown one ends the process: a test that plants nothing shows
-    /// nothing.
+    /// Returns the fault with this name. It panics on an unknown name, because a test that plants
+    /// no fault proves nothing.
     fn named(name: &str) -> Self {
         let known = Self::ALL.into_iter().find(|fault| fault.name() == name);
         known.unwrap_or_else(|| panic!("CHAINFIRE_PLANTED_FAULT: no fault is called {name:?}"))
     }
 }
 
-/// Whether a fault is at work.
+/// Returns whether a fault is active.
 #[cfg(feature = "planted-faults")]
 pub(crate) fn planted(fault: Fault) -> bool {
     static PLANTED: std::sync::OnceLock<Option<Fault>> = std::sync::OnceLock::new();
@@ -86,7 +86,7 @@ pub(crate) fn planted(fault: Fault) -> bool {
     *planted == Some(fault)
 }
 
-/// Whether a fault is at work: never.
+/// Always false without the feature.
 #[cfg(not(feature = "planted-faults"))]
 #[inline(always)]
 pub(crate) const fn planted(_: Fault) -> bool {

@@ -1,12 +1,12 @@
-//! A small disk for tests that cannot mount one.
+//! Simulates a small disk for tests that cannot mount one.
 //!
-//! With `CHAINFIRE_SMALL_DISK=BYTES:DIR`, a debug build measures a disk of `BYTES` that holds only
-//! `DIR`. Nothing fails when the files outgrow it, so the test checks their size itself.
+//! With `CHAINFIRE_SMALL_DISK=BYTES:DIR`, a debug build sees a disk of `BYTES` that holds only
+//! `DIR`. Writes do not fail when the files outgrow it, so the test must check their size itself.
 
-/// The variable that asks for it.
+/// The variable that enables the simulated disk.
 pub const SMALL_DISK_VARIABLE: &str = "CHAINFIRE_SMALL_DISK";
 
-/// Returns the total and the free bytes of the disk that the environment asks for.
+/// Returns the total and the free bytes of the simulated disk, if there is one.
 #[cfg(debug_assertions)]
 pub(crate) fn small_disk() -> Option<(u64, u64)> {
     use std::os::unix::fs::MetadataExt as _;
@@ -25,7 +25,7 @@ pub(crate) fn small_disk() -> Option<(u64, u64)> {
     Some((total, total.saturating_sub(used(Path::new(directory)))))
 }
 
-/// None, in release builds.
+/// Always `None` in release builds.
 #[cfg(not(debug_assertions))]
 pub(crate) fn small_disk() -> Option<(u64, u64)> {
     None

@@ -1,17 +1,18 @@
-//! Claims the identity of this node for its current start, so that copies of its data directory
-//! show.
+//! Claims this node's identity for the current start, so that copies of its data directory are
+//! detected.
 //!
-//! Each start claims the node's identity ([`StartClaim`]): first on the disk, then towards every
-//! peer, then through the log. If a peer refuses the claim, the node ends. When the log contains
-//! the claim, this module records that on the disk.
+//! Each start claims the node's identity ([`StartClaim`]): first on disk, then in the handshake
+//! with every peer, and then through the log. If a peer rejects the claim, the node stops. Once the
+//! claim is applied, this module records that on disk.
 //!
-//! A node that is at none of its known addresses (`home`) may be a copy: it neither votes nor stands
-//! for election until its claim is accepted. A node at its known address votes at once, because no
-//! claim can be accepted before there is a leader, and all members may start together. So does a
-//! node that is the only voter.
+//! A node that is at none of its known addresses (`own_address`) may be a copy, so it neither votes
+//! nor campaigns until its claim is accepted. A node at a known address votes immediately, because
+//! no claim can be accepted without a leader, and all members may be starting together. A node that
+//! is the only voter also votes immediately.
 //!
-//! The entry with the claim follows every entry that the leader had when this node started. So when
-//! this node applies the claim, it has again all acknowledged entries that its log may have lost.
+//! The claim's entry follows every entry that the leader had when this node started. So by the time
+//! this node applies the claim, it has recovered all acknowledged entries that its log may have
+//! lost.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use crate::storage::state::StateStore;
 use crate::storage::{DataDir, FatalSink, StartedClaim, StorageError};
 use crate::types::{Distrust, NodeId, StoreRegistry};
 
-/// Writes the claim of this start to the disk, on a thread for blocking tasks.
+/// Generates the claim of this start, and writes it to disk on a blocking thread.
 pub(super) async fn draw(
     directory: &DataDir,
     state: &StateStore,
@@ -38,7 +39,7 @@ pub(super) async fn draw(
     blocking(move || directory.claim(known, entropy::draw())).await
 }
 
-/// The claim of this start, and the parts that depend on its outcome.
+/// The claim of this start, and the components that depend on its outcome.
 pub(super) struct Claiming {
     pub(super) directory: DataDir,
     pub(super) started: StartedClaim,
@@ -48,7 +49,8 @@ pub(super) struct Claiming {
 }
 
 impl Claiming {
-    /// Suspends the duties that need an accepted claim, and watches until it is accepted.
+    /// Suspends the duties that need an accepted claim, and starts a task that waits for its
+    /// acceptance.
     pub(super) fn begin(self, state: &StateStore, is_at_home: bool, tasks: &Tasks) {
         let node_id = self.directory.identity().node_id;
         if let Some(applied) = state.applied().borrow().log_id {
@@ -100,8 +102,8 @@ impl Claiming {
     }
 }
 
-/// Returns whether a damaged log can be rebuilt: other members have its entries, and the state has
-/// what was applied.
+/// Returns whether a corrupt log can be rebuilt. Other members must have its entries, and the state
+/// must have applied at least one.
 pub(super) fn can_rebuild_log(damage: &StorageError, state: &StateStore, node_id: NodeId) -> bool {
     let voters = state.voters();
     let others_have_it = !voters.is_empty() && !is_only_voter(&voters, node_id);
@@ -124,8 +126,8 @@ pub(super) fn rebuild_log(
     rebuild(&directory.log_path(), map_bytes, applied, damage)
 }
 
-/// Refuses to continue with a log that lost entries which no other member has. Consensus must run,
-/// because the membership may be in the log only. If it was lost too, `bootstraps_alone` decides.
+/// Fails if the log lost entries that no other member has. Consensus must be running, because the
+/// membership may exist only in the log. If that was lost too, `bootstraps_alone` decides.
 pub(super) async fn refuse_lost_entries(
     log: &LogStore,
     directory: &DataDir,

@@ -10,8 +10,8 @@ use crate::telemetry::NodeMetrics;
 use crate::telemetry::catalogue::node::ACTOR_RESTARTS;
 use crate::telemetry::catalogue::requests::{AUTH_REFUSALS, REFUSED_CONNECTIONS, REQUESTS};
 
-/// The reasons that point to an attack or to missing rights, over RPC and over HTTP. The other
-/// reasons are mistakes of a client; their counters appear with the first event.
+/// The rejection reasons that suggest an attack or missing permissions, over RPC and HTTP. The
+/// other reasons are client mistakes, and their counters appear with the first event.
 const AUTH_REFUSAL_REASONS: [&str; 10] = [
     "unsigned",
     "signature_does_not_match",

@@ -1,12 +1,12 @@
-//! One configuration for every member: with both `initial_cluster` and `join`, a node decides at each
-//! start whether it continues, joins or bootstraps.
+//! Lets all members share one configuration. With both `initial_cluster` and `join`, a node decides
+//! at each start whether it resumes, joins or bootstraps.
 //!
 //! # What must stay true
 //! - A node does not bootstrap while a node named in `join` reports data.
-//! - Only a directory without a log entry and without a vote is deleted. That of a removed member
-//!   is moved aside.
-//! - A member is removed to make room only if it has this node's name and peer address, and does
-//!   not answer.
+//! - A data directory is deleted only if it has no log entry and no vote. That of a removed member
+//!   is moved aside instead.
+//! - A member is removed to make way for this node only if it has the same name and peer address,
+//!   and does not respond.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,12 +23,12 @@ use crate::storage::Joining;
 use crate::storage::repair::discard_if_unused;
 use crate::types::{ClusterRequest, JoinRequest, MemberRole, NodeStatus, RequestError};
 
-/// How long a node may take to report its status: five round trips of 600 ms, with connecting.
+/// The timeout of a status request, including connecting. It allows five round trips of 600 ms.
 const STATUS_MAX: Duration = Duration::from_millis(3_500);
 /// How long the cluster may take to remove a member.
 const REMOVE_MAX: Duration = Duration::from_secs(30);
 
-/// Returns whether the node decides by itself how it enters the cluster.
+/// Returns whether the node decides automatically between bootstrapping and joining.
 pub(super) fn is_automatic(config: &NodeConfig) -> bool {
     config.initial_cluster.is_some() && !config.join.is_empty()
 }
@@ -41,8 +41,8 @@ pub(super) struct Discovery {
 }
 
 impl Discovery {
-    /// Leaves either `initial_cluster` or `join` in the configuration. Returns none, and changes
-    /// nothing, unless it has both. `own` is this node's client address.
+    /// If the configuration has both `initial_cluster` and `join`, keeps only one of them.
+    /// Otherwise returns `None` and changes nothing. `own` is this node's client address.
     pub(super) async fn decide(
         config: &mut NodeConfig,
         options: &ConnectOptions,
@@ -56,7 +56,7 @@ impl Discovery {
         let directory = &config.data_dir;
         let (log, map_bytes) = (log_options(config), config.storage.state_map_bytes);
         let is_empty = match Joining::read(directory)? {
-            // An interrupted `discard_if_unused`.
+            // Finish an interrupted `discard_if_unused`.
             Some(record) if record == Joining::DISCARDED => {
                 record.discard(directory).map(|()| true)?
             }
@@ -76,12 +76,12 @@ impl Discovery {
         Ok(Some(discovery))
     }
 
-    /// Returns a node that has data, if one answers.
+    /// Returns a contact that responds and has data, if there is one.
     pub(super) async fn holder(&self) -> Option<&str> {
         let statuses = join_all(self.contacts.iter().map(|contact| self.status(contact))).await;
         let has_data = |status: &Option<Result<NodeStatus, RequestError>>| match status {
             Some(Ok(status)) => status.last_log_index > 0 || status.applied_index > 0,
-            // A member of an earlier release does not tell.
+            // A member of an earlier release refuses to report its status.
             Some(Err(error)) => !error.is_retryable(),
             None => false,
         };
@@ -96,7 +96,7 @@ impl Discovery {
         timeout(STATUS_MAX, asked).await.ok()?
     }
 
-    /// Removes the member that this node was before it lost its data. Returns none if there is no
+    /// Removes the member that this node was before it lost its data. Returns `None` if there is no
     /// such member.
     pub(super) async fn remove_predecessor(
         &self,
@@ -116,14 +116,15 @@ impl Discovery {
             MemberRole::Joining => ClusterRequest::CancelJoin { node },
             _ => ClusterRequest::Remove { node, force: false },
         };
-        // After a lost response the join is tried again, which shows the outcome.
+        // If the response is lost, the retried join reveals the outcome.
         let removed = connection.client.cluster(call_context(REMOVE_MAX), request).await;
         Some(removed.map_or(Ok(()), |response| response.map(drop)))
     }
 }
 
-/// Renames the data directory of a removed member, so that the next start joins as a new one.
-/// The directory of an earlier removal gets a number. It may be the only copy of a lost cluster's data.
+/// Renames the data directory of a removed member, so that the next start joins as a new member. A
+/// directory from an earlier removal gets a number, because it may be the only copy of a lost
+/// cluster's data.
 pub(super) async fn move_aside(directory: PathBuf) {
     let moved = blocking(move || -> std::io::Result<PathBuf> {
         let directory = directory.canonicalize()?;

@@ -1,4 +1,4 @@
-//! How starting a node fails. Each message is one line that says what to do.
+//! The errors of starting a node. Each message is one line that says what to do.
 
 use std::path::PathBuf;
 

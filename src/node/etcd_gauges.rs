@@ -1,4 +1,4 @@
-//! The series that exist only under etcd's names.
+//! The metrics that exist only under etcd's names.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::storage::state::{StateStats, StateStore};
 use crate::telemetry::NodeMetrics;
 use crate::types::KeyRange;
 
-/// How long one scrape counts keys. The next one continues from the cached counts.
+/// How long one scrape may spend counting keys. The next one continues from the cached counts.
 const COUNT_MAX: Duration = Duration::from_millis(50);
 
 pub(super) fn set(

@@ -1,4 +1,4 @@
-//! The steps of a start that only `chainfire etcd` takes.
+//! The startup steps that are specific to `chainfire etcd`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,13 +22,13 @@ use crate::types::command_format::COMMAND_FORMAT_4;
 use crate::types::etcd_records::{EtcdChange, MemberUrls};
 use crate::types::{LogOperation, PeerAddress, StoreRegistry};
 
-/// How long one proposal may take.
+/// The timeout of one proposal.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Readies the data directory. One whose cluster never started is emptied if the flags now describe
-/// another cluster, so that a mistyped list or token can be corrected.
+/// Prepares the data directory. If its cluster never started and the flags now describe another
+/// cluster, it is emptied, so that a mistyped list or token can be corrected.
 pub(super) async fn prepare_directory(config: &NodeConfig) -> Result<(), StartError> {
     let Some(mode) = &config.etcd_mode else { return Ok(()) };
     let directory = &config.data_dir;
@@ -80,8 +80,8 @@ pub(super) async fn force_new_cluster(
         .map_err(|source| StorageError::io("force a new cluster in", directory.path(), source))?)
 }
 
-/// Publishes this member's URLs, once the cluster has accepted this start and writes a format that
-/// has them.
+/// Publishes this member's URLs, once the cluster has accepted this start and uses a command format
+/// that supports them.
 pub(super) async fn advertise(raft: RaftHandle, nonce: u64, urls: MemberUrls) {
     let (node_id, mut registry) = (raft.node().node_id, raft.node_registry());
     let is_due = |it: &Arc<StoreRegistry>| {

@@ -1,4 +1,4 @@
-//! Reports faults outside the actors (storage, identity, trust) as reasons for the node's end.
+//! Turns faults outside the actors (storage, identity, trust) into the node's exit reason.
 
 use std::path::{Path, PathBuf};
 
@@ -15,16 +15,16 @@ use crate::types::Distrust;
 pub(super) struct FaultSources {
     /// Reports a failure of the storage.
     pub(super) storage: FatalWatch,
-    /// Whether the node trusts what it holds.
+    /// Whether the node's data is trusted.
     pub(super) trust: Trust,
-    /// Set to the message of a peer that knows another data directory under the id of this node.
+    /// Set to the message of a peer that knows another data directory under this node's ID.
     pub(super) not_recognised: watch::Sender<Option<String>>,
     /// The absolute path of the data directory.
     pub(super) data_dir: PathBuf,
 }
 
 impl FaultSources {
-    /// Reports the first fault as the reason for the node's end.
+    /// Reports the first fault as the node's exit reason.
     pub(super) fn report_to(self, exit: &Exit, tasks: &Tasks) {
         let (Self { storage, trust, not_recognised, data_dir }, exit) = (self, exit.clone());
         tasks.run_job("faults", async move {
@@ -43,8 +43,8 @@ async fn refusal(reason: watch::Sender<Option<String>>) -> ExitReason {
     ExitReason::NotRecognised(told.unwrap_or_default())
 }
 
-/// A damaged state is not reported as a failure of the disk: the node stops trusting it, and
-/// repairs it from a peer.
+/// Waits for a storage failure. A corrupt state is not reported as a disk failure. Instead, the
+/// node becomes untrusted and heals from a peer.
 async fn storage_failure(
     mut failure: FatalWatch,
     trust: &Trust,
@@ -56,14 +56,14 @@ async fn storage_failure(
         return None;
     }
     if is_log_damage(&error) {
-        // The log has recorded the damage. The next start, in this process, rebuilds it.
+        // The log has recorded the corruption. The next start, in this process, rebuilds it.
         tracing::error!(%error, "the log is damaged; the node stops to make it anew");
         return Some(ExitReason::Distrusted(error.to_string()));
     }
     Some(ExitReason::StorageFailed(error.to_string()))
 }
 
-/// Marks an untrusted state on the disk, so that the next start repairs it.
+/// Waits until the state must be replaced, and marks it on disk so that the next start heals it.
 async fn distrust(trust: &Trust, data_dir: PathBuf) -> ExitReason {
     let mut reasons = trust.watch();
     let reason = loop {

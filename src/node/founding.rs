@@ -1,22 +1,22 @@
-//! Determines the identity of an initial member, and founds the cluster.
+//! Determines the identity of an initial member, and bootstraps the cluster.
 //!
-//! The id of a cluster with several initial members is derived from their list, so they agree
-//! without communicating. The id of a cluster of one is derived from the incarnation of the node:
-//! it is unique, and the same after a crash between creating the directory and founding.
+//! The ID of a cluster with several initial members is derived from their list, so they agree on it
+//! without communicating. The ID of a single-node cluster is derived from the node's incarnation.
+//! That is unique, and survives a crash between creating the directory and bootstrapping.
 //!
-//! A list founds its cluster only once. An initial member that lost its data directory looks like a
-//! new one. So a node founds the cluster only after every other initial member has answered that it
-//! is empty too. Members also know the incarnation of each node id, and refuse a replaced
+//! A list must bootstrap its cluster only once, but an initial member that lost its data directory
+//! looks like a new one. So a node bootstraps only after every other initial member has confirmed
+//! that it is empty too. Members also know the incarnation of each node ID, and reject a replaced
 //! directory.
 //!
 //! # What must stay true
-//! - A node founds only the cluster that its identity names. If its first start was interrupted and
-//!   the next one has another list, it must not found a second cluster with the same id.
-//! - A node founds only after every other initial member has answered, and none has a log or has
-//!   voted.
+//! - A node bootstraps only the cluster that its identity names. If its first start was interrupted
+//!   and the next one has another list, it must not bootstrap a second cluster with the same ID.
+//! - A node bootstraps only after every other initial member has responded, and none has a log or
+//!   has voted.
 //!
 //! # On failure
-//! The node waits without a limit for an initial member that does not answer, and names it in the
+//! The node waits indefinitely for an initial member that does not respond, and names it in the
 //! log.
 
 use std::collections::BTreeMap;
@@ -34,24 +34,24 @@ use crate::sha256::Sha256;
 use crate::storage::Identity;
 use crate::types::{ClusterId, NodeId, PeerAddress};
 
-/// How long one initial member may take to answer.
+/// The timeout for one initial member's response.
 const ASK_MAX: Duration = Duration::from_secs(2);
-/// The pause between two rounds of asking.
+/// The pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(100);
-/// When the log first names the missing members. It is longer than members that start together
-/// need.
+/// The delay before the missing members are first logged. It is longer than members that start
+/// together need.
 const TELL_AFTER: Duration = Duration::from_secs(2);
-/// How often the log names them after that.
+/// How often they are logged after that.
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
-/// How long a node that can also join waits for the log of a cluster that exists.
+/// How long a node that could also join waits to receive the log of an existing cluster.
 const LOG_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Sets this digest apart from every other use of SHA-256.
+/// The domain separator of this hash.
 const ALONE_DOMAIN: &[u8] = b"chainfire founded alone v1\0";
 
-/// The identity of the node `name`, one of `initial_members`; `listed` when the founders were
-/// listed and are not just this node. None when the list does not name the node.
+/// Returns the identity of the initial member `name`, or `None` if it is not in the list. `listed`
+/// is whether the list was configured, rather than defaulting to this node alone.
 pub(super) fn identity(
     initial_members: &InitialCluster,
     listed: bool,
@@ -66,7 +66,8 @@ pub(super) fn identity(
     })
 }
 
-/// Whether a node of this identity, whose log is empty, may found the cluster of `initial_members`.
+/// Returns whether a node with this identity and an empty log may bootstrap the cluster of
+/// `initial_members`.
 pub(super) fn may_found(
     identity: &Identity,
     initial_members: &InitialCluster,
@@ -76,19 +77,19 @@ pub(super) fn may_found(
         && initial_members.node_id(&identity.name) == Some(identity.node_id)
 }
 
-/// The conclusion from the answers of the other initial members.
+/// The conclusion from the responses of the other initial members.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
-    /// All are empty: found the cluster.
+    /// All are empty, so bootstrap the cluster.
     Found,
-    /// This one has data, and will send it: wait.
+    /// This member has data and will send it, so wait.
     Wait { holder: NodeId },
-    /// These have not answered: ask again. The reason is that of the first.
+    /// These members have not responded, so retry. `reason` is the first one's error.
     Ask { silent: Vec<NodeId>, reason: String },
 }
 
-/// Founds the cluster of `initial_members` from `me` once every other one has answered that it is
-/// empty. Returns as well when another founder's leader has made this node part of the cluster.
+/// Bootstraps the cluster of `initial_members` once all the others have confirmed that they are
+/// empty. Also returns if a leader among them has already made this node part of the cluster.
 pub(super) async fn found(
     members: &RaftMembers,
     peers: &PeerConnections,

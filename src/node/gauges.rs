@@ -1,4 +1,4 @@
-//! The gauges that are read from the parts of the node at each scrape.
+//! The gauges that are read from the node's components at each scrape.
 
 use crate::actors::{NodeHandles, SEEDING_STAGES};
 use crate::clock::wall;
@@ -7,7 +7,7 @@ use crate::storage::state::StateStore;
 use crate::telemetry::{DatabaseGauges, JoinGauges, NodeMetrics, PeerProgress, RaftGauges};
 use crate::types::{AccessTables, Distrust, JoinPhase};
 
-/// Registers a source that sets them.
+/// Registers the callback that sets the gauges.
 pub(super) fn register(
     metrics: &NodeMetrics,
     handles: NodeHandles,
@@ -65,8 +65,8 @@ pub(super) fn register(
     });
 }
 
-/// Returns when the next access key ends, in seconds since 1970. A key that has ended is history, and a
-/// temporary one is meant to end.
+/// Returns when the next access key expires, in seconds since 1970. It ignores expired keys, and
+/// temporary ones, which are meant to expire.
 fn next_end(tables: &AccessTables) -> Option<u64> {
     let now = wall().as_secs();
     let active = tables.keys.values().filter(|key| key.active && !key.limits.is_temporary);

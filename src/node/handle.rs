@@ -1,4 +1,4 @@
-//! A running node, as an embedder holds it: its addresses, its readiness and its shutdown.
+//! The embedder's handle of a running node: its addresses, its readiness and its shutdown.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,10 +21,10 @@ use crate::storage::Identity;
 use crate::telemetry::NodeMetrics;
 use crate::types::{ActorHealth, NodeId};
 
-/// How long the first read may take until [`Node::ready`] tries again.
+/// The timeout of one readiness check in [`Node::ready`].
 const READY_TRY_MAX: Duration = Duration::from_secs(2);
 
-/// The pause between two checks whether the node is ready.
+/// The pause between two readiness checks.
 const READY_PAUSE: Duration = Duration::from_millis(20);
 
 /// A running node.
@@ -171,7 +171,8 @@ impl Node {
             while !is_ready().await {
                 sleep(READY_PAUSE).await;
             }
-            // With the record, a later removal would count as a failed join and delete the data.
+            // While the join record exists, a later removal would count as a failed join and delete
+            // the data.
             joining::complete(self.data_dir.clone()).await;
         };
         tokio::select! {
@@ -186,7 +187,7 @@ impl Node {
         self.life.ended().await
     }
 
-    /// Takes the error of a repair that failed, which has an exit code of its own.
+    /// Takes the error of a failed repair, which has its own exit code.
     pub(super) fn take_repair_error(&self) -> Option<StartError> {
         self.life.take_repair_error()
     }
@@ -199,11 +200,12 @@ impl Node {
         wait_until_free(data_dir).await;
     }
 
-    /// Stops the node in order, for a process that ends.
+    /// Stops the node gracefully, without waiting for the directory lock. Used when the process is
+    /// about to exit.
     pub(super) async fn stop(self) {
         let Self { handles, stop, root, .. } = self;
         drop((handles, stop));
-        // A panic of it is in the log already.
+        // If the task panicked, that has already been logged.
         let _ = root.await;
     }
 }

@@ -1,7 +1,7 @@
-//! Finds out whether a node starts at an address at which its cluster looks for it.
+//! Checks whether a node is starting at an address that its cluster has recorded for it.
 //!
-//! If it does not, its data directory may be a copy (see `claims`). Addresses are compared by where
-//! they lead, not by their text: `localhost` and `127.0.0.1` are the same place.
+//! If it is not, its data directory may be a copy (see `claims`). Addresses are compared by where
+//! they lead, not by their text, so `localhost` and `127.0.0.1` are equal.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -15,16 +15,16 @@ use crate::net::socket::lookup_host;
 use crate::rpc::peer::{Occupant, PeerConnections};
 use crate::types::{Distrust, NodeId};
 
-/// How long the start waits for a name to be resolved.
+/// The timeout for resolving a host name.
 const RESOLVE_MAX: Duration = Duration::from_secs(1);
-/// The pause between two attempts of a node to connect to itself.
+/// The pause between a node's attempts to connect to itself.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Returns whether a known address of the node is its own. `bound` is its peer listener, which is not
-/// served yet.
+/// Returns whether one of the node's known addresses leads to this process. `bound` is its peer
+/// listener, which is not being served yet.
 ///
 /// # Errors
-/// Another process runs under its ID at a known address.
+/// Fails if another process runs under the node's ID at a known address.
 pub(super) async fn is_at_home(
     config: &NodeConfig,
     bound: SocketAddr,
@@ -45,8 +45,8 @@ pub(super) async fn is_at_home(
     Ok(is_at_home)
 }
 
-/// Lets a node vote as soon as it reaches itself at a known address. That shows what no name
-/// resolution does, such as a forwarded port.
+/// Lets a node vote as soon as it reaches itself at a known address. This covers cases that name
+/// resolution cannot, such as a forwarded port.
 pub(super) async fn look_for_itself(node_id: NodeId, peers: PeerConnections, trust: Trust) {
     while trust.reasons().contains(&Distrust::Unclaimed) {
         for address in peers.addresses_of(node_id) {
@@ -63,9 +63,9 @@ async fn resolves_to(address: &str, listeners: &[SocketAddr]) -> bool {
     places.into_iter().any(|place| listeners.iter().any(|listener| accepts(*listener, place)))
 }
 
-/// Returns whether a connection to `place` arrives at `listener`.
+/// Returns whether a connection to `destination` arrives at `listener`.
 fn accepts(listener: SocketAddr, place: SocketAddr) -> bool {
-    // The route to an address of this machine starts at that address. No packet is sent.
+    // The route to a local address has that address as its source. No packet is sent.
     let source = || {
         let socket = UdpSocket::bind((listener.ip(), 0))?;
         socket.connect(place).and_then(|()| socket.local_addr())

@@ -1,4 +1,4 @@
-//! One start of a node: everything that it holds, and its orderly stop.
+//! One run of a node from start to stop: the resources that it holds, and its graceful shutdown.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -19,16 +19,16 @@ use crate::runtime::{TaskTree, blocking};
 use crate::storage::DataDir;
 use crate::telemetry::NodeMetrics;
 
-/// How long cancelled tasks may take to end.
+/// How long cancelled tasks may take to finish.
 const TASKS_END_MAX: Duration = Duration::from_secs(5);
 
 /// How long the tasks of a stopped node may take to release the data directory.
 const RELEASE_MAX: Duration = Duration::from_secs(30);
 
-/// The pause between two checks whether they have released it.
+/// The interval for checking whether they have released it.
 const RELEASE_PAUSE: Duration = Duration::from_millis(20);
 
-/// How a node is reached. It stays the same across repairs.
+/// A node's addresses and connection settings. They stay the same across repairs.
 #[derive(Clone)]
 pub(crate) struct Endpoints {
     pub(super) client: SocketAddr,
@@ -38,16 +38,16 @@ pub(crate) struct Endpoints {
     pub(super) etcd: Option<SocketAddr>,
     pub(super) console_url: Option<String>,
     pub(super) has_certificates: bool,
-    /// The address that clients are told.
+    /// The address that is advertised to clients.
     pub(crate) advertised_client: String,
-    /// What the node itself connects to client ports with.
+    /// The TLS settings with which the node itself connects to client listeners.
     pub(crate) client_tls: Option<TlsClient>,
-    /// The first key of the user root; none without authentication.
+    /// The first access key of the user root, or `None` without authentication.
     pub(crate) root: Option<Credentials>,
 }
 
 impl Endpoints {
-    /// Has a later start with `config` use these ports.
+    /// Updates `config` so that a later start uses the same ports.
     pub(crate) fn keep_ports(&self, config: &mut NodeConfig) {
         (config.listen_client, config.listen_peer, config.listen_http) =
             (self.client, self.peer, self.http);
@@ -56,14 +56,14 @@ impl Endpoints {
     }
 }
 
-/// Has a listener for which an address was given use the one that it was bound to.
+/// Replaces a listener's configured address with the one that it was bound to.
 fn keep_port<const PORT: u16>(listen: &mut OptionalListener<PORT>, bound: Option<SocketAddr>) {
     if let (OptionalListener::At(address), Some(bound)) = (listen, bound) {
         *address = bound;
     }
 }
 
-/// What ends with one start of a node. Dropping it cancels all tasks.
+/// The tasks and the exit reason of one run. Dropping it cancels all tasks.
 pub(super) struct Lifetime {
     pub(super) tasks: TaskTree,
     pub(super) exit: Exit,
@@ -82,7 +82,7 @@ pub(super) struct Instance {
     pub(super) clients: ListenerHandle,
     pub(super) peers: Vec<ListenerHandle>,
     pub(super) http: HttpServer,
-    /// Metrics and probes alone.
+    /// The listeners that serve only metrics and probes.
     pub(super) probes: Vec<HttpServer>,
     #[cfg(feature = "etcd")]
     pub(super) etcd: Vec<EtcdServer>,
@@ -93,8 +93,8 @@ pub(super) struct Instance {
 }
 
 impl Instance {
-    /// Stops the node in order. Blocking calls that are ending may hold the data directory a little
-    /// longer.
+    /// Stops the node gracefully. Blocking calls that are still finishing may hold the data
+    /// directory a little longer.
     pub(super) async fn stop(self) {
         self.http.announce_stop();
         let deadline = Instant::now() + self.shutdown_max;

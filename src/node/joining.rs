@@ -1,12 +1,12 @@
-//! Lets a new node join a cluster: it asks a member, which assigns it an identity.
+//! The new node's side of a join. It contacts a member, which assigns it an identity.
 //!
 //! ```text
-//! nonce on the disk ─> ask any member ─> (cluster id, node id) on the disk ─> start, found nothing
-//!     ─> be given a snapshot, be added (the leader's work) ─> forget the join
+//! save a nonce ─> contact any member ─> save (cluster ID, node ID) ─> start without bootstrapping
+//!     ─> the leader seeds and adds the node ─> delete the join record
 //! ```
 //!
-//! After a crash of any node, the next start continues the join. The nonce identifies it, so a
-//! repeated request gets the same ids. If the join fails, the node ends, and the data that it
+//! After a crash of any node, the next start resumes the join. The nonce identifies the join, so a
+//! repeated request gets the same IDs. If the join fails, the node stops, and the data that it
 //! received is removed.
 
 use std::collections::BTreeSet;
@@ -37,18 +37,18 @@ use crate::types::{
     MemberRole, MembershipStatus, NodeId, RequestError,
 };
 
-/// How long the node asks members before it gives up.
+/// How long the node keeps contacting members before it gives up.
 const ASK_MAX: Duration = Duration::from_secs(120);
-/// How long one member may take to answer.
+/// The timeout for one member's response.
 const CALL_MAX: Duration = Duration::from_secs(10);
 /// How long a node that must be announced waits for its contacts to learn of the announcement.
 const ANNOUNCEMENT_WAIT: Duration = Duration::from_secs(3);
-/// The pause between two rounds of asking.
+/// The pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How often a joining node checks its own state for the end of the join.
+/// How often a joining node checks whether its join has finished.
 const JOINED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Returns the identity of a node that joins or continues to join; none for any other node.
+/// Returns the identity of a node that starts or resumes a join, or `None` for any other node.
 pub(super) async fn identity(
     config: &NodeConfig,
     introduction: &ConnectOptions,
@@ -73,7 +73,8 @@ pub(super) async fn identity(
                 waits: joining.waits,
                 command_format: config.command_format,
             };
-            // A member refuses the state of another cluster before a join begins.
+            // With this cluster ID, a member rejects the state of another cluster before a join
+            // begins.
             let options =
                 ConnectOptions { cluster_id: held.map(|it| it.0), ..introduction.clone() };
             if config.etcd_mode.is_some() {
@@ -112,7 +113,7 @@ fn tell_what_becomes_of(held: Option<(ClusterId, Option<LogId>)>, unusable: Opti
     }
 }
 
-/// Runs work on the data directory on a thread for blocking tasks.
+/// Runs work on the data directory on a blocking thread.
 async fn blocking<T: Send + 'static>(
     config: &NodeConfig,
     work: impl FnOnce(&Path) -> Result<T, StorageError> + Send + 'static,
@@ -122,8 +123,8 @@ async fn blocking<T: Send + 'static>(
     Ok(done.map_err(JoinError::from)?)
 }
 
-/// Returns the join to continue, or begins one if it is configured and the directory is new or
-/// detached.
+/// Returns the join to resume. Otherwise starts one, if that is configured and the directory is new
+/// or detached.
 fn begin(config: &NodeConfig, is_detached: bool) -> Result<Option<Joining>, StorageError> {
     let directory = &config.data_dir;
     if let Some(mut begun) = Joining::read(directory)? {
@@ -140,7 +141,7 @@ fn begin(config: &NodeConfig, is_detached: bool) -> Result<Option<Joining>, Stor
     if config.contacts().is_empty() || is_a_nodes {
         return Ok(None);
     }
-    // A failed join empties the directory, so it must not begin in somebody else's.
+    // A failed join empties the directory, so it must not start in one that has other files.
     create_directories(directory)?;
     if config.etcd_mode.is_none() {
         check_ours(directory)?;
@@ -190,7 +191,7 @@ async fn await_announcement(
     }
 }
 
-/// Returns the members as one of them knows them.
+/// Fetches the member list from one contact.
 async fn members(contact: &str, options: &ConnectOptions) -> Result<Vec<Member>, AskError> {
     let connection = connect_store(contact, options).await?;
     match timeout(CALL_MAX, connection.client.members(call_context(CALL_MAX))).await {
@@ -233,7 +234,7 @@ async fn ask_to_join(
                     }
                 }
             }
-            // Each reason is logged at once, but only once.
+            // Each reason is logged immediately, but only once.
             if told.insert((contact, reason.clone())) {
                 tracing::warn!(
                     contact,
@@ -252,13 +253,14 @@ async fn ask_to_join(
     }
 }
 
-/// Why a member did not let the node join.
+/// The reason why a member did not let the node join.
 enum AskError {
-    /// A later request may succeed: the member starts, or has no leader yet.
+    /// A retry may succeed, for example because the member is starting or has no leader yet.
     Later(String),
-    /// No later request can succeed there: wrong port, wrong keys or wrong cluster.
+    /// No retry can succeed at this address, because the port, the cluster key or the cluster is
+    /// wrong.
     NotThere(String),
-    /// The cluster refused.
+    /// The cluster rejected the request.
     Refused(RequestError),
 }
 
@@ -294,7 +296,8 @@ fn is_final(error: &HandshakeError) -> bool {
     }
 }
 
-/// Returns how a node with the cluster's keys connects to members before it is one itself.
+/// Returns the options with which a node that has the cluster key connects to members before it is
+/// one itself.
 pub(super) fn introduction(
     cluster_key: Option<&ClusterKey>,
     tls: Option<TlsClient>,
@@ -303,7 +306,7 @@ pub(super) fn introduction(
     ConnectOptions { credentials: cluster_key.map(signer), tls, ..ConnectOptions::default() }
 }
 
-/// Asks one member.
+/// Sends a request to one member.
 async fn ask(
     contact: &str,
     options: &ConnectOptions,
@@ -413,7 +416,8 @@ mod tests {
 
     use super::*;
 
-    /// The outcome for a node that is a member during `member_ms`, if a query fails after 5,010 ms.
+    /// Returns the outcome for a node that is a member during `member_ms`, if a query fails after
+    /// 5,010 ms.
     async fn outcome_of_member(member_ms: Range<u128>) -> Result<(), String> {
         let start = Instant::now();
         let slow_query = async {

@@ -1,8 +1,8 @@
-//! Loads the keys of the cluster, or creates them.
+//! Loads or creates the cluster key.
 //!
-//! A node that founds its cluster alone, without a configured key file, creates two files in its
-//! data directory: the cluster's keys and the credentials of the first user. Both are on the disk
-//! before the rest of the directory, so after a crash in between the next start uses them.
+//! A node that bootstraps a cluster alone, without a configured key file, creates two files in its
+//! data directory: the cluster key and the credentials of the first user. Both are written before
+//! the rest of the directory, so the next start reuses them after a crash in between.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use crate::config::NodeConfig;
 use crate::entropy;
 use crate::storage::directory::{check_ours, create_directories, is_made};
 
-/// Returns the keys of the cluster; none when the node runs without authentication.
+/// Returns the cluster key, or `None` if the node runs without authentication.
 pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError> {
     if config.auth.insecure_no_auth {
         tracing::warn!(
@@ -57,15 +57,15 @@ pub(super) fn load(config: &NodeConfig) -> Result<Option<ClusterKey>, StartError
     Ok(Some(key))
 }
 
-/// Returns the credentials of the user root: those in the data directory, or else those that the
-/// cluster's keys yield. The latter change when the master key is rotated.
+/// Returns the credentials of the user root from the data directory, or else derives them from the
+/// cluster key. The derived ones change when the master key is rotated.
 pub(super) fn root_credentials(key: &ClusterKey, data_dir: &Path) -> Credentials {
     Credentials::load(&data_dir.join(ROOT_CREDENTIALS_FILE))
         .unwrap_or_else(|_| key.root_credentials())
 }
 
-/// Creates the credentials of the user root, unless the directory already belongs to a node. Then
-/// they were created before, and if they are missing, somebody removed them on purpose.
+/// Creates the credentials of the user root, unless the directory is already initialized. In that
+/// case they were created earlier, and are missing only if they were removed on purpose.
 fn create_root_credentials(key: &ClusterKey, data_dir: &Path) -> Result<(), StartError> {
     let path = data_dir.join(ROOT_CREDENTIALS_FILE);
     if is_made(data_dir) || path.exists() {

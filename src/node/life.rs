@@ -1,7 +1,9 @@
-//! The life of a node in one process: it runs, is repaired as often as necessary, and stops.
+//! The lifecycle of a node within one process: it runs, is repaired as often as necessary, and
+//! stops.
 //!
 //! # What must stay true
-//! - A repair begins only when nobody holds the handles, which keep the data directory open.
+//! - A repair starts only if the embedder does not hold the handles, which keep the data directory
+//!   open.
 //! - After a repair the node listens on the same ports.
 
 use std::sync::Arc;
@@ -17,21 +19,21 @@ use crate::actors::{ExitReason, NodeHandles};
 use crate::config::NodeConfig;
 use crate::runtime::{TaskTree, blocking};
 
-/// How long requests may take after the storage has failed. Most cannot complete any more.
+/// How long requests may take to drain after a storage failure. Most can no longer complete.
 const FAILED_SHUTDOWN_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// What a [`Node`](super::Node) and its task share.
+/// The state that a [`Node`](super::Node) shares with its root task.
 pub(super) struct Life {
     current: Mutex<Current>,
     ended: SetOnce<ExitReason>,
 }
 
 struct Current {
-    /// None during a repair, and after the end.
+    /// `None` during a repair, and after the node has stopped.
     handles: Option<NodeHandles>,
-    /// Whether the embedder holds them.
+    /// Whether the embedder holds the handles.
     is_pinned: bool,
-    /// Why the node did not start again after it had stopped for a repair.
+    /// The reason why the node did not restart after it had stopped for a repair.
     repair_error: Option<StartError>,
 }
 
@@ -45,24 +47,24 @@ impl Life {
         Self { current: Mutex::new(current), ended: SetOnce::new() }
     }
 
-    /// Returns the handles, to be used for a moment.
+    /// Returns the handles for brief use.
     pub(super) fn handles(&self) -> Option<NodeHandles> {
         self.current.lock().handles.clone()
     }
 
-    /// Returns the handles to be kept, and rules out repairs in place.
+    /// Returns the handles for permanent use, which rules out repairs in place.
     pub(super) fn pin(&self) -> Option<NodeHandles> {
         let mut current = self.current.lock();
         current.is_pinned = current.handles.is_some();
         current.handles.clone()
     }
 
-    /// Waits until the node cannot go on.
+    /// Waits until the node cannot continue.
     pub(super) async fn ended(&self) -> ExitReason {
         self.ended.wait().await.clone()
     }
 
-    /// Takes the error of a repair that failed.
+    /// Takes the error of a failed repair.
     pub(super) fn take_repair_error(&self) -> Option<StartError> {
         self.current.lock().repair_error.take()
     }
@@ -77,7 +79,7 @@ impl Life {
     }
 }
 
-/// Ends the life however its task ends.
+/// Sets an exit reason however the root task ends, even by a panic.
 struct Ending(Arc<Life>);
 
 impl Drop for Ending {
@@ -88,7 +90,7 @@ impl Drop for Ending {
     }
 }
 
-/// Keeps a node running until `stop`.
+/// Keeps a node running until `stop` is cancelled.
 pub(super) async fn live(
     mut instance: Box<Instance>,
     mut config: NodeConfig,
@@ -130,7 +132,7 @@ pub(super) async fn live(
     }
     Box::pin(instance.stop()).await;
     if let ExitReason::JoinFailed(_) = reason {
-        // Nobody may write there any more.
+        // Wait until nothing can write to the directory any more.
         wait_until_free(data_dir.clone()).await;
         if let Err(error) = blocking(move || joining::discard(&data_dir)).await {
             tracing::error!(%error, "cannot remove the join's temporary files before the next start");

@@ -1,4 +1,4 @@
-//! Converts the configured limits into those of each part of the node.
+//! Converts the configured limits into those of each component of the node.
 
 use std::fs;
 use std::path::Path;
@@ -14,13 +14,14 @@ use crate::storage::log::LogOptions;
 use crate::storage::names::{LOG, STATE};
 use crate::storage::state::StateOptions;
 
-/// A map is sized for this much data at least: a limit may be exceeded while a disk lags.
+/// The minimum amount of data that a memory map is sized for, because a limit may be exceeded while
+/// a disk lags.
 const MAPPED_DATA_BYTES_MIN: u64 = 2 << 30;
 
 /// The HTTP gateway may have as many bytes in flight as this number of client connections.
 const GATEWAY_CONNECTIONS: u64 = 4;
 
-/// Returns the limits of the listener for clients.
+/// Returns the limits of the client listener.
 pub(super) fn client_limits(limits: &LimitsConfig) -> ListenerLimits {
     ListenerLimits {
         connections_max: to_usize(limits.client_connections_max),
@@ -33,7 +34,7 @@ pub(super) fn client_limits(limits: &LimitsConfig) -> ListenerLimits {
     }
 }
 
-/// Returns the limits of the listener for peers.
+/// Returns the limits of the peer listener.
 pub(super) fn peer_limits(limits: &LimitsConfig) -> ListenerLimits {
     ListenerLimits {
         connections_max: to_usize(limits.peer_connections_max),
@@ -65,7 +66,7 @@ pub(super) fn gateway_budget(limits: &LimitsConfig) -> Admission {
     Admission::new(to_usize(limits.node_requests_max), to_usize(bytes))
 }
 
-/// Returns the limits of the listener for etcd's clients.
+/// Returns the limits of the etcd listener.
 #[cfg(feature = "etcd")]
 pub(super) fn etcd_limits(config: &NodeConfig) -> ConnectionLimits {
     ConnectionLimits {
@@ -99,7 +100,7 @@ pub(super) fn state_options(config: &NodeConfig) -> StateOptions {
             &config.data_dir.join(STATE),
         ),
         log_bytes_max: config.raft.log_bytes_max,
-        // Three logs, each with the file before the current one.
+        // There are three audit logs, each with a current and a previous file.
         audit_bytes_max: config
             .audit
             .file
@@ -113,8 +114,8 @@ pub(super) fn state_options(config: &NodeConfig) -> StateOptions {
     }
 }
 
-/// Returns how much address space a database gets: a multiple of what it may hold and of what its
-/// `directory` holds already, within the configured size.
+/// Returns how much address space a database gets. It is a multiple of the database's limit or of
+/// its current size in `directory`, capped at the configured size.
 fn map_bytes(configured: u64, limit_bytes: u64, directory: &Path) -> u64 {
     let held_bytes = limit_bytes.max(length_of(directory)).max(MAPPED_DATA_BYTES_MIN);
     configured.min(held_bytes.saturating_mul(4))
@@ -128,7 +129,7 @@ fn length_of(path: &Path) -> u64 {
     }
 }
 
-/// Converts a configured limit. One beyond the address space means no limit.
+/// Converts a configured limit. A value beyond the address space means no limit.
 fn to_usize(limit: u64) -> usize {
     usize::try_from(limit).unwrap_or(usize::MAX)
 }

@@ -1,4 +1,4 @@
-//! The ports of a node, bound but not served yet.
+//! A node's listeners, bound but not yet served.
 
 use std::net::SocketAddr;
 
@@ -9,20 +9,20 @@ use crate::net::{ListenError, Listener};
 use crate::runtime::Tasks;
 use crate::telemetry::NodeMetrics;
 
-/// What is spoken over TLS on the port for HTTP.
+/// The ALPN protocols of the HTTP listener.
 const HTTP: &[&str] = &["http/1.1"];
-/// What is spoken over TLS on the port for etcd's clients. Those with gRPC insist on HTTP/2.
+/// The ALPN protocols of the etcd listener. gRPC clients require HTTP/2.
 const ETCD: &[&str] = &["h2", "http/1.1"];
 
-/// The bound ports.
+/// The bound listeners.
 pub(super) struct Listeners {
     pub(super) client: Listener,
     pub(super) peer: Listener,
-    /// Further listeners for peers.
+    /// Additional peer listeners.
     pub(super) more_peers: Vec<Listener>,
     pub(super) http: Listener,
     pub(super) etcd: Vec<Listener>,
-    /// For metrics and probes alone.
+    /// The listeners that serve only metrics and probes.
     pub(super) metrics: Vec<Listener>,
 }
 
@@ -32,12 +32,12 @@ pub(super) struct BoundAddresses {
     pub(super) client: SocketAddr,
     pub(super) peer: SocketAddr,
     pub(super) http: SocketAddr,
-    /// None: etcd's clients are not served.
+    /// `None` if the etcd API is not served.
     pub(super) etcd: Option<SocketAddr>,
 }
 
 impl Listeners {
-    /// Binds every port, with TLS where it is configured.
+    /// Binds every listener, with TLS where it is configured.
     pub(super) async fn bind(
         config: &NodeConfig,
         tls: &Certificates,
@@ -71,7 +71,7 @@ impl Listeners {
         })
     }
 
-    /// Says which ports carry keys and values in clear text to other machines.
+    /// Warns about each listener that accepts unencrypted connections from other machines.
     pub(super) fn warn_of_clear_text(&self, metrics: &NodeMetrics) {
         let peers = self.more_peers.iter().find(|peer| peer.is_clear_text());
         let etcd = self.etcd.iter().find(|etcd| etcd.is_clear_text()).or(self.etcd.first());
@@ -105,7 +105,7 @@ impl Listeners {
     }
 }
 
-/// Binds each address, with `tls` where its scheme asks for it. One address may have both schemes.
+/// Binds each address, with `tls` if its scheme requires it. One address may have both schemes.
 pub(super) async fn bind_all(
     urls: Vec<ListenUrl>,
     tls: Option<TlsServer>,
@@ -128,7 +128,8 @@ pub(super) async fn bind_all(
     Ok(listeners)
 }
 
-/// Binds a port that the node can do without. When nobody asked for it, somebody else may have it.
+/// Binds an optional listener. Unless it was configured explicitly, a port that is in use only
+/// causes a warning.
 async fn bind_optional<const PORT: u16>(
     listen: OptionalListener<PORT>,
     flag: &str,

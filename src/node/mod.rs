@@ -20,7 +20,7 @@
 //! # Shutdown
 //! In reverse order: the node reports that it is not ready, transfers leadership, stops accepting
 //! requests and drains those in flight, stops the actors (including consensus), and flushes the
-//! storage to disk. Each step has a timeout (`instance`). A repair is a restart (`life`).
+//! storage to disk. Each step has a timeout (`instance`). A repair is a restart (`lifecycle`).
 
 mod claims;
 mod counters;

@@ -9,7 +9,7 @@ use crate::storage::{StorageError, StorageHooks};
 use crate::telemetry::{DamageKind, NodeMetrics, SnapshotKind};
 use crate::types::{Distrust, NodeId};
 
-/// Counts events of the storage and the connections, and stops trusting a damaged state.
+/// Counts storage and connection events, and marks a corrupt state as untrusted.
 pub(super) struct Observer {
     pub(super) metrics: NodeMetrics,
     pub(super) trust: Trust,

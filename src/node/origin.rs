@@ -12,21 +12,22 @@ use crate::storage::StorageError;
 use crate::storage::directory::check_ours;
 use crate::storage::directory::is_made;
 
-/// The source of the identity. A node whose data directory exists keeps the identity in it.
+/// The source of a new node's identity. An existing data directory already has one.
 #[derive(Clone)]
 pub(super) enum Origin {
-    /// The node founds its cluster, alone or with others.
+    /// The node bootstraps its cluster, alone or with others.
     InitialMember,
-    /// The cluster assigned it; the state comes from a member.
+    /// The cluster assigned the identity, and the state comes from a member.
     Given(Identity),
 }
 
 impl Origin {
-    /// Asks the configured members to let the node join; without any, the node founds a cluster.
+    /// Asks the configured members to let the node join. If there are none, the node bootstraps a
+    /// cluster.
     ///
     /// # Errors
-    /// [`StartError`]: no member lets it join, or the configuration does not say that it may found
-    /// a cluster.
+    /// Returns a [`StartError`] if no member lets the node join, or if the configuration does not
+    /// allow it to bootstrap.
     pub(super) async fn find(
         config: &NodeConfig,
         introduction: &ConnectOptions,
@@ -41,8 +42,8 @@ impl Origin {
     }
 }
 
-/// Refuses to found a cluster when the node has the key of one and an empty directory, and no other
-/// node is configured. Such a node has more likely lost its disk.
+/// Refuses to bootstrap if the node has a cluster key and an empty directory, but no other node is
+/// configured. Such a node has more likely lost its disk.
 fn refuse_to_found_unasked(config: &NodeConfig) -> Result<(), StartError> {
     if config.learner && config.contacts().is_empty() && !is_made(&config.data_dir) {
         return Err(ConfigError::LearnerOfNothing.into());

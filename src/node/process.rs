@@ -1,6 +1,5 @@
-//! What a node asks of the system for its process: descriptors for its connections, that nobody else can
-//! read the files that it makes, that no copy of its memory is left on a disk, and that it gets memory in
-//! small pages.
+//! Configures the node's process: enough file descriptors for its connections, a private umask, no
+//! core dumps, and no transparent huge pages.
 
 use rustix::fs::Mode;
 use rustix::io::Errno;
@@ -9,12 +8,13 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use crate::config::NodeConfig;
 use crate::net::listener::UNKNOWN_MAX;
 
-/// Descriptors for everything but connections of callers: files, threads and other nodes.
+/// The file descriptors reserved for everything except callers' connections: files, threads and
+/// other nodes.
 const OTHERS: u64 = 1_024;
-/// The listeners of a node: for clients, peers, HTTP, etcd's clients, and metrics.
+/// The number of listeners: clients, peers, HTTP, etcd's clients, and metrics.
 const LISTENERS: u64 = 5;
 
-/// Prepares the process, and says in the log what the system refuses.
+/// Configures the process, and logs each setting that the system rejects.
 pub(super) fn prepare(config: &NodeConfig) {
     umask(Mode::RWXG | Mode::RWXO);
     let wanted = descriptors(config);
@@ -28,12 +28,12 @@ pub(super) fn prepare(config: &NodeConfig) {
         ),
         Err(error) => tracing::warn!(%error, "the limit of open files cannot be raised"),
     }
-    // In pages of 2 MiB the heap takes half as much again, and the node is no faster.
+    // With pages of 2 MiB the heap is 50% larger, and the node is no faster.
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         tracing::info!(%error, "the node may take more memory than it needs");
     }
-    // The memory contains the keys of users.
+    // Core dumps are disabled because the memory contains users' secrets.
     let none = Rlimit { current: Some(0), maximum: Some(0) };
     if let Err(error) = setrlimit(Resource::Core, none) {
         tracing::warn!(%error, "a crash may leave a copy of the memory, with keys, on a disk");
@@ -51,7 +51,7 @@ fn raise_descriptors(wanted: u64) -> Result<u64, Errno> {
     Ok(current.unwrap_or(u64::MAX))
 }
 
-/// Returns how many files may be open when every limit of connections is reached.
+/// Returns how many file descriptors are needed when every connection limit is reached.
 fn descriptors(config: &NodeConfig) -> u64 {
     let (limits, http) = (&config.limits, &config.http);
     let known = [

@@ -1,8 +1,8 @@
-//! Keeps the addresses and incarnations of the peers in step with the replicated state.
+//! Keeps the peers' addresses and incarnations in sync with the replicated state.
 //!
-//! After a crash the state lacks the last entries, and a leader is needed to apply them. If they
-//! changed addresses, no leader can be elected without them. So until the cluster has accepted this
-//! start, members are also looked for at the addresses in the unapplied part of the log.
+//! After a crash the state lacks the last entries, and a leader is needed to apply them. If those
+//! entries changed addresses, no leader can be elected without them. So until the cluster has
+//! accepted this start, the node also tries the addresses in the unapplied part of the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ use crate::types::{Command, NodeId, Operation, StartClaim};
 type Addresses = BTreeMap<NodeId, String>;
 
 /// Updates `peers` and `incarnations` from the state for as long as it is open. Also writes the
-/// addresses to a file, which the node uses when it cannot read the state. `tls` learns which
-/// members may be reached without it.
+/// addresses to a file, which the node uses when it cannot read the state. `tls` is informed of the
+/// members that may be reached without TLS.
 pub(super) async fn follow(
     tasks: &Tasks,
     storage: &OpenStorage,
@@ -66,7 +66,7 @@ pub(super) async fn follow(
             if has_moved {
                 let (data_dir, listed) = (data_dir.clone(), Arc::clone(&addrs.borrow()));
                 let save = move || is_made(&data_dir).then(|| PeerBook::write(&data_dir, &listed));
-                // A failure is only logged: the file is needed for repairs alone.
+                // A failure is only logged, because the file is needed only for repairs.
                 if let Some(Err(error)) = blocking(save).await {
                     tracing::warn!(%error, "cannot save the peer addresses");
                 }

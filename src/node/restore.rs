@@ -1,15 +1,15 @@
-//! Data directories from snapshot files and from copies: what an operator does by hand while no
-//! node runs on them.
+//! Creates data directories from snapshot files and from copies. An operator does this while no
+//! node is running on them.
 //!
-//! - **A new cluster** from a snapshot: members, node ids and the cluster's identity are new; keys,
-//!   users and the answers kept for retries stay. The revision is moved up by [`REVISION_STEP`], and
-//!   what is below counts as compacted: the old cluster may have gone on behind the snapshot, and a
-//!   revision that a client remembers from there must not come to name another value. Founders that
-//!   restore the same file with the same list and the same step are one cluster, and may be started with
-//!   that list.
-//! - **A new member** from a snapshot, or from the copy of a stopped member's directory: the state
-//!   is there, the identity is not. `serve --join` has the cluster give it one, and only the log's
-//!   tail is sent to it.
+//! - **A new cluster** from a snapshot gets new members, node IDs and a new cluster ID. It keeps
+//!   the keys, the users and the responses stored for retries. The revision is increased by
+//!   [`REVISION_STEP`], and all earlier revisions count as compacted. The old cluster may have
+//!   continued past the snapshot, and a revision that a client remembers from there must not come
+//!   to mean another value. Initial members that restore the same file with the same list and the
+//!   same step form one cluster, and can be started with that list.
+//! - **A new member** from a snapshot, or from a copy of a stopped member's directory, has a state
+//!   but no identity. With `serve --join`, the cluster assigns it one and sends it only the tail of
+//!   the log.
 
 use std::path::Path;
 
@@ -24,20 +24,20 @@ use crate::storage::state::{Founding, StateOptions, StateSummary};
 use crate::storage::{Identity, Salvaged, SnapshotFile, StorageError, save_from_directory};
 use crate::types::{ClusterId, LogId, MembershipConfig};
 
-/// Sets this digest apart from every other use of SHA-256.
+/// The domain separator of this hash.
 const RESTORED_DOMAIN: &[u8] = b"chainfire restored cluster v1\0";
 
-/// How far a restored cluster's revision is moved up: more writes than any cluster makes behind a
-/// backup that it is restored from.
+/// The amount by which a restored cluster's revision is increased. It exceeds the number of writes
+/// that any cluster makes after the backup that it is restored from.
 pub const REVISION_STEP: u64 = 1_000_000_000;
 
-/// Why a data directory was not made.
+/// The reason why a data directory was not created.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// The file or the directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The list of founders does not name the node.
+    /// The list of initial members does not include the node.
     #[error("the initial cluster does not list {name}; add it, or give the right --name")]
     NotAnInitialMember {
         /// The node's name.
@@ -45,16 +45,16 @@ pub enum RestoreError {
     },
 }
 
-/// What a data directory was made into.
+/// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// Whose data directory it is.
+    /// The identity in the data directory.
     pub identity: Identity,
     /// The last entry in its state.
     pub last_log_id: Option<LogId>,
-    /// Where clients reached the members of the cluster that the state is of.
+    /// The client addresses of the members of the cluster that the state came from.
     pub client_addrs: Vec<String>,
-    /// Whether the directory holds the cluster's keys as well.
+    /// Whether the directory also contains the cluster key.
     pub has_cluster_key: bool,
 }
 
@@ -66,8 +66,8 @@ impl Restored {
     }
 }
 
-/// Makes `data_dir` the directory of the founder `name` of a new cluster with the state in `file`.
-/// Without a list the node is alone. Blocks.
+/// Restores the state in `file` into `data_dir`, for the initial member `name` of a new cluster.
+/// Without a list, the node is the only member. Blocks.
 pub fn restore_new_cluster(
     file: &Path,
     data_dir: &Path,
@@ -78,7 +78,7 @@ pub fn restore_new_cluster(
     new_cluster_from(&SnapshotFile::open(file)?, data_dir, name, initial_members, revision_step)
 }
 
-/// [`restore_new_cluster`] from a file that is open.
+/// Like [`restore_new_cluster`], from an open file.
 pub(crate) fn new_cluster_from(
     file: &SnapshotFile,
     data_dir: &Path,
@@ -102,8 +102,8 @@ pub(crate) fn new_cluster_from(
     make(file, data_dir, identity, Some(Founding { members, revision_step }), listed)
 }
 
-/// Makes `data_dir` a detached directory with the state in `file`: `serve --join` makes it a new
-/// member of the cluster the snapshot is of. Blocks.
+/// Restores the state in `file` into `data_dir` as a detached directory. `serve --join` then makes
+/// it a new member of the snapshot's cluster. Blocks.
 pub fn restore_new_member(
     file: &Path,
     data_dir: &Path,
@@ -112,7 +112,7 @@ pub fn restore_new_member(
     new_member_from(&SnapshotFile::open(file)?, data_dir, name)
 }
 
-/// [`restore_new_member`] from a file that is open.
+/// Like [`restore_new_member`], from an open file.
 pub(crate) fn new_member_from(
     file: &SnapshotFile,
     data_dir: &Path,
@@ -124,8 +124,8 @@ pub(crate) fn new_member_from(
     make(file, data_dir, identity, None, None)
 }
 
-/// Takes `data_dir`, the copy of a stopped member's directory, away from that member, so that
-/// `serve --join` makes it a new one. Blocks.
+/// Detaches `data_dir`, a copy of a stopped member's directory, from that member, so that `serve
+/// --join` makes it a new member. Blocks.
 pub fn detach_copy(data_dir: &Path, name: &str) -> Result<Restored, RestoreError> {
     let map_bytes = NodeConfig::default().storage.state_map_bytes;
     let incarnation = entropy::draw();
@@ -134,7 +134,7 @@ pub fn detach_copy(data_dir: &Path, name: &str) -> Result<Restored, RestoreError
     Ok(Restored::new(data_dir, identity, held))
 }
 
-/// Saves what the stopped node in `data_dir` holds to `file`: its state, and all of its log.
+/// Saves the state and the whole log of the stopped node in `data_dir` to `file`.
 pub async fn save_from_data_dir(data_dir: &Path, file: &Path) -> Result<Salvaged, RestoreError> {
     let config = NodeConfig::default().storage;
     let log = LogOptions { map_bytes: config.log_map_bytes, ..LogOptions::default() };
@@ -154,8 +154,8 @@ fn make(
     Ok(Restored::new(data_dir, identity, held))
 }
 
-/// The same for every founder with the same list, the same file and the same step, whose states are
-/// the same; and of no other cluster.
+/// Derives the ID of a restored cluster. Initial members with the same list, file and step have the
+/// same state and get the same ID, which no other cluster has.
 fn restored_cluster_id(founded: ClusterId, digest: &[u8; 32], revision_step: u64) -> ClusterId {
     let mut hasher = Sha256::new();
     hasher.update(RESTORED_DOMAIN);

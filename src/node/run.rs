@@ -1,4 +1,4 @@
-//! A node as a process: from its configuration to an exit code.
+//! Runs a node as a process, from its configuration to an exit code.
 
 use std::convert::Infallible;
 use std::io::{self, Write};
@@ -15,11 +15,11 @@ use super::{discovery, process};
 use crate::actors::ExitReason;
 use crate::config::NodeConfig;
 
-/// Runs a node until it is asked to stop (SIGTERM, SIGINT) or fails.
+/// Runs a node until it receives SIGTERM or SIGINT, or fails.
 ///
-/// When the node is ready to serve, one line starting with `ready` is printed to standard output.
-/// A node that cannot start, or fails, says why in one line on standard error. At SIGHUP it reads its
-/// certificates again and calls `on_hangup`.
+/// When the node is ready to serve, it prints one line starting with `ready` to standard output. A
+/// node that fails or cannot start prints the reason in one line to standard error. On SIGHUP, it
+/// reloads its certificates and calls `on_hangup`.
 pub fn run(config: NodeConfig, on_hangup: impl Fn()) -> ExitCode {
     let workers = worker_threads(&config);
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -79,7 +79,7 @@ async fn run_to_the_end(
     repair_error.map_or(Ok(reason), Err)
 }
 
-/// The signals that the process handles from its start on.
+/// The signals that the process handles from startup.
 struct Signals {
     stop: StopSignals,
     /// SIGHUP.
@@ -110,20 +110,20 @@ impl StopSignals {
     }
 }
 
-/// Prints the line `ready` once in the life of the process.
+/// Prints the `ready` line, once per process.
 async fn announce_when_ready(node: &Node) -> Infallible {
     // `failed` returns the same failure to the caller.
     if node.ready().await.is_ok() {
         announce(node);
-        // Launchers of etcd wait for these words.
+        // Programs that launch etcd wait for this exact message.
         tracing::info!("ready to serve client requests");
         notify_systemd();
     }
     std::future::pending().await
 }
 
-/// Reads the certificates again at each SIGHUP, if there are any. The signal never stops a node:
-/// whoever reloads all services of a machine means no harm.
+/// Reloads any certificates on each SIGHUP. The signal never stops a node, because an operator may
+/// send it to all services on a machine.
 async fn reload_when_told(node: &Node, hangup: &mut Signal, on_hangup: &impl Fn()) -> Infallible {
     while hangup.recv().await.is_some() {
         node.reload_certificates();
@@ -137,7 +137,7 @@ fn announce(node: &Node) {
     let etcd = node.endpoints.etcd.map_or("off".to_owned(), |address| address.to_string());
     let metrics = node.metrics_addr().map_or("off".to_owned(), |address| address.to_string());
     let console = node.console_url().unwrap_or_else(|| "off".to_owned());
-    // The node also serves when nobody reads the line.
+    // The node keeps serving even if standard output is closed.
     let _ = writeln!(
         out,
         "ready node={} name={} client={} peer={} http={} etcd={etcd} metrics={metrics} console={console}",

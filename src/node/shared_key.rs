@@ -1,7 +1,7 @@
-//! Obtains the cluster key under `chainfire etcd`, when the operator gave none.
+//! Obtains the cluster key under `chainfire etcd`, if the operator has not provided one.
 //!
-//! A node asks the other members. Only the first initial member of a new or restored cluster generates
-//! a key, and only if nobody gives it one.
+//! A node requests it from the other members. Only the first initial member of a new or restored
+//! cluster generates a key, and only if no other member provides one.
 //!
 //! # What must stay true
 //! - A key is accepted only over verified TLS, unless the network is trusted.
@@ -28,13 +28,13 @@ use crate::storage::repair::PeerBook;
 use crate::storage::{Identity, durable_file};
 use crate::types::{NodeId, RequestError};
 
-/// The pause between two rounds of asking.
+/// The pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How often the log says why there is no key yet.
+/// How often the reason for the missing key is logged.
 const LOG_EVERY: Duration = Duration::from_secs(2);
 const FIRST_NODE: NodeId = 1;
 
-/// Puts the key into the data directory, if it can be had.
+/// Writes the cluster key to the data directory, if it can be obtained.
 pub(super) async fn obtain(config: &NodeConfig, tls: Option<&TlsClient>) -> Result<(), StartError> {
     let (directory, auth) = (&config.data_dir, &config.auth);
     let path = directory.join(CLUSTER_KEY_FILE);
@@ -117,9 +117,9 @@ fn members(config: &NodeConfig) -> Result<(NodeId, Vec<String>), StartError> {
 
 enum Answer {
     Key(Box<ClusterKey>),
-    /// The member at this address refused, and no other gave a key.
+    /// The member at this address refused, and no other member provided a key.
     Refused(String),
-    /// Nobody responded, for these reasons.
+    /// No member responded, for these reasons.
     None(Vec<String>),
 }
 

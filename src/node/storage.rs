@@ -1,4 +1,4 @@
-//! The node's data directory and the two stores in it: opened together, closed in order.
+//! The node's data directory and its two stores, which are opened together and closed in order.
 
 use std::sync::Arc;
 
@@ -25,16 +25,16 @@ use crate::storage::{DataDir, FatalSink, Identity, StorageError};
 pub(super) struct OpenStorage {
     pub(super) state: StateStore,
     pub(super) log: LogStore,
-    /// Holds the directory's lock: dropped last.
+    /// Holds the directory's lock, so it must be dropped last.
     pub(super) directory: DataDir,
 }
 
 impl OpenStorage {
-    /// Opens the directory and both stores, and creates them if they are new. Works on a thread for
-    /// blocking tasks.
+    /// Opens the directory and both stores on a blocking thread, and creates them if they are new.
     ///
     /// # Errors
-    /// [`StartError`]: the directory belongs to another node or cluster, or cannot be used.
+    /// Returns a [`StartError`] if the directory belongs to another node or cluster, or cannot be
+    /// used.
     pub(super) async fn open(
         config: &NodeConfig,
         initial_members: &InitialCluster,
@@ -55,7 +55,7 @@ impl OpenStorage {
         opened.await
     }
 
-    /// Writes everything to the disk, and records that the node has stopped in order.
+    /// Flushes everything to disk, and records that the node shut down cleanly.
     pub(super) async fn close(self) {
         let closed = blocking(move || {
             self.state.shutdown();
@@ -96,7 +96,7 @@ fn open_directory(
     Ok(DataDir::open_existing(&config.data_dir)?)
 }
 
-/// Refuses a directory that belongs to another node or cluster.
+/// Rejects a directory that belongs to another node or cluster.
 fn check_identity(
     config: &NodeConfig,
     initial_members: &InitialCluster,
@@ -154,8 +154,8 @@ fn open_stores(
     Ok(OpenStorage { state, log, directory })
 }
 
-/// Refuses a data directory of a newer release and migrates one of an older release. Must precede
-/// every other access to its stores.
+/// Rejects a data directory of a newer release, and migrates one of an older release. This must
+/// precede every other access to its stores.
 pub(super) async fn prepare(config: &NodeConfig) -> Result<(), StartError> {
     let (path, sizes) = (config.data_dir.clone(), config.storage.clone());
     let prepared = blocking(move || {

@@ -1,4 +1,4 @@
-//! Reads the certificates of the listeners at the start. An actor follows their files from then on.
+//! Loads the listeners' certificates at startup. From then on, an actor watches their files.
 
 use super::error::StartError;
 use crate::actors::TlsListener;
@@ -7,14 +7,14 @@ use crate::net::tls::{
     EtcdPeerFiles, IdentityFiles, TlsClient, TlsClientFiles, TlsServer, TlsServerFiles,
 };
 
-/// The TLS configuration of one node; none where TLS is not configured.
+/// The TLS configuration of one node. A field is `None` if TLS is not configured for it.
 pub(super) struct Certificates {
     pub(super) client: Option<TlsServer>,
     pub(super) peer: Option<TlsServer>,
     pub(super) http: Option<TlsServer>,
     /// For connections to peers.
     pub(super) to_peers: Option<TlsClient>,
-    /// For connections to the client listeners of members, which a joining node asks.
+    /// For a joining node's connections to the client listeners of members.
     pub(super) to_members: Option<TlsClient>,
 }
 
@@ -44,7 +44,8 @@ impl Certificates {
         })
     }
 
-    /// In this mode members are asked on their peer ports, and each peer may or may not use TLS.
+    /// In this mode, members are contacted on their peer ports, and each peer may or may not use
+    /// TLS.
     fn for_etcd(config: &TlsConfig, mode: &EtcdMode) -> Result<Self, StartError> {
         let server = |section: &Option<TlsSection>, policy| {
             section.as_ref().map(|it| TlsServer::load_with(server_files(it), policy)).transpose()
@@ -67,7 +68,7 @@ impl Certificates {
         })
     }
 
-    /// Returns the listeners that speak TLS.
+    /// Returns the listeners that use TLS.
     pub(super) fn listeners(&self) -> Vec<TlsListener> {
         let listeners = [
             ("client", &self.client, &self.to_members),

@@ -3,7 +3,7 @@
 #[cfg(any(test, simulation))]
 pub(super) use enabled::Injection;
 
-/// Marks the place at which a test can make the current thread panic.
+/// Marks a point at which a test can make the current thread panic.
 pub fn panic_point() {
     #[cfg(any(test, simulation))]
     enabled::THREAD.with_borrow(|thread| {

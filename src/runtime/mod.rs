@@ -1,15 +1,15 @@
 //! The only place where a node starts tasks, threads and blocking calls; `clippy.toml` bans the
 //! other ways.
 //!
-//! | work | started with | a panic | its end |
+//! | work | started with | a panic | a normal return |
 //! |---|---|---|---|
 //! | loop | [`Tasks::run_loop`] | fails the owner | fails the owner |
 //! | job | [`Tasks::run_job`] | fails the owner | is expected |
-//! | request | [`Tasks::run_request`] | ends that request | is expected |
+//! | request | [`Tasks::run_request`] | fails that request | is expected |
 //! | thread | [`Tasks::run_thread`] | fails the owner | is expected |
-//! | blocking call | [`blocking`], [`in_place`] | continues in the caller | is expected |
+//! | blocking call | [`blocking`], [`in_place`] | propagates to the caller | is expected |
 //!
-//! A task may also keep children in a `JoinSet`, which ends them with it.
+//! A task may also keep children in a `JoinSet`, which aborts them when it is dropped.
 
 #![expect(clippy::disallowed_methods, reason = "every other module starts its work here")]
 
@@ -31,7 +31,7 @@ pub use tasks::{TaskKind, TaskStatus, Tasks};
 pub(crate) use tree::PANIC_AT_START;
 pub use tree::TaskTree;
 
-/// Runs `work` on a thread that may block. It continues to its end when the caller is dropped.
+/// Runs `work` on a blocking thread. It runs to completion even if the caller is dropped.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     start_blocking(work).await
 }
@@ -71,7 +71,7 @@ pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
 /// Runs `side` on a thread called `name` while `main` runs on this one, and returns both results.
 ///
 /// # Errors
-/// The thread cannot be started; then neither has run.
+/// Fails if the thread cannot be started, in which case neither has run.
 pub fn side_by_side<M, S: Send>(
     name: &str,
     main: impl FnOnce() -> M,

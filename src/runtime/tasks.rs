@@ -1,9 +1,10 @@
 //! The background work of one owner.
 //!
 //! # What must stay true
-//! - The owner is told of the first failure after each start of it, once.
+//! - After each start of the owner, only the first failure is reported, and only once.
 //! - Nothing that was started before [`Tasks::cancel`] fails the owner after it.
-//! - After [`Tasks::stop`] no task runs, and none starts. Threads are joined by whoever started them.
+//! - After [`Tasks::stop`], no task runs and none starts. Threads are joined by the code that
+//!   started them.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ use tokio_util::task::TaskTracker;
 
 use super::injection::Injection;
 
-/// Starts the work of one owner, and outlives its restarts. Clones share everything.
+/// Starts the background work of one owner, and survives its restarts. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Tasks {
     owner: Arc<Mutex<Owner>>,
@@ -32,7 +33,7 @@ pub struct Tasks {
 /// How a task may end; see the [module](super).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TaskKind {
-    /// Runs for as long as its owner.
+    /// Runs for as long as its owner does.
     Loop,
     /// Ends when its work is done.
     Job,
@@ -42,14 +43,14 @@ pub enum TaskKind {
     Thread,
 }
 
-/// What is known of the tasks of one name.
+/// The status of the tasks with one name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TaskStatus {
     /// Their name.
     pub name: &'static str,
     /// How they may end.
     pub kind: TaskKind,
-    /// How many run now.
+    /// How many are running now.
     pub running: u64,
     /// How many have failed since the node started.
     pub failures: u64,
@@ -64,7 +65,7 @@ struct Owner {
     failure: Failure,
 }
 
-/// A failure on its way to whoever supervises the owner.
+/// The state of reporting a failure to the owner's supervisor.
 #[derive(Default)]
 enum Failure {
     #[default]
@@ -75,13 +76,13 @@ enum Failure {
 }
 
 impl Tasks {
-    /// Starts work that never ends by itself.
+    /// Starts work that must not return while its owner runs.
     pub fn run_loop(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
         drop(self.spawn(name, TaskKind::Loop, work.boxed()));
     }
 
-    /// Starts work that ends. The handle may be dropped; it yields none when the work was cancelled
-    /// or has panicked.
+    /// Starts work that finishes. The handle may be dropped. It yields `None` if the work was
+    /// cancelled or panicked.
     pub fn run_job<T: Send + 'static>(
         &self,
         name: &'static str,
@@ -99,10 +100,10 @@ impl Tasks {
         self.spawn(name, TaskKind::Request, work.boxed())
     }
 
-    /// Starts a thread. The caller tells it when to end, and joins it.
+    /// Starts a thread. The caller is responsible for stopping and joining it.
     ///
     /// # Errors
-    /// The system has no more threads.
+    /// Fails if the system cannot create a thread.
     pub fn run_thread(
         &self,
         name: &'static str,
@@ -125,8 +126,8 @@ impl Tasks {
         })
     }
 
-    /// Calls `report` with the reason of the next failure, or of one that nobody was told of. It
-    /// must not block or use these tasks.
+    /// Calls `report` with the reason for the next failure, or for an earlier unreported one.
+    /// `report` must not block or use these tasks.
     pub fn on_failure(&self, report: impl FnOnce(String) + Send + 'static) {
         let mut owner = self.owner.lock();
         match std::mem::replace(&mut owner.failure, Failure::Reported) {
@@ -135,7 +136,7 @@ impl Tasks {
         }
     }
 
-    /// Ends the tasks that run now. Later ones belong to the owner's next start.
+    /// Cancels the running tasks. Later ones belong to the owner's next start.
     pub fn cancel(&self) {
         let mut owner = self.owner.lock();
         owner.generation.cancel();
@@ -144,7 +145,7 @@ impl Tasks {
         }
     }
 
-    /// Ends all tasks for good. The result waits until they have released what they hold.
+    /// Cancels all tasks permanently. The result completes when they have released their resources.
     pub fn stop(&self) -> impl Future<Output = ()> + use<> {
         self.owner.lock().is_stopped = true;
         self.cancel();
@@ -153,12 +154,12 @@ impl Tasks {
         async move { tracker.wait().await }
     }
 
-    /// Returns every task that was ever started, by name.
+    /// Returns the status of every task that was ever started, ordered by name.
     pub fn statuses(&self) -> Vec<TaskStatus> {
         self.owner.lock().tasks.values().copied().collect()
     }
 
-    /// Makes one task of this name panic: one that runs, or else the next that starts.
+    /// Makes one task with this name panic: a running one, or else the next that starts.
     #[cfg(any(test, simulation))]
     pub fn inject_panic(&self, name: &'static str) {
         self.injection.arm(name);

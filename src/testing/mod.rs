@@ -80,7 +80,7 @@ impl Cluster {
                 node.ready().await?;
                 Ok::<_, ClusterError>(node)
             };
-            // Nobody can join a node that has failed.
+            // A join could never finish if the first node has failed.
             let first_failed = OptionFuture::from(cluster.node(0).map(Node::failed));
             let node = tokio::select! {
                 node = starting => node?,

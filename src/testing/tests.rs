@@ -1,4 +1,4 @@
-//! What supervision and embedding promise, seen on whole clusters in this process.
+//! Tests of supervision and embedding, on whole clusters in this process.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -17,7 +17,7 @@ use crate::runtime::{PANIC_AT_START, TaskKind, TaskTree};
 use crate::storage::DataDir;
 use crate::types::{Distrust, KeyRange, OperationError};
 
-/// Far above what any wait here takes.
+/// A timeout far above what any wait here takes.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// An owner, and the name of its task.
@@ -61,7 +61,7 @@ fn trees(cluster: &Cluster) -> Vec<TaskTree> {
     nodes(cluster).map(|node| node.current_handles().tasks).collect()
 }
 
-/// Needs the work of every actor.
+/// Runs a workload that needs every actor.
 async fn use_everything(cluster: &Cluster, directory: &Path) {
     let client = cluster.client().await.unwrap();
     let mut watch = client.watch(KeyRange::single("leased")).await.unwrap();
@@ -111,7 +111,8 @@ async fn use_everything(cluster: &Cluster, directory: &Path) {
 async fn work_resumes_after_a_panic(task @ (owner, name): Task, kind: TaskKind) {
     let directory = tempfile::tempdir().unwrap();
     let start = busy_cluster(directory.path());
-    // A job may be over before the cluster is ready. A loop is caught while it runs.
+    // A job may finish before the cluster is ready, so it is armed at startup. A loop is
+    // interrupted while it runs.
     let cluster = match kind {
         TaskKind::Loop => start.await,
         _ => PANIC_AT_START.scope(task, start).await,
@@ -145,7 +146,7 @@ async fn the_node_ends_after_a_panic(task: Task) {
             reason
         }
         Err(ClusterError::Failed(reason)) => reason,
-        // The log is written to before the start returns.
+        // The log is written to before `start` returns, so its failure is a start error.
         Err(error) => return assert!(error.to_string().contains(task.1), "{task:?}: {error}"),
     };
     assert!([10, 12].contains(&reason.code()), "{task:?}: {reason}");

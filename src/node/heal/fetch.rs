@@ -1,4 +1,4 @@
-//! Loads the snapshot of a peer on a stopped node, as a stream or through a file in `incoming/`.
+//! Loads a peer's snapshot on a stopped node, as a stream or through a file in `incoming/`.
 //!
 //! The next attempt resumes an interrupted one if the peer still has that snapshot open.
 
@@ -19,34 +19,35 @@ use crate::storage::state::{Loader, Prepared};
 use crate::storage::{DataDir, StorageError};
 use crate::types::snapshot_stream::StreamHead;
 
-/// How long a peer may take to answer one call.
+/// The timeout of one request to a peer.
 const CALL_MAX: Duration = Duration::from_secs(15);
-/// The pause before a peer that writes a snapshot is asked again.
+/// The interval for polling a peer that is still writing a snapshot.
 const WRITING_PAUSE: Duration = Duration::from_millis(200);
-/// How often a peer that writes a snapshot is asked.
+/// The maximum number of such polls.
 const WRITING_ASKED_MAX: u32 = 3_000;
-/// How often a piece is requested again. The next peer would have to start from the beginning.
+/// How often a piece is retried. Retrying is worthwhile because the next peer would have to start
+/// from the beginning.
 const RETRIES_MAX: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Pieces of one transfer that may arrive damaged.
+/// A transfer fails after this many corrupt pieces.
 const DAMAGED_MAX: u32 = 3;
 
-/// Why a peer gave no snapshot.
+/// The reason why no snapshot was fetched from a peer.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FetchError {
-    /// The peer could not be asked, or refused.
+    /// The peer was unreachable, or rejected the request.
     #[error(transparent)]
     Peer(#[from] PeerCallError),
-    /// What it has does not reach what this node's log has lost.
+    /// The peer's state ends before this node's log begins.
     #[error("it has applied entry {applied}, this node's log begins after {least}")]
     Behind { applied: u64, least: u64 },
-    /// What it sent is not what it has.
+    /// The received data does not match its checksums.
     #[error("what it sends arrives damaged")]
     Damaged,
-    /// Its state differs from that of the others.
+    /// The peer's state differs from that of the other members.
     #[error("other members held another state after its last entry")]
     Contradicted,
-    /// It did not finish writing one.
+    /// The peer did not finish writing a snapshot.
     #[error("it does not finish writing a snapshot")]
     NeverWritten,
     /// The snapshot is invalid, or this node's disk failed.
@@ -54,8 +55,8 @@ pub(super) enum FetchError {
     Disk(#[from] StorageError),
 }
 
-/// Loads a snapshot that contains the entry `least`. `is_held` asks the other members about it, as early
-/// as possible, because they remember only their recent states.
+/// Loads a snapshot that includes the entry `least`. `is_confirmed` checks it against the other
+/// members' state hashes. That happens as early as possible, because they keep only recent hashes.
 pub(super) async fn fetch<F: Future<Output = bool>>(
     peer: &PeerConnection,
     directory: &DataDir,
@@ -109,7 +110,7 @@ async fn stream(
     Ok(load.finish().await?)
 }
 
-/// Fetches a snapshot that holds the entry `least` at least, into the directory's `incoming/`.
+/// Fetches a snapshot file that includes the entry `least` into the directory's `incoming/`.
 async fn fetch_file(
     peer: &PeerConnection,
     directory: &DataDir,
@@ -119,7 +120,7 @@ async fn fetch_file(
     let info = open(peer, begun(&incoming)).await?;
     let applied = info.last_log_id.map_or(0, |last| last.index);
     if let Some(least) = least.filter(|least| *least > applied) {
-        // Else the next attempt would ask for it again.
+        // Otherwise the next attempt would resume the same snapshot.
         discard(directory);
         return Err(FetchError::Behind { applied, least });
     }
@@ -142,7 +143,7 @@ fn discard(directory: &DataDir) {
     }
 }
 
-/// The snapshot of which most is there; none when there is nothing to continue with.
+/// Returns the digest of the largest partly received snapshot, if there is one.
 fn begun(incoming: &Path) -> Option<[u8; 32]> {
     let parts = parts::list(incoming).ok()?.into_iter();
     parts.max_by_key(|part| part.received_bytes).map(|part| part.digest)

@@ -1,18 +1,18 @@
-//! Repairs a node with a damaged state from its peers, without an operator.
+//! Repairs a node with a corrupt state from its peers, without an operator.
 //!
-//! The process runs, but consensus, actors and listeners do not. The data directory stays locked. A
-//! snapshot of a healthy peer becomes the next epoch of the state, the log stays, and the node
-//! starts again with both ([ADR 0012](../../../docs/adr/0012-reseeding.md)).
+//! The process keeps running, but consensus, actors and listeners do not. The data directory stays
+//! locked. A healthy peer's snapshot becomes the next epoch of the state, the log is kept, and the
+//! node restarts with both ([ADR 0012](../../../docs/adr/0012-reseeding.md)).
 //!
 //! # What must stay true
-//! - During the repair the node serves no data, does not vote and sends nothing of its state. Only
-//!   metrics and probes answer, and give the reason.
-//! - The snapshot comes from a member that trusts its own state, and ends at or after the first
-//!   entry in this node's log.
+//! - During the repair the node serves no data, does not vote and exports nothing. Only metrics and
+//!   probes respond, and they report the reason.
+//! - The snapshot comes from a trusted member, and ends at or after the first entry in this node's
+//!   log.
 //!
 //! # On failure
-//! The node asks its peers in turn, without a limit and with growing pauses. If it has no peers, was
-//! removed, or its disk fails, it ends with a message that says what to do.
+//! The node tries its peers in turn, indefinitely and with backoff. If it has no peers, was
+//! removed, or its disk fails, it stops with a message that says what to do.
 
 mod fetch;
 mod plan;
@@ -45,7 +45,7 @@ use crate::storage::{DataDir, SnapshotHeader, StorageError};
 use crate::telemetry::NodeMetrics;
 use crate::types::{ClusterRequest, ClusterResponse, Distrust, MembershipStatus, NodeId};
 
-/// How long a peer may take to say whether this node is a member.
+/// The timeout of a membership check.
 const STATUS_MAX: Duration = Duration::from_secs(2);
 
 /// A repair in progress.
@@ -55,11 +55,11 @@ struct Repair<'a> {
     peers: Vec<(NodeId, String)>,
     connections: PeerConnections,
     reason: Distrust,
-    /// The entry that a snapshot must contain at least.
+    /// The entry that a snapshot must include.
     least: Option<u64>,
     loader: Loader,
     fetched: Option<Prepared>,
-    /// The last logged reason for each peer; only a new reason is logged.
+    /// The last logged failure of each peer. A repeated failure is not logged again.
     said: BTreeMap<NodeId, String>,
     failure: Option<StorageError>,
 }
@@ -89,7 +89,7 @@ pub(super) async fn heal(
     healed
 }
 
-/// Returns why the state is not trusted, and records that on the disk.
+/// Returns why the state is untrusted, and records that on disk.
 fn reason_of(directory: &DataDir, found: &StorageError) -> Result<Distrust, StorageError> {
     match DistrustMark::read(directory.path())? {
         Some(reason) => Ok(reason),
@@ -110,7 +110,8 @@ async fn repair(
 ) -> Result<(), StartError> {
     let cluster_key = keys::load(config)?;
     let identity = directory.identity();
-    // The state, with the earlier claims, cannot be read. An outdated claim does no harm here.
+    // The earlier claims are in the state, which is unreadable. An outdated claim does no harm
+    // here.
     let claim = directory.claim(None, entropy::draw())?;
     let ours = transport::Identity {
         cluster_id: identity.cluster_id,
@@ -158,7 +159,8 @@ fn known_peers(
     Ok(peers.into_iter().collect())
 }
 
-/// Serves metrics and probes, which say why the node is not ready. The repair also works without.
+/// Serves metrics and probes, which report why the node is not ready. The repair proceeds even if
+/// that fails.
 async fn answer_probes(
     config: &NodeConfig,
     metrics: &NodeMetrics,
@@ -173,7 +175,7 @@ async fn answer_probes(
     let of_their_own = config.listen_metrics.address().map(|address| ("metrics", address, None));
     let listeners = [("http", config.listen_http, certificates.http.clone())];
     let mut servers = Vec::new();
-    // A kubelet restarts a member whose liveness probe fails, which would begin the repair again.
+    // A kubelet restarts a member whose liveness probe fails, which would restart the repair.
     if let Some(mode) = &config.etcd_mode {
         let urls = if mode.metrics.is_empty() { &mode.clients } else { &mode.metrics };
         for listener in bind_all(urls.clone(), certificates.http.clone()).await.unwrap_or_default()
@@ -235,7 +237,7 @@ impl Repair<'_> {
         }
     }
 
-    /// Whether the leader says that this node is no member any more.
+    /// Returns whether the cluster reports that this node is no longer a member.
     async fn is_removed(&self) -> bool {
         let node_id = self.directory.identity().node_id;
         for (node, address) in &self.peers {
@@ -271,7 +273,7 @@ impl Repair<'_> {
         }
     }
 
-    /// Returns whether the other members that answer had the same state at the end of the snapshot.
+    /// Returns whether the state hashes of the responding members support the snapshot.
     async fn is_held(&self, header: SnapshotHeader) -> bool {
         let index = header.last_log_id.map_or(0, |last| last.index);
         let asked = self.peers.iter().map(|(node, address)| async {

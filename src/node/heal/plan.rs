@@ -1,4 +1,4 @@
-//! The repair as a drawing, and as one function.
+//! The state machine of a repair. Pure.
 //!
 //! ```text
 //!            +--------------------- waited ----------------------+
@@ -6,56 +6,54 @@
 //! begin ─> Fetch(0) ─ failed ─> Fetch(1) ─ ... ─ failed ─> Wait(round)
 //!   |        | fetched                                           ^
 //!   |        v                                                   |
-//!   |     Install(peer) ── the file is no good ──> Fetch(peer + 1)
-//!   |        | installed          | the disk refuses
+//!   |     Install(peer) ── the file is invalid ──> Fetch(peer + 1)
+//!   |        | installed          | the disk fails
 //!   v        v                    v
 //! Alone    Healed               Failed
 //! ```
 
 use std::time::Duration;
 
-/// The pause after every peer was asked in vain for the first time; doubles up to
-/// [`PAUSE_MAX`].
+/// The backoff after the first round in which every peer failed. It doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(500);
-/// The longest pause between two rounds of asking. There is no last round: the node serves nothing
-/// meanwhile, and a peer may come back at any time.
+/// The maximum backoff. The rounds never end, because the node serves nothing meanwhile and a peer
+/// may come back at any time.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Where a repair is.
+/// The phase of a repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// A snapshot is fetched from this one of the peers.
+    /// Fetch a snapshot from the peer with this index.
     Fetch { peer: usize, round: u32 },
-    /// What this peer gave is made the state.
+    /// Install that peer's snapshot as the state.
     Install { peer: usize, round: u32 },
-    /// Every peer was asked in vain.
+    /// Every peer has failed in this round.
     Wait { round: u32 },
-    /// The state is a healthy one.
+    /// The state has been replaced by a healthy one.
     Healed,
-    /// There is nobody to ask.
+    /// There are no peers.
     Alone,
-    /// The disk does not take another state.
+    /// The new state cannot be written to disk.
     Failed,
 }
 
-/// What a phase ended with.
+/// The outcome of a phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// It did what it was to do.
+    /// The phase succeeded.
     Done,
-    /// This peer is of no help: it cannot be reached, does not trust its own state, or gave
-    /// something that is no good.
+    /// The peer is unreachable, is untrusted, or sent an invalid snapshot.
     PeerFailed,
-    /// This node's disk refused.
+    /// This node's disk failed.
     DiskFailed,
 }
 
-/// The first phase, with so many peers.
+/// Returns the first phase, given the number of peers.
 pub(super) fn begin(peers: usize) -> Phase {
     if peers == 0 { Phase::Alone } else { Phase::Fetch { peer: 0, round: 0 } }
 }
 
-/// What follows.
+/// Returns the phase that follows an outcome.
 pub(super) fn next(phase: Phase, outcome: Outcome, peers: usize) -> Phase {
     match (phase, outcome) {
         (Phase::Fetch { peer, round }, Outcome::Done) => Phase::Install { peer, round },
@@ -74,7 +72,7 @@ pub(super) fn next(phase: Phase, outcome: Outcome, peers: usize) -> Phase {
     }
 }
 
-/// How long to wait after this round.
+/// Returns the backoff after this round.
 pub(super) fn pause(round: u32) -> Duration {
     PAUSE_MIN.saturating_mul(1 << round.min(16)).min(PAUSE_MAX)
 }

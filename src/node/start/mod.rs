@@ -1,5 +1,5 @@
-//! The start of a node in stages. Each stage is a type that holds what exists by then; its method
-//! leads to the next stage:
+//! Starts a node in stages. Each stage is a type that holds what exists by then, and has a method
+//! that leads to the next stage:
 //!
 //! ```text
 //!   Prepared ──open──> Opened ──run──> Running ──serve──> Instance
@@ -8,12 +8,12 @@
 //! ```
 //!
 //! # What must stay true
-//! - Ports are bound first, so that the node advertises addresses that exist, and served last.
-//! - A node whose data directory may be a copy asks for the original before it joins consensus.
+//! - Listeners are bound first, so that the node advertises real addresses, and are served last.
+//! - A node whose data directory may be a copy checks for the original before it joins consensus.
 //!
 //! # On failure
-//! The stage is dropped with everything that it holds: the ports are closed, and the directory is
-//! free again.
+//! The stage is dropped with everything that it holds, which closes the listeners and unlocks the
+//! directory.
 
 mod opened;
 mod prepared;
@@ -29,12 +29,12 @@ use crate::storage::{Identity, StorageError};
 use crate::telemetry::NodeMetrics;
 use prepared::Prepared;
 
-/// How often one start repairs the state. When the state is damaged again right after a repair, the
-/// machine itself is probably broken.
+/// The maximum number of repairs in one start. If the state is corrupt again right after a repair,
+/// the machine itself is probably faulty.
 const HEALS_MAX: u32 = 3;
 
 impl Instance {
-    /// Starts a node, after repairing its state if that is damaged.
+    /// Starts a node, after repairing its state if that is corrupt.
     pub(super) async fn start(
         config: &NodeConfig,
         metrics: &NodeMetrics,
@@ -50,7 +50,7 @@ impl Instance {
         Self::start_once(config.clone(), None, metrics.clone()).await
     }
 
-    /// Goes through the stages once; `given` is the identity that a cluster has assigned, if any.
+    /// Runs the stages once. `given` is the identity that a cluster has assigned, if any.
     ///
     /// An `async fn`, or one that is inlined, is compiled in each crate that awaits it. Here that
     /// would give every embedder a second copy of Raft and the servers.
@@ -69,7 +69,7 @@ impl Instance {
     }
 }
 
-/// Returns whether an error says that the state in the configured directory is damaged.
+/// Returns whether an error means that the state in the configured directory is corrupt.
 fn is_damaged_state(error: &StorageError, config: &NodeConfig) -> bool {
     // Errors contain the absolute path of the directory.
     let data_dir = std::fs::canonicalize(&config.data_dir);

@@ -28,7 +28,7 @@ use crate::types::PeerAddress;
 pub(super) struct Opened {
     prepared: Prepared,
     storage: OpenStorage,
-    /// The claim of this start to the identity of the node.
+    /// This start's claim to the node's identity.
     started: StartedClaim,
     audit: AuditLog,
     trust: Trust,
@@ -148,7 +148,7 @@ impl Opened {
         })
     }
 
-    /// Claims the identity for this start, so that the cluster refuses copies of the directory.
+    /// Claims the identity for this start, so that the cluster rejects copies of the directory.
     async fn claim_identity(&self, peers: &PeerConnections) -> Result<(), StartError> {
         let Prepared { config, addresses, lifetime, .. } = &self.prepared;
         let (node_id, tasks) = (self.storage.directory.identity().node_id, lifetime.tasks.root());
@@ -168,7 +168,7 @@ impl Opened {
         Ok(())
     }
 
-    /// Refuses to go on with what a newer release wrote after its upgrade was finished.
+    /// Rejects data that a newer release wrote after its upgrade was finished.
     fn check_release(&self) -> Result<(), StartError> {
         let newest = self.prepared.config.command_format;
         let written = self.storage.state.node_registry().borrow().written_format();

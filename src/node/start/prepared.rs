@@ -1,4 +1,4 @@
-//! The first stage: the identity of the node is known, and its ports are bound.
+//! The first stage: the node's identity is known, and its listeners are bound.
 
 use super::Lifetime;
 use crate::actors::Exit;
@@ -16,27 +16,28 @@ use crate::runtime::TaskTree;
 use crate::storage::Identity;
 use crate::telemetry::NodeMetrics;
 
-/// A valid configuration, with what was derived from it.
+/// A validated configuration, and what was derived from it.
 pub(super) struct Prepared {
     pub(super) config: NodeConfig,
     pub(super) metrics: NodeMetrics,
     pub(super) lifetime: Lifetime,
-    /// The keys of the cluster; none = requests are not authenticated.
+    /// The cluster key, or `None` if authentication is disabled.
     pub(super) cluster_key: Option<ClusterKey>,
     pub(super) certificates: Certificates,
     pub(super) addresses: BoundAddresses,
-    /// How the node connects to members before it is one.
+    /// The options with which the node connects to members before it is one.
     pub(super) introduction: ConnectOptions,
     pub(super) origin: Origin,
-    /// Set if the node decides by itself whether it bootstraps or joins.
+    /// Set if the node decides automatically whether to bootstrap or to join.
     pub(super) discovery: Option<Discovery>,
-    /// The members that the cluster begins with if this node founds it.
+    /// The initial members, in case this node bootstraps the cluster.
     pub(super) initial_members: InitialCluster,
 }
 
 impl Prepared {
-    /// Reads the keys and certificates, binds the ports, and determines the identity of the node.
-    /// If none is `given` and the configuration names members to join, it asks them for one.
+    /// Loads the cluster key and the certificates, binds the listeners, and determines the node's
+    /// identity. If none is `given` and the configuration names members to join, it requests one
+    /// from them.
     pub(super) async fn new(
         mut config: NodeConfig,
         given: Option<Identity>,

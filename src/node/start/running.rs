@@ -1,4 +1,4 @@
-//! The third stage: consensus and the actors run, but no port is served yet.
+//! The third stage: consensus and the actors are running, but no listener is served yet.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,15 +35,15 @@ pub(super) struct Running {
     pub(super) identity: transport::Identity,
     pub(super) audit: AuditLog,
     pub(super) connections: PeerConnections,
-    /// The known incarnations of the peers, for both directions of connecting.
+    /// The known incarnations of the peers, for both incoming and outgoing connections.
     pub(super) incarnations: Incarnations,
-    /// What peers call.
+    /// The consensus interface for peers.
     pub(super) raft_peers: RaftPeers,
     pub(super) actors: RunningActors,
 }
 
 impl Running {
-    /// Serves peers first, founds or enters the cluster, and then serves clients.
+    /// Serves peers first, bootstraps or joins the cluster, and then serves clients.
     pub(super) async fn serve(self, listeners: Listeners) -> Result<Instance, StartError> {
         let Prepared { config, metrics, .. } = &self.prepared;
         let requests = Arc::new(RequestLog { metrics: metrics.clone(), audit: self.audit.clone() });
@@ -148,8 +148,8 @@ impl Running {
         RpcProtocol::new(acceptor, limits, Arc::new(limits::peer_budget()), requests)
     }
 
-    /// Founds the cluster if this node is an initial member. If the cluster assigned its identity,
-    /// watches in the background until the node is a member.
+    /// Bootstraps the cluster if this node is an initial member. If the cluster assigned its
+    /// identity, starts a task that waits until the node is a member.
     async fn enter_cluster(&self) -> Result<(), StartError> {
         if let Origin::InitialMember = self.prepared.origin {
             return self.found().await;
@@ -161,8 +161,9 @@ impl Running {
         Ok(())
     }
 
-    /// Founds the cluster if the log is empty and the identity allows it. A single node founds it
-    /// at once; otherwise a background task waits for the answers of all other initial members.
+    /// Bootstraps the cluster if the log is empty and the identity allows it. A single node does so
+    /// immediately. Otherwise a background task waits for the responses of all other initial
+    /// members.
     async fn found(&self) -> Result<(), StartError> {
         let Prepared { config, initial_members, .. } = &self.prepared;
         let consensus = self.actors.handles.members.clone();
@@ -262,7 +263,7 @@ impl Running {
             config: config.etcd_api.clone(),
             trusted,
             portable_snapshots,
-            // Under `chainfire etcd` a compaction ends a watch as it does on etcd.
+            // Under `chainfire etcd`, a compaction cancels a watch as it does on etcd.
             kept_revisions: (config.history.compact && trusted.is_none())
                 .then_some(config.history.keep_revisions),
             peer_scheme: if has_peer_tls { "https" } else { "http" },
@@ -295,7 +296,7 @@ impl Running {
         HttpServer::start("http", listener, &config.http, metrics.clone(), readiness, gateway)
     }
 
-    /// Serves metrics and probes alone, whatever the other listeners have to do.
+    /// Serves only metrics and probes, independently of the load on the other listeners.
     fn serve_probes(&self, listener: Listener, readiness: &Readiness) -> HttpServer {
         let Prepared { config, metrics, .. } = &self.prepared;
         let (metrics, readiness) =
@@ -319,7 +320,7 @@ impl Running {
     }
 }
 
-/// Returns what verifies the signatures of clients.
+/// Returns the verifier of clients' signatures.
 fn client_guard(keyring: &Arc<Keyring>) -> Guard {
     Guard {
         cluster_name: keyring.cluster_name().to_owned(),
@@ -328,7 +329,7 @@ fn client_guard(keyring: &Arc<Keyring>) -> Guard {
     }
 }
 
-/// Returns what verifies the signatures of peers.
+/// Returns the verifier of peers' signatures.
 fn peer_guard(cluster_key: &ClusterKey) -> Guard {
     Guard {
         cluster_name: cluster_key.cluster_name.clone(),

@@ -4,12 +4,12 @@
 //! least as up to date as its own, so the winner has every committed entry, and etcd has no quorum.
 //!
 //! A split vote cannot be repeated in another term. Instead a candidate withdraws by voting for a
-//! higher one, and never stands again. Only then may its voters vote again. A winner never withdraws,
-//! so its majority is never released.
+//! higher-ranked one, and never campaigns again. Only then may its voters vote again. A winner
+//! never withdraws, so its majority is never released.
 
 use crate::types::takeover::{Elector, Rank, Step};
 
-/// Returns a member's next step. What it knows of the others may be incomplete and outdated.
+/// Returns a member's next step. Its information about the others may be incomplete and outdated.
 pub(super) fn next_step(own: &Elector, others: &[Elector]) -> Step {
     let all = || others.iter().chain([own]);
     let has_quorum = |candidate: &Elector, supports: &dyn Fn(&Elector) -> bool| {
@@ -20,7 +20,7 @@ pub(super) fn next_step(own: &Elector, others: &[Elector]) -> Step {
     };
     let electable = all().filter(|it| has_quorum(it, &|voter| voter.rank <= it.rank));
     let best = electable.map(|it| it.rank).max().filter(|best| *best >= own.rank);
-    // With another rank, it has run etcd again before it voted.
+    // A changed rank means that the member ran etcd again before it voted.
     let has_withdrawn = |rank: Rank| {
         let is_out =
             |it: &Elector| it.rank != rank || matches!(it.step, Step::Voted(vote) if vote != rank);
@@ -82,8 +82,9 @@ mod tests {
         Some(winner.rank.member)
     }
 
-    /// Takes every step with every subset of the others in view. The step is all that a member keeps, so
-    /// that covers any crash, restart and partition. Returns the winner of each final state.
+    /// Tries every step with every subset of the other members visible. A member persists only its
+    /// step, so this covers any crash, restart and partition. Returns the winner of each final
+    /// state.
     fn explore(start: Vec<Elector>) -> BTreeSet<Option<u64>> {
         let (mut seen, mut open, mut outcomes) = (HashSet::new(), vec![start], BTreeSet::new());
         while let Some(members) = open.pop() {

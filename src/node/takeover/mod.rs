@@ -7,13 +7,14 @@
 //! ```
 //!
 //! # What must stay true
-//! - A member counts towards the majority only after its conversion has succeeded. So bad data is
-//!   found while etcd can still be put back.
+//! - A member counts towards the majority only after its conversion has succeeded, so bad data is
+//!   detected while a rollback to etcd is still possible.
 //! - The new cluster has etcd's voters, so only a majority of them acknowledges a write.
-//! - The ports stay bound from here on. During the changeover, new connections wait in their queues.
+//! - The listeners stay bound from here on. During the changeover, new connections wait in their
+//!   accept queues.
 //!
 //! # On failure
-//! The next start converts again, and continues at the recorded step.
+//! The next start converts again, and resumes at the recorded step.
 
 mod election;
 mod ports;
@@ -64,7 +65,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 struct Member<'a> {
     config: &'a NodeConfig,
     directory: Arc<Takeover>,
-    /// The operator's, or a new one that is kept only if this member wins.
+    /// The operator's cluster key, or a new one that is kept only if this member wins.
     key: ClusterKey,
     status: watch::Sender<Status>,
     listeners: &'a Listeners,
@@ -76,7 +77,8 @@ enum Outcome {
     Invited(Invitation),
 }
 
-/// Turns etcd's directory into this node's, and returns the bound ports; none if it is not etcd's.
+/// Converts etcd's directory into this node's, and returns the bound listeners. Returns `None` if
+/// the directory is not etcd's.
 pub(super) async fn run(
     config: &NodeConfig,
     certificates: &Certificates,
@@ -127,7 +129,7 @@ pub(super) async fn run(
     Ok(Some(listeners))
 }
 
-/// Returns what tells the remaining members of an etcd cluster how to enter this one.
+/// Returns the callback that reports to the remaining etcd members how to enter this cluster.
 pub(super) fn reporter(
     cluster_id: ClusterId,
     state: &StateStore,
@@ -216,7 +218,7 @@ impl Member<'_> {
         Ok(converted)
     }
 
-    /// Returns none if this member wins.
+    /// Runs the election. Returns `None` if this member wins.
     async fn elect(
         &self,
         cluster: u64,
@@ -268,7 +270,8 @@ impl Member<'_> {
                     converted.revision
                 ));
                 self.save_key()?;
-                // etcd's clients see the first half. The second tells two restores of one cluster apart.
+                // etcd's clients see the first half. The second distinguishes two restores of one
+                // cluster.
                 let id = u128::from(etcd.wal.cluster_id) << 64 | u128::from(entropy::draw::<u64>());
                 (ClusterId(id), SOURCE_NODE, converted.peers)
             }
@@ -314,7 +317,7 @@ impl Member<'_> {
             );
         }
         tracing::info!("takeover: passing clients on to etcd");
-        // Whoever replaces the members in turn waits for one of these.
+        // Tools that replace the members one by one wait for one of these two signals.
         tracing::info!("ready to serve client requests");
         super::run::notify_systemd();
     }

@@ -1,4 +1,4 @@
-//! What the ports serve until the changeover.
+//! The services of the listeners until the changeover.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -29,10 +29,10 @@ pub(super) struct Port {
 
 #[derive(Clone)]
 pub(super) enum Service {
-    /// Reports to other members. etcd sees a member that is down.
+    /// Sends reports to other members. To etcd, this member looks down.
     Reports(ReportExchange),
     Probes,
-    /// Passes the bytes on to etcd, which does all authentication.
+    /// Proxies the bytes to etcd, which does all authentication.
     Proxy {
         has_tls: bool,
     },
@@ -43,7 +43,7 @@ impl Protocol for Port {
         "takeover"
     }
 
-    /// A failure ends the connection, which tells its client.
+    /// A failure closes the connection, which is all that the client needs to know.
     async fn serve(
         &self,
         Connection { mut stream, remote, place, set_up_by, mut stop }: Connection,

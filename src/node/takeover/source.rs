@@ -30,7 +30,8 @@ pub fn open(config: &NodeConfig, member: &Path) -> Result<MemberDirectory, Conve
     check_trust(config, etcd.membership.members.len()).map(|()| etcd)
 }
 
-/// The flags need not list the other members, so they alone do not show this.
+/// Checks that the members can authenticate each other. Validating the flags is not enough, because
+/// they need not list the other members.
 pub fn check_trust(config: &NodeConfig, members: usize) -> Result<(), ConvertError> {
     let problem = "the members cannot authenticate each other; use https peer URLs with --peer-trusted-ca-file, \
         set ETCD_TRUST_NETWORK=true, or give every member --cluster-key FILE";
@@ -42,7 +43,8 @@ pub(super) fn has_key_file(config: &NodeConfig) -> bool {
     config.auth.cluster_key.is_some() || config.data_dir.join(CLUSTER_KEY_FILE).exists()
 }
 
-/// Describes the data for the case that this member wins. It must then be able to lead.
+/// Describes the data to convert in case this member wins. It is listed first and as a voter,
+/// because it must then be able to lead.
 pub fn source_of(etcd: &MemberDirectory) -> Source<'_> {
     let (mut members, id) = (etcd.membership.members.clone(), etcd.wal.member_id);
     let mut own = members.remove(&id).or(etcd.membership.leaving.get(&id).cloned());
@@ -57,7 +59,7 @@ pub fn source_of(etcd: &MemberDirectory) -> Source<'_> {
     }
 }
 
-/// Converts the data into a new data directory, of which only the state is of use.
+/// Converts the data into a new data directory, of which only the state is used.
 pub fn convert(
     config: &NodeConfig,
     source: &Source<'_>,
@@ -75,7 +77,7 @@ pub fn convert(
     convert::convert(source, &directory, state_options(config), key, progress)
 }
 
-/// Returns how large the store may be on a disk, beside what is there.
+/// Returns the store's size limit on a disk with this total and free space.
 pub fn limit_on(config: &NodeConfig, total: u64, free: u64) -> u64 {
     let options = state_options(config);
     let (quota, map, log_max, audit_max) =

@@ -1,4 +1,4 @@
-//! What a member knows during a takeover, and how it learns of the others.
+//! A member's status during a takeover, and the polling of the other members.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -15,7 +15,7 @@ use crate::rpc::peer::takeover::ReportExchange;
 use crate::types::etcd_records::{address_of, is_plain};
 use crate::types::takeover::{Elector, Invitation, Report, Step};
 
-/// The pause between two requests to a member when the changeover may be near, and otherwise.
+/// The polling interval while the changeover may be near, and the interval at other times.
 const PAUSE: Duration = Duration::from_millis(40);
 const IDLE_PAUSE: Duration = Duration::from_millis(250);
 
@@ -30,7 +30,7 @@ pub(super) struct Status {
 pub(super) struct Peer {
     is_plain: bool,
     client_urls: Vec<String>,
-    /// None until it was asked.
+    /// `None` until the member has been polled.
     pub(super) report: Option<Result<Option<Report>, String>>,
 }
 
@@ -59,7 +59,7 @@ impl Status {
         is_waiting(&self.own) && self.peers.values().any(|peer| peer.report == Some(Ok(None)))
     }
 
-    /// Says why the other members do not count yet; none until each was asked.
+    /// Describes why the other members do not count yet. Returns `None` until each has been polled.
     pub(super) fn describe_peers(&self) -> Option<String> {
         let parts = self.peers.iter().map(|(address, peer)| {
             Some(match peer.report.as_ref()? {
@@ -101,7 +101,8 @@ fn is_waiting(report: &Report) -> bool {
     matches!(report, Report::Electing(_, it) if it.step == Step::Waiting)
 }
 
-/// Returns the other members. One that has not received the log knows them only from its flags.
+/// Returns the other members. A member that has not received the log knows them only from its
+/// flags.
 pub(super) fn peers_of(etcd: &MemberDirectory, config: &NodeConfig) -> BTreeMap<String, Peer> {
     let (members, mut peers) = (&etcd.membership.members, BTreeMap::new());
     for address in config.join.iter().filter(|_| !members.contains_key(&etcd.wal.member_id)) {

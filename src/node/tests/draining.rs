@@ -1,11 +1,11 @@
-//! What a follower has to finish before it installs a snapshot.
+//! Tests of draining a follower before it installs a snapshot.
 
 use super::preseeding::{joiner_as, leader, snapshot_at};
 use crate::config::NodeConfig;
 use crate::rpc::peer::AppendRequest;
 use crate::types::{LogEntry, LogEntryPayload, LogId, Vote};
 
-/// On one thread, so that openraft has both heartbeats before it handles the first.
+/// Runs on one thread, so that openraft has both heartbeats before it handles the first.
 #[tokio::test]
 async fn a_follower_that_learns_of_a_commit_and_a_new_leader_at_once_installs_a_snapshot() {
     let directories = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));

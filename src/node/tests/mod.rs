@@ -1,4 +1,4 @@
-//! Facts about whole nodes, several of them in this process.
+//! Tests of whole nodes, several of which run in this process.
 
 mod draining;
 mod leadership;

@@ -1,4 +1,4 @@
-//! Giving snapshots to nodes that are not members, seen on whole nodes in one process.
+//! Tests of seeding nodes that are not members yet, on whole nodes in one process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::storage::snapshot::format::{PREFIX_BYTES, encode_prefix};
 use crate::storage::snapshot::{SnapshotFile, SnapshotHeader, SnapshotWriter};
 use crate::types::{ClusterId, LogId, NodeId, Operation, PutRequest, Vote};
 
-/// Far above what any wait here takes.
+/// A timeout far above what any wait here takes.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(super) async fn leader(directory: &std::path::Path) -> Node {
@@ -34,12 +34,12 @@ pub(super) async fn leader(directory: &std::path::Path) -> Node {
     node
 }
 
-/// A node that was given an id by the leader's cluster and nothing else.
+/// Starts an empty node with an identity in the leader's cluster.
 async fn joiner(directory: &std::path::Path, leader: &Node, node_id: NodeId) -> Node {
     joiner_as(NodeConfig::for_test(directory), leader, node_id).await
 }
 
-/// The same, with a configuration of its own.
+/// Like `joiner`, with its own configuration.
 pub(super) async fn joiner_as(mut config: NodeConfig, leader: &Node, node_id: NodeId) -> Node {
     let identity = Identity {
         cluster_id: leader.handles().raft.node().cluster_id,
@@ -56,7 +56,7 @@ fn target(node: &Node) -> PreseedTarget {
     PreseedTarget { node_id, peer_addr: node.peer_addr().to_string() }
 }
 
-/// Puts `count` pairs of about `value_bytes`, many at a time.
+/// Puts `count` keys with values of `value_bytes`, concurrently.
 pub(super) async fn fill(node: &Node, count: usize, value_bytes: usize) {
     let writers = 64.min(count);
     let mut tasks = tokio::task::JoinSet::new();
@@ -64,7 +64,7 @@ pub(super) async fn fill(node: &Node, count: usize, value_bytes: usize) {
         let raft = node.handles().raft.clone();
         tasks.spawn(async move {
             for number in (writer..count).step_by(writers) {
-                // Not compressible, or a snapshot of it would be a single piece.
+                // The values are incompressible, or the snapshot would be a single piece.
                 let mut noise = number as u64 + 1;
                 let mut next = || {
                     noise = noise.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -87,7 +87,7 @@ pub(super) async fn fill(node: &Node, count: usize, value_bytes: usize) {
     }
 }
 
-/// A request to the snapshot actor, and all that it reports.
+/// Returns a request for the snapshot actor, and a future of all the events that it reports.
 fn request(to: &Node, join_id: u64) -> (Preseed, impl Future<Output = Vec<PreseedEvent>> + use<>) {
     let (report, mut reports) = mpsc::unbounded_channel();
     let request = Preseed::new(target(to), join_id, Default::default(), move |event| {
@@ -148,7 +148,7 @@ async fn preseeded_nodes_need_no_file_and_get_only_the_tail_afterwards() {
     let at = leader.handles().raft.status();
     for node in &joiners {
         assert_eq!(node.handles().raft.status().revision, at.revision);
-        // Again: it holds what it needs, nothing is sent.
+        // A second request sends nothing, because the node already has the state.
         assert_eq!(preseed(&leader, node, 9).await, held.0);
         assert_eq!(counted(node, INSTALLED), 1);
     }
@@ -168,7 +168,7 @@ async fn preseeded_nodes_need_no_file_and_get_only_the_tail_afterwards() {
     leader.shutdown().await;
 }
 
-/// A snapshot of an empty store that ends at entry `index` of the log.
+/// Writes a snapshot of an empty store that ends at entry `index`.
 pub(super) fn snapshot_at(
     path: &std::path::Path,
     cluster_id: ClusterId,
@@ -195,7 +195,7 @@ pub(super) fn snapshot_at(
     SnapshotFile::open(path).expect("a snapshot")
 }
 
-/// A cluster of one whose log begins behind entry `index`.
+/// Starts a single-node cluster whose log begins after entry `index`.
 async fn leader_from(directory: &std::path::Path, index: u64) -> Node {
     let file = snapshot_at(&directory.join("made.snap"), ClusterId(9), index);
     let data_dir = directory.join("data");
@@ -207,9 +207,9 @@ async fn leader_from(directory: &std::path::Path, index: u64) -> Node {
     leader(&data_dir).await
 }
 
-/// The fault this project began with: a leader whose log is purged was given an empty learner, and
-/// an assertion failed. Which entries are read for it depends on how ids are ordered, so the log is
-/// purged at each index around those where a byte is carried.
+/// A regression test: adding an empty learner to a leader with a purged log once failed an
+/// assertion. Which entries are read for the learner depends on how log IDs are ordered, so the log
+/// is purged at each index around those where a byte carries over.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_learner_is_added_to_a_leader_whose_log_is_purged_at_any_index() {
     for carry in [256_u64, 65_536] {
@@ -246,7 +246,7 @@ async fn an_empty_learner_is_added_to_a_leader_whose_log_is_purged_at_any_index(
     }
 }
 
-/// A way to `node` for one who claims to be node 1 of its cluster.
+/// Returns a snapshot connection to `node` from a made-up peer of the leader's cluster.
 pub(super) fn lane(leader: &Node, node: &Node) -> PeerConnection {
     let identity = transport::Identity {
         cluster_id: leader.handles().raft.node().cluster_id,
@@ -281,7 +281,7 @@ pub(super) fn chunk_of(bytes: &[u8], digest: [u8; 32], offset_bytes: u64) -> Sna
     SnapshotChunk { digest, offset_bytes, checksum: crc32fast::hash(&bytes), bytes }
 }
 
-/// Sends `bytes` as the file of `offer` and asks for it to be installed; answers the refusal.
+/// Sends `bytes` as the file of `offer`, requests its installation, and returns the refusal.
 async fn refused(to: &PeerConnection, offer: SnapshotOffer, bytes: &[u8]) -> String {
     let digest = offer.digest;
     to.snapshot_offer(offer, WAIT_MAX).await.expect("offered");
@@ -311,7 +311,7 @@ async fn refuses_bad_chunks(to: &PeerConnection, offer: SnapshotOffer, good: &[u
     assert_eq!(progress.expect("told where to go on").offset_bytes, 0);
 }
 
-/// Sends whole files that are not what was offered, or not of this cluster.
+/// Sends complete files that differ from the offer, or belong to another cluster.
 async fn refuses_bad_files(
     to: &PeerConnection,
     offer: &SnapshotOffer,
@@ -363,12 +363,12 @@ async fn bad_snapshots_are_refused_by_name_and_the_state_stays_as_it_was() {
     refuses_bad_chunks(&to, offer(), &good).await;
     refuses_bad_files(&to, &offer(), &good, directory.path()).await;
 
-    // Votes.
+    // The vote must be committed.
     let uncommitted = SnapshotOffer { vote: Vote { committed: false, ..vote }, ..offer() };
     let refusal = to.snapshot_offer(uncommitted, WAIT_MAX).await.expect_err("refused").to_string();
     assert!(refusal.contains("not elected"), "{refusal}");
 
-    // Nothing of it stayed, and the good one is taken.
+    // The bad snapshots have left nothing behind, and a good one is accepted.
     assert_eq!(node.handles().raft.status().revision, 1);
     assert_eq!(counted(&node, INSTALLED), 0);
     let (request, events) = request(&node, 1);

@@ -1,4 +1,4 @@
-//! Linearizable reads while a member that the quorum needs does not trust itself.
+//! Tests of linearizable reads while a member that the quorum needs is untrusted.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::node::Node;
 use crate::rpc::peer::PeerRefusal;
 use crate::types::Distrust;
 
-/// Far above what any wait here takes.
+/// A timeout far above what any wait here takes.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(super) async fn start(config: NodeConfig) -> Node {

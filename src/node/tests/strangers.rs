@@ -1,4 +1,4 @@
-//! A node that has the cluster's keys and is no member.
+//! Tests of a peer that has the cluster key but is not a member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::types::{
     RequestError, StartClaim,
 };
 
-/// Far above what any wait here takes.
+/// A timeout far above what any wait here takes.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! What the supervision of a node's actors promises, seen on whole nodes.
+//! Tests of the supervision of actors, on whole nodes.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::rpc::peer::{ForwardedWrite, PeerRefusal, VoteRequest};
 use crate::types::{Distrust, Operation, OperationResponse, PutRequest, Vote};
 
-/// Far above what any wait here takes.
+/// A timeout far above what any wait here takes.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 async fn start(directory: &std::path::Path) -> Node {
@@ -32,10 +32,9 @@ async fn put(node: &Node, key: &'static str) -> u64 {
     }
 }
 
-/// Makes an actor panic; waits until it runs when it restarts just now.
+/// Makes an actor panic. If it is restarting, waits until it runs.
 async fn make_panic(node: &Node, child: &'static str) {
     let sent = async {
-        // It does not run while it restarts.
         loop {
             let (reply, was_running) = oneshot::channel();
             assert!(node.supervisor.send_message(SupervisorMessage::Panic(child, reply)).is_ok());
@@ -72,8 +71,8 @@ async fn every_actor_that_panics_is_restarted_and_the_node_goes_on_serving() {
     node.shutdown().await;
 }
 
-/// Waits until a line stands in the metrics: the supervisor learns of a failure after the failed
-/// actor's own task, and after whoever made it fail.
+/// Waits until a line appears in the metrics, because the supervisor learns of a failure
+/// asynchronously.
 async fn counted(node: &Node, line: &str) {
     let seen = async {
         while !node.metrics().render().lines().any(|found| found == line) {

@@ -1,5 +1,5 @@
-//! A cluster of two releases, seen on whole nodes in one process: some say that they read the next
-//! format of commands.
+//! Tests of a mixed-release cluster, on whole nodes in one process. Some nodes claim to read the
+//! next command format.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::types::command_format::{
 };
 use crate::types::{ClusterRequest, Operation, PutRequest, StoreId};
 
-/// Far above what any wait here takes.
+/// A timeout far above what any wait here takes.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The format of the release after this one.
 const NEXT: u8 = COMMAND_FORMAT_VERSION + 1;
@@ -32,7 +32,7 @@ async fn start(config: NodeConfig) -> Node {
     node
 }
 
-/// A node that joins `leader`.
+/// Returns the configuration of a node that joins `leader`.
 fn joining(parent: &Path, name: &str, command_format: u8, leader: &Node) -> NodeConfig {
     let mut config = config(parent, name, command_format);
     config.auth.cluster_key = Some(parent.join("old").join(CLUSTER_KEY_FILE));
@@ -58,7 +58,7 @@ async fn what_a_new_release_adds_is_written_when_every_member_reads_it_and_not_b
     let new = start(joining(parent, "new", NEXT, &old)).await;
     let members = &new.handles().members;
 
-    // Beside two of this release the next one leads, and what it writes is read by all.
+    // The next release leads two members of this one, and all can read what it writes.
     let to = Some("new".to_owned());
     let moved = new.handles().membership.execute(ClusterRequest::MoveLeader { to }, soon()).await;
     moved.expect("it leads");
@@ -68,7 +68,7 @@ async fn what_a_new_release_adds_is_written_when_every_member_reads_it_and_not_b
     let refused = members.check_format(NEXT).expect_err("two do not read it").to_string();
     assert!(refused.contains("upgrade every member"), "{refused}");
 
-    // They are upgraded one after the other; the last one decides.
+    // The members are upgraded one at a time. The upgrade cannot finish before the last one.
     other.shutdown().await;
     let other = start(NodeConfig { command_format: NEXT, ..other_config }).await;
     let leader = new.handles().membership.clone();
@@ -77,7 +77,8 @@ async fn what_a_new_release_adds_is_written_when_every_member_reads_it_and_not_b
     assert!(refused.contains("member 1 reads commands up to format"), "{refused}");
     old.shutdown().await;
     let old = start(NodeConfig { command_format: NEXT, ..old_config }).await;
-    // Nobody writes it before the upgrade is finished: until then each may go back.
+    // The new format is not written before the upgrade is finished, so each member can still roll
+    // back.
     let finish = || leader.execute(ClusterRequest::FinishUpgrade, soon());
     until("all read it", || {
         let formats = &members.node_registry().formats;
@@ -91,7 +92,7 @@ async fn what_a_new_release_adds_is_written_when_every_member_reads_it_and_not_b
     assert_eq!(members.check_format(NEXT), Ok(()));
     put(&old, "d").await;
 
-    // One that does not read what may be written now does not come in.
+    // A node that cannot read the current format cannot join.
     let late = Box::pin(Node::start(joining(parent, "late", this, &new))).await;
     let refused = late.map(drop).expect_err("it reads too little").to_string();
     assert!(refused.contains("upgrade the node"), "{refused}");
